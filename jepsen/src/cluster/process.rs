@@ -131,9 +131,11 @@ impl Process {
             let stdin = stdin.with_context(|| format!("{} is not running", self.name))?;
             writeln!(stdin, "{point}:{nth}").with_context(|| format!("{} does not read its standard input", self.name))?;
         }
-        let confirmation = format!("fail point armed: {point}\n");
+        // A busy process may reach the point, and die, before it has confirmed.
+        let confirmations = ["armed", "reached"].map(|state| format!("fail point {state}: {point}\n"));
         within(PATIENCE, "a fail point is armed", || async {
-            if self.current_log().contains(&confirmation) { Ok(()) } else { Err(anyhow!("{}", self.last_lines())) }
+            let log = self.current_log();
+            if confirmations.iter().any(|line| log.contains(line)) { Ok(()) } else { Err(anyhow!("{}", self.last_lines())) }
         })
         .await
     }
