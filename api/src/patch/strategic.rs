@@ -229,7 +229,8 @@ fn merge_lists(mut original: Vec<Value>, patch: Vec<Value>, schema: FieldSchema<
             Some("delete") => {
                 deleted.insert(required_key(item, merge_key)?);
             }
-            Some("replace") => original = Vec::new(),
+            // Items with the same key stay apart, such as the two `InternalIP` addresses of a Node.
+            Some("replace") => return expect_plain_list(plain),
             Some("merge") => return Err(decode_error("merging lists cannot yet be specified in the patch")),
             _ => return Err(decode_error(format!("unknown patch type: {}", item[DIRECTIVE]))),
         }
