@@ -16,6 +16,7 @@ mod node;
 pub mod pod;
 pub mod pod_resources;
 mod pod_template;
+mod pod_template_kind;
 mod priority_class;
 mod quantities;
 mod replica_set;
@@ -46,6 +47,7 @@ pub fn registry() -> Registry {
         resource::<namespace::NamespaceKind>(),
         resource::<node::NodeKind>(),
         resource::<pod::PodKind>(),
+        resource::<pod_template_kind::PodTemplateKind>(),
         resource::<priority_class::PriorityClassKind>(),
         resource::<replica_set::ReplicaSetKind>(),
         resource::<replication_controller::ReplicationControllerKind>(),

@@ -155,7 +155,7 @@ pub async fn delete(server: &ApiServer, request: &ApiRequest) -> Result<Answer, 
 
 /// Whether a deletion returns the object and not a Status (`ReturnDeletedObject` in Kubernetes).
 fn returns_object(resource: &Resource) -> bool {
-    ["pods", "namespaces", "services", "serviceaccounts"].into_iter().any(|plural| resource.is_core(plural))
+    ["pods", "podtemplates", "namespaces", "services", "serviceaccounts"].into_iter().any(|plural| resource.is_core(plural))
 }
 
 /// Deletes one object with these options.

@@ -16,4 +16,4 @@ mod volumes;
 pub use containers::validate_container;
 pub use defaults::{default_request_from_limits, default_spec, share_host_network_ports};
 pub use scheduling::{validate_added_tolerations, validate_taint_effect};
-pub use validation::{validate_spec, validate_template};
+pub use validation::{validate_any_template, validate_spec, validate_template};

@@ -138,15 +138,9 @@ pub fn validate_template(path: &str, template: &PodTemplateSpec, selector: &Labe
         let why = "`selector` does not match template `labels`";
         errors.push(FieldError::invalid(format!("{path}.metadata.labels"), validate::json(&labels), why));
     }
-    errors.extend(validate::labels(&format!("{path}.labels"), Some(&labels)));
-    let annotations = template.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
-    for key in annotations.into_iter().flatten().map(|(key, _)| key) {
-        let check = |key: &str| names::is_qualified_name(&key.to_lowercase());
-        errors.extend(validate::syntax(&format!("{path}.annotations"), key, check));
-    }
+    errors.extend(validate_any_template(path, template));
     let default = PodSpec::default();
     let spec = template.spec.as_ref().unwrap_or(&default);
-    errors.extend(validate_spec(&format!("{path}.spec"), spec));
     let policy = spec.restart_policy.as_deref().unwrap_or_default();
     if policy != "Always" {
         errors.push(FieldError::not_supported(format!("{path}.spec.restartPolicy"), policy, &["Always"]));
@@ -155,6 +149,21 @@ pub fn validate_template(path: &str, template: &PodTemplateSpec, selector: &Labe
         let why = "activeDeadlineSeconds in ReplicaSet is not Supported";
         errors.push(FieldError::forbidden(format!("{path}.spec.activeDeadlineSeconds"), why));
     }
+    errors
+}
+
+/// The rules for all pod templates.
+pub fn validate_any_template(path: &str, template: &PodTemplateSpec) -> Vec<FieldError> {
+    let labels = template.metadata.as_ref().and_then(|metadata| metadata.labels.as_ref());
+    let mut errors = validate::labels(&format!("{path}.labels"), labels);
+    let annotations = template.metadata.as_ref().and_then(|metadata| metadata.annotations.as_ref());
+    for key in annotations.into_iter().flatten().map(|(key, _)| key) {
+        let check = |key: &str| names::is_qualified_name(&key.to_lowercase());
+        errors.extend(validate::syntax(&format!("{path}.annotations"), key, check));
+    }
+    let default = PodSpec::default();
+    let spec = template.spec.as_ref().unwrap_or(&default);
+    errors.extend(validate_spec(&format!("{path}.spec"), spec));
     if spec.ephemeral_containers.as_ref().is_some_and(|containers| !containers.is_empty()) {
         let why = "ephemeral containers not allowed in pod template";
         errors.push(FieldError::forbidden(format!("{path}.spec.ephemeralContainers"), why));

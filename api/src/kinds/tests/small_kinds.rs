@@ -211,5 +211,5 @@ fn every_kind_is_consistent() {
         (resource.schema)(&mut generator);
         assert!(generator.definitions().contains_key(resource.schema_name.as_ref()), "{}", resource.schema_name);
     }
-    assert_eq!(registry.iter().count(), 17);
+    assert_eq!(registry.iter().count(), 18);
 }

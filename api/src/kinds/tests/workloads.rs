@@ -1,4 +1,4 @@
-//! ReplicationController, ReplicaSet, Deployment and ControllerRevision.
+//! ReplicationController, ReplicaSet, Deployment, ControllerRevision and PodTemplate.
 
 use serde_json::{Value, json};
 
@@ -157,4 +157,13 @@ fn rows_of_workloads() {
         table("apps", "controllerrevisions", &[revision]),
     ];
     insta::assert_snapshot!(shown.join("\n\n"));
+}
+
+#[test]
+fn a_pod_template_has_the_rules_of_pods_and_not_those_of_controllers() {
+    let template = "{metadata: {labels: {app: a}}, spec: {restartPolicy: Never, containers: [{name: c, image: nginx}]}}";
+    let stored = created("", "podtemplates", &format!("metadata: {{name: a}}\ntemplate: {template}"));
+    assert_eq!(stored["template"]["spec"]["dnsPolicy"], "ClusterFirst");
+    assert_eq!(table("", "podtemplates", &[stored]), "NAME | CONTAINERS | IMAGES | POD LABELS\na | c | nginx | app=a");
+    assert_eq!(errors(create("", "podtemplates", "metadata: {name: a}")), "template.spec.containers: Required value");
 }
