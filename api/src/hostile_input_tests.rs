@@ -129,7 +129,7 @@ fn validation() {
     let mounts = items(COUNT, |number| json!({ "name": format!("v{}", COUNT - 1 - number), "mountPath": format!("/{number}") }));
     let container = json!({ "name": "c", "image": "i", "volumeMounts": mounts });
     let pod = json!({ "metadata": metadata, "spec": { "containers": [container], "volumes": volumes } });
-    let families = items(COUNT, |number| json!(number.to_string()));
+    let families = items(8 * COUNT, |number| json!(number.to_string()));
     let service = json!({ "metadata": metadata, "spec": { "ports": [{ "port": 1 }], "ipFamilies": families } });
     let values = items(COUNT, |_| json!("not a label"));
     let selector = json!({ "matchExpressions": [{ "key": "k".repeat(1 << 20), "operator": "In", "values": values }] });

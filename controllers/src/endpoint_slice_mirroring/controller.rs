@@ -17,7 +17,7 @@ use trireme_controlloop::{
     run_workers,
 };
 
-use super::mirrored::{MANAGER, MAX_ADDRESSES_PER_SUBSET, desired, is_mirrored, template};
+use super::mirrored::{MANAGER, MAX_ADDRESSES_PER_SUBSET, MAX_BYTES, desired, is_mirrored, needed_bytes, template};
 use crate::{
     context::ControllerContext,
     endpoint_slice::{
@@ -132,12 +132,17 @@ impl Controller {
         if is_deleting(&endpoints.metadata) {
             return Ok(Next::Done);
         }
-        let (desired, skipped) = desired(&endpoints);
+        let warn = |message| self.recorder.event(&*endpoints, EventKind::Warning, "TooManyAddressesToMirror", message);
+        let (desired, skipped) = if needed_bytes(&endpoints) > MAX_BYTES {
+            warn("These Endpoints have too many pairs of address and port to be mirrored. All addresses were skipped".to_owned());
+            Default::default()
+        } else {
+            desired(&endpoints)
+        };
         if skipped > 0 {
-            let message = format!(
+            warn(format!(
                 "A max of {MAX_ADDRESSES_PER_SUBSET} addresses can be mirrored to EndpointSlices per Endpoints subset. {skipped} addresses were skipped"
-            );
-            self.recorder.event(&*endpoints, EventKind::Warning, "TooManyAddressesToMirror", message);
+            ));
         }
         self.writer.apply(key, plan(&template(&endpoints), &existing, desired, None)).await?;
         Ok(Next::Done)
@@ -183,6 +188,24 @@ mod tests {
         api.until("gone", |api| api.list("endpointslices").is_empty()).await;
         let writes = api.requests().iter().filter(|request| request.contains("/endpointslices")).count();
         assert_eq!(writes, 5, "{:?}", api.requests());
+        running.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn endpoints_with_a_billion_pairs_of_address_and_port_are_not_mirrored() {
+        let api = FakeApi::default();
+        let running = RunningController::start(&api, super::NAME, super::start);
+        let metadata = json!({"name": "db", "namespace": "n"});
+        api.add(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": {"ports": [{"port": 80}]}}));
+        api.add(json!({"apiVersion": "v1", "kind": "Endpoints", "metadata": metadata,
+            "subsets": [{"addresses": [{"ip": "10.1.2.3"}], "ports": [{"port": 80}]}]}));
+        api.until("mirrored", |api| addresses(api) == ["10.1.2.3"]).await;
+        let ips: Vec<Value> =
+            (0..31_623).map(|number| json!({"ip": format!("10.1.{}.{}", number / 250, number % 250)})).collect();
+        let ports: Vec<Value> = (1..31_624).map(|port| json!({"name": port.to_string(), "port": port})).collect();
+        api.edit("endpoints", "db", |endpoints| endpoints["subsets"] = json!([{"addresses": ips, "ports": ports}]));
+        api.until("refused", |api| api.list("events").iter().any(|event| event["reason"] == "TooManyAddressesToMirror")).await;
+        api.until("the old address is gone", |api| addresses(api).is_empty()).await;
         running.stop().await;
     }
 }

@@ -1,6 +1,6 @@
 //! The slices that mirror an Endpoints object. One slice has all addresses of a subset and family.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use k8s_openapi::{
     api::{
@@ -13,7 +13,7 @@ use trireme_api::ip_family::IpFamily;
 use trireme_controlloop::meta::{name, uid};
 
 use crate::{
-    endpoint_slice::plan::{Desired, MANAGED_BY, SERVICE_NAME, SliceGroup, SliceTemplate},
+    endpoint_slice::plan::{Desired, Identity, MANAGED_BY, SERVICE_NAME, SliceGroup, SliceTemplate},
     endpoints::{
         backends::{TRIGGER_TIME, TargetPort},
         subsets::repack,
@@ -23,6 +23,11 @@ use crate::{
 pub const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 /// As kube-controller-manager's `--mirroring-max-endpoints-per-subset`.
 pub const MAX_ADDRESSES_PER_SUBSET: usize = 1000;
+/// An Endpoints object can have a billion pairs of address and port. Mirroring needs memory for each. This is enough for the
+/// addresses of a full subset with a hundred ports each.
+pub const MAX_BYTES: usize = 32 << 20;
+/// The memory that a pair needs besides its address.
+const PAIR_BYTES: usize = 128;
 
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 /// Endpoints with this annotation are the lock of a leader election.
@@ -37,6 +42,24 @@ pub fn is_mirrored(endpoints: &Endpoints) -> bool {
         && annotations.is_none_or(|annotations| !annotations.contains_key(LEADER))
 }
 
+/// How much memory mirroring needs at most: each port may get a slice of its own, with copies of its addresses and of the metadata.
+pub fn needed_bytes(endpoints: &Endpoints) -> usize {
+    let (mut ports, mut pairs, mut largest_address) = (0_usize, 0_usize, 0);
+    for subset in endpoints.subsets.iter().flatten() {
+        let subset_ports = subset.ports.as_ref().map_or(0, Vec::len).max(1);
+        ports += subset_ports;
+        for address in subset.addresses.iter().chain(&subset.not_ready_addresses).flatten() {
+            pairs += subset_ports;
+            largest_address = largest_address.max(json_bytes(address));
+        }
+    }
+    pairs.saturating_mul(PAIR_BYTES + largest_address).saturating_add(ports * json_bytes(&template(endpoints).metadata))
+}
+
+fn json_bytes(value: &impl serde::Serialize) -> usize {
+    serde_json::to_vec(value).map_or(0, |json| json.len())
+}
+
 /// The endpoints of the slices, and how many addresses were left out because their subset has too many.
 pub fn desired(endpoints: &Endpoints) -> (Desired, usize) {
     let (mut desired, mut skipped) = (Desired::new(), 0);
@@ -47,12 +70,16 @@ pub fn desired(endpoints: &Endpoints) -> (Desired, usize) {
         let addresses: Vec<_> =
             ready.chain(subset.not_ready_addresses.iter().flatten().map(|address| (address, false))).collect();
         skipped += addresses.len().saturating_sub(MAX_ADDRESSES_PER_SUBSET);
+        let mut by_family: BTreeMap<IpFamily, BTreeMap<Identity, Endpoint>> = BTreeMap::new();
         for (address, is_ready) in addresses.into_iter().take(MAX_ADDRESSES_PER_SUBSET) {
             // The API server accepts only valid addresses.
-            let Ok(ip) = address.ip.parse() else { continue };
-            let group = SliceGroup { family: IpFamily::of(ip), ports: ports.clone() };
+            let Ok(ip) = address.ip.parse::<IpAddr>() else { continue };
             let uid = address.target_ref.as_ref().and_then(|target| target.uid.clone()).unwrap_or_default();
-            desired.entry(group).or_default().insert((ip.to_string(), uid), endpoint(address, ip.to_string(), is_ready));
+            let endpoint = endpoint(address, ip.to_string(), is_ready);
+            by_family.entry(IpFamily::of(ip)).or_default().insert((ip.to_string(), uid), endpoint);
+        }
+        for (family, endpoints) in by_family {
+            desired.entry(SliceGroup { family, ports: ports.clone() }).or_default().extend(endpoints);
         }
     }
     (desired, skipped)
@@ -170,5 +197,18 @@ mod tests {
         assert!(with(json!({"labels": {SKIP_MIRROR: "false"}})));
         assert!(!with(json!({"labels": {SKIP_MIRROR: "true"}})));
         assert!(!with(json!({"annotations": {LEADER: "{}"}})));
+    }
+
+    #[test]
+    fn long_texts_count_for_each_copy() {
+        let ports: Vec<Value> = (1..=1000).map(|port| json!({"port": port})).collect();
+        let with_uid =
+            |uid: &str| endpoints(json!([{"addresses": [{"ip": "10.1.2.3", "targetRef": {"uid": uid}}], "ports": ports}]));
+        let long = "x".repeat(100_000);
+        assert!(needed_bytes(&with_uid("short")) < MAX_BYTES);
+        assert!(needed_bytes(&with_uid(&long)) > MAX_BYTES);
+        let mut annotated = with_uid("short");
+        annotated.metadata.annotations = Some([("note".to_owned(), long)].into());
+        assert!(needed_bytes(&annotated) > MAX_BYTES);
     }
 }

@@ -38,7 +38,7 @@ pub struct SelectedPods {
 #[derive(Default)]
 struct Selections {
     by_service: HashMap<ObjectKey, Selection>,
-    /// The Services by the first label of their selector. Only these can select a pod with that label.
+    /// The Services by one label of their selector. Only these can select a pod with that label.
     by_label: HashMap<String, BTreeSet<ObjectKey>>,
 }
 
@@ -50,16 +50,18 @@ impl Selections {
     fn insert(&mut self, service: ObjectKey, selector: BTreeMap<String, String>, pods: BTreeMap<String, Arc<Pod>>) {
         let last_write = self.by_service.get(&service).and_then(|former| former.last_write);
         self.remove(&service);
-        if let Some(label) = selector.first_key_value() {
-            self.by_label.entry(label_key(&service.namespace, label)).or_default().insert(service.clone());
+        // Many selectors have a label in common, such as `app`. With the rarest one, each pod has few candidates.
+        let labels = selector.iter().map(|label| label_key(&service.namespace, label));
+        if let Some(label) = labels.min_by_key(|label| self.by_label.get(label).map_or(0, BTreeSet::len)) {
+            self.by_label.entry(label).or_default().insert(service.clone());
         }
         self.by_service.insert(service, Selection { selector, pods, last_write });
     }
 
     fn remove(&mut self, service: &ObjectKey) {
         let Some(former) = self.by_service.remove(service) else { return };
-        let Some(label) = former.selector.first_key_value().map(|label| label_key(&service.namespace, label)) else { return };
-        if let Some(services) = self.by_label.get_mut(&label) {
+        for label in former.selector.iter().map(|label| label_key(&service.namespace, label)) {
+            let Some(services) = self.by_label.get_mut(&label) else { continue };
             services.remove(service);
             if services.is_empty() {
                 self.by_label.remove(&label);
@@ -225,6 +227,7 @@ mod tests {
         assert_eq!(names(&other), "a");
         shutdown.cancel();
     }
+
     #[tokio::test(start_paused = true)]
     async fn only_services_whose_endpoints_change_are_reported() {
         let api = FakeApi::default();
@@ -246,5 +249,18 @@ mod tests {
         assert_eq!(changes(&|pod| pod["status"]["podIPs"] = json!([{"ip": "10.1.0.9"}])).await, "twin web");
         assert_eq!(changes(&|pod| pod["metadata"]["labels"]["app"] = json!("other")).await, "other twin web");
         shutdown.cancel();
+    }
+
+    #[test]
+    fn a_label_that_all_selectors_share_does_not_make_all_services_candidates() {
+        let labels =
+            |number: u32| BTreeMap::from([("app".to_owned(), "db".to_owned()), ("shard".to_owned(), number.to_string())]);
+        let key = |number: u32| ObjectKey::new("n", number.to_string());
+        let mut selections = Selections::default();
+        (0..1000).for_each(|number| selections.insert(key(number), labels(number), BTreeMap::new()));
+        let pod = serde_json::from_value(json!({"metadata": {"namespace": "n", "labels": labels(7)}})).unwrap();
+        assert_eq!(selections.candidates(&pod).collect::<Vec<_>>(), [&key(0), &key(7)]);
+        (0..1000).for_each(|number| selections.remove(&key(number)));
+        assert!(selections.by_label.is_empty());
     }
 }

@@ -14,8 +14,10 @@ use crate::node_lifecycle::node_of;
 /// Kubernetes' limit for one Endpoints object.
 pub const MAX_ADDRESSES: usize = 1000;
 
-/// Addresses by IP and pod UID, each with whether it is ready.
-type Addresses = BTreeMap<(String, String), (bool, EndpointAddress)>;
+/// What identifies an address: its IP and the UID of its pod.
+type AddressId = (String, String);
+/// Whether each address is ready.
+type Readiness = BTreeMap<AddressId, bool>;
 
 /// The subsets for a Service with these pods. Each address is in one subset for each set of ports it serves.
 pub fn subsets(service: &Service, pods: &[Arc<Pod>]) -> Vec<EndpointSubset> {
@@ -24,7 +26,8 @@ pub fn subsets(service: &Service, pods: &[Arc<Pod>]) -> Vec<EndpointSubset> {
     // Endpoints have addresses of one family only, the Service's first.
     let family = families(service).into_iter().next().unwrap_or(IpFamily::V4);
     let has_ports = service.spec.as_ref().is_some_and(|spec| spec.ports.as_ref().is_some_and(|ports| !ports.is_empty()));
-    let mut by_port: BTreeMap<Option<TargetPort>, Addresses> = BTreeMap::new();
+    let mut addresses: BTreeMap<AddressId, EndpointAddress> = BTreeMap::new();
+    let mut by_port: BTreeMap<Option<TargetPort>, Readiness> = BTreeMap::new();
     for pod in pods {
         let Some(ip) = address(pod, family, terminating).map(|ip| ip.to_string()) else { continue };
         let entry = EndpointAddress {
@@ -38,19 +41,21 @@ pub fn subsets(service: &Service, pods: &[Arc<Pod>]) -> Vec<EndpointSubset> {
             false if is_headless(service) => vec![None],
             false => vec![],
         };
+        let id = (ip, uid(&pod.metadata).to_owned());
         let ready = publishes || is_ready(pod);
         for port in ports {
-            let key = (ip.clone(), uid(&pod.metadata).to_owned());
-            by_port.entry(port).or_default().insert(key, (ready, entry.clone()));
+            by_port.entry(port).or_default().insert(id.clone(), ready);
         }
+        addresses.insert(id, entry);
     }
-    group_ports(by_port)
+    group_ports(by_port, &addresses)
 }
 
 /// The same subsets in their canonical form: each address is in one subset with all its ports. An address that is listed both as
-/// ready and as not ready is not ready.
+/// ready and as not ready is not ready. Needs memory for each pair of address and port.
 pub fn repack(subsets: &[EndpointSubset]) -> Vec<EndpointSubset> {
-    let mut by_port: BTreeMap<Option<TargetPort>, Addresses> = BTreeMap::new();
+    let mut known: BTreeMap<AddressId, EndpointAddress> = BTreeMap::new();
+    let mut by_port: BTreeMap<Option<TargetPort>, Readiness> = BTreeMap::new();
     for subset in subsets {
         let port = |port: &EndpointPort| TargetPort {
             name: port.name.clone(),
@@ -63,43 +68,51 @@ pub fn repack(subsets: &[EndpointSubset]) -> Vec<EndpointSubset> {
             ports.push(None);
         }
         let ready = subset.addresses.iter().flatten().map(|address| (true, address));
-        let addresses: Vec<_> =
-            ready.chain(subset.not_ready_addresses.iter().flatten().map(|address| (false, address))).collect();
+        let mut listed = Vec::new();
+        for (is_ready, address) in ready.chain(subset.not_ready_addresses.iter().flatten().map(|address| (false, address))) {
+            let uid = address.target_ref.as_ref().and_then(|target| target.uid.clone()).unwrap_or_default();
+            let id = (address.ip.clone(), uid);
+            known.entry(id.clone()).or_insert_with(|| address.clone());
+            listed.push((id, is_ready));
+        }
         for port in ports {
-            let known = by_port.entry(port).or_default();
-            for (is_ready, address) in &addresses {
-                let uid = address.target_ref.as_ref().and_then(|target| target.uid.clone()).unwrap_or_default();
-                let entry = known.entry((address.ip.clone(), uid)).or_insert_with(|| (true, (*address).clone()));
-                entry.0 &= is_ready;
+            let readiness = by_port.entry(port).or_default();
+            for (id, is_ready) in &listed {
+                *readiness.entry(id.clone()).or_insert(true) &= is_ready;
             }
         }
     }
-    group_ports(by_port)
+    group_ports(by_port, &known)
 }
 
-fn group_ports(by_port: BTreeMap<Option<TargetPort>, Addresses>) -> Vec<EndpointSubset> {
-    let mut groups: Vec<(Vec<EndpointPort>, Addresses)> = Vec::new();
-    for (port, addresses) in by_port {
-        let port = port.map(|port| EndpointPort {
-            name: port.name,
-            port: port.port,
-            protocol: Some(port.protocol),
-            app_protocol: port.app_protocol,
-        });
-        match groups.iter_mut().find(|(ports, others)| !ports.is_empty() && *others == addresses) {
-            Some((ports, _)) => ports.extend(port),
-            None => groups.push((port.into_iter().collect(), addresses)),
-        }
+/// One subset for all ports with the same addresses, in the order of the ports.
+fn group_ports(
+    by_port: BTreeMap<Option<TargetPort>, Readiness>,
+    addresses: &BTreeMap<AddressId, EndpointAddress>,
+) -> Vec<EndpointSubset> {
+    // Addresses without a port have a subset of their own.
+    let mut by_addresses: BTreeMap<(bool, Readiness), Vec<TargetPort>> = BTreeMap::new();
+    for (port, readiness) in by_port {
+        by_addresses.entry((port.is_some(), readiness)).or_default().extend(port);
     }
-    let subset = |(ports, addresses): (Vec<EndpointPort>, Addresses)| {
-        let (ready, not_ready): (Vec<_>, Vec<_>) = addresses.into_values().partition(|(ready, _)| *ready);
-        let list = |entries: Vec<(bool, EndpointAddress)>| {
-            (!entries.is_empty()).then(|| entries.into_iter().map(|(_, address)| address).collect::<Vec<_>>())
+    let groups: BTreeMap<Vec<TargetPort>, Readiness> =
+        by_addresses.into_iter().map(|((_, readiness), ports)| (ports, readiness)).collect();
+    let endpoint_port = |port: TargetPort| EndpointPort {
+        name: port.name,
+        port: port.port,
+        protocol: Some(port.protocol),
+        app_protocol: port.app_protocol,
+    };
+    let subset = |(ports, readiness): (Vec<TargetPort>, Readiness)| {
+        let list = |ready: bool| {
+            let chosen = readiness.iter().filter(|(_, is_ready)| **is_ready == ready);
+            let chosen: Vec<EndpointAddress> = chosen.filter_map(|(id, _)| addresses.get(id).cloned()).collect();
+            (!chosen.is_empty()).then_some(chosen)
         };
         EndpointSubset {
-            addresses: list(ready),
-            not_ready_addresses: list(not_ready),
-            ports: (!ports.is_empty()).then_some(ports),
+            addresses: list(true),
+            not_ready_addresses: list(false),
+            ports: (!ports.is_empty()).then(|| ports.into_iter().map(endpoint_port).collect()),
         }
     };
     groups.into_iter().map(subset).collect()

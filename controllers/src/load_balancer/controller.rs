@@ -119,6 +119,8 @@ impl Controller {
     async fn ensure(&self, key: &ObjectKey, service: &Service) -> Result<(), ControllerError> {
         let current = current_addresses(service);
         let node_addresses = self.node_addresses();
+        // Before the attempt, so that an address that becomes free meanwhile wakes this Service.
+        self.waiting.lock().insert(key.clone());
         let assigned = AddressRequest::of(service).and_then(|request| {
             let assigned = self.allocations.lock().assign(key, &request, &current, &node_addresses);
             assigned.map_err(|error| error.to_string())
@@ -126,7 +128,6 @@ impl Controller {
         let addresses = match assigned {
             Ok(addresses) => addresses,
             Err(why) => {
-                self.waiting.lock().insert(key.clone());
                 let message = format!("Error syncing load balancer: failed to ensure load balancer: {why}");
                 self.recorder.event(service, EventKind::Warning, "SyncLoadBalancerFailed", message);
                 return Ok(());
@@ -157,9 +158,8 @@ impl Controller {
     /// Takes the addresses of a Service that is being deleted or no longer wants them.
     async fn clean_up(&self, key: &ObjectKey, service: &Service) -> Result<(), ControllerError> {
         self.recorder.event(service, EventKind::Normal, "DeletingLoadBalancer", "Deleting load balancer");
-        if !ingress(service).is_empty() {
-            self.patch_ingress(key, &[]).await?;
-        }
+        let patched = if ingress(service).is_empty() { None } else { self.patch_ingress(key, &[]).await? };
+        let service = patched.as_ref().unwrap_or(service);
         if has_finalizer(service) || is_managed(service) {
             let others = service.metadata.finalizers.iter().flatten().filter(|finalizer| *finalizer != FINALIZER);
             let others: Vec<&str> = others.map(String::as_str).collect();
@@ -207,10 +207,11 @@ impl Controller {
         let api: Api<Service> = Api::namespaced(self.client.clone(), &key.namespace);
         let patch = Patch::Merge(json!({ "metadata": metadata }));
         ignore_missing(api.patch(&key.name, &PatchParams::default(), &patch).await)
+            .map(drop)
             .doing(|| format!("changing the finalizers of Service {key}"))
     }
 
-    async fn patch_ingress(&self, key: &ObjectKey, ingress: &[LoadBalancerIngress]) -> Result<(), ControllerError> {
+    async fn patch_ingress(&self, key: &ObjectKey, ingress: &[LoadBalancerIngress]) -> Result<Option<Service>, ControllerError> {
         let api: Api<Service> = Api::namespaced(self.client.clone(), &key.namespace);
         let patch = Patch::Merge(json!({ "status": { "loadBalancer": { "ingress": ingress } } }));
         ignore_missing(api.patch_status(&key.name, &PatchParams::default(), &patch).await)
@@ -218,10 +219,10 @@ impl Controller {
     }
 }
 
-fn ignore_missing(written: Result<Service, kube::Error>) -> Result<(), kube::Error> {
+fn ignore_missing(written: Result<Service, kube::Error>) -> Result<Option<Service>, kube::Error> {
     match written {
-        Err(failure) if is_not_found(&failure) => Ok(()),
-        written => written.map(drop),
+        Err(failure) if is_not_found(&failure) => Ok(None),
+        written => written.map(Some),
     }
 }
 

@@ -31,18 +31,23 @@ pub enum FamilyPolicy {
 
 impl AddressRequest {
     /// # Errors
-    /// When the user has chosen something that is no address.
+    /// When the user has chosen something that is no address, or two addresses of one family.
     pub fn of(service: &Service) -> Result<Self, String> {
         let spec = service.spec.as_ref();
         let annotation = service.metadata.annotations.as_ref().and_then(|annotations| annotations.get(REQUESTED_ADDRESSES));
         let chosen = annotation.or(spec.and_then(|spec| spec.load_balancer_ip.as_ref())).map_or("", String::as_str);
         let chosen = chosen.split(',').map(str::trim).filter(|text| !text.is_empty());
         let addresses = chosen.map(|text| text.parse().map_err(|_| format!("{text:?} is not an IP address")));
+        let addresses: Vec<IpAddr> = addresses.collect::<Result<_, _>>()?;
+        let count = |family| addresses.iter().filter(|address| IpFamily::of(**address) == family).count();
+        if let Some(family) = IpFamily::ALL.into_iter().find(|family| count(*family) > 1) {
+            return Err(format!("a Service can have only one {family} address"));
+        }
         let prefers_two = spec.and_then(|spec| spec.ip_family_policy.as_deref()) == Some("PreferDualStack");
         Ok(Self {
             families: families(service),
             policy: if prefers_two { FamilyPolicy::AsAvailable } else { FamilyPolicy::All },
-            addresses: addresses.collect::<Result<_, _>>()?,
+            addresses,
         })
     }
 }
@@ -82,6 +87,7 @@ mod tests {
         assert_eq!(request(None, ""), Ok(String::new()));
         assert_eq!(request(None, "192.0.2.1"), Ok("192.0.2.1".to_owned()));
         assert_eq!(request(Some("192.0.2.2, fd00::1"), "192.0.2.1"), Ok("192.0.2.2 fd00::1".to_owned()));
+        assert_eq!(request(Some("192.0.2.2,192.0.2.3"), ""), Err("a Service can have only one IPv4 address".to_owned()));
         assert_eq!(request(Some("example.com"), ""), Err("\"example.com\" is not an IP address".to_owned()));
     }
 }

@@ -22,7 +22,7 @@ use trireme_controlloop::{
 use super::allocator::Allocator;
 use crate::context::ControllerContext;
 
-/// The controller's name in logs and events: that of Kubernetes' range allocator.
+/// The controller's name in logs and events, as kube-controller-manager's `--controllers` calls it.
 pub const NAME: &str = "node-ipam-controller";
 
 /// When a node that got no subnet tries again. The deletion of a node triggers another try, too.

@@ -209,10 +209,11 @@ fn validate_cluster_ips(spec: &ServiceSpec) -> Vec<FieldError> {
         _ => {}
     }
     let families = list(&spec.ip_families);
+    let mut known = BTreeSet::new();
     for (index, family) in families.iter().enumerate() {
         let path = format!("spec.ipFamilies[{index}]");
         errors.extend(validate::one_of(&path, Some(family), &["IPv4", "IPv6"]));
-        if families[..index].contains(family) {
+        if !known.insert(family) {
             errors.push(FieldError::duplicate(path, family.clone()));
         }
     }
