@@ -116,6 +116,23 @@ async fn a_command_has_streams_and_an_exit_code() {
 }
 
 #[tokio::test]
+async fn a_command_whose_start_is_not_completed_is_killed() {
+    let pod = Pod::start(&container("main", "sleep 2000")).await;
+    let state = format!("runtime/sandboxes/{}/libcontainer/{}", pod.sandbox, pod.id);
+    // The shim removes the files with this prefix, but it cannot remove a folder.
+    let obstacle = pod.fixture.folder.path().join(state).join("tenant-folder");
+    std::fs::create_dir(&obstacle).unwrap();
+    for (command, expected) in [("missing", "executable file not found in $PATH"), ("sleep 1000", "directory")] {
+        let command: Vec<&str> = command.split(' ').collect();
+        let error = pod.runtime.exec(&pod.id, &words(&command), OUTPUT).await.err().unwrap().to_string();
+        assert!(error.contains(expected), "{command:?}: {error}");
+    }
+    std::fs::remove_dir(&obstacle).unwrap();
+    until("the command has ended", async || pod.count_processes("sleep 1000").await == "0").await;
+    pod.end().await;
+}
+
+#[tokio::test]
 async fn a_command_may_have_a_terminal_whose_size_changes() {
     let mut wanted = container("main", "sleep 1000");
     wanted.security.run_as_user = Some(1000);
@@ -144,6 +161,19 @@ async fn attached_clients_share_a_container_with_its_log_after_an_agents_restart
     assert_eq!((watched.as_str(), output.as_str(), errors.as_str(), code), ("hello\nend\n", "hello\nend\n", "", 0));
     let ended = exited(&pod.runtime, &pod.id).await;
     assert_eq!((ended.exit_code, log_of(&ended).as_str()), (0, "start\nhello\nend\n"));
+    pod.end().await;
+}
+
+#[tokio::test]
+async fn attached_clients_learn_at_once_of_the_containers_exit() {
+    let mut wanted = container("main", "read line");
+    wanted.stdin = true;
+    let pod = Pod::start(&wanted).await;
+    let watcher = pod.attach(OUTPUT).await;
+    pod.attach(ALL).await.stdin.unwrap().write_all(b"go\n").await.unwrap();
+    exited(&pod.runtime, &pod.id).await;
+    // The shim looks after slow clients once a second.
+    timeout(Duration::from_millis(500), watcher.exit).await.expect("the shim reports the exit at once").unwrap();
     pod.end().await;
 }
 
@@ -185,6 +215,8 @@ async fn clients_that_vanish_leave_nothing_behind() {
     let mut wanted = container("main", "sleep 2000");
     wanted.stdin = true;
     let pod = Pod::start(&wanted).await;
+    // The shim closes the connection of the last request only after it has answered.
+    tokio::time::sleep(Duration::from_millis(500)).await;
     let before = pod.shim_descriptors();
     for options in [ALL, OUTPUT, TERMINAL] {
         let mut clients = Vec::new();
@@ -226,5 +258,20 @@ async fn a_debugging_container_sees_the_processes_of_its_target() {
     (debug.attempt, debug.log_path, debug.target_container) = (1, "debug/1.log".into(), Some(pod.id.clone()));
     let joined = start(&pod.runtime, &pod.sandbox, &pod.config, &debug).await;
     assert_eq!(log_of(&exited(&pod.runtime, &joined).await), "1\n");
+    pod.end().await;
+}
+
+#[tokio::test]
+async fn a_terminal_ends_with_its_command_and_refuses_input_once_it_is_closed() {
+    let pod = Pod::start(&container("main", "sleep 1000")).await;
+    let shell = pod.exec("trap '' HUP; sleep 1000 & echo bye", TERMINAL).await;
+    let (mut stdout, mut output) = (shell.stdout.unwrap(), String::new());
+    let (read, code) = tokio::join!(timeout(LIMIT, stdout.read_to_string(&mut output)), shell.exit);
+    read.expect("the job in the background is not waited for").unwrap();
+    assert_eq!((output.as_str(), code.unwrap()), ("bye\r\n", 0));
+
+    let closed = pod.exec("exec sleep 1000 <&- >&- 2>&-", TERMINAL).await;
+    let written = timeout(LIMIT, closed.stdin.unwrap().write_all(&b"line\n".repeat(1_000_000))).await;
+    written.expect("it does not try forever").unwrap_err();
     pod.end().await;
 }

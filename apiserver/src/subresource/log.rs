@@ -1,12 +1,17 @@
 //! `pods/log`: the API server gets the log of a container from the agent of the pod's node.
 
-use http::{HeaderValue, Request, Response, StatusCode, header};
+use std::io;
+
+use futures::TryStreamExt;
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
+use http_body_util::BodyExt;
 use serde_json::Value;
+use tokio_util::{io::StreamReader, sync::CancellationToken};
 use trireme_api::{field::FieldError, status::Status};
+use trireme_transport::streams::output;
 
 use super::{
-    handler::StreamRequest,
-    log_web_socket,
+    handler::{ClientUpgrade, StreamRequest},
     pod::{choose_container, node_name, read},
 };
 use crate::{
@@ -53,13 +58,35 @@ pub async fn log(server: &ApiServer, mut request: StreamRequest) -> Result<Respo
     }
     let log = body::received(answer.into_body());
     match request.take_upgrade() {
-        Some(client) => log_web_socket::send(client, &request.parts.headers, log, &server.shutdown),
+        Some(client) => Ok(send_over_web_socket(client, &request.parts.headers, log, &server.shutdown)),
         None => {
             let mut response = Response::new(log);
             response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
             Ok(response)
         }
     }
+}
+
+/// For web pages. Sends the log until it ends, the client leaves, or this server shuts down.
+fn send_over_web_socket(
+    client: ClientUpgrade,
+    headers: &HeaderMap,
+    log: ResponseBody,
+    shutdown: &CancellationToken,
+) -> Response<ResponseBody> {
+    let (response, session) = match output::accept(headers, client.connection) {
+        Ok(accepted) => accepted,
+        Err(refusal) => return refusal.map(body::full),
+    };
+    let sent = async move {
+        let _open = client.permit;
+        let log = StreamReader::new(log.into_data_stream().map_err(io::Error::other));
+        if let Err(error) = session.serve(log).await {
+            tracing::debug!(%error, "failed to send a log over WebSocket");
+        }
+    };
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(sent));
+    response.map(|()| body::empty())
 }
 
 /// Checks the options (`ValidatePodLogOptions` in Kubernetes).

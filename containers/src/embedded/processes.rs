@@ -7,12 +7,17 @@ use std::{
     time::Duration,
 };
 
-use futures::future::{self, Either};
+use futures::{
+    StreamExt,
+    future::{self, Either},
+    stream,
+};
 use tokio::{
     io::AsyncReadExt,
     net::{TcpSocket, UnixStream},
     time,
 };
+use tokio_util::{io::StreamReader, sync::CancellationToken};
 use trireme_transport::streams::{Reader, Writer};
 
 use super::{
@@ -83,12 +88,18 @@ impl Session {
     /// The started command.
     pub fn into_command(self) -> Result<Process, RuntimeError> {
         let mut connection = self.connection;
+        let exited = CancellationToken::new();
+        let stdout = |output| if self.terminal.is_some() { reader_until(output, exited.clone()) } else { reader(output) };
         Ok(Process {
             stdin: self.stdin.map(writer).transpose()?,
-            stdout: self.stdout.map(reader).transpose()?,
+            stdout: self.stdout.map(stdout).transpose()?,
             stderr: self.stderr.map(reader).transpose()?,
             resize: self.terminal.map(resizer),
-            exit: Box::pin(async move { exit_code(receive_plain(&mut connection).await) }),
+            exit: Box::pin(async move {
+                let response = receive_plain(&mut connection).await;
+                exited.cancel();
+                exit_code(response)
+            }),
         })
     }
 
@@ -210,6 +221,24 @@ fn descriptor(stream: OwnedFd) -> Result<Descriptor, RuntimeError> {
 
 fn reader(output: OwnedFd) -> Result<Reader, RuntimeError> {
     Ok(Box::pin(descriptor(output)?))
+}
+
+/// The output of a terminal. It ends with the command, although jobs in the background may still have the terminal open.
+fn reader_until(output: OwnedFd, exited: CancellationToken) -> Result<Reader, RuntimeError> {
+    let parts =
+        stream::unfold((descriptor(output)?, exited, MAX_LAST_READS), |(mut output, exited, mut last_reads)| async move {
+            let mut buffer = vec![0; READ_BYTES];
+            let count = match exited.run_until_cancelled(output.read(&mut buffer)).await {
+                Some(read) => read.ok()?,
+                None => {
+                    last_reads = last_reads.checked_sub(1)?;
+                    output.read_available(&mut buffer)
+                }
+            };
+            buffer.truncate(count);
+            (count > 0).then(|| (io::Result::Ok(io::Cursor::new(buffer)), (output, exited, last_reads)))
+        });
+    Ok(Box::pin(StreamReader::new(parts.fuse())))
 }
 
 fn writer(input: OwnedFd) -> Result<Writer, RuntimeError> {

@@ -40,6 +40,7 @@ impl AsyncRead for Descriptor {
         let Some(file) = &self.0 else { return Poll::Ready(Ok(())) };
         loop {
             let mut ready = ready!(file.poll_read_ready(context))?;
+            let is_closed = ready.ready().is_read_closed();
             let unfilled = buffer.initialize_unfilled();
             match ready.try_io(|file| Ok(rustix::io::read(file, &mut *unfilled)?)) {
                 Ok(Ok(count)) => {
@@ -49,6 +50,8 @@ impl AsyncRead for Descriptor {
                 // A terminal that no process has open.
                 Ok(Err(error)) if error.raw_os_error() == Some(Errno::IO.raw_os_error()) => return Poll::Ready(Ok(())),
                 Ok(Err(error)) => return Poll::Ready(Err(error)),
+                // A terminal that was closed once counts as ready from then on, so this loop would never wait.
+                Err(_would_block) if is_closed => return Poll::Ready(Ok(())),
                 Err(_would_block) => {}
             }
         }
@@ -60,8 +63,11 @@ impl AsyncWrite for Descriptor {
         let Some(file) = &self.0 else { return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())) };
         loop {
             let mut ready = ready!(file.poll_write_ready(context))?;
-            if let Ok(result) = ready.try_io(|file| Ok(rustix::io::write(file, bytes)?)) {
-                return Poll::Ready(result);
+            let is_closed = ready.ready().is_write_closed();
+            match ready.try_io(|file| Ok(rustix::io::write(file, bytes)?)) {
+                Ok(result) => return Poll::Ready(result),
+                Err(_would_block) if is_closed => return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+                Err(_would_block) => {}
             }
         }
     }

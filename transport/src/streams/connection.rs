@@ -10,11 +10,11 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval_at, timeout, timeout_at},
 };
 
+use crate::splice::{CLOSE_TIMEOUT, DRAIN_TIMEOUT};
+
 const PING_INTERVAL: Duration = Duration::from_secs(15);
 /// A client that has been silent for so long, and has read everything, is gone: it did not answer three pings.
 const SILENCE_LIMIT: Duration = Duration::from_secs(50);
-/// How long a connection may take to close after its work is done.
-const CLOSE_LIMIT: Duration = Duration::from_secs(5);
 const READ_BYTES: usize = 16 * 1024;
 /// Frames that wait to be sent. With [`super::writer::MAX_FRAME_BYTES`], this limits the memory for output.
 const MAX_QUEUED_FRAMES: usize = 8;
@@ -57,6 +57,11 @@ pub(super) fn split<Stream: AsyncRead + AsyncWrite>(stream: Stream, ping: Bytes)
 }
 
 impl<Stream: AsyncRead> Input<Stream> {
+    /// For clients that answer pings only while they read. The connection below must notice when they are gone ([`crate::tcp`]).
+    pub fn without_silence_limit(self) -> Self {
+        Self { progress: LastProgress::default(), ..self }
+    }
+
     /// Takes something that `parse` recognizes in the next bytes. `parse` returns it with its length, or `None` if it needs more
     /// bytes. `None` if the client has closed the connection.
     pub async fn parse<T>(&mut self, parse: impl Fn(&[u8]) -> io::Result<Option<(T, usize)>>) -> io::Result<Option<T>> {
@@ -134,6 +139,8 @@ impl<Stream: AsyncWrite> Output<Stream> {
                 }
             }
             if let Frame::Last(_) = next {
+                // Answers to pings must not wait for room in the queue.
+                self.frames.close();
                 return self.stream.shutdown().await;
             }
         }
@@ -172,10 +179,10 @@ pub(super) async fn run<Stream: AsyncWrite>(
     };
     // The client may vanish now, too. So there is a limit.
     if closed_by_client {
-        let _ = timeout(CLOSE_LIMIT, async { tokio::join!(close(), send) }).await;
+        let _ = timeout(CLOSE_TIMEOUT, async { tokio::join!(close(), send) }).await;
     } else {
         // Closing a socket with unread bytes resets the connection, and the client could lose the end of the output.
-        let _ = timeout(CLOSE_LIMIT, receive).await;
+        let _ = timeout(DRAIN_TIMEOUT, receive).await;
     }
     Ok(())
 }

@@ -99,9 +99,9 @@ pub fn exec(
     };
     let result = build().map_err(|error| start_message(&error));
     lower_oom_score();
-    remove_exec_sockets(&folder.libcontainer().join(&record.id)).map_err(|error| error.to_string())?;
+    let removed = remove_exec_sockets(&folder.libcontainer().join(&record.id));
     let process = result?.as_raw();
-    let streams = stdio.into_streams().map_err(|error| {
+    let streams = removed.and_then(|()| stdio.into_streams()).map_err(|error| {
         let _ = kill(Pid::from_raw(process), Signal::SIGKILL);
         error.to_string()
     })?;

@@ -27,6 +27,8 @@ use crate::runtime::StreamOptions;
 
 /// The size of one read.
 const READ_BYTES: usize = 64 * 1024;
+/// How many reads empty a pipe. The kernel gives a pipe up to 1 MiB without a setting.
+const READS_PER_PIPE: usize = (1 << 20) / READ_BYTES;
 /// Each client has up to four descriptors in the shim.
 const MAX_ATTACHMENTS: usize = 32;
 
@@ -98,7 +100,8 @@ impl RunningContainer {
             attachment.on_container_exit();
         }
         for output in &mut self.outputs {
-            loop {
+            // Processes in other containers may have opened this output, and may write for ever.
+            for _ in 0..READS_PER_PIPE {
                 let (bytes, _) = read_available(&output.file);
                 if bytes.is_empty() {
                     break;

@@ -123,9 +123,9 @@ impl Server {
             }
             self.commands.hang_up();
             self.commands.kill_overdue(SystemClock.now());
-            self.serve_streams();
             self.reap();
             self.save_exits();
+            self.serve_streams();
             for index in readable_clients.into_iter().rev() {
                 self.read_client(index);
             }

@@ -91,6 +91,7 @@ impl Stdio {
         let terminal = receive_terminal(listener)?;
         remove(Path::new(CONSOLE_SOCKET))?;
         set_nonblocking(&terminal)?;
+        // The process may already run. It can use its terminal, but opens `/dev/stdout` only after this.
         let inner = ioctl_tiocgptpeer(&terminal, OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
         fchown(&inner, Some(self.user), None)?;
         Ok(Streams {

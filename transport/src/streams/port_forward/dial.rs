@@ -2,7 +2,7 @@
 
 use std::{fmt, io, sync::Arc};
 
-use crate::streams::Connection;
+use crate::streams::{Connection, Reader, Writer};
 
 /// Connects to a port of the pod. The error is a text for the user.
 pub trait Dial: Send + Sync + 'static {
@@ -32,4 +32,9 @@ fn message(port: u16, error: impl fmt::Display) -> String {
 
 pub(super) async fn connect(dial: Arc<impl Dial>, port: u16) -> Result<Connection, ForwardError> {
     dial.dial(port).await.map_err(|error| ForwardError::Unreachable(message(port, error)))
+}
+
+/// Passes on what the client sends. It is no error if the pod stops reading: its answer, such as a refusal, must still reach the client.
+pub(super) async fn send_to_pod(mut client: Reader, pod: &mut Writer) {
+    let _ = tokio::io::copy(&mut client, pod).await;
 }

@@ -4,12 +4,12 @@ use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt},
-    sync::{mpsc, oneshot},
+    sync::{Notify, mpsc, oneshot},
     task::JoinSet,
-    time::timeout,
+    time::{sleep, timeout},
 };
 
-use super::dial::{Dial, ForwardError, connect};
+use super::dial::{Dial, ForwardError, connect, send_to_pod};
 use crate::streams::{
     Reader, Writer,
     connection::{self, Frame, FrameQueue},
@@ -22,6 +22,8 @@ use crate::streams::{
 
 /// How long a client may take to open the second stream of a connection. As in the kubelet.
 const STREAM_CREATION_LIMIT: Duration = Duration::from_secs(30);
+/// How long a pod may answer after the client's end. kubectl says the same for a connection that is closed in one direction or both.
+const HALF_CLOSED_LIMIT: Duration = Duration::from_secs(60);
 const MAX_CONNECTIONS: usize = 256;
 
 pub(super) async fn serve(
@@ -132,14 +134,22 @@ async fn serve_connection(first: Stream, second: oneshot::Receiver<Stream>, queu
 async fn forward(
     dial: Arc<impl Dial>,
     port: u16,
-    mut reader: Reader,
+    reader: Reader,
     mut writer: Writer,
     answered: impl Future<Output = ()>,
 ) -> Result<(), ForwardError> {
     let mut pod = connect(dial, port).await?;
+    let input_ended = Notify::new();
     let to_pod = async {
-        tokio::io::copy(&mut reader, &mut pod.writer).await?;
-        pod.writer.shutdown().await
+        send_to_pod(reader, &mut pod.writer).await;
+        // The pod may have closed the connection already.
+        let _ = pod.writer.shutdown().await;
+        input_ended.notify_one();
+        Ok(())
+    };
+    let abandoned = async {
+        input_ended.notified().await;
+        sleep(HALF_CLOSED_LIMIT).await;
     };
     let to_client = async {
         tokio::io::copy(&mut pod.reader, &mut writer).await?;
@@ -147,5 +157,40 @@ async fn forward(
         answered.await;
         Ok(())
     };
-    tokio::try_join!(to_pod, to_client).map(drop).map_err(|error| ForwardError::new(port, &error))
+    tokio::select! {
+        copied = async { tokio::try_join!(to_pod, to_client) } => copied.map(drop).map_err(|error| ForwardError::new(port, &error)),
+        () = abandoned => Err(ForwardError::Broken),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, duplex, empty, repeat, sink};
+
+    use super::*;
+    use crate::streams::Connection;
+
+    impl Dial for fn() -> Connection {
+        async fn dial(&self, _: u16) -> Result<Connection, String> {
+            Ok(self())
+        }
+    }
+
+    #[tokio::test]
+    async fn the_answer_of_a_pod_that_stops_reading_arrives() {
+        let pod: fn() -> Connection = || Connection { reader: Box::pin(&b"too large"[..]), writer: Box::pin(duplex(1).0) };
+        let (mut client, output) = duplex(64);
+        assert!(forward(Arc::new(pod), 80, Box::pin(repeat(7)), Box::pin(output), async {}).await.is_ok());
+        let mut answer = String::new();
+        client.read_to_string(&mut answer).await.unwrap();
+        assert_eq!(answer, "too large");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_ends_although_the_pod_ignores_the_end_of_its_client() {
+        let pod: fn() -> Connection = || Connection { reader: Box::pin(repeat(7)), writer: Box::pin(sink()) };
+        let (_client, output) = duplex(64);
+        let forwarded = forward(Arc::new(pod), 80, Box::pin(empty()), Box::pin(output), async {});
+        assert!(matches!(timeout(2 * HALF_CLOSED_LIMIT, forwarded).await, Ok(Err(ForwardError::Broken))));
+    }
 }

@@ -8,7 +8,7 @@ use tokio::{
     task::JoinSet,
 };
 
-use super::dial::{Dial, ForwardError, connect};
+use super::dial::{Dial, ForwardError, connect, send_to_pod};
 use crate::streams::{
     Reader, Writer,
     connection::{self, Frame, FrameQueue},
@@ -81,15 +81,15 @@ async fn serve_port(port: u16, data: u32, codec: Codec, reader: Reader, queue: F
 }
 
 /// Connects the client with a port until the pod ends its output. The protocol has no way to end the client's.
-async fn forward(dial: Arc<impl Dial>, port: u16, mut reader: Reader, mut writer: Writer) -> Result<(), ForwardError> {
+async fn forward(dial: Arc<impl Dial>, port: u16, reader: Reader, mut writer: Writer) -> Result<(), ForwardError> {
     let mut pod = connect(dial, port).await?;
     let receive = async {
-        tokio::io::copy(&mut reader, &mut pod.writer).await?;
+        send_to_pod(reader, &mut pod.writer).await;
         std::future::pending().await
     };
     let copied = tokio::select! {
         copied = tokio::io::copy(&mut pod.reader, &mut writer) => copied,
-        failed = receive => failed,
+        never = receive => never,
     };
     copied.map(drop).map_err(|error| ForwardError::new(port, &error))
 }
