@@ -47,7 +47,9 @@ const NODE_RULES: &[Rule] = &[
 ];
 
 const SCHEDULER_RULES: &[Rule] = &[
-    Rule { groups: ALL, resources: ALL, verbs: READ },
+    Rule { groups: &[""], resources: &["pods", "nodes", "namespaces", "services"], verbs: READ },
+    // kube-scheduler, which can replace the built-in one, spreads the pods of these.
+    Rule { groups: &["", "apps"], resources: &["replicationcontrollers", "replicasets"], verbs: READ },
     Rule { groups: &[""], resources: &["pods/binding", "bindings"], verbs: &["create"] },
     Rule { groups: &[""], resources: &["pods/status"], verbs: &["update", "patch"] },
     Rule { groups: &[""], resources: &["pods"], verbs: &["delete"] },
@@ -233,6 +235,10 @@ mod tests {
         );
         assert!(may(&scheduler, "create", &binding));
         assert!(!may(&scheduler, "create", &pods(Some("a"), None, None)));
+        assert!(may(&scheduler, "watch", &of("", "nodes", None, None)));
+        assert!(!may(&scheduler, "list", &of("", "secrets", None, None)));
+        let proxy = ResourcePath { subresource: Some("proxy".into()), ..of("", "nodes", None, Some("n1")) };
+        assert!(!may(&scheduler, "get", &proxy), "an agent runs commands");
         assert!(may(&admin, "deletecollection", &pods(Some("a"), None, None)));
         assert!(path(&node, &Method::GET, "/openapi/v3/api/v1").is_ok());
         assert!(path(&RequestContext::anonymous(), &Method::GET, "/readyz").is_ok());

@@ -35,6 +35,17 @@ impl NodeAgent<'_> {
         }
         self.client.send(&self.node, self.address, request).await
     }
+
+    /// Checks that the node really has its address: its agent answers there, with the node's certificate.
+    ///
+    /// # Errors
+    /// As [`NodeAgent::send`].
+    pub async fn verify_address(&self) -> Result<(), NodeError> {
+        if self.is_master {
+            return Err(NodeError::Address);
+        }
+        self.client.connect(&self.node, self.address).await.map(drop)
+    }
 }
 
 impl ApiServer {
@@ -61,10 +72,15 @@ impl ApiServer {
         let addresses = subsets.flat_map(|subset| {
             let port = subset.pointer("/ports/0/port").and_then(Value::as_u64).and_then(|port| u16::try_from(port).ok());
             let addresses = subset["addresses"].as_array().into_iter().flatten();
-            addresses.filter_map(move |address| Some(SocketAddr::new(address["ip"].as_str()?.parse().ok()?, port?)))
+            addresses.filter_map(move |address| Some(SocketAddr::new(parse_address(&address["ip"])?, port?)))
         });
         addresses.collect()
     }
+}
+
+/// Every address has one form here, so that `::ffff:192.0.2.1` does not pass for another server than `192.0.2.1`.
+fn parse_address(text: &Value) -> Option<IpAddr> {
+    text.as_str()?.parse().ok().map(|address: IpAddr| address.to_canonical())
 }
 
 /// The address of the agent in its Node object.
@@ -72,7 +88,7 @@ fn agent_address(node: &Value) -> Option<SocketAddr> {
     let addresses = node.pointer("/status/addresses")?.as_array()?;
     let of_type = |wanted: &str| -> Option<IpAddr> {
         let mut matching = addresses.iter().filter(|address| address["type"] == wanted);
-        matching.find_map(|address| address["address"].as_str()?.parse().ok())
+        matching.find_map(|address| parse_address(&address["address"]))
     };
     let address = of_type("InternalIP").or_else(|| of_type("ExternalIP"))?;
     let port = node.pointer("/status/daemonEndpoints/kubeletEndpoint/Port").and_then(Value::as_u64);

@@ -69,7 +69,11 @@ impl NodeClient {
         Ok(exchange(stream, request).await?)
     }
 
-    async fn connect(&self, node: &str, address: SocketAddr) -> Result<TlsStream<TcpConnection>, NodeError> {
+    /// Opens a connection to the agent of `node`.
+    ///
+    /// # Errors
+    /// As [`NodeClient::send`].
+    pub async fn connect(&self, node: &str, address: SocketAddr) -> Result<TlsStream<TcpConnection>, NodeError> {
         if !is_allowed(address.ip(), self.reach) {
             return Err(NodeError::Address);
         }

@@ -30,7 +30,7 @@ pub enum Destination {
         node: String,
         address: SocketAddr,
     },
-    /// A server that is no pod. Masters connect to it directly.
+    /// A server on a node. Masters connect to it directly.
     Server(SocketAddr),
 }
 
@@ -108,8 +108,8 @@ impl ApiServer {
         Ok(Either::Left(TokioIo::new(upgraded)))
     }
 
-    /// Connects to a server outside the pod network. Everybody who may write a Node or an EndpointSlice chooses the address, so it
-    /// must not lead to a master, which may have services that trust their own machine.
+    /// Connects to another port of a node than its agent's. The node itself writes its address, so it must not lead to a master, which
+    /// may have services that trust their own machine.
     async fn dial_server(&self, address: SocketAddr) -> Result<Connection, DialError> {
         let is_master = self.masters().iter().any(|master| master.ip() == address.ip().to_canonical());
         if is_master || !is_allowed(address.ip(), NodeReach::Network) {

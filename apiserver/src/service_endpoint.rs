@@ -1,4 +1,4 @@
-//! Chooses an endpoint of a Service for a connection from a master.
+//! Chooses a pod of a Service for a connection from a master.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -14,17 +14,11 @@ use crate::{ApiServer, cache::CachedObject, pod_dialer::Destination};
 const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
 impl ApiServer {
-    /// A random ready endpoint of a Service that `accepts` allows. `port` is the name or the number of the Service's port.
+    /// A random ready pod of a Service. `port` is the name or the number of the Service's port.
     ///
     /// # Errors
-    /// 404 for an unknown Service, 503 when it has no such port or endpoint.
-    pub(crate) fn service_endpoint(
-        &self,
-        namespace: &str,
-        name: &str,
-        port: &str,
-        accepts: impl Fn(&Destination) -> bool,
-    ) -> Result<Destination, Status> {
+    /// 404 for an unknown Service, 503 when it has no such port or pod.
+    pub(crate) fn pod_of_service(&self, namespace: &str, name: &str, port: &str) -> Result<Destination, Status> {
         let services = self.registry.get("", "v1", "services").ok_or_else(Status::unknown_path)?;
         let service = self.cache(services)?.object(&format!("{namespace}/{name}"));
         let service = service.ok_or_else(|| Status::not_found(services, name))?.value();
@@ -37,11 +31,10 @@ impl ApiServer {
             let mut endpoints: Vec<&Value> = slice["endpoints"].as_array().into_iter().flatten().collect();
             self.shuffle(&mut endpoints);
             // An endpoint that does not say so is ready.
-            let ready =
+            let mut ready =
                 endpoints.into_iter().filter(|endpoint| endpoint.pointer("/conditions/ready") != Some(&Value::Bool(false)));
-            let mut destinations = ready.filter_map(|endpoint| self.destination(namespace, endpoint, port));
-            if let Some(found) = destinations.find(|destination| accepts(destination)) {
-                return Ok(found);
+            if let Some(pod) = ready.find_map(|endpoint| self.pod_of_endpoint(namespace, endpoint, port)) {
+                return Ok(pod);
             }
         }
         Err(Status::unavailable(format!("no endpoints available for service \"{name}\"")))
@@ -58,11 +51,11 @@ impl ApiServer {
         items.shuffle(&mut *self.random.lock());
     }
 
-    /// Where an endpoint is. `None` if it claims to be a pod, but has another address than that pod.
-    fn destination(&self, namespace: &str, endpoint: &Value, port: u16) -> Option<Destination> {
+    /// The pod behind an endpoint. `None` if it has another address than that pod: an EndpointSlice of a user could name any server.
+    fn pod_of_endpoint(&self, namespace: &str, endpoint: &Value, port: u16) -> Option<Destination> {
         let address: IpAddr = endpoint.pointer("/addresses/0")?.as_str()?.parse().ok()?;
-        let Some(target) = endpoint.get("targetRef") else { return Some(Destination::Server(SocketAddr::new(address, port))) };
-        let pod = self.cached("", "v1", "pods", &format!("{namespace}/{}", target["name"].as_str()?))?.value();
+        let name = endpoint.pointer("/targetRef/name")?.as_str()?;
+        let pod = self.cached("", "v1", "pods", &format!("{namespace}/{name}"))?.value();
         let addresses = pod.pointer("/status/podIPs")?.as_array()?;
         let has_address = addresses.iter().any(|own| own["ip"].as_str().and_then(|ip| ip.parse().ok()) == Some(address));
         let node = pod.pointer("/spec/nodeName")?.as_str()?.to_owned();

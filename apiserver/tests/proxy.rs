@@ -93,6 +93,15 @@ async fn servers_that_cannot_be_reached_are_reported_as_in_kubernetes() {
     }
 }
 
+#[tokio::test]
+async fn other_ports_of_a_node_are_reached_only_where_its_agent_answers() {
+    let authority = Authority::new();
+    let server = TestServer::with_pod_on_node(&authority, start_agent(&authority, "n2").await).await;
+    let refused = server.get("/api/v1/nodes/n1:9100/proxy/").await;
+    assert_eq!(refused.code, 503);
+    assert!(refused.message().ends_with("not the agent of node \"n1\""), "{}", refused.message());
+}
+
 fn slice(name: &str, port: u16, endpoints: Value) -> Value {
     json!({
         "metadata": { "name": name, "labels": { "kubernetes.io/service-name": "s" } },

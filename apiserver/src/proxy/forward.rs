@@ -1,6 +1,6 @@
 //! Sends a client's request to another server, and returns its answer.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{fmt::Display, net::SocketAddr, sync::Arc};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body::Body;
@@ -100,8 +100,7 @@ pub async fn forward(
     let asked = request.parts.headers.get(header::UPGRADE).cloned();
     *forwarded.headers_mut() = forwarded_headers(&request, &links, &path);
     let Some(client) = upgrade else {
-        let answer = backend.send(server, forwarded).await;
-        let answer = answer.map_err(|error| Status::unavailable(format!("error trying to reach service: {error}")))?;
+        let answer = backend.send(server, forwarded).await.map_err(unreachable)?;
         return Ok(with_working_links(answer, links));
     };
     forwarded.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
@@ -109,6 +108,11 @@ pub async fn forward(
     let answer = backend.send(server, forwarded).await;
     let answer = answer.map_err(|error| Status::internal(format!("error dialing backend: {error}")))?;
     http_upgrade::join(client, answer, &server.shutdown)
+}
+
+/// Kubernetes' answer when the server behind the proxy cannot be reached.
+pub fn unreachable(why: impl Display) -> Status {
+    Status::unavailable(format!("error trying to reach service: {why}"))
 }
 
 /// Removes empty segments, `.` and `..`, but keeps a slash at the end.

@@ -39,28 +39,31 @@ pub struct LinkRewriter {
     links: Links,
     /// The start of a tag whose end has not arrived.
     pending: Vec<u8>,
+    tag_end: TagEnd,
     /// What ends the text that passes by now: a comment or the content of a script.
     until: Option<Vec<u8>>,
 }
 
 impl LinkRewriter {
     pub fn new(links: Links) -> Self {
-        Self { links, pending: Vec::new(), until: None }
+        Self { links, pending: Vec::new(), tag_end: TagEnd::default(), until: None }
     }
 
     /// Appends the rewritten HTML to `output`, as far as its tags are complete.
     pub fn write(&mut self, html: &[u8], output: &mut Vec<u8>) {
         let mut text = std::mem::take(&mut self.pending);
         text.extend_from_slice(html);
-        let mut rest = text.as_slice();
-        while let Some(used) = self.next(rest, output) {
-            rest = &rest[used..];
+        let mut used = 0;
+        while let Some(length) = self.next(&text[used..], output) {
+            used += length;
         }
-        if rest.len() > TAG_LIMIT_BYTES {
-            output.extend_from_slice(rest);
-        } else {
-            self.pending = rest.to_vec();
+        if text.len() - used > TAG_LIMIT_BYTES {
+            output.extend_from_slice(&text[used..]);
+            used = text.len();
+            self.tag_end = TagEnd::default();
         }
+        text.drain(..used);
+        self.pending = text;
     }
 
     /// Appends what is left at the end of the document.
@@ -93,7 +96,7 @@ impl LinkRewriter {
                 Some(4)
             }
             letter if letter.is_ascii_alphabetic() => {
-                let length = tag_length(text)?;
+                let length = self.tag_end.find(text)?;
                 self.start_tag(&text[..length], output);
                 Some(length)
             }
@@ -179,24 +182,36 @@ impl Iterator for Attributes<'_> {
     }
 }
 
-/// The length of the tag at the start of `text`, if its end is there. A `>` in quotes does not end it.
-fn tag_length(text: &[u8]) -> Option<usize> {
-    let mut quote = None;
-    let mut last = b' ';
-    for (at, byte) in text.iter().enumerate() {
-        match (quote, byte) {
-            (Some(open), byte) if open == *byte => quote = None,
-            (Some(_), _) => {}
-            (None, b'>') => return Some(at + 1),
-            // Quotes only have a meaning at the start of a value.
-            (None, b'"' | b'\'') if last == b'=' => quote = Some(*byte),
-            (None, _) => {}
+/// Looks for the end of a tag that arrives in pieces. It reads each byte once, however small the pieces are.
+#[derive(Default)]
+struct TagEnd {
+    read_bytes: usize,
+    /// The quote that is open.
+    quote: Option<u8>,
+    /// The last byte that is no space.
+    last: u8,
+}
+
+impl TagEnd {
+    /// The length of the tag at the start of `text`, if its end is there. A `>` in quotes does not end it. If the end is not there,
+    /// the next `text` must start with this one.
+    fn find(&mut self, text: &[u8]) -> Option<usize> {
+        for byte in text.iter().skip(self.read_bytes).copied() {
+            self.read_bytes += 1;
+            match (self.quote, byte) {
+                (Some(open), byte) if open == byte => self.quote = None,
+                (Some(_), _) => {}
+                (None, b'>') => return Some(std::mem::take(self).read_bytes),
+                // Quotes only have a meaning at the start of a value.
+                (None, b'"' | b'\'') if self.last == b'=' => self.quote = Some(byte),
+                (None, _) => {}
+            }
+            if !is_space(byte) {
+                self.last = byte;
+            }
         }
-        if !is_space(*byte) {
-            last = *byte;
-        }
+        None
     }
-    None
 }
 
 fn is_space(byte: u8) -> bool {
@@ -258,6 +273,13 @@ mod tests {
         assert!(rewriter.pending.len() <= TAG_LIMIT_BYTES);
         rewriter.finish(&mut output);
         assert_eq!(output.len(), 100 * 10_003);
+    }
+
+    #[test]
+    fn no_byte_of_a_tag_is_read_twice() {
+        let mut end = TagEnd::default();
+        assert_eq!(end.find(b"<a x"), None);
+        assert_eq!(end.find(b">>>> >"), Some(6), "the first four bytes were read before");
     }
 
     proptest! {

@@ -12,11 +12,15 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 
 use super::{html::LinkRewriter, links::Links};
-use crate::body::{BodyError, ResponseBody};
+use crate::{
+    body::{BodyError, ResponseBody},
+    work_pool::HEAVY_BYTES,
+};
 
-/// How much of a compressed page is unpacked at once. The content can be a thousand times as large.
-const COMPRESSED_PIECE_BYTES: usize = 1024;
-const PLAIN_PIECE_BYTES: usize = 64 * 1024;
+/// How much of a page is rewritten at once.
+const PLAIN_PIECE_BYTES: usize = HEAVY_BYTES;
+/// How much of a compressed page is unpacked at once. The content is at most 1032 times as large (the limit of deflate).
+const COMPRESSED_PIECE_BYTES: usize = HEAVY_BYTES / 1100;
 
 /// How a page is compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -191,6 +195,18 @@ mod tests {
         text.clear();
         ReadDeflate::new(packed.as_slice()).read_to_string(&mut text).expect("deflate");
         assert!(text == expected);
+    }
+
+    #[test]
+    fn no_piece_of_a_page_is_heavy_work() {
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
+        gzip.write_all(&vec![b' '; 1024 * 1024]).expect("memory");
+        let packed = gzip.finish().expect("memory");
+        let mut unpacker = MultiGzDecoder::new(Vec::new());
+        let mut unpack = |piece| code(&mut unpacker, piece, Output::All).expect("gzip").len();
+        let lengths: Vec<usize> = packed.chunks(COMPRESSED_PIECE_BYTES).map(&mut unpack).collect();
+        assert_eq!(lengths.iter().sum::<usize>(), 1024 * 1024);
+        assert!(lengths.iter().all(|length| *length <= HEAVY_BYTES), "{lengths:?}");
     }
 
     #[tokio::test]

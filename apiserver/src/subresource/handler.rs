@@ -13,6 +13,7 @@ use trireme_api::{
 use crate::{
     ApiServer,
     answer::Answer,
+    authorize::{self, Attributes},
     body::{RequestBody, ResponseBody},
     context::RequestContext,
     request::ApiRequest,
@@ -77,11 +78,23 @@ impl StreamRequest {
         self.path.namespace.as_deref().unwrap_or_default()
     }
 
+    pub fn is_upgrade(&self) -> bool {
+        let asks = |value: &HeaderValue| value.to_str().is_ok_and(|value| value.to_ascii_lowercase().contains("upgrade"));
+        self.parts.headers.get_all(header::CONNECTION).iter().any(asks)
+    }
+
+    /// Whether the client may run commands and connect to ports. A WebSocket client sends GET, but may do the same as one that sends
+    /// POST (`AuthorizePodWebsocketUpgradeCreatePermission`).
+    ///
+    /// # Errors
+    /// 403.
+    pub fn authorize_create(&self) -> Result<(), Status> {
+        authorize::resource(&self.context, &Attributes { verb: "create", path: &self.path })
+    }
+
     /// The connection, if the client wants to use it for another protocol. HTTP/2 does not allow that.
     pub fn take_upgrade(&mut self) -> Option<ClientUpgrade> {
-        let asks = |value: &HeaderValue| value.to_str().is_ok_and(|value| value.to_ascii_lowercase().contains("upgrade"));
-        let is_upgrade = self.parts.headers.get_all(header::CONNECTION).iter().any(asks);
-        let connection = if is_upgrade { self.parts.extensions.remove() } else { None };
+        let connection = if self.is_upgrade() { self.parts.extensions.remove() } else { None };
         connection.map(|connection| ClientUpgrade { connection, permit: self.permit.clone() })
     }
 

@@ -5,7 +5,6 @@ mod eviction;
 mod finalize;
 pub mod handler;
 mod log;
-mod log_web_socket;
 mod pod;
 mod pod_streams;
 mod proxy;

@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{
     ApiServer,
-    authorize::{self, Attributes},
     body::{ResponseBody, empty},
     http_upgrade,
     router::{Query, query::percent_encode},
@@ -85,8 +84,7 @@ async fn connect(
     options: &[String],
 ) -> Result<Response<ResponseBody>, Status> {
     request.refuse_dry_run()?;
-    // A WebSocket client sends GET, but may do the same as one that sends POST (`AuthorizePodWebsocketUpgradeCreatePermission`).
-    authorize::resource(&request.context, &Attributes { verb: "create", path: &request.path })?;
+    request.authorize_create()?;
     let name = request.name().to_owned();
     let pod = read(server, &request, &name).await?;
     let mut path = format!("{}/{}", percent_encode(request.namespace()), percent_encode(&name));

@@ -11,16 +11,21 @@ use crate::{
     ApiServer,
     body::{RequestBody, ResponseBody},
     pod_dialer::Destination,
-    proxy::forward::{Backend, Scheme, forward},
+    proxy::forward::{Backend, Scheme, forward, unreachable},
     store_error::status_of,
 };
 
 /// Passes a request on to the agent of a node, or to another port of the node.
 ///
 /// # Errors
-/// 400 for an invalid name, 404 for an unknown node, and those of [`forward`].
+/// 400 for an invalid name, 403, 404 for an unknown node, and those of [`forward`].
 pub async fn node(server: &ApiServer, request: StreamRequest, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
     let target = Target::parse("node", &request)?;
+    // The agent runs commands for clients that ask for an upgrade.
+    if request.is_upgrade() {
+        request.authorize_create()?;
+    }
+    server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
     let agent = server.node_agent(&target.name)?;
     let port = match target.port.as_str() {
         "" => agent.address.port(),
@@ -29,6 +34,8 @@ pub async fn node(server: &ApiServer, request: StreamRequest, body: RequestBody)
     let backend = if port == agent.address.port() {
         Backend::Agent(agent)
     } else {
+        // Otherwise a node could lead the request to any machine that the masters reach.
+        agent.verify_address().await.map_err(unreachable)?;
         let address = SocketAddr::new(agent.address.ip(), port);
         Backend::Server { scheme: target.scheme, destination: Destination::Server(address) }
     };
@@ -42,9 +49,7 @@ pub async fn node(server: &ApiServer, request: StreamRequest, body: RequestBody)
 pub async fn service(server: &ApiServer, request: StreamRequest, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
     let target = Target::parse("service", &request)?;
     server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
-    // Kubernetes only passes requests on to pods here. An EndpointSlice of a user could name any other address.
-    let is_pod = |destination: &Destination| matches!(destination, Destination::Pod { .. });
-    let destination = server.service_endpoint(request.namespace(), &target.name, &target.port, is_pod)?;
+    let destination = server.pod_of_service(request.namespace(), &target.name, &target.port)?;
     forward(server, request, body, Backend::Server { scheme: target.scheme, destination }).await
 }
 
@@ -106,7 +111,7 @@ fn port_of_pod(pod: &Value, target: &Target) -> Result<u16, Status> {
 }
 
 fn unknown_port(port: &str) -> Status {
-    Status::unavailable(format!("error trying to reach service: unknown port tcp/{port}"))
+    unreachable(format!("unknown port tcp/{port}"))
 }
 
 #[cfg(test)]
