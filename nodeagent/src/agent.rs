@@ -58,7 +58,7 @@ pub async fn run(
     let agent = Arc::new(AgentContext {
         client,
         recorder: KubeletEvents::new(&events.recorder("kubelet"), &config.name),
-        facts: NodeFacts { node_ip: config.node_ip, runtime_name: version.name.clone() },
+        facts: NodeFacts { node_ips: config.node_ips(), runtime_name: version.name.clone() },
         capacity: config.capacity.unwrap_or_else(|| machine::capacity(config.data_dir.as_deref())),
         services: config.services.clone().map(Services::new),
         config,

@@ -24,10 +24,14 @@ pub struct NodeAgentConfig {
     pub region: String,
     /// Labels in addition to the well-known ones.
     pub labels: BTreeMap<String, String>,
+    /// Annotations of the Node. `None` removes one that an earlier process has set.
+    pub annotations: BTreeMap<String, Option<String>>,
     /// Taints that the Node gets at its first registration.
     pub taints: Vec<Taint>,
     /// The node's address for other machines, and `status.hostIP` of its pods.
     pub node_ip: IpAddr,
+    /// The node's address of the other IP version.
+    pub second_node_ip: Option<IpAddr>,
     /// The address of the agent's HTTPS API.
     pub listen: SocketAddr,
     /// The TLS configuration of that API, which should require client certificates. Without it, the API is not served.
@@ -84,8 +88,10 @@ impl NodeAgentConfig {
             zone: String::new(),
             region: String::new(),
             labels: BTreeMap::new(),
+            annotations: BTreeMap::new(),
             taints: Vec::new(),
             node_ip,
+            second_node_ip: None,
             listen: SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 10250),
             serving_tls: None,
             data_dir: None,
@@ -107,5 +113,10 @@ impl NodeAgentConfig {
             kubelet_version: concat!("v1.36.0+trireme-", env!("CARGO_PKG_VERSION")).to_owned(),
             seed: 0,
         }
+    }
+
+    /// The node's addresses, the main one first.
+    pub fn node_ips(&self) -> Vec<IpAddr> {
+        std::iter::once(self.node_ip).chain(self.second_node_ip).collect()
     }
 }

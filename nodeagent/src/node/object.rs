@@ -165,8 +165,9 @@ pub fn fixed_status(config: &NodeAgentConfig, capacity: Capacity, info: NodeSyst
     .map(|(name, amount)| (name.to_owned(), Quantity(amount)))
     .into();
     let address = |kind: &str, address: String| NodeAddress { type_: kind.to_owned(), address };
+    let internal = config.node_ips().into_iter().map(|ip| address("InternalIP", ip.to_string()));
     NodeStatus {
-        addresses: Some(vec![address("InternalIP", config.node_ip.to_string()), address("Hostname", config.name.clone())]),
+        addresses: Some(internal.chain([address("Hostname", config.name.clone())]).collect()),
         capacity: Some(quantities.clone()),
         allocatable: Some(quantities),
         daemon_endpoints: Some(NodeDaemonEndpoints {
@@ -183,11 +184,13 @@ fn cpu_quantity(millis: u64) -> String {
 
 /// The Node to register.
 pub fn node(config: &NodeAgentConfig, status: NodeStatus) -> Node {
+    let own = config.annotations.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+    let attached = ("volumes.kubernetes.io/controller-managed-attach-detach".to_owned(), "true".to_owned());
     Node {
         metadata: ObjectMeta {
             name: Some(config.name.clone()),
             labels: Some(labels(config)),
-            annotations: Some([("volumes.kubernetes.io/controller-managed-attach-detach".to_owned(), "true".to_owned())].into()),
+            annotations: Some(own.chain([attached]).collect()),
             ..ObjectMeta::default()
         },
         spec: Some(NodeSpec { taints: (!config.taints.is_empty()).then(|| config.taints.clone()), ..NodeSpec::default() }),

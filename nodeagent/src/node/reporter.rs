@@ -123,7 +123,7 @@ impl Reporter {
         let node = match self.nodes.create(&PostParams::default(), &wanted).await {
             Ok(node) => node,
             Err(kube::Error::Api(refusal)) if refusal.code == 409 => {
-                let patch = json!({ "metadata": { "labels": object::labels(config) } });
+                let patch = json!({ "metadata": { "labels": object::labels(config), "annotations": config.annotations } });
                 self.nodes.patch(&config.name, &PatchParams::default(), &Patch::Merge(&patch)).await?
             }
             Err(error) => return Err(error),
@@ -178,7 +178,11 @@ impl Reporter {
     async fn report(&mut self) -> Result<(), kube::Error> {
         let images = (!self.images.is_empty()).then(|| self.images.clone());
         let status = NodeStatus { conditions: Some(self.conditions.clone()), images, ..self.fixed_status() };
-        let patch = json!({ "status": status });
+        let mut patch = json!({ "status": status });
+        // Addresses would be merged by their type, which those of both IP versions share.
+        if let Some(addresses) = patch["status"]["addresses"].as_array_mut() {
+            addresses.push(json!({ "$patch": "replace" }));
+        }
         match self.nodes.patch_status(&self.agent.config.name, &PatchParams::default(), &Patch::Strategic(&patch)).await {
             Ok(node) => {
                 self.reported = Some(Instant::now());

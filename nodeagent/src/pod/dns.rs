@@ -1,6 +1,6 @@
 //! The DNS settings of a pod (`pkg/kubelet/network/dns`). No I/O.
 
-use std::net::IpAddr;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use k8s_openapi::api::core::v1::Pod;
 use trireme_containers::runtime::DnsConfig;
@@ -54,9 +54,10 @@ pub fn pod_dns(pod: &Pod, cluster_dns: &[IpAddr], cluster_domain: &str, node: &D
         for option in own.options.iter().flatten() {
             let Some(name) = option.name.as_deref() else { continue };
             let value = option.value.as_deref().filter(|value| !value.is_empty());
-            set_option(&mut config.options, value.map_or_else(|| name.to_owned(), |value| format!("{name}:{value}")));
+            config.options.push(value.map_or_else(|| name.to_owned(), |value| format!("{name}:{value}")));
         }
     }
+    keep_last_values(&mut config.options);
     warnings.extend(limit_servers(&mut config.servers));
     warnings.extend(limit_searches(&mut config.searches));
     PodDns { config, warnings }
@@ -108,11 +109,12 @@ fn add_new(list: &mut Vec<String>, more: &[String]) {
     }
 }
 
-/// Adds an option such as `ndots:5`, in place of another value for it.
-fn set_option(options: &mut Vec<String>, option: String) {
-    let name = |option: &str| option.split(':').next().map(str::to_owned);
-    options.retain(|known| name(known) != name(&option));
-    options.push(option);
+/// Of several values for an option, such as `ndots:5` and `ndots:2`, keeps the last.
+fn keep_last_values(options: &mut Vec<String>) {
+    let mut names = BTreeSet::new();
+    options.reverse();
+    options.retain(|option| names.insert(option.split(':').next().map(str::to_owned)));
+    options.reverse();
 }
 
 /// Parses a resolv.conf(5) like the kubelet, which ignores `domain`.
@@ -127,7 +129,7 @@ pub fn parse_resolv_conf(text: &str) -> DnsConfig {
                 let searches = words.filter(|search| *search != ".");
                 dns.searches = searches.map(|search| search.strip_suffix('.').unwrap_or(search).to_owned()).collect();
             }
-            Some("options") => words.for_each(|option| set_option(&mut dns.options, option.to_owned())),
+            Some("options") => dns.options.extend(words.map(String::from)),
             _ => {}
         }
     }
@@ -208,5 +210,15 @@ mod tests {
         let [DnsWarning { reason: "MissingClusterDNS", message }] = warnings.as_slice() else { panic!("{warnings:?}") };
         assert!(message.starts_with("pod: \"web_ns(u)\". kubelet does not have ClusterDNS IP configured"), "{message}");
         assert_eq!(resolve(json!({ "dnsPolicy": "Default" }), &[]).warnings, []);
+    }
+
+    /// Comparing each option with all others would take minutes.
+    #[test]
+    fn a_pod_may_have_many_options() {
+        let options: Vec<Value> = (0..90_000).map(|number| json!({ "name": format!("o{}", number % 80_000) })).collect();
+        let spec = json!({ "dnsPolicy": "None", "dnsConfig": { "options": options } });
+        let began = tokio::time::Instant::now();
+        assert_eq!(resolve(spec, &[]).config.options.len(), 80_000);
+        assert!(began.elapsed().as_secs() < 30);
     }
 }

@@ -1,6 +1,6 @@
 //! The downward API: fields of the pod and resources of its containers as text. No I/O.
 
-use std::{collections::BTreeMap, fmt::Write};
+use std::{collections::BTreeMap, fmt::Write, net::IpAddr};
 
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceFieldSelector};
 
@@ -18,7 +18,7 @@ use crate::{
 pub struct DownwardApi<'a> {
     pub pod: &'a Pod,
     pub capacity: Capacity,
-    pub host_ip: &'a str,
+    pub host_ips: &'a [IpAddr],
     pub pod_ips: &'a [String],
 }
 
@@ -46,7 +46,8 @@ impl DownwardApi<'_> {
             "metadata.annotations" => Some(map_lines(&metadata.annotations)),
             "spec.nodeName" => spec.node_name.clone(),
             "spec.serviceAccountName" => spec.service_account_name.clone(),
-            "status.hostIP" | "status.hostIPs" => Some(self.host_ip.to_owned()),
+            "status.hostIP" => self.host_ips.first().map(IpAddr::to_string),
+            "status.hostIPs" => Some(self.host_ips.iter().map(IpAddr::to_string).collect::<Vec<_>>().join(",")),
             "status.podIP" => self.pod_ips.first().cloned(),
             "status.podIPs" => Some(self.pod_ips.join(",")),
             _ => return Err(format!("unsupported fieldPath: {path}")),
@@ -118,7 +119,7 @@ mod tests {
         .unwrap();
         let capacity = Capacity { cpu_millis: 4000, memory_bytes: 8 << 30, ephemeral_storage_bytes: 1 };
         let ips = ["10.0.0.7".to_owned(), "fd00::7".to_owned()];
-        test(DownwardApi { pod: &pod, capacity, host_ip: "192.0.2.1", pod_ips: &ips }, &pod);
+        test(DownwardApi { pod: &pod, capacity, host_ips: &[[192, 0, 2, 1].into()], pod_ips: &ips }, &pod);
     }
 
     #[test]

@@ -159,7 +159,7 @@ mod tests {
         referenced.secrets.insert("s".to_owned(), content(&[("password", "x")]));
         let capacity = Capacity { cpu_millis: 1000, memory_bytes: 1, ephemeral_storage_bytes: 1 };
         let ips = ["10.0.0.7".to_owned()];
-        let downward = DownwardApi { pod: &pod, capacity, host_ip: "192.0.2.1", pod_ips: &ips };
+        let downward = DownwardApi { pod: &pod, capacity, host_ips: &[[192, 0, 2, 1].into()], pod_ips: &ips };
         let services = services.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         environment(&pod.spec.as_ref().unwrap().containers[0], downward, &referenced, &services)
     }

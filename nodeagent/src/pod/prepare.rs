@@ -13,6 +13,7 @@ use trireme_containers::{
     resolv_conf::read_resolv_conf,
     runtime::{ContainerConfig, Image, Mount, MountPropagation, PortMapping, RuntimeKind, SandboxConfig, SeccompProfile, hollow},
 };
+use trireme_controlloop::EventKind;
 
 use crate::{
     context::AgentContext,
@@ -87,7 +88,12 @@ fn pod_hostname(agent: &AgentContext, pod: &Pod) -> String {
 /// The pod's `/etc/resolv.conf`.
 pub fn pod_dns(agent: &AgentContext, pod: &Pod) -> PodDns {
     let node = match agent.runtime.kind() {
-        RuntimeKind::Real => read_resolv_conf(&agent.config.resolv_conf).unwrap_or_default(),
+        RuntimeKind::Real => read_resolv_conf(&agent.config.resolv_conf).unwrap_or_else(|error| {
+            // The kubelet's event. The pod still knows the names of the cluster.
+            let message = format!("cannot read {}: {error}", agent.config.resolv_conf.display());
+            agent.recorder.node(&agent.config.name, EventKind::Warning, "CheckLimitsForResolvConf", message);
+            String::new()
+        }),
         RuntimeKind::Simulated => String::new(),
     };
     let cluster_dns = agent.services.as_ref().map(Services::dns_addresses).unwrap_or_default();
@@ -106,7 +112,7 @@ fn port_mapping(port: &ContainerPort) -> Option<PortMapping> {
 /// The pod's addresses as text. A pod on the node's network has the node's address.
 pub fn addresses(agent: &AgentContext, pod: &Pod, observed: &ObservedPod) -> Vec<String> {
     if model::host_network(pod) {
-        return vec![agent.config.node_ip.to_string()];
+        return agent.facts.node_ips.iter().map(ToString::to_string).collect();
     }
     observed.ready_sandbox().map(|sandbox| sandbox.addresses.iter().map(ToString::to_string).collect()).unwrap_or_default()
 }
@@ -126,11 +132,10 @@ pub async fn volumes(
     let (agent, pod, referenced) = (Arc::clone(agent), Arc::clone(pod), Arc::clone(referenced));
     let work = move || {
         let spec = model::spec(&pod);
-        let host_ip = agent.config.node_ip.to_string();
         let setup = VolumeSetup {
             data_dir: &data_dir,
             uid: pod.metadata.uid.as_deref().unwrap_or_default(),
-            downward: DownwardApi { pod: &pod, capacity: agent.capacity, host_ip: &host_ip, pod_ips: &pod_ips },
+            downward: DownwardApi { pod: &pod, capacity: agent.capacity, host_ips: &agent.facts.node_ips, pod_ips: &pod_ips },
             referenced: &referenced,
             fs_group: spec.security_context.as_ref().and_then(|context| context.fs_group),
             runtime_kind: agent.runtime.kind(),
@@ -164,8 +169,7 @@ pub struct ContainerInputs<'a> {
 pub fn container_config(agent: &AgentContext, from: &ContainerInputs<'_>) -> Result<ContainerConfig, String> {
     let ContainerInputs { pod, slot, attempt, referenced, pod_ips, .. } = *from;
     let container = &*slot.container;
-    let host_ip = agent.config.node_ip.to_string();
-    let downward = DownwardApi { pod, capacity: agent.capacity, host_ip: &host_ip, pod_ips };
+    let downward = DownwardApi { pod, capacity: agent.capacity, host_ips: &agent.facts.node_ips, pod_ips };
     let environment = environment(container, downward, referenced, from.services)?;
     let variables: BTreeMap<&str, &str> = environment.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let expand_all = |words: &Option<Vec<String>>| -> Vec<String> {

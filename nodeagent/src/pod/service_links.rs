@@ -53,7 +53,9 @@ impl Services {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let links =
             if model::spec(pod).enable_service_links.unwrap_or(true) { ServiceLinks::Enabled } else { ServiceLinks::Disabled };
-        Ok(variables(&self.0.list_in(namespace), namespace, links))
+        let mut services = self.0.list_in(namespace);
+        services.extend(self.0.get(&ObjectKey::new(API_SERVICE.0, API_SERVICE.1)));
+        Ok(variables(&services, namespace, links))
     }
 }
 

@@ -22,7 +22,7 @@ use crate::pod::{
 /// The facts about the node in a pod's status.
 #[derive(Clone, Debug)]
 pub struct NodeFacts {
-    pub node_ip: IpAddr,
+    pub node_ips: Vec<IpAddr>,
     /// The scheme of container ids: `trireme`, `containerd`, …
     pub runtime_name: String,
 }
@@ -44,8 +44,8 @@ pub fn generate(view: PodView<'_>, node: &NodeFacts, previous: Option<&PodStatus
         container_statuses: Some(regular),
         ephemeral_container_statuses: (!ephemeral.is_empty()).then_some(ephemeral),
         init_container_statuses: (!init.is_empty()).then_some(init),
-        host_ip: Some(node.node_ip.to_string()),
-        host_ips: Some(vec![HostIP { ip: node.node_ip.to_string() }]),
+        host_ip: node.node_ips.first().map(IpAddr::to_string),
+        host_ips: Some(node.node_ips.iter().map(|ip| HostIP { ip: ip.to_string() }).collect()),
         pod_ip: addresses.first().map(ToString::to_string),
         pod_ips: (!addresses.is_empty()).then(|| addresses.iter().map(|ip| PodIP { ip: ip.to_string() }).collect()),
         message: failure.map(|failure| failure.message.clone()).or_else(|| api?.message.clone()),
@@ -67,7 +67,7 @@ struct Generator<'a> {
 impl Generator<'_> {
     fn addresses(&self) -> Vec<IpAddr> {
         match self.view.observed.sandboxes.first() {
-            Some(_) if host_network(self.view.pod) => vec![self.node.node_ip],
+            Some(_) if host_network(self.view.pod) => self.node.node_ips.clone(),
             Some(sandbox) if !sandbox.addresses.is_empty() => sandbox.addresses.clone(),
             // A stopped sandbox has no address, but the status continues to show the last one.
             _ => {

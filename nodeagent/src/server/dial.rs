@@ -10,9 +10,9 @@ use axum::{
     response::Response,
 };
 use http::StatusCode;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, PodIP};
 use tokio::time::timeout;
-use trireme_containers::runtime::SandboxState;
+use trireme_containers::runtime::{PodIdentity, RuntimeError, SandboxState};
 use trireme_transport::{
     splice::splice,
     streams::upgrade::{Refusal, asks_for, refuse, switching_protocols, upgraded},
@@ -49,16 +49,10 @@ pub(super) async fn dial(
 }
 
 async fn connect(agent: &AgentContext, address: IpAddr, port: u16) -> Result<TcpConnection, String> {
-    let is_own = if address == agent.config.node_ip {
+    let is_own = if agent.facts.node_ips.contains(&address) {
         agent.pods.read().values().any(|pod| is_declared_on_host(pod, port))
     } else {
-        let sandboxes = agent.runtime.list_sandboxes().await.map_err(|error| error.to_string())?;
-        let pods = agent.pods.read();
-        // Some runtimes report the node's addresses for pods on its network.
-        let has_own_network = |uid: &str| pods.get(uid).is_some_and(|pod| !model::host_network(pod));
-        sandboxes.iter().any(|sandbox| {
-            sandbox.state == SandboxState::Ready && sandbox.addresses.contains(&address) && has_own_network(&sandbox.pod.uid)
-        })
+        belongs_to_pod(agent, address).await.map_err(|error| error.to_string())?
     };
     if !is_own {
         return Err(format!("{address}:{port} does not belong to a pod of this node"));
@@ -67,6 +61,31 @@ async fn connect(agent: &AgentContext, address: IpAddr, port: u16) -> Result<Tcp
     connected
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
         .map_err(|error| format!("failed to connect to {address}:{port}: {error}"))
+}
+
+/// Whether the runtime gave the address to a running pod. It takes long to ask it for all pods, so their status tells for which to ask.
+async fn belongs_to_pod(agent: &AgentContext, address: IpAddr) -> Result<bool, RuntimeError> {
+    // Some runtimes report the node's addresses for pods on its network.
+    let pods_with = |is_wanted: &dyn Fn(&[PodIP]) -> bool| -> Vec<PodIdentity> {
+        let has_it = |pod: &Pod| is_wanted(pod.status.as_ref().and_then(|status| status.pod_ips.as_deref()).unwrap_or_default());
+        agent
+            .pods
+            .read()
+            .values()
+            .filter(|pod| !model::host_network(pod) && has_it(pod))
+            .map(|pod| model::identity(pod))
+            .collect()
+    };
+    let mut pods = pods_with(&|addresses| addresses.iter().any(|own| own.ip.parse() == Ok(address)));
+    // The masters may know a new pod's address before this agent sees it in the status.
+    pods.extend(pods_with(&<[PodIP]>::is_empty));
+    for pod in &pods {
+        let (sandboxes, _) = agent.runtime.pod_state(pod).await?;
+        if sandboxes.iter().any(|sandbox| sandbox.state == SandboxState::Ready && sandbox.addresses.contains(&address)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Whether a pod on the node's network says that it uses this port. All other ports of the node belong to the node's own

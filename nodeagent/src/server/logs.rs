@@ -1,6 +1,6 @@
 //! The logs of containers.
 
-use std::sync::Arc;
+use std::{io, sync::Arc, task::Poll};
 
 use axum::{
     Extension,
@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bytes::Bytes;
-use futures::StreamExt;
+use futures::{StreamExt, stream};
 use http::{StatusCode, header};
 use k8s_openapi::api::core::v1::Pod;
 use tokio::sync::mpsc;
@@ -66,10 +66,18 @@ async fn open_logs(
     let slot = streams.for_user()?;
     let (sink, source) = mpsc::channel::<Bytes>(16);
     let path = instance.log_path.display().to_string();
-    slot.spawn(path, async move {
-        reader::read(&instance.log_path, &options, || has_ended(&agent, &identity, &instance.id), sink).await
+    let shutdown = slot.shutdown.clone();
+    // An error breaks the response off, so that the client does not take the log for complete.
+    let is_cut_off = shutdown.clone();
+    let end = stream::poll_fn(move |_| {
+        let error = is_cut_off.is_cancelled().then(|| Err(io::Error::other("the node agent stops")));
+        Poll::Ready(error)
     });
-    Ok(Body::from_stream(ReceiverStream::new(source).map(Ok::<_, std::convert::Infallible>)))
+    slot.spawn(path, async move {
+        let reading = reader::read(&instance.log_path, &options, || has_ended(&agent, &identity, &instance.id), sink);
+        shutdown.run_until_cancelled(reading).await.unwrap_or(Ok(()))
+    });
+    Ok(Body::from_stream(ReceiverStream::new(source).map(Ok).chain(end)))
 }
 
 async fn has_ended(agent: &AgentContext, pod: &PodIdentity, id: &str) -> bool {

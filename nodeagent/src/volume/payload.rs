@@ -170,7 +170,7 @@ mod tests {
             .tokens
             .insert(TokenKey { audience: None, seconds: 3600 }, Token { text: "jwt".to_owned(), renew_at: jiff::Timestamp::MAX });
         let capacity = Capacity { cpu_millis: 1000, memory_bytes: 1, ephemeral_storage_bytes: 1 };
-        let downward = DownwardApi { pod: &pod, capacity, host_ip: "192.0.2.1", pod_ips: &[] };
+        let downward = DownwardApi { pod: &pod, capacity, host_ips: &[[192, 0, 2, 1].into()], pod_ips: &[] };
         let mut volume = volume;
         volume["name"] = json!("v");
         let volume: Volume = serde_json::from_value(volume).unwrap();

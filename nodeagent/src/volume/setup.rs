@@ -191,7 +191,7 @@ mod tests {
         let setup = VolumeSetup {
             data_dir: folder.path(),
             uid: "u",
-            downward: DownwardApi { pod: &pod, capacity: CAPACITY, host_ip: "", pod_ips: &[] },
+            downward: DownwardApi { pod: &pod, capacity: CAPACITY, host_ips: &[], pod_ips: &[] },
             referenced: &referenced,
             fs_group: None,
             runtime_kind: RuntimeKind::Simulated,
@@ -229,7 +229,7 @@ mod tests {
         let setup = VolumeSetup {
             data_dir: &data_dir,
             uid: "u",
-            downward: DownwardApi { pod: &pod, capacity: CAPACITY, host_ip: "", pod_ips: &[] },
+            downward: DownwardApi { pod: &pod, capacity: CAPACITY, host_ips: &[], pod_ips: &[] },
             referenced: &ReferencedData::default(),
             fs_group: Some(2000),
             runtime_kind: RuntimeKind::Real,

@@ -35,6 +35,7 @@ impl Cluster {
     fn start_with(api: FakeApi, runtime: HollowRuntime) -> Self {
         let shutdown = CancellationToken::new();
         let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
+        config.second_node_ip = "fd00::1".parse().ok();
         config.zone = "zone-a".to_owned();
         let run =
             trireme_nodeagent::run(api.client(), config, Arc::new(runtime.clone()), Arc::new(SystemClock), shutdown.clone());
@@ -78,6 +79,7 @@ async fn the_node_registers_and_renews_its_lease() {
     let node = cluster.api.until_at("/api/v1/nodes/n1", "ready", |node| condition(node, "Ready") == "True").await;
     assert_eq!(node["metadata"]["labels"]["topology.kubernetes.io/zone"], "zone-a");
     assert_eq!(node["status"]["addresses"][0], json!({ "type": "InternalIP", "address": "192.0.2.1" }));
+    assert_eq!(node["status"]["addresses"][1], json!({ "type": "InternalIP", "address": "fd00::1" }));
     assert_eq!(node["status"]["allocatable"]["pods"], "110");
     assert!(node["status"]["nodeInfo"]["containerRuntimeVersion"].as_str().unwrap().starts_with("hollow://"));
     let lease = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/n1";
@@ -93,6 +95,7 @@ async fn a_pod_runs_and_is_deleted_gracefully() {
     cluster.api.put_at(POD, pod(json!({})));
     let pod = cluster.api.until_at(POD, "running", running).await;
     let status = &pod["status"];
+    assert_eq!(status["hostIPs"], json!([{ "ip": "192.0.2.1" }, { "ip": "fd00::1" }]));
     assert_eq!(status["hostIP"], "192.0.2.1");
     assert!(status["podIP"].as_str().unwrap().starts_with("10.88."));
     assert_eq!(status["qosClass"], "BestEffort");

@@ -1,9 +1,12 @@
 //! Tests what the agent adds to the protocols of kubectl: who may use them, for which containers, and the kubelet's errors.
 
+use std::time::Duration;
+
 use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
+    time::timeout,
 };
 use trireme_controlloop::testing::FakeApi;
 use trireme_transport::identity::NODE_CLIENTS;
@@ -29,6 +32,11 @@ async fn start() -> AgentOnDisk {
 #[tokio::test]
 async fn commands_and_ports_are_served_with_the_kubelets_errors() {
     let node = start().await;
+    // A status in the API opens no way to an address that the runtime has not given to the pod.
+    let mut ended = pod(json!({}));
+    ended["metadata"]["name"] = json!("ended");
+    ended["status"] = json!({ "phase": "Succeeded", "podIP": "127.0.0.1", "podIPs": [{ "ip": "127.0.0.1" }] });
+    node.cluster.api.put_at("/api/v1/namespaces/default/pods/ended", ended);
     let cases = [
         ("/exec/default/web/c?command=x&output=1", WEBSOCKET, "101", r#""status":"Success""#),
         ("/attach/default/web/c?output=1", WEBSOCKET, "101", r#""status":"Success""#),
@@ -80,8 +88,16 @@ async fn an_agent_that_stops_ends_its_connections() {
     while !answer.ends_with(b"\r\n\r\n") {
         answer.push(forwarding.read_u8().await.unwrap());
     }
+    let mut log = node.open(NODE_CLIENTS, "/containerLogs/default/web/c?follow=true", PLAIN).await;
+    let mut text = Vec::new();
+    while !text.ends_with(b"has started\n\r\n") {
+        text.push(log.read_u8().await.unwrap());
+    }
     node.cluster.shutdown.cancel();
     let mut last = Vec::new();
+    // An agent that stops closes the connections that are still open after a second.
+    let _ = timeout(Duration::from_millis(500), log.read_to_end(&mut last)).await.expect("the log ends at once");
+    assert!(last.is_empty(), "the log is incomplete, so it has no last chunk: {last:?}");
     forwarding.read_to_end(&mut last).await.unwrap();
     assert_eq!(last[..4], [0x80, 3, 0, 7], "the client is told that the connection ends (GOAWAY)");
     assert_eq!(accepted.unwrap().0.read(&mut [0]).await.unwrap(), 0, "the pod's connection is closed");
