@@ -3,11 +3,14 @@
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
+/// Where containerd listens by default.
+pub const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
+
 /// What runs containers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RuntimeChoice {
-    /// `cri` if a runtime's socket answers, else `embedded` when root, else `hollow`.
+    /// The first that the node can use: `cri`, `embedded` or `hollow`.
     Auto,
     /// Real containers by Trireme itself; needs root.
     Embedded,

@@ -16,7 +16,7 @@ pub fn read_resolv_conf(path: &Path) -> io::Result<String> {
 
 fn read_first_usable(path: &Path, others: &[&Path]) -> io::Result<String> {
     let text = fs::read_to_string(path)?;
-    let is_usable = |text: &String| name_servers(text).any(|server| !server.is_loopback());
+    let is_usable = |text: &String| name_servers(text).any(|(server, _)| !server.is_loopback());
     if is_usable(&text) || name_servers(&text).next().is_none() {
         return Ok(text);
     }
@@ -24,11 +24,14 @@ fn read_first_usable(path: &Path, others: &[&Path]) -> io::Result<String> {
     Ok(others.find(is_usable).unwrap_or(text))
 }
 
-fn name_servers(text: &str) -> impl Iterator<Item = IpAddr> {
+/// The addresses of the servers in a resolv.conf(5), in its order. Link-local addresses have an interface, such as `fe80::1%eth0`.
+pub fn name_servers(text: &str) -> impl Iterator<Item = (IpAddr, Option<&str>)> {
     let words = text.lines().map(str::split_whitespace);
     let servers = words.filter_map(|mut words| (words.next() == Some("nameserver")).then(|| words.next())?);
-    // A link-local address is followed by its interface.
-    servers.filter_map(|server| server.split('%').next()?.parse().ok())
+    servers.filter_map(|server| {
+        let mut parts = server.splitn(2, '%');
+        Some((parts.next()?.parse().ok()?, parts.next()))
+    })
 }
 
 #[cfg(test)]

@@ -1,72 +1,21 @@
 //! Tests the CRI runtime with a containerd that the test starts. Needs root and the packages containerd and busybox-static.
 
-use std::{
-    path::Path,
-    process::{Child, Command, Stdio},
-    time::Duration,
-};
+use std::time::Duration;
 
-use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
 };
 use trireme_containers::{
-    cri::{CriRuntime, Owner},
-    image::build::busybox_image,
+    cri::CriRuntime,
     runtime::{ContainerState, ContainerStatus, Runtime, RuntimeError, SandboxConfig, SandboxState, StreamOptions},
-    testing::{IMAGE, RuntimeFixture, busybox, container, require_root, words},
+    testing::{
+        IMAGE, RuntimeFixture, container,
+        containerd::{Containerd, owner},
+        words,
+    },
 };
 use trireme_transport::streams::{Reader, TerminalSize};
-
-const PAUSE_IMAGE: &str = "localhost/pause:test";
-
-/// A containerd in the folder of a test.
-struct Containerd {
-    process: Child,
-}
-
-impl Containerd {
-    fn start(folder: &Path) -> Containerd {
-        require_root();
-        let config = format!(
-            "version = 2\nroot = \"{0}/root\"\nstate = \"{0}/state\"\n[grpc]\naddress = \"{0}/containerd.sock\"\n\
-             [plugins.\"io.containerd.grpc.v1.cri\"]\nsandbox_image = \"{PAUSE_IMAGE}\"\nrestrict_oom_score_adj = true\n",
-            folder.display()
-        );
-        std::fs::write(folder.join("config.toml"), config).unwrap();
-        let log = std::fs::File::create(folder.join("containerd.log")).unwrap();
-        let process = Command::new("containerd")
-            .arg("--config")
-            .arg(folder.join("config.toml"))
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .expect("this test needs the package containerd (apt-get install containerd)");
-        Containerd { process }
-    }
-}
-
-impl Drop for Containerd {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-fn owner(node: &str) -> Owner {
-    Owner { cluster: "test".to_owned(), node: node.to_owned() }
-}
-
-async fn connect(socket: &Path, node: &str) -> CriRuntime {
-    for _ in 0..100 {
-        if let Ok(runtime) = CriRuntime::connect(socket, owner(node)).await {
-            return runtime;
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-    panic!("containerd does not answer at {}", socket.display())
-}
 
 async fn status(runtime: &CriRuntime, id: &str) -> ContainerStatus {
     runtime.list_containers().await.unwrap().into_iter().find(|status| status.id == id).expect("the container is listed")
@@ -137,18 +86,10 @@ async fn containerd_runs_a_pod() {
     let folder = fixture.folder.path();
     let socket = folder.join("containerd.sock");
     assert!(matches!(CriRuntime::connect(&socket, owner("node-1")).await, Err(RuntimeError::Unavailable(_))));
-    let _containerd = Containerd::start(folder);
-    let runtime = connect(&socket, "node-1").await;
+    let containerd = Containerd::start(folder, &socket, IMAGE).await;
+    let runtime = containerd.connect("node-1").await;
     assert_eq!(runtime.version().await.unwrap().name, "containerd");
 
-    let image = busybox_image(&busybox()).unwrap();
-    let pause = image.clone().config("Cmd", json!(["sleep", "100000"]));
-    for (image, name) in [(&image, IMAGE), (&pause, PAUSE_IMAGE)] {
-        let archive = folder.join("image.tar");
-        image.write_docker_archive(&archive, name).unwrap();
-        let loaded = runtime.load_image(&archive, name).await.unwrap();
-        assert!(loaded.references.iter().any(|reference| reference == name), "{loaded:?}");
-    }
     assert!(runtime.image("localhost/nothing:here").await.unwrap().is_none());
     let refused = runtime.pull_image("Not A Name", &[]).await;
     assert!(matches!(refused, Err(RuntimeError::Image { reason: "InvalidImageName", .. })), "{refused:?}");
@@ -166,7 +107,7 @@ async fn containerd_runs_a_pod() {
     let id = runtime.create_container(&sandbox, &config, &wanted).await.unwrap();
     assert_eq!(status(&runtime, &id).await.state, ContainerState::Created);
     runtime.start_container(&id).await.unwrap();
-    let neighbour = connect(&socket, "node-2").await;
+    let neighbour = containerd.connect("node-2").await;
     assert!(neighbour.list_sandboxes().await.unwrap().is_empty(), "another node on the socket does not see the pod");
     assert!(neighbour.list_containers().await.unwrap().is_empty());
     let output = runtime.run_command(&id, &words(&["sh", "-c", "echo $WHO; exit 3"]), Duration::from_secs(10)).await.unwrap();

@@ -146,6 +146,15 @@ fn master(layout: &Layout, spec: &ClusterSpec, master: &MasterSpec) -> MasterCom
     }
 }
 
+/// Only a single node on this machine's own network chooses its runtime: containerd's pods are in that network.
+fn node_runtime(spec: &ClusterSpec) -> RuntimeChoice {
+    match spec.runtime {
+        RuntimeChoice::Auto if spec.network != NetworkMode::Shared => RuntimeChoice::Embedded,
+        RuntimeChoice::Auto if spec.nodes.len() > 1 => RuntimeChoice::Hollow,
+        chosen => chosen,
+    }
+}
+
 fn node(layout: &Layout, spec: &ClusterSpec, node: &NodeSpec) -> NodeCommandLine {
     NodeCommandLine {
         name: node.name.clone(),
@@ -154,7 +163,7 @@ fn node(layout: &Layout, spec: &ClusterSpec, node: &NodeSpec) -> NodeCommandLine
         pki_dir: layout.process_pki(&node.name),
         masters: spec.masters_seen_by(&node.zone),
         address: SocketAddr::new(node.address, node.port),
-        runtime: spec.runtime,
+        runtime: node_runtime(spec),
         // Four heartbeats to a grace period, as with the defaults: one lost heartbeat must not make a node unready.
         heartbeat_seconds: spec.node_grace_seconds.map(|grace| (grace / 4).max(1)),
         disabled: spec.disabled.clone(),
@@ -173,5 +182,6 @@ pub fn process_arguments(layout: &Layout, spec: &ClusterSpec, name: &str) -> Res
     let found = spec.nodes.iter().find(|node| node.name == name);
     let found = found.with_context(|| format!("this cluster has no process `{name}`"))?;
     let shared: [OsString; 4] = ["--image-dir".into(), layout.images().into(), "--eviction-hard".into(), EVICTION_HARD.into()];
-    Ok(node(layout, spec, found).arguments()?.into_iter().chain(shared).collect())
+    let encryption = spec.encrypt_pods.then(|| "--encrypt-pods".into());
+    Ok(node(layout, spec, found).arguments()?.into_iter().chain(shared).chain(encryption).collect())
 }

@@ -2,7 +2,7 @@
 //!
 //! Without their own routes, connections to their addresses would leave the machine through its default gateway. So both ranges
 //! are unreachable at first. Each node's pods get a route as soon as the node has its pod range, and Services are reached through
-//! one of the ready nodes.
+//! one of the ready nodes. A range that this machine uses for something else has none of these routes, also if that use starts later.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
@@ -11,6 +11,7 @@ use futures::StreamExt;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Api, Client, runtime::watcher};
 use sha2::{Digest, Sha256};
+use tokio::time::{Instant, interval_at};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 use trireme_api::ip_cidr::IpCidr;
@@ -29,8 +30,8 @@ const SERVICES: Range = Range { addresses: IpCidr::SERVICES, purpose: "Services"
 const LOWEST_METRIC: u32 = 1 << 31;
 /// A wider route is a default route in disguise, as VPNs make them.
 const SHORTEST_PREFIX: u8 = 8;
-/// The pause before routes that could not be set are tried again.
-const ROUTE_RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// How often to check whether this machine uses a range itself, and to try routes again that could not be set.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Addresses that this machine reaches through the nodes, unless it uses them itself.
 #[derive(Clone, Copy, Debug)]
@@ -62,8 +63,19 @@ pub async fn ranges_in_use() -> Result<Vec<RangeInUse>> {
     Ok(in_use.collect())
 }
 
-async fn is_free(range: Range) -> Result<bool> {
-    Ok(ranges_in_use().await?.iter().all(|in_use| in_use.range != range.addresses))
+/// As [`ranges_in_use`]. Logs those that are not in `before`.
+async fn check_ranges(before: Vec<RangeInUse>) -> Vec<RangeInUse> {
+    let now = match ranges_in_use().await {
+        Ok(now) => now,
+        Err(error) => {
+            warn!("failed to check which addresses this machine uses; retrying: {error:#}");
+            return before;
+        }
+    };
+    for RangeInUse { range, purpose, user } in now.iter().filter(|in_use| !before.contains(in_use)) {
+        warn!(%range, user, "this machine uses the addresses of {purpose} itself; they can be reached only from inside the cluster");
+    }
+    now
 }
 
 /// What this machine uses the range for, given its routes and name servers.
@@ -95,9 +107,6 @@ fn metric(spec: &ClusterSpec) -> String {
 /// Makes connections from this machine to pods and Services fail at once where there is no better route.
 pub async fn refuse(spec: &ClusterSpec) -> Result<()> {
     let in_use = ranges_in_use().await?;
-    for RangeInUse { range, purpose, user } in &in_use {
-        warn!(%range, user, "this machine uses the addresses of {purpose} itself; they can be reached only from inside the cluster");
-    }
     for range in RANGES.iter().filter(|range| in_use.iter().all(|in_use| in_use.range != range.addresses)) {
         refuse_range(spec, range.addresses).await?;
     }
@@ -120,43 +129,34 @@ pub async fn refuse_in(namespace: &str) -> Result<()> {
     Ok(())
 }
 
-/// Removes the routes that [`refuse`] created. The routes to pods disappear with the bridge.
+/// Removes the cluster's routes.
 pub async fn remove(spec: &ClusterSpec) -> Result<()> {
-    let metric = metric(spec);
     // Without `ip`, there are no routes to remove.
-    let Ok(routes) = ip(&["-4", "route", "show", "type", "unreachable"]).await else { return Ok(()) };
-    for route in routes.lines().filter(|route| route.split_whitespace().any(|word| word == metric)) {
-        if let Some(range) = destination(route) {
-            ip(&["route", "delete", "unreachable", &range.to_string(), "metric", &metric]).await?;
-        }
-    }
-    Ok(())
+    let Ok(existing) = existing_routes(spec).await else { return Ok(()) };
+    delete(spec, &existing).await
 }
 
-/// What this machine reaches through the nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Routes {
-    /// The address of the node behind each pod range.
-    pods: BTreeMap<IpCidr, IpAddr>,
-    /// The node that forwards connections to Services.
-    services: Option<IpAddr>,
-}
+/// Where connections from this machine to each range go: to the node with this address, or nowhere.
+type Routes = BTreeMap<IpCidr, Option<IpAddr>>;
 
 /// Routes the pods of each node through the node's address, and Services through one node. Follows the nodes until `shutdown`.
 pub async fn follow_nodes(spec: Arc<ClusterSpec>, client: Client, shutdown: CancellationToken) {
-    if spec.network == NetworkMode::Shared {
+    if !nix::unistd::geteuid().is_root() {
         return;
     }
     let retry = Retry::new(&spec.cluster_id, 0);
     let mut updates = std::pin::pin!(follow(Api::<Node>::all(client), watcher::Config::default(), retry));
     let mut nodes: BTreeMap<String, Node> = BTreeMap::new();
     let mut is_listed = false;
+    let mut in_use = check_ranges(Vec::new()).await;
+    let mut next_check = interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
     let mut applied = None;
     let mut former = None;
     loop {
-        let wanted = Routes { pods: pod_routes(&spec, nodes.values()), services: service_node(&spec, nodes.values(), former) };
+        let services = service_node(&spec, nodes.values(), former);
+        let wanted = routes(pod_routes(&spec, nodes.values()), services, &in_use);
         if is_listed && applied.as_ref() != Some(&wanted) {
-            former = wanted.services;
+            former = services;
             match apply(&spec, &wanted).await {
                 Ok(()) => applied = Some(wanted),
                 Err(error) => {
@@ -172,14 +172,16 @@ pub async fn follow_nodes(spec: Arc<ClusterSpec>, client: Client, shutdown: Canc
                 Some(Update::Listed) => is_listed = true,
                 None => return,
             },
-            () = tokio::time::sleep(ROUTE_RETRY_PAUSE), if is_listed && applied.is_none() => {}
+            _ = next_check.tick() => in_use = check_ranges(in_use).await,
             () = shutdown.cancelled() => return,
         }
     }
 }
 
+/// The address at which this machine reaches a node, if the node has one of its own.
 fn address_of(spec: &ClusterSpec, node: &Node) -> Option<IpAddr> {
-    Some(spec.nodes.iter().find(|own| Some(&own.name) == node.metadata.name.as_ref())?.address)
+    let found = spec.nodes.iter().find(|own| Some(&own.name) == node.metadata.name.as_ref())?;
+    (spec.network != NetworkMode::Shared).then_some(found.address)
 }
 
 /// The address of the node behind each pod range. Ignores a Node whose range contains other addresses than those of pods.
@@ -205,31 +207,41 @@ fn service_node<'a>(spec: &ClusterSpec, nodes: impl Iterator<Item = &'a Node>, f
     former.filter(|former| ready.contains(former)).or_else(|| ready.first().copied())
 }
 
+/// The cluster's routes, except to ranges that this machine uses itself.
+fn routes(pods: BTreeMap<IpCidr, IpAddr>, services: Option<IpAddr>, in_use: &[RangeInUse]) -> Routes {
+    let unused = [(PODS.addresses, None), (SERVICES.addresses, services)];
+    let routes = unused.into_iter().chain(pods.into_iter().map(|(range, node)| (range, Some(node))));
+    routes.filter(|(range, _)| !in_use.iter().any(|in_use| in_use.range.contains_range(*range))).collect()
+}
+
+/// Makes `wanted` the only routes of the cluster.
 async fn apply(spec: &ClusterSpec, wanted: &Routes) -> Result<()> {
-    let pods = if is_free(PODS).await? { wanted.pods.clone() } else { BTreeMap::new() };
-    set_pod_routes(spec, &pods).await?;
-    if !is_free(SERVICES).await? {
-        return Ok(());
+    let mut stale = existing_routes(spec).await?;
+    stale.retain(|range| !wanted.contains_key(range));
+    delete(spec, &stale).await?;
+    for (range, node) in wanted {
+        let Some(node) = node else {
+            refuse_range(spec, *range).await?;
+            continue;
+        };
+        // This also replaces a route that makes the range unreachable, because it has the same metric.
+        let (range, node) = (range.to_string(), node.to_string());
+        ip(&["route", "replace", &range, "via", &node, "dev", &spec.bridge_name(), "metric", &metric(spec)]).await?;
     }
-    let Some(node) = wanted.services else { return refuse_range(spec, SERVICES.addresses).await };
-    // This replaces the route that makes the range unreachable, because it has the same metric.
-    let (range, node) = (SERVICES.addresses.to_string(), node.to_string());
-    ip(&["route", "replace", &range, "via", &node, "dev", &spec.bridge_name(), "metric", &metric(spec)]).await?;
     Ok(())
 }
 
-/// Makes `wanted` the only routes to pods over the cluster's bridge.
-async fn set_pod_routes(spec: &ClusterSpec, wanted: &BTreeMap<IpCidr, IpAddr>) -> Result<()> {
-    let (bridge, metric) = (spec.bridge_name(), metric(spec));
-    let routes = ip(&["-4", "route", "show", "dev", &bridge]).await?;
-    let with_gateway = routes.lines().filter(|route| route.split_whitespace().any(|word| word == "via"));
-    let to_pods = with_gateway.filter_map(destination).filter(|range| *range != IpCidr::SERVICES);
-    for stale in to_pods.filter(|range| !wanted.contains_key(range)) {
-        ip(&["route", "delete", &stale.to_string(), "dev", &bridge, "metric", &metric]).await?;
-    }
-    for (range, address) in wanted {
-        let (range, address) = (range.to_string(), address.to_string());
-        ip(&["route", "replace", &range, "via", &address, "dev", &bridge, "metric", &metric]).await?;
+/// The ranges to which the cluster has routes.
+async fn existing_routes(spec: &ClusterSpec) -> Result<Vec<IpCidr>> {
+    let metric = metric(spec);
+    let routes = ip(&["-4", "route", "show"]).await?;
+    let own = routes.lines().filter(|route| route.split_whitespace().any(|word| word == metric));
+    Ok(own.filter_map(destination).collect())
+}
+
+async fn delete(spec: &ClusterSpec, ranges: &[IpCidr]) -> Result<()> {
+    for range in ranges {
+        ip(&["route", "delete", &range.to_string(), "metric", &metric(spec)]).await?;
     }
     Ok(())
 }
@@ -267,6 +279,7 @@ mod tests {
             node_grace_seconds: None,
             certificate_lifetime: None,
             disabled: Vec::new(),
+            encrypt_pods: false,
         };
         ClusterSpec::new(&options, "0123456789".into(), 7)
     }
@@ -332,6 +345,21 @@ mod tests {
         ] {
             assert_eq!(user(range, route, name_servers).is_some(), in_use, "{} {route}", range.purpose);
         }
+    }
+
+    #[test]
+    fn ranges_in_use_have_no_routes() {
+        let node: IpAddr = "100.64.7.2".parse().unwrap();
+        let pods = BTreeMap::from([("10.244.1.0/24".parse().unwrap(), node)]);
+        let vpn = |range: &Range| RangeInUse { range: range.addresses, purpose: range.purpose, user: "a VPN".into() };
+        let ranges = |in_use: &[Range]| -> Vec<String> {
+            let in_use: Vec<RangeInUse> = in_use.iter().map(vpn).collect();
+            routes(pods.clone(), Some(node), &in_use).keys().map(ToString::to_string).collect()
+        };
+        assert_eq!(ranges(&[]), ["10.96.0.0/12", "10.244.0.0/16", "10.244.1.0/24"]);
+        assert_eq!(ranges(&[PODS]), ["10.96.0.0/12"]);
+        assert_eq!(ranges(&[SERVICES]), ["10.244.0.0/16", "10.244.1.0/24"]);
+        assert_eq!(ranges(&RANGES), [""; 0]);
     }
 
     #[test]

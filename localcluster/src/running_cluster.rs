@@ -131,6 +131,7 @@ mod tests {
             node_grace_seconds: None,
             certificate_lifetime: None,
             disabled: Vec::new(),
+            encrypt_pods: false,
         };
         let mut spec = ClusterSpec::new(&options, "0123456789".into(), 0);
         let layout = Layout::at("/folder");

@@ -36,6 +36,9 @@ pub struct ClusterSpec {
     /// The built-in parts that do not run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disabled: Vec<String>,
+    /// Whether the traffic of pods between nodes is encrypted.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub encrypt_pods: bool,
     pub masters: Vec<MasterSpec>,
     pub nodes: Vec<NodeSpec>,
 }
@@ -87,6 +90,7 @@ pub struct ClusterOptions {
     pub node_grace_seconds: Option<u64>,
     pub certificate_lifetime: Option<Lifetime>,
     pub disabled: Vec<String>,
+    pub encrypt_pods: bool,
 }
 
 /// The length of the prefix of the cluster's id that distinguishes the clusters of one machine.
@@ -130,6 +134,7 @@ impl ClusterSpec {
             node_grace_seconds: options.node_grace_seconds,
             certificate_lifetime: options.certificate_lifetime,
             disabled: options.disabled.clone(),
+            encrypt_pods: options.encrypt_pods,
             masters: masters.collect(),
             nodes: nodes.collect(),
         }
@@ -347,6 +352,7 @@ mod tests {
             node_grace_seconds: Some(8),
             certificate_lifetime: None,
             disabled: Vec::new(),
+            encrypt_pods: false,
         }
     }
 

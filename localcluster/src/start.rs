@@ -23,7 +23,7 @@ pub struct UpArgs {
     /// How many masters: 1, 3 or 5 (an even number only adds what can fail) [default: 3].
     #[arg(long, value_name = "COUNT")]
     pub masters: Option<usize>,
-    /// How many nodes [default: 3].
+    /// How many nodes [default: 3, or 1 with `--runtime cri`].
     #[arg(long, value_name = "COUNT")]
     pub nodes: Option<usize>,
     /// The availability zones; masters and nodes are spread evenly over them [default: zone-a,zone-b,zone-c].
@@ -35,15 +35,20 @@ pub struct UpArgs {
     /// The balancer's port; the masters have the ports after it [default: 6443].
     #[arg(long, value_name = "PORT")]
     pub port_base: Option<u16>,
-    /// Which processes get their own network namespace; all but `none` need root [default: nodes for root, else none].
+    /// Which processes get their own network namespace; all but `none` need root [default: nodes, or none without root or
+    /// with `--runtime cri`].
     #[arg(long, value_enum)]
     pub netns: Option<NetnsChoice>,
     /// How long a node may be silent before it counts as not ready, in seconds [default: 40].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(4..=MAX_DURATION_SECONDS))]
     pub node_grace_seconds: Option<u64>,
-    /// Built-in parts that another program replaces, separated by commas: `scheduler`, or controllers by name.
+    /// Built-in parts that another program replaces, separated by commas: `scheduler`, `services`, `load-balancers`, `dns`, or
+    /// controllers by name.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     pub disable: Option<Vec<String>>,
+    /// Encrypt the traffic of pods between nodes, with WireGuard.
+    #[arg(long)]
+    pub encrypt_pods: bool,
     #[command(flatten)]
     pub certificates: LifetimeArgs,
     /// Return when the cluster is ready, and leave it running.
@@ -88,16 +93,18 @@ pub async fn open_cluster(layout: &Layout, args: &UpArgs, options: &ClusterOptio
 /// The options that the flags give a new cluster.
 pub fn options(args: &UpArgs) -> Result<ClusterOptions> {
     let root = nix::unistd::geteuid().is_root();
+    let is_cri = args.runtime == Some(RuntimeChoice::Cri);
     let options = ClusterOptions {
         masters: args.masters.unwrap_or(3),
-        nodes: args.nodes.unwrap_or(3),
+        nodes: args.nodes.unwrap_or(if is_cri { 1 } else { 3 }),
         zones: args.zones.clone().unwrap_or_else(|| ["zone-a", "zone-b", "zone-c"].map(str::to_owned).to_vec()),
         runtime: args.runtime.unwrap_or(RuntimeChoice::Auto),
         port_base: args.port_base.unwrap_or(6443),
-        network: args.netns.map_or(if root { NetworkMode::Nodes } else { NetworkMode::Shared }, NetnsChoice::mode),
+        network: args.netns.map_or(if root && !is_cri { NetworkMode::Nodes } else { NetworkMode::Shared }, NetnsChoice::mode),
         node_grace_seconds: args.node_grace_seconds,
         certificate_lifetime: args.certificates.lifetime(),
         disabled: args.disable.clone().unwrap_or_default(),
+        encrypt_pods: args.encrypt_pods,
     };
     ensure!((1..=MAX_MASTERS).contains(&options.masters), "--masters must be between 1 and {MAX_MASTERS}");
     ensure!(options.nodes <= MAX_NODES, "--nodes must be at most {MAX_NODES}");
@@ -112,10 +119,32 @@ pub fn options(args: &UpArgs) -> Result<ClusterOptions> {
     }
     ensure!(root || options.network == NetworkMode::Shared, "network namespaces need root; run as root or with --netns none");
     ensure!(
+        !options.encrypt_pods || options.network != NetworkMode::Shared,
+        "--encrypt-pods needs nodes with their own network namespaces; run as root and without --netns none"
+    );
+    ensure!(
         root || options.runtime != RuntimeChoice::Embedded,
         "the embedded runtime needs root; run as root or with --runtime hollow"
     );
+    check_runtime(&options)?;
     Ok(options)
+}
+
+/// A node with real containers owns the routes and rules of the network that its pods are connected to.
+fn check_runtime(options: &ClusterOptions) -> Result<()> {
+    let is_shared = options.network == NetworkMode::Shared;
+    match options.runtime {
+        RuntimeChoice::Cri => ensure!(
+            is_shared && options.nodes <= 1,
+            "containerd connects its pods to this machine's network, which has room for one node; leave out --nodes and --netns"
+        ),
+        RuntimeChoice::Embedded => ensure!(
+            !is_shared || options.nodes <= 1,
+            "nodes with real containers cannot share a network; use --netns nodes, --nodes 1 or --runtime hollow"
+        ),
+        RuntimeChoice::Auto | RuntimeChoice::Hollow => {}
+    }
+    Ok(())
 }
 
 /// Plans a new cluster with these flags. Creates nothing.
@@ -142,6 +171,7 @@ pub fn check_unchanged(layout: &Layout, spec: &ClusterSpec, args: &UpArgs) -> Re
         ("--port-base", args.port_base.is_some_and(|port| port != spec.port_base)),
         ("--node-grace-seconds", args.node_grace_seconds.is_some_and(|grace| Some(grace) != spec.node_grace_seconds)),
         ("--disable", args.disable.as_ref().is_some_and(|parts| *parts != spec.disabled)),
+        ("--encrypt-pods", args.encrypt_pods && !spec.encrypt_pods),
         ("--certificate-days", args.certificates.lifetime().is_some_and(|lifetime| Some(lifetime) != spec.certificate_lifetime)),
         ("--netns", args.netns.is_some_and(|netns| netns.mode() != spec.network)),
         ("--zones", args.zones.as_ref().is_some_and(|zones| zones_differ(spec, zones))),

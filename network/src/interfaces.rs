@@ -7,6 +7,7 @@ use rtnetlink::{
     Handle,
     packet_route::link::{LinkAttribute, LinkFlags, LinkMessage},
 };
+use sha2::{Digest, Sha256};
 use trireme_containers::network::NetworkError;
 
 use super::netlink::{errno_of, ignore, netlink};
@@ -50,6 +51,12 @@ fn named_interface(message: LinkMessage) -> Option<(String, Interface)> {
     Some((own_name?, found))
 }
 
+/// A name for the interface that belongs to `owner`: the prefix and 12 digits of a hash. Names have at most 15 bytes.
+pub fn unique_name(prefix: &str, owner: &str) -> String {
+    let hash = Sha256::digest(owner.as_bytes());
+    hash.iter().take(6).fold(prefix.to_owned(), |name, byte| format!("{name}{byte:02x}"))
+}
+
 /// Deletes the interface, and the other end if it is one of a pair.
 pub async fn delete(handle: &Handle, name: &str) -> Result<(), NetworkError> {
     let Some(interface) = find(handle, name).await? else { return Ok(()) };
@@ -64,4 +71,17 @@ pub fn set_parameter(name: &str, value: &str) -> Result<(), NetworkError> {
         return Ok(());
     }
     fs::write(&path, value).map_err(NetworkError::io(format!("cannot write {path}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interface_names_are_short_and_differ() {
+        let (one, other) = (unique_name("trv", "one"), unique_name("trv", "other"));
+        assert_ne!(one, other);
+        assert_eq!(one.len(), 15);
+        assert!(one.starts_with("trv"));
+    }
 }

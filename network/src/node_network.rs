@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeSet,
+    ffi::OsString,
     fs::{self, File},
     net::{IpAddr, Ipv4Addr},
     os::fd::AsRawFd,
@@ -13,7 +14,6 @@ use std::{
 
 use async_trait::async_trait;
 use rtnetlink::Handle;
-use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;
 use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::{
@@ -23,6 +23,7 @@ use trireme_containers::{
 
 use super::{
     allocator::AddressAllocator,
+    encryption::{self, Encryption},
     host_ports::HostPorts,
     interfaces::{self, set_parameter},
     netlink::Netlink,
@@ -30,6 +31,7 @@ use super::{
     packet_rules::{self, PacketRules},
     peer::Peer,
     pod_link::{self, VETH_PREFIX},
+    public_key::PublicKey,
     routes::{self, Route, Target},
     services::{Serving, end_stale_flows},
     topology::Topology,
@@ -50,17 +52,21 @@ pub struct NetworkConfig {
     pub state_dir: PathBuf,
     /// The node's address, which its own processes use to reach pods.
     pub node_address: IpAddr,
+    /// Encrypts the traffic of pods to nodes that do the same. This is the command that runs [`encryption::user_space::encrypt`]
+    /// where the kernel has no WireGuard; the interface's name is added.
+    pub encryption: Option<Vec<OsString>>,
 }
 
 impl NetworkConfig {
     pub fn new(state_dir: PathBuf, node_address: IpAddr) -> NetworkConfig {
-        NetworkConfig { state_dir, node_address }
+        NetworkConfig { state_dir, node_address, encryption: None }
     }
 }
 
 /// The built-in pod network of a node.
 pub struct NodeNetwork {
     config: NetworkConfig,
+    encryption: Option<Encryption>,
     state: Mutex<State>,
 }
 
@@ -75,6 +81,12 @@ struct State {
     has_warned_about_nft: bool,
 }
 
+/// The network configuration of this node's kernel, and how the node is connected.
+struct Kernel {
+    netlink: Netlink,
+    uplink: Uplink,
+}
+
 impl NodeNetwork {
     pub fn open(config: NetworkConfig) -> Result<NodeNetwork, NetworkError> {
         let state = State {
@@ -85,7 +97,24 @@ impl NodeNetwork {
             packet_rules: None,
             has_warned_about_nft: false,
         };
-        Ok(NodeNetwork { config, state: Mutex::new(state) })
+        let program = config.encryption.clone();
+        let encryption = program.map(|program| Encryption::open(&config.state_dir, config.node_address, program)).transpose()?;
+        Ok(NodeNetwork { config, encryption, state: Mutex::new(state) })
+    }
+
+    /// What other nodes need to encrypt packets for this one; `None` if it does not encrypt.
+    pub fn encryption_key(&self) -> Option<&PublicKey> {
+        self.encryption.as_ref().map(Encryption::public_key)
+    }
+
+    /// Removes the routes, rules and tunnels, which otherwise stay when the agent stops. The pods must have stopped.
+    pub async fn remove(&self) -> Result<(), NetworkError> {
+        let netlink = Netlink::open()?;
+        routes::apply(&netlink.handle, &BTreeSet::new()).await?;
+        tunnel::set_rules(&netlink.handle, &BTreeSet::new()).await?;
+        interfaces::delete(&netlink.handle, TUNNEL_INTERFACE).await?;
+        encryption::delete_interfaces(&netlink.handle, None).await?;
+        packet_rules::remove().await
     }
 
     /// Sets the ranges of the node's pods (`Node.spec.podCIDRs`). After this, the network is ready.
@@ -98,14 +127,24 @@ impl NodeNetwork {
             return Ok(());
         }
         let former = std::mem::replace(&mut state.ranges, ranges);
-        let mut configured = self.configure(&mut state).await;
-        if configured.is_ok() {
-            configured = state.host_ports.apply().await;
+        let configured = async {
+            let kernel = self.configure_node(&mut state).await?;
+            state.host_ports.apply().await?;
+            Ok(kernel)
+        };
+        match configured.await {
+            Err(error) => {
+                state.ranges = former;
+                return Err(error);
+            }
+            // The node is ready although it cannot reach another one, which may have reported a wrong address.
+            Ok(kernel) => {
+                if let Err(error) = self.configure_routes(&state, &kernel).await {
+                    tracing::warn!(%error, "failed to set the routes to other nodes; retrying later");
+                }
+            }
         }
-        if configured.is_err() {
-            state.ranges = former;
-        }
-        configured
+        Ok(())
     }
 
     /// Sets the other nodes, whose pods this node's pods can reach.
@@ -130,45 +169,63 @@ impl NodeNetwork {
         if state.ranges.is_empty() {
             return Ok(());
         }
+        let kernel = self.configure_node(state).await?;
+        self.configure_routes(state, &kernel).await
+    }
+
+    /// Sets what the node's own pods need.
+    async fn configure_node(&self, state: &mut State) -> Result<Kernel, NetworkError> {
         let netlink = Netlink::open()?;
         let uplink = Uplink::find(&netlink.handle, self.config.node_address).await?;
         forward_packets(&state.ranges)?;
         self.apply_packet_rules(state, &uplink).await?;
         interfaces::delete(&netlink.handle, FORMER_BRIDGE).await?;
-        let Some(peers) = &state.peers else { return Ok(()) };
+        Ok(Kernel { netlink, uplink })
+    }
 
-        let topology = Topology::new(&uplink, self.config.node_address, peers);
-        let tunnel = self.configure_tunnel(&netlink.handle, &topology, &uplink, &state.ranges).await?;
-        let mut wanted = topology.routes(&uplink, tunnel);
+    /// Sets the routes to all pods, once the other nodes are known.
+    async fn configure_routes(&self, state: &State, Kernel { netlink, uplink }: &Kernel) -> Result<(), NetworkError> {
+        let Some(peers) = &state.peers else { return Ok(()) };
+        let handle = &netlink.handle;
+        // The Node object of this machine's former name may still exist.
+        let is_other = |peer: &&Peer| !peer.addresses.iter().any(|address| uplink.addresses().any(|own| own == *address));
+        let (encrypted, plain): (Vec<&Peer>, Vec<&Peer>) = peers.iter().filter(is_other).partition(|peer| self.encrypts(peer));
+        let topology = Topology::new(uplink, self.config.node_address, &plain);
+        let tunnel = self.configure_tunnel(handle, &topology, uplink).await?;
+        let mut wanted = topology.routes(uplink, tunnel);
+        encryption::delete_interfaces(handle, self.encryption.as_ref()).await?;
+        if let Some(encryption) = &self.encryption {
+            wanted.extend(encryption.apply(handle, uplink, &encrypted).await?);
+        }
+        let has_tunnel = tunnel.is_some() || self.encryption.is_some();
+        let tunnelled = state.ranges.iter().copied().filter(|_| has_tunnel).collect();
+        tunnel::set_rules(handle, &tunnelled).await?;
         wanted.extend(state.ranges.iter().map(|range| Route::new(*range, Target::Nowhere, None)));
-        let interfaces = interfaces::list(&netlink.handle).await?;
+        let interfaces = interfaces::list(handle).await?;
         wanted.extend(state.allocator.owners().iter().filter_map(|(address, sandbox_id)| {
             let interface = interfaces.get(&interface_name(sandbox_id)).filter(|interface| interface.is_up)?;
-            Some(pod_route(*address, interface.index, &uplink))
+            Some(pod_route(*address, interface.index, uplink))
         }));
-        let changes = routes::apply(&netlink.handle, &wanted).await?;
+        let changes = routes::apply(handle, &wanted).await?;
         if changes > 0 {
             tracing::debug!(changes, "changed routes of the pod network");
         }
         Ok(())
     }
 
-    async fn configure_tunnel(
-        &self,
-        handle: &Handle,
-        topology: &Topology,
-        uplink: &Uplink,
-        ranges: &[IpCidr],
-    ) -> Result<Option<u32>, NetworkError> {
+    /// Whether packets between this node's pods and the other's are encrypted.
+    fn encrypts(&self, peer: &Peer) -> bool {
+        self.encryption.is_some() && peer.encryption_key.is_some()
+    }
+
+    async fn configure_tunnel(&self, handle: &Handle, topology: &Topology, uplink: &Uplink) -> Result<Option<u32>, NetworkError> {
         if !topology.needs_tunnel() {
-            tunnel::set_rules(handle, &BTreeSet::new()).await?;
             interfaces::delete(handle, TUNNEL_INTERFACE).await?;
             return Ok(None);
         }
         let node_address = self.config.node_address;
         let index = tunnel::ensure(handle, node_address, uplink.mtu - tunnel::overhead(node_address)).await?;
         tunnel::set_entries(handle, index, &topology.tunnel_entries()).await?;
-        tunnel::set_rules(handle, &ranges.iter().copied().collect()).await?;
         Ok(Some(index))
     }
 
@@ -183,6 +240,8 @@ impl NodeNetwork {
             own_addresses: [true, false].into_iter().filter_map(|is_ipv4| uplink.address(is_ipv4)).collect(),
             pod_ranges: peers().flat_map(|peer| &peer.pod_cidrs).copied().collect(),
             nodes: peers().flat_map(|peer| &peer.addresses).copied().collect(),
+            encrypted: peers().filter(|peer| self.encrypts(peer)).flat_map(|peer| &peer.pod_cidrs).copied().collect(),
+            is_ipv4: self.config.node_address.is_ipv4(),
         };
         let status = packet_rules::apply(&wanted, state.packet_rules.as_ref()).await?;
         if status == nft::Status::NotInstalled && !state.has_warned_about_nft {
@@ -209,6 +268,9 @@ impl NodeNetwork {
         let mut mtu = uplink.mtu;
         if let Some(tunnel) = interfaces::find(&netlink.handle, TUNNEL_INTERFACE).await? {
             mtu = mtu.min(tunnel.mtu);
+        }
+        if let Some(encryption) = &self.encryption {
+            mtu = mtu.min(encryption.mtu(&uplink));
         }
         pod_link::create(&netlink.handle, &name, file.as_raw_fd(), mtu).await?;
         self.configure_pod(&netlink.handle, &name, namespace, addresses).await?;
@@ -265,8 +327,10 @@ impl PodNetwork for NodeNetwork {
             Ok(addresses) => self.connect(attachment, namespace, &addresses).await.map(|()| addresses),
             Err(error) => Err(error),
         };
-        if connected.is_err() {
-            self.detach(attachment).await?;
+        if connected.is_err()
+            && let Err(error) = self.detach(attachment).await
+        {
+            tracing::warn!(pod = attachment.pod.name, %error, "failed to clean up after a pod that could not be connected");
         }
         connected
     }
@@ -352,21 +416,6 @@ fn forward_packets(ranges: &[IpCidr]) -> Result<(), NetworkError> {
     set_parameter("ipv6/conf/all/forwarding", "1")
 }
 
-/// Interface names have at most 15 bytes: the prefix and 12 digits of a hash.
 fn interface_name(sandbox_id: &str) -> String {
-    let hash = Sha256::digest(sandbox_id.as_bytes());
-    hash.iter().take(6).fold(VETH_PREFIX.to_owned(), |name, byte| format!("{name}{byte:02x}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn interface_names_are_short_and_differ() {
-        let (one, other) = (interface_name("one"), interface_name("other"));
-        assert_ne!(one, other);
-        assert_eq!(one.len(), 15);
-        assert!(one.starts_with(VETH_PREFIX));
-    }
+    interfaces::unique_name(VETH_PREFIX, sandbox_id)
 }

@@ -13,7 +13,10 @@ use tokio_util::sync::CancellationToken;
 use trireme_api::ip_cidr::IpCidr;
 use trireme_controlloop::{Change, Informer, ObjectKey};
 
-use super::{node_network::NodeNetwork, peer::Peer};
+use super::{node_network::NodeNetwork, peer::Peer, public_key::PublicKey};
+
+/// The annotation of a Node with its key, if it encrypts the traffic of pods.
+pub const ENCRYPTION_KEY: &str = "trireme.io/wireguard-key";
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// How often the network is compared with what it should be, in case another program has changed it.
@@ -73,7 +76,9 @@ fn peer(node: &Node) -> Option<Peer> {
     let mut addresses: Vec<IpAddr> = internal.filter(|address: &IpAddr| !address.is_loopback()).collect();
     addresses.sort_by_key(IpAddr::is_ipv6);
     addresses.dedup_by_key(|address| address.is_ipv6());
-    (!pod_cidrs.is_empty() && !addresses.is_empty()).then_some(Peer { pod_cidrs, addresses })
+    let annotation = node.metadata.annotations.as_ref().and_then(|annotations| annotations.get(ENCRYPTION_KEY));
+    let encryption_key = annotation.and_then(|key| PublicKey::parse(key));
+    (!pod_cidrs.is_empty() && !addresses.is_empty()).then_some(Peer { pod_cidrs, addresses, encryption_key })
 }
 
 #[cfg(test)]
@@ -103,6 +108,7 @@ mod tests {
             let expected = expected.map(|(ranges, addresses)| Peer {
                 pod_cidrs: ranges.iter().map(|range| range.parse().unwrap()).collect(),
                 addresses: addresses.iter().map(|address| address.parse().unwrap()).collect(),
+                encryption_key: None,
             });
             assert_eq!(peer(&serde_json::from_value(node.clone()).unwrap()), expected, "{node}");
         }

@@ -7,9 +7,11 @@ use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
 
 use super::{
+    encryption::{ENCRYPTED_PREFIX, ENCRYPTION_PORT},
     nft,
     pod_link::VETH_PREFIX,
-    tunnel::{TUNNEL_INTERFACE, TUNNEL_PORT},
+    ranges::without_nested,
+    tunnel::{NETWORK_ID, TUNNEL_INTERFACE, TUNNEL_PORT},
 };
 
 const TABLE: &str = "trireme-pods";
@@ -27,19 +29,27 @@ pub struct PacketRules {
     pub pod_ranges: BTreeSet<IpCidr>,
     /// The addresses of the other nodes.
     pub nodes: BTreeSet<IpAddr>,
+    /// The pods whose packets must be encrypted between nodes.
+    pub encrypted: BTreeSet<IpCidr>,
+    /// Whether the nodes reach each other over IPv4.
+    pub is_ipv4: bool,
 }
 
 impl PacketRules {
     /// The sets that change with the cluster: the name, the type of its elements, and the elements.
-    fn sets(&self) -> [(&'static str, &'static str, BTreeSet<String>); 4] {
-        let ranges = without_nested(&self.pod_ranges);
-        let ranges = |is_ipv4| ranges.iter().filter(|range| range.is_ipv4() == is_ipv4).map(ToString::to_string).collect();
+    fn sets(&self) -> [(&'static str, &'static str, BTreeSet<String>); 6] {
+        let ranges = |ranges, is_ipv4| {
+            let ranges = without_nested(ranges).into_iter().filter(|range| range.is_ipv4() == is_ipv4);
+            ranges.map(|range| range.to_string()).collect()
+        };
         let nodes = |is_ipv4| self.nodes.iter().filter(|node| node.is_ipv4() == is_ipv4).map(ToString::to_string).collect();
         [
-            ("ranges4", "ipv4_addr; flags interval", ranges(true)),
-            ("ranges6", "ipv6_addr; flags interval", ranges(false)),
+            ("ranges4", "ipv4_addr; flags interval", ranges(&self.pod_ranges, true)),
+            ("ranges6", "ipv6_addr; flags interval", ranges(&self.pod_ranges, false)),
             ("nodes4", "ipv4_addr", nodes(true)),
             ("nodes6", "ipv6_addr", nodes(false)),
+            ("encrypted4", "ipv4_addr; flags interval", ranges(&self.encrypted, true)),
+            ("encrypted6", "ipv6_addr; flags interval", ranges(&self.encrypted, false)),
         ]
     }
 }
@@ -63,9 +73,20 @@ pub async fn apply(wanted: &PacketRules, applied: Option<&PacketRules>) -> Resul
     }
 }
 
+/// Removes all rules.
+pub async fn remove() -> Result<(), NetworkError> {
+    nft::run(&deletion()).await.map(drop)
+}
+
+/// Works also if there are no rules.
+fn deletion() -> String {
+    format!("add table inet {TABLE}\ndelete table inet {TABLE}\nadd table ip {TABLE}\ndelete table ip {TABLE}\n")
+}
+
 /// The commands that change the sets from one state to the other. `None` if other parts of the rules differ.
 fn update(from: &PacketRules, to: &PacketRules) -> Option<String> {
-    if (&from.own_ranges, &from.own_addresses) != (&to.own_ranges, &to.own_addresses) {
+    let fixed = |rules: &PacketRules| (rules.own_ranges.clone(), rules.own_addresses.clone(), rules.is_ipv4);
+    if fixed(from) != fixed(to) {
         return None;
     }
     let mut script = String::new();
@@ -83,18 +104,6 @@ fn update(from: &PacketRules, to: &PacketRules) -> Option<String> {
 
 fn join(elements: BTreeSet<String>) -> String {
     elements.into_iter().collect::<Vec<_>>().join(", ")
-}
-
-/// Removes ranges that are part of another one, which nftables would refuse.
-fn without_nested(ranges: &BTreeSet<IpCidr>) -> BTreeSet<IpCidr> {
-    let mut kept: BTreeSet<IpCidr> = BTreeSet::new();
-    // In this order, a range comes directly after those that contain it and their other parts.
-    for range in ranges {
-        if !kept.last().is_some_and(|last| last.contains_range(*range)) {
-            kept.insert(*range);
-        }
-    }
-    kept
 }
 
 fn rules(wanted: &PacketRules) -> String {
@@ -120,17 +129,22 @@ fn rules(wanted: &PacketRules) -> String {
             .concat();
         let _ = writeln!(from_pods, "\t\t{family} saddr {range} {outside}masquerade fully-random");
     }
+    let deletion = deletion();
+    let from_nodes = if wanted.is_ipv4 { "ip saddr @nodes4" } else { "ip6 saddr @nodes6" };
     // - `spoofing`: the source of a packet must be the address of the pod behind its interface. And `route_localnet`, which host
     //   ports need, must not let pods reach the loopback services of the node (CVE-2020-8558).
     // - `to_itself`: marks a connection that comes back to its own pod after its destination was translated. With the pod's own
     //   address as its source, the pod would drop it.
-    // - `tunnel`: a machine that can send packets to the tunnel's port could send them from the address of any pod.
+    // - `tunnel`: a machine that can send packets to the tunnel's port could send them from the address of any pod. WireGuard sends
+    //   its answers to the address from which a node's last packet came, so a node that claims the address of another machine could
+    //   get that machine's packets.
+    // - `forged_tunnel`: a packet that this node forwards with its own address, for a pod or a Service, would pass `tunnel` on another
+    //   node. The network's ID is 12 bytes behind the start of the UDP header.
+    // - `unencrypted_in` and `unencrypted_out`: no packet between pods on nodes that encrypt may travel outside the encryption, also
+    //   while its interface is missing.
     // - `segment_size`: connections through the tunnel must use packets that fit. Pods that are older than the tunnel do not know.
     format!(
-        "add table inet {TABLE}\n\
-         delete table inet {TABLE}\n\
-         add table ip {TABLE}\n\
-         delete table ip {TABLE}\n\
+        "{deletion}\
          table inet {TABLE} {{\n\
          {sets}\
          \tchain spoofing {{\n\
@@ -145,12 +159,27 @@ fn rules(wanted: &PacketRules) -> String {
          \t}}\n\
          \tchain tunnel {{\n\
          \t\ttype filter hook input priority filter; policy accept;\n\
-         \t\tudp dport {TUNNEL_PORT} ip saddr != @nodes4 drop\n\
-         \t\tudp dport {TUNNEL_PORT} ip6 saddr != @nodes6 drop\n\
+         \t\tudp dport {{ {TUNNEL_PORT}, {ENCRYPTION_PORT} }} {from_nodes} accept\n\
+         \t\tudp dport {{ {TUNNEL_PORT}, {ENCRYPTION_PORT} }} drop\n\
+         \t}}\n\
+         \tchain forged_tunnel {{\n\
+         \t\ttype filter hook postrouting priority srcnat + 1; policy accept;\n\
+         \t\tudp dport {TUNNEL_PORT} @th,96,24 {NETWORK_ID} ct status snat drop\n\
+         \t}}\n\
+         \tchain unencrypted_in {{\n\
+         \t\ttype filter hook prerouting priority raw; policy accept;\n\
+         \t\tiifname != \"{ENCRYPTED_PREFIX}*\" ip saddr @encrypted4 drop\n\
+         \t\tiifname != \"{ENCRYPTED_PREFIX}*\" ip6 saddr @encrypted6 drop\n\
+         \t}}\n\
+         \tchain unencrypted_out {{\n\
+         \t\ttype filter hook postrouting priority filter; policy accept;\n\
+         \t\toifname != \"{ENCRYPTED_PREFIX}*\" ip daddr @encrypted4 drop\n\
+         \t\toifname != \"{ENCRYPTED_PREFIX}*\" ip6 daddr @encrypted6 drop\n\
          \t}}\n\
          \tchain segment_size {{\n\
          \t\ttype filter hook forward priority filter; policy accept;\n\
          \t\toifname \"{TUNNEL_INTERFACE}\" tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu\n\
+         \t\toifname \"{ENCRYPTED_PREFIX}*\" tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu\n\
          \t}}\n\
          \tchain to_pods {{\n\
          {to_pods}\
@@ -174,6 +203,8 @@ mod tests {
             own_addresses: BTreeSet::from(["172.30.0.2".parse().unwrap()]),
             pod_ranges: ranges.iter().map(|range| range.parse().unwrap()).collect(),
             nodes: nodes.iter().map(|node| node.parse().unwrap()).collect(),
+            encrypted: BTreeSet::new(),
+            is_ipv4: true,
         }
     }
 
@@ -201,12 +232,5 @@ mod tests {
         assert_eq!(update(&before, &after).as_deref(), Some(script));
         assert_eq!(update(&after, &after).as_deref(), Some(""));
         assert_eq!(update(&PacketRules::default(), &after), None);
-    }
-
-    #[test]
-    fn nested_ranges_are_left_out() {
-        let ranges = ["10.0.0.0/8", "10.0.0.0/24", "10.244.0.0/16", "10.244.3.7/32", "11.0.0.0/24", "fd00::/64", "fd00::1/128"];
-        let kept = without_nested(&ranges.iter().map(|range| range.parse().unwrap()).collect());
-        assert_eq!(kept, ["10.0.0.0/8", "11.0.0.0/24", "fd00::/64"].iter().map(|range| range.parse().unwrap()).collect());
     }
 }

@@ -45,7 +45,7 @@ pub struct TunnelEntries {
 
 impl Topology {
     /// Ignores nodes that this one cannot reach, because they have only addresses of the other IP version.
-    pub fn new(uplink: &Uplink, node_address: IpAddr, peers: &BTreeSet<Peer>) -> Topology {
+    pub fn new(uplink: &Uplink, node_address: IpAddr, peers: &[&Peer]) -> Topology {
         let mut topology = Topology::default();
         for peer in peers {
             let endpoint = peer.addresses.iter().find(|address| address.is_ipv4() == node_address.is_ipv4());
@@ -121,6 +121,7 @@ mod tests {
         Peer {
             pod_cidrs: pod_cidrs.iter().map(|text| text.parse().unwrap()).collect(),
             addresses: addresses.iter().map(|text| text.parse().unwrap()).collect(),
+            encryption_key: None,
         }
     }
 
@@ -128,7 +129,7 @@ mod tests {
     fn routes(own: &[&str], peer: Peer) -> Vec<String> {
         let uplink = Uplink::with_addresses(1500, own);
         let node_address = own[0].split('/').next().unwrap().parse().unwrap();
-        let topology = Topology::new(&uplink, node_address, &BTreeSet::from([peer]));
+        let topology = Topology::new(&uplink, node_address, &[&peer]);
         let text = |route: &Route| {
             let source = route.source.map(|source| format!(" from {source}")).unwrap_or_default();
             let table = if route.table == PODS_TO_NODES_TABLE { "pods: " } else { "" };
@@ -169,8 +170,8 @@ mod tests {
     #[test]
     fn tunnel_entries_lead_from_gateway_to_node() {
         let uplink = Uplink::with_addresses(1500, &["192.168.1.1/24"]);
-        let peers = BTreeSet::from([peer(&["10.244.1.0/24"], &["192.168.2.2"]), peer(&["10.244.2.0/24"], &["192.168.1.2"])]);
-        let entries = Topology::new(&uplink, "192.168.1.1".parse().unwrap(), &peers).tunnel_entries();
+        let peers = [peer(&["10.244.1.0/24"], &["192.168.2.2"]), peer(&["10.244.2.0/24"], &["192.168.1.2"])];
+        let entries = Topology::new(&uplink, "192.168.1.1".parse().unwrap(), &[&peers[0], &peers[1]]).tunnel_entries();
         let hardware = [0x0a, 0x59, 192, 168, 2, 2];
         assert_eq!(entries.neighbours, BTreeMap::from([("10.244.1.0".parse().unwrap(), hardware)]));
         assert_eq!(entries.endpoints, BTreeMap::from([(hardware, "192.168.2.2".parse().unwrap())]));

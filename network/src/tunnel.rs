@@ -29,7 +29,7 @@ pub const TUNNEL_INTERFACE: &str = "trireme-vxlan";
 /// Linux's own default for vxlan. Docker uses the other common port, 4789.
 pub const TUNNEL_PORT: u16 = 8472;
 /// Any number will do, but it must be the same on all nodes.
-const NETWORK_ID: u32 = 84;
+pub const NETWORK_ID: u32 = 84;
 
 /// The bytes that the tunnel adds to each packet: Ethernet, vxlan, UDP and IP headers.
 pub fn overhead(node_address: IpAddr) -> u32 {

@@ -5,15 +5,12 @@ use std::net::IpAddr;
 use futures::TryStreamExt;
 use rtnetlink::{
     Handle, RouteMessageBuilder,
-    packet_route::{
-        address::{AddressAttribute, AddressMessage},
-        route::{RouteAttribute, RouteMessage},
-    },
+    packet_route::route::{RouteAttribute, RouteMessage},
 };
 use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
 
-use super::{interfaces, netlink::netlink};
+use super::{addresses, interfaces, netlink::netlink};
 
 /// Ethernet's usual limit, for a machine without a network.
 const DEFAULT_MTU: u32 = 1500;
@@ -29,19 +26,16 @@ pub struct Uplink {
 impl Uplink {
     /// Finds the interface that has `node_address`, or else the one of the default route.
     pub async fn find(handle: &Handle, node_address: IpAddr) -> Result<Uplink, NetworkError> {
-        let messages: Vec<_> =
-            handle.address().get().execute().try_collect().await.map_err(netlink("cannot read the node's addresses"))?;
-        let known: Vec<(u32, IpAddr, IpCidr)> = messages.iter().filter_map(address_of).collect();
-        let own = known.iter().find(|(_, address, _)| *address == node_address && !address.is_loopback());
-        let index = match own {
-            Some((index, ..)) => Some(*index),
+        let known = addresses::of_node(handle).await?;
+        let index = match known.iter().find(|known| known.address == node_address && !node_address.is_loopback()) {
+            Some(own) => Some(own.interface),
             None => default_interface(handle).await?,
         };
         let Some(index) = index else { return Ok(Uplink { mtu: DEFAULT_MTU, addresses: Vec::new() }) };
         let interfaces = interfaces::list(handle).await?;
         let mtu = interfaces.values().find(|interface| interface.index == index).map_or(DEFAULT_MTU, |interface| interface.mtu);
         let mut addresses: Vec<_> =
-            known.into_iter().filter(|(of, ..)| *of == index).map(|(_, address, subnet)| (address, subnet)).collect();
+            known.into_iter().filter(|known| known.interface == index).map(|known| (known.address, known.subnet)).collect();
         addresses.sort_by_key(|(address, _)| *address != node_address);
         Ok(Uplink { mtu, addresses })
     }
@@ -66,27 +60,6 @@ impl Uplink {
         let parse = |text: &&str| (text.split('/').next().unwrap().parse().unwrap(), text.parse().unwrap());
         Uplink { mtu, addresses: addresses.iter().map(parse).collect() }
     }
-}
-
-/// The interface, address and subnet. Returns `None` for addresses that are valid on one link only.
-fn address_of(message: &AddressMessage) -> Option<(u32, IpAddr, IpCidr)> {
-    let find = |pick: fn(&AddressAttribute) -> Option<IpAddr>| message.attributes.iter().find_map(pick);
-    let local = find(|attribute| match attribute {
-        AddressAttribute::Local(address) => Some(*address),
-        _ => None,
-    });
-    let address = local.or_else(|| {
-        find(|attribute| match attribute {
-            AddressAttribute::Address(address) => Some(*address),
-            _ => None,
-        })
-    })?;
-    let is_link_local = match address {
-        IpAddr::V4(address) => address.is_link_local(),
-        IpAddr::V6(address) => address.is_unicast_link_local(),
-    };
-    let subnet = IpCidr::new(address, message.header.prefix_len)?;
-    (!is_link_local).then_some((message.header.index, address, subnet))
 }
 
 async fn default_interface(handle: &Handle) -> Result<Option<u32>, NetworkError> {

@@ -16,6 +16,7 @@ use trireme_containers::{
     network::PodNetwork,
     testing::namespace::{Namespace, ip},
 };
+use trireme_network::Peer;
 
 fn address(text: &str) -> IpAddr {
     text.parse().unwrap()
@@ -65,6 +66,34 @@ fn pods_reach_each_other_although_another_program_drops_forwarded_packets() {
     for client in [beside, other] {
         assert_eq!(seen_as(&client.namespace, server.address()), client.address());
     }
+}
+
+#[test]
+fn a_wrong_address_of_another_node_disturbs_only_that_node() {
+    let machines = [Namespace::create(), Namespace::create()];
+    let _switch = switch(&[(&machines[0], "172.30.0.1/24"), (&machines[1], "172.30.0.2/24")], false);
+    let [first, second] = machines;
+    let first = Node::new(first, "172.30.0.1", &["10.244.0.0/24"]);
+    let second = Node::new(second, "172.30.0.2", &["10.244.1.0/24"]);
+    let peer = |range: &str, node: &str| Peer {
+        pod_cidrs: vec![range.parse().unwrap()],
+        addresses: vec![address(node)],
+        encryption_key: None,
+    };
+    // The machine's own former Node object, the subnet's broadcast address, and a good one.
+    let peers = [peer("10.244.7.0/24", "172.30.0.1"), peer("10.244.8.0/24", "172.30.0.255"), peer("10.244.1.0/24", "172.30.0.2")];
+    let network = first.network.clone();
+    let refused = first.machine.run(async move || {
+        let known = network.set_peers(peers.into()).await;
+        assert!(known.is_ok(), "without ranges, there is nothing to do yet");
+        network.set_pod_cidrs(&["10.244.0.0/24".to_owned()]).await.unwrap();
+        network.repair().await.unwrap_err().to_string()
+    });
+    assert!(refused.contains("10.244.8.0/24"), "{refused}");
+    second.configure(&[&first]);
+    let (client, server) = (first.add_pod("client"), second.add_pod("server"));
+    serve(&server.namespace);
+    assert_eq!(seen_as(&client.namespace, server.address()), client.address());
 }
 
 #[test]
@@ -158,22 +187,27 @@ fn a_tunnel_connects_nodes_in_different_subnets() {
 
 #[test]
 fn only_nodes_can_send_through_the_tunnel() {
-    let distant = Distant::new();
-    let [first, second] = &distant.nodes;
-    first.configure(&[second]);
-    second.configure(&[first]);
-    let (attacker, target) = (first.add_pod("attacker"), second.add_pod("target"));
-    // A vxlan interface of the attacker's own, whose packets arrive at the other node's tunnel.
-    let to_node = format!("type vxlan id 84 dstport 8472 nolearning remote {}", second.address);
-    output(&attacker.namespace, &format!("ip link add forged address 0a:59:ac:1e:00:02 {to_node}"));
-    output(&attacker.namespace, "ip addr add 10.244.0.99/32 dev forged");
-    output(&attacker.namespace, "ip link set forged up");
-    output(&attacker.namespace, &format!("ip route add {} dev forged", target.address()));
-    output(&attacker.namespace, &format!("ip neigh add {} lladdr 0a:59:ac:1e:01:02 dev forged", target.address()));
-    let arrives = || datagram_arrives(&attacker.namespace, address("10.244.0.99"), &target.namespace, target.address(), 100);
-    assert!(!arrives());
-    output(&second.machine, "nft flush chain inet trireme-pods tunnel");
-    assert!(arrives(), "without the rule the attack works: the test attacks in earnest");
+    // The address of the other node to which a pod sends, the node that stops it, and the chain there. Packets to an address that the
+    // cluster does not know get the address of the pod's node.
+    for (remote, defender, chain) in [("172.30.1.2", 1, "tunnel"), ("172.30.1.3", 0, "forged_tunnel")] {
+        let distant = Distant::new();
+        let [first, second] = &distant.nodes;
+        output(&second.machine, "ip addr add 172.30.1.3/24 dev eth0");
+        first.configure(&[second]);
+        second.configure(&[first]);
+        let (attacker, target) = (first.add_pod("attacker"), second.add_pod("target"));
+        // A vxlan interface of the attacker's own, whose packets arrive at the other node's tunnel.
+        let to_node = format!("type vxlan id 84 dstport 8472 nolearning remote {remote}");
+        output(&attacker.namespace, &format!("ip link add forged address 0a:59:ac:1e:00:02 {to_node}"));
+        output(&attacker.namespace, "ip addr add 10.244.0.99/32 dev forged");
+        output(&attacker.namespace, "ip link set forged up");
+        output(&attacker.namespace, &format!("ip route add {} dev forged", target.address()));
+        output(&attacker.namespace, &format!("ip neigh add {} lladdr 0a:59:ac:1e:01:02 dev forged", target.address()));
+        let arrives = || datagram_arrives(&attacker.namespace, address("10.244.0.99"), &target.namespace, target.address(), 100);
+        assert!(!arrives(), "to {remote}");
+        output(&distant.nodes[defender].machine, &format!("nft flush chain inet trireme-pods {chain}"));
+        assert!(arrives(), "without the chain {chain}, the attack works");
+    }
 }
 
 #[test]
@@ -187,6 +221,10 @@ fn a_restarted_agent_changes_nothing_and_repairs_what_others_have_removed() {
     let pod = first.add_pod("pod");
     serve(&pod.namespace);
 
+    // The kernel reports an interface as up a moment after it is.
+    while !output(&first.machine, "ip link show eth0").contains("state UP") {
+        std::thread::sleep(Duration::from_millis(10));
+    }
     let mut monitor = std::process::Command::new("ip")
         .args(["-n", &first.machine.name, "monitor", "link", "address", "route", "rule"])
         .stdout(Stdio::piped())

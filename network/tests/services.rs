@@ -2,6 +2,8 @@
 
 #[path = "services/cluster.rs"]
 mod cluster;
+#[path = "services/sctp.rs"]
+mod sctp;
 #[allow(dead_code, reason = "each test binary uses a part")]
 mod support;
 
@@ -64,6 +66,7 @@ fn clients_everywhere_reach_a_service_at_each_of_its_addresses() {
             let reply = Reply::From { server: far.address(), sees };
             assert_eq!(ask(from, to), reply, "from {} to {to}, filters: {filters}", from.name);
         }
+        assert_eq!(sctp::arrival(pod, "10.96.0.7:3868", &far.namespace), Some((client.address(), PORT)));
     }
 }
 
@@ -133,7 +136,7 @@ fn a_client_keeps_its_endpoint_until_it_has_paused() {
     let connect = || ask(&client.namespace, "10.96.0.7:80");
     let mut spec = tcp("10.96.0.7");
     cluster.set_service("web", &spec, &all);
-    eventually("the Service works", |reply| reply.server().is_some(), connect);
+    eventually("the Service works", |reply: Reply| reply.server().is_some(), connect);
     let chosen = |count| (0..count).map(|_| connect().server().unwrap()).collect::<BTreeSet<IpAddr>>();
     assert_eq!(chosen(40).len(), 3, "without affinity, every endpoint gets connections");
 
@@ -179,6 +182,51 @@ fn udp_clients_that_never_pause_get_another_endpoint() {
         cluster.set_service("dns", &spec, &[pod]);
         eventually("the endpoint is found", answered_by(pod), || ask_udp(&socket));
     }
+}
+
+#[test]
+fn udp_flows_end_with_the_last_endpoint_and_with_the_service() {
+    let cluster = Cluster::start(false);
+    let (client, far) = (cluster.nodes[0].add_pod("client"), server(&cluster, 1, "far"));
+    let socket = udp_client(&client.namespace, "10.96.0.7:53");
+    let spec = json!({ "clusterIP": "10.96.0.7", "ports": [{ "port": 53, "protocol": "UDP" }] });
+    let without_endpoints = || cluster.set_service("dns", &spec, &[]);
+    let without_service = || cluster.api.delete_now("/api/v1/namespaces/default/services/dns");
+    for (change, expected) in [(&without_endpoints as &dyn Fn(), Reply::Refused), (&without_service, Reply::Nothing)] {
+        cluster.set_service("dns", &spec, &[&far]);
+        eventually("the endpoint is found", answered_by(&far), || ask_udp(&socket));
+        change();
+        eventually("the flow has ended", |reply| reply == expected, || ask_udp(&socket));
+    }
+}
+
+#[test]
+fn a_service_that_is_deleted_while_the_node_changes_leaves_no_rules() {
+    let cluster = Cluster::start(false);
+    let (client, far) = (cluster.nodes[0].add_pod("client"), server(&cluster, 1, "far"));
+    cluster.set_service("web", &tcp("10.96.0.7"), &[&far]);
+    eventually("the Service works", answered_by(&far), || ask(&client.namespace, "10.96.0.7:80"));
+    // The changes after this one wait for the next transaction together.
+    cluster.set_service("other", &tcp("10.96.0.8"), &[]);
+    cluster.api.edit("nodes", "first", |node| node["metadata"]["labels"] = json!({ "topology.kubernetes.io/zone": "east" }));
+    cluster.api.delete_now("/api/v1/namespaces/default/services/web");
+    eventually("the Service is gone", |reply| reply == Reply::Nothing, || ask(&client.namespace, "10.96.0.7:80"));
+}
+
+#[test]
+fn a_health_check_port_in_use_gets_an_event_and_the_service_works() {
+    let cluster = Cluster::start(false);
+    let (client, far) = (cluster.nodes[0].add_pod("client"), server(&cluster, 1, "far"));
+    serve(&cluster.nodes[0].machine, cluster.nodes[0].address, 30099);
+    let spec = json!({ "type": "LoadBalancer", "clusterIP": "10.96.0.7", "externalTrafficPolicy": "Local",
+        "healthCheckNodePort": 30099, "ports": [{ "port": 80 }] });
+    cluster.set_service("web", &spec, &[&far]);
+    eventually("the Service works", answered_by(&far), || ask(&client.namespace, "10.96.0.7:80"));
+    eventually("an event", |count| count > 0, || cluster.api.list("events").len());
+    let event = &cluster.api.list("events")[0];
+    assert_eq!(event["reason"], "FailedToStartServiceHealthcheck");
+    let message = r#"node first failed to start healthcheck "default/web" on port 30099: Address already in use (os error 98)"#;
+    assert_eq!(event["message"], message);
 }
 
 #[test]

@@ -64,6 +64,10 @@ pub enum Command {
     /// Stop the containers that an agent left running. `down` runs this for each node.
     #[command(hide = true)]
     StopPods(NodeArgs),
+    /// Encrypt the packets of an interface until it is deleted. A node with `--encrypt-pods` starts this where the kernel has no
+    /// WireGuard.
+    #[command(hide = true)]
+    EncryptInterface { name: String },
     /// Print the settings that a master or a node would use, as YAML.
     Config(ConfigArgs),
     /// Create the keys and certificates of a cluster on real machines.
@@ -198,6 +202,7 @@ mod tests {
             node_grace_seconds: Some(8),
             certificate_lifetime: None,
             disabled: Vec::new(),
+            encrypt_pods: true,
         };
         let mut spec = ClusterSpec::new(&options, "0123456789".into(), 0);
         spec.masters[0].member_id = Some(MemberId(0x1a));

@@ -36,6 +36,7 @@ use trireme_admin::{certs, members, pki, snapshot, store};
 use trireme_api::clock::{Clock, SystemClock};
 use trireme_containers::embedded::{SHIM, shim_main};
 use trireme_localcluster::control::Action;
+use trireme_network::encryption::user_space::encrypt;
 use trireme_terminal::remark;
 
 use self::{
@@ -138,6 +139,7 @@ async fn dispatch(command: Command) -> Result<()> {
             node::run(args.settings, shutdown::on_signals()?).await
         }
         Command::StopPods(args) => node::stop_pods(&args.settings).await,
+        Command::EncryptInterface { name } => Ok(encrypt(&name).await?),
         Command::Config(args) => {
             let text = match args.command {
                 ConfigCommand::Master(args) => settings::to_yaml(&args.settings, &args.log)?,

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, Command};
 use serde::Serialize;
 use trireme_api::member::{InitialMember, MemberId, cluster_id};
-use trireme_containers::choice::RuntimeChoice;
+use trireme_containers::choice::{CONTAINERD_SOCKET, RuntimeChoice};
 use trireme_controllers::load_balancer::pool::AddressRange;
 use trireme_nodeagent::{node::eviction::EvictionThresholds, pod::sysctl::SysctlPattern};
 use trireme_terminal::MAX_DURATION_SECONDS;
@@ -63,8 +63,8 @@ pub struct MasterSettings {
     /// have addresses of both.
     #[arg(long, env = "TRIREME_SERVICE_CIDR", value_name = "CIDR", default_value = "10.96.0.0/12")]
     pub service_cidr: String,
-    /// The address range of pods. Each node gets a part of it. With a second one of the other family, as in
-    /// `10.244.0.0/16,fd00:10:244::/48`, pods have addresses of both.
+    /// The address range of pods, from /8 to /24 for IPv4 and from /48 to /64 for IPv6. Each node gets a /24 or /64 of it. With a
+    /// second one of the other family, as in `10.244.0.0/16,fd00:10:244::/48`, pods have addresses of both.
     #[arg(long, env = "TRIREME_POD_CIDR", value_name = "CIDR", default_value = "10.244.0.0/16")]
     pub pod_cidr: String,
     /// The addresses of Services of type LoadBalancer: CIDRs or ranges such as `192.0.2.10-192.0.2.20`, separated by commas. Nothing
@@ -128,6 +128,9 @@ pub struct NodeSettings {
     /// The address at which masters and other nodes reach this node.
     #[arg(long, env = "TRIREME_ADDRESS", value_name = "IP")]
     pub address: IpAddr,
+    /// The node's address of the other IP version. With it, NodePorts and load balancers work with both.
+    #[arg(long, env = "TRIREME_SECOND_ADDRESS", value_name = "IP")]
+    pub second_address: Option<IpAddr>,
     /// The port of the agent's own API (logs).
     #[arg(long, env = "TRIREME_PORT", value_name = "PORT", default_value_t = 10250)]
     pub port: u16,
@@ -135,7 +138,7 @@ pub struct NodeSettings {
     #[arg(long, env = "TRIREME_RUNTIME", value_enum, default_value_t = RuntimeChoice::Auto)]
     pub runtime: RuntimeChoice,
     /// The socket of containerd or CRI-O.
-    #[arg(long, env = "TRIREME_CRI_SOCKET", value_name = "SOCKET", default_value = "/run/containerd/containerd.sock")]
+    #[arg(long, env = "TRIREME_CRI_SOCKET", value_name = "SOCKET", default_value = CONTAINERD_SOCKET)]
     pub cri_socket: PathBuf,
     /// The image store of the embedded runtime. Nodes on one machine may share it [default: `images` in the data folder].
     #[arg(long, env = "TRIREME_IMAGE_DIR", value_name = "DIR")]
@@ -143,6 +146,9 @@ pub struct NodeSettings {
     /// A folder of CNI configurations [default: use the built-in network].
     #[arg(long, env = "TRIREME_CNI_CONF_DIR", value_name = "DIR")]
     pub cni_conf_dir: Option<PathBuf>,
+    /// Encrypt the traffic of pods to nodes that have this setting too, with WireGuard. Needs the built-in network.
+    #[arg(long, env = "TRIREME_ENCRYPT_PODS", conflicts_with = "cni_conf_dir")]
+    pub encrypt_pods: bool,
     /// Labels of the Node, `key=value`, separated by commas. Of Kubernetes' own labels, only those that a kubelet may set.
     #[arg(long, env = "TRIREME_LABELS", value_name = "LABELS", value_delimiter = ',')]
     pub labels: Vec<NodeLabel>,

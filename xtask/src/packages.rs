@@ -59,10 +59,12 @@ const PACKAGES: &[Package] = &[
     ),
     package("iproute2", Content::Program("ip"), Purpose::Up, "makes the local nodes' network namespaces"),
     package("nftables", Content::Program("nft"), Purpose::Up, "lets local nodes and pods reach other machines"),
+    package("wireguard-tools", Content::Program("wg"), Purpose::Up, "encrypts the traffic between local nodes, if asked to"),
     package("util-linux", Content::Program("nsenter"), Purpose::Up, "starts local nodes in their namespaces"),
     package("busybox-static", Content::Program("busybox"), Purpose::Up, "gives a small image to try the cluster with"),
     package("kubernetes-client", Content::Program("kubectl"), Purpose::Up, "kubectl, to use the cluster"),
     package("curl", Content::Program("curl"), Purpose::Bench, "writes to the masters that are measured"),
+    package("dnsmasq-base", Content::Program("dnsmasq"), Purpose::Bench, "the DNS server is compared with it"),
     package("etcd-server", Content::Program("etcd"), Purpose::BenchStore, "the store is compared with it"),
     package("git", Content::Program("git"), Purpose::Test, "lists the project's files"),
     package("etcd-client", Content::Program("etcdctl"), Purpose::Test, "etcdctl, to use the store"),
@@ -78,7 +80,8 @@ const PACKAGES: &[Package] = &[
     ),
     package("redis-tools", Content::Program("redis-cli"), Purpose::Test, "the guestbook's images contain Redis"),
     package("php-cli", Content::Program("php"), Purpose::Test, "the guestbook's images contain PHP"),
-    package("dnsmasq-base", Content::Program("dnsmasq"), Purpose::Test, "it replaces the built-in DNS server"),
+    package("iptables", Content::Program("iptables"), Purpose::Test, "tests add the rules of other programs with it"),
+    package("procps", Content::Program("sysctl"), Purpose::Test, "tests configure their networks with sysctl"),
     package("apache2-bin", Content::Program("apache2"), Purpose::Test, "the guestbook's images contain Apache"),
 ];
 

@@ -102,4 +102,11 @@ pub struct LocalClusterArgs {
     /// How long a node may send no heartbeat before it counts as not ready, in seconds [default: 40].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(4..=MAX_DURATION_SECONDS), conflicts_with = "name")]
     pub node_grace_seconds: Option<u64>,
+    /// Built-in parts that another program replaces, separated by commas: `scheduler`, `services`, `load-balancers`, `dns`, or
+    /// controllers by name.
+    #[arg(long, value_name = "PARTS", value_delimiter = ',', conflicts_with = "name")]
+    pub disable: Option<Vec<String>>,
+    /// Encrypt the traffic of pods between nodes, with WireGuard.
+    #[arg(long, conflicts_with = "name")]
+    pub encrypt_pods: bool,
 }

@@ -69,7 +69,8 @@ fn say_restored(restored: &Restored) {
 
 /// What `trireme up` would create with the same flags.
 async fn plan_cluster(target: &Path, cluster: LocalClusterArgs) -> Result<ClusterSpec> {
-    let LocalClusterArgs { masters, nodes, zones, runtime, port_base, netns, node_grace_seconds } = cluster;
+    let LocalClusterArgs { masters, nodes, zones, runtime, port_base, netns, node_grace_seconds, disable, encrypt_pods } =
+        cluster;
     let folder = DataDirArgs { data_dir: Some(target.to_owned()) };
     start::plan(&UpArgs {
         folder,
@@ -80,7 +81,8 @@ async fn plan_cluster(target: &Path, cluster: LocalClusterArgs) -> Result<Cluste
         port_base,
         netns,
         node_grace_seconds,
-        disable: None,
+        disable,
+        encrypt_pods,
         detach: true,
         certificates: LifetimeArgs::default(),
     })

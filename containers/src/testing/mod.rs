@@ -1,5 +1,6 @@
 //! A runtime in a temporary folder, and helpers for tests of real containers.
 
+pub mod containerd;
 pub mod namespace;
 
 use std::{

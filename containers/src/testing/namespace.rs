@@ -1,6 +1,11 @@
 //! Network namespaces, each of which stands for one machine in a test.
 
-use std::{path::PathBuf, process::Command, thread, time::Duration};
+use std::{
+    path::PathBuf,
+    process::Command,
+    thread::{self, JoinHandle},
+    time::Duration,
+};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -41,19 +46,25 @@ impl Namespace {
 
     /// Runs work on a thread in the namespace, and waits for it.
     pub fn run<T: Send + 'static>(&self, work: impl AsyncFnOnce() -> T + Send + 'static) -> T {
+        self.spawn(work).join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
+    /// Runs work on a thread in the namespace.
+    pub fn spawn<T: Send + 'static>(&self, work: impl AsyncFnOnce() -> T + Send + 'static) -> JoinHandle<T> {
         let path = self.path();
-        let inside = thread::spawn(move || {
+        thread::spawn(move || {
             let namespace = std::fs::File::open(path).unwrap();
             nix::sched::setns(&namespace, nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
             tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(work())
-        });
-        inside.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        })
     }
 }
 
 impl Drop for Namespace {
     fn drop(&mut self) {
-        let _ = Command::new("ip").args(["netns", "del", &self.name]).status();
+        // Its processes would keep it alive.
+        let script = "kill -9 $(ip netns pids $0) 2>/dev/null; ip netns del $0";
+        let _ = Command::new("sh").args(["-c", script, &self.name]).status();
     }
 }
 

@@ -4,16 +4,20 @@ use std::sync::LazyLock;
 
 use hickory_proto::{
     op::{Message, Query, ResponseCode},
-    rr::{DNSClass, RecordType},
+    rr::{DNSClass, Name, RecordType},
 };
 use proptest::prelude::*;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{
     answer_tests::{handler, query, zone},
+    domain::Domain,
     forward::{Question, Response},
     handler::{Handler, Reaction, Reply},
+    lookup::lookup,
     request::{MAX_UDP_RESPONSE_BYTES, Received, Transport, receive},
+    source::SliceSource,
 };
 
 static HANDLER: LazyLock<Handler> = LazyLock::new(|| handler(Some(zone())));
@@ -56,7 +60,8 @@ proptest! {
         }
     }
 
-    /// Whatever another server sends is either no response, or becomes one that clients can read.
+    /// Whatever another server sends is either refused, or passed on with the client's ID and within its limit. Clients get the contents
+    /// of records unchecked, because they may know types that this server does not.
     #[test]
     fn responses_of_other_servers_are_checked(
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4), cut in 0..20_usize
@@ -109,4 +114,19 @@ fn what_the_server_does_not_do_is_refused() {
     let mut update = valid;
     update.metadata.op_code = hickory_proto::op::OpCode::Notify;
     assert_eq!(code(&update), Some(ResponseCode::NotImp));
+}
+
+/// An EndpointSlice of less than 1 MiB has room for 20 million pairs of an endpoint and a port.
+#[test]
+fn no_more_records_are_built_than_fit_into_a_response() {
+    let endpoints: Vec<Value> = (0..1000).map(|number| json!({ "addresses": [format!("fd00::{number}")] })).collect();
+    let ports: Vec<Value> = (1..=1000).map(|port| json!({ "name": format!("p{port}"), "port": port })).collect();
+    let metadata = json!({ "labels": { "kubernetes.io/service-name": "db" } });
+    let slice = json!({ "metadata": metadata, "addressType": "IPv6", "endpoints": endpoints, "ports": ports });
+    let mut zone = zone();
+    let _ = zone.set_slice("db.shop", "a", SliceSource::of(&serde_json::from_value(slice).unwrap()).map(|(_, slice)| slice));
+    let domain = Domain::new("cluster.local").unwrap();
+    let records = |name: &str| lookup(&domain, &zone, &Name::from_ascii(name).unwrap(), RecordType::SRV).answers.len();
+    assert_eq!(records("db.shop.svc.cluster.local."), 4096);
+    assert_eq!(records("_p7._tcp.db.shop.svc.cluster.local."), 1000);
 }

@@ -8,7 +8,8 @@ use super::{handler::Handler, quota::Quota, tcp::serve_tcp, udp::UdpServer};
 
 /// Queries that wait for other servers.
 const MAX_WAITING: usize = 4096;
-const MAX_WAITING_PER_CLIENT: usize = 512;
+/// Less than half of the questions that can wait, so that two clients that ask for names of a dead domain do not stop all others.
+const MAX_WAITING_PER_CLIENT: usize = 128;
 
 /// The sockets of one address.
 pub struct Sockets {

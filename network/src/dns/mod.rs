@@ -39,7 +39,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use trireme_api::clock::Clock;
@@ -58,8 +58,9 @@ use self::{
 };
 
 const DOMAIN: &str = "cluster.local";
-/// How often this node may lose the address, for example with `ip address flush`, until it gets it again.
-const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+/// How often this node gets its addresses and packet rules again, which other programs may delete: `ip address flush`, or a firewall
+/// when it starts.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
 pub struct DnsConfig {
@@ -94,12 +95,11 @@ pub async fn serve_dns(config: DnsConfig, informers: &Informers, clock: Arc<dyn 
     let work = async {
         tokio::join!(
             follow::follow(informers, clock, published),
-            store::keep_saved(config.state_file, zone.clone()),
             forwarder.follow_resolv_conf(&config.resolv_conf, || server_addresses(&zone)),
             serve_current_addresses(zone.clone(), handler),
         )
     };
-    shutdown.run_until_cancelled(work).await;
+    tokio::join!(shutdown.run_until_cancelled(work), store::keep_saved(config.state_file, zone.clone(), &shutdown));
 }
 
 /// Serves the names of a state file at one address, for measurements. Never returns, unless it cannot listen.
@@ -120,16 +120,27 @@ async fn serve_current_addresses(mut zone: ZoneReceiver, handler: Arc<Handler>) 
     let _ = zone.wait_for(Option::is_some).await;
     loop {
         let addresses = server_addresses(&zone);
-        if let Err(error) = prepare_node(&addresses).await {
-            tracing::warn!(%error, "failed to prepare this node for the cluster's DNS; continuing");
-        }
         let has_changed = |zone: &Option<Arc<Zone>>| zone.as_ref().is_some_and(|zone| zone.server_addresses() != addresses);
         let serving = join_all(addresses.iter().map(|address| serve_address(*address, &handler)));
         tokio::select! {
-            _ = serving, if !addresses.is_empty() => {}
+            _ = join(keep_prepared(&addresses, REPAIR_INTERVAL), serving) => {}
             Ok(_) = zone.wait_for(has_changed) => {}
-            else => return,
         }
+    }
+}
+
+/// Prepares this node now and after each interval. Never returns.
+async fn keep_prepared(addresses: &[IpAddr], interval: Duration) {
+    let mut last_error = None;
+    loop {
+        let error = prepare_node(addresses).await.err().map(|error| error.to_string());
+        if error != last_error
+            && let Some(error) = &error
+        {
+            tracing::warn!(error, "failed to prepare this node for the cluster's DNS; retrying");
+        }
+        last_error = error;
+        tokio::time::sleep(interval).await;
     }
 }
 
@@ -155,7 +166,7 @@ async fn serve_address(address: IpAddr, handler: &Arc<Handler>) {
         } else {
             tracing::debug!(%address, %error, "failed to serve the cluster's DNS; retrying");
         }
-        tokio::time::sleep(delays.next().unwrap_or(ADDRESS_CHECK_INTERVAL)).await;
+        tokio::time::sleep(delays.next().unwrap_or(REPAIR_INTERVAL)).await;
     }
 }
 
@@ -165,7 +176,7 @@ async fn try_to_serve(address: IpAddr, handler: &Arc<Handler>) -> Result<Infalli
     tracing::info!(%address, "serving the cluster's DNS");
     let keeping_address = async {
         loop {
-            tokio::time::sleep(ADDRESS_CHECK_INTERVAL).await;
+            tokio::time::sleep(REPAIR_INTERVAL).await;
             if let Err(error) = add_address(address).await {
                 break error;
             }

@@ -27,9 +27,10 @@ fn script(addresses: &[IpAddr]) -> String {
     let each = |rule: &dyn Fn(&str, &IpAddr) -> String| -> String {
         addresses.iter().map(|address| rule(if address.is_ipv4() { "ip" } else { "ip6" }, address)).collect()
     };
-    // Queries need no NAT. If they were tracked, many of them would fill the table of all connections.
-    let queries = each(&|ip, address| format!("{ip} daddr {address} udp dport {PORT} notrack\n"));
-    let responses = each(&|ip, address| format!("{ip} saddr {address} udp sport {PORT} notrack\n"));
+    // Queries need no NAT. If they were tracked, many of them would fill the table of all connections. And kube-proxy would reject them,
+    // as the Service has no endpoints.
+    let queries = each(&|ip, address| format!("{ip} daddr {address} meta l4proto {{ tcp, udp }} th dport {PORT} notrack\n"));
+    let responses = each(&|ip, address| format!("{ip} saddr {address} meta l4proto {{ tcp, udp }} th sport {PORT} notrack\n"));
     // While the node agent restarts, clients repeat their queries. With these errors, they would give up at once.
     let errors = each(&|ip, address| {
         let unreachable =
@@ -42,4 +43,53 @@ fn script(addresses: &[IpAddr]) -> String {
          chain sent {{ type filter hook output priority raw;\n{queries}{responses}{errors}}}\n\
          }}\n"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::{
+        net::{TcpListener, TcpStream},
+        time::{sleep, timeout},
+    };
+    use trireme_containers::testing::namespace::Namespace;
+
+    use super::*;
+    use crate::dns::{address::add_address, keep_prepared};
+
+    const ADDRESS: &str = "10.96.0.10";
+
+    async fn is_reachable() -> bool {
+        TcpStream::connect((ADDRESS, PORT)).await.is_ok()
+    }
+
+    #[test]
+    #[ignore = "needs root for its own network namespace"]
+    fn clients_connect_although_other_programs_reject_them_and_delete_all_rules() {
+        // This is what kube-proxy does for a Service without endpoints.
+        let reject = format!(
+            "flush ruleset\n\
+             table ip other {{\nchain sent {{ type filter hook output priority -110; ct state new ip daddr {ADDRESS} reject; }}\n}}\n"
+        );
+        Namespace::create().run(async move || {
+            let addresses = [ADDRESS.parse().unwrap()];
+            add_address(addresses[0]).await.unwrap();
+            let _listener = TcpListener::bind((ADDRESS, PORT)).await.unwrap();
+            nft::run(&reject).await.unwrap();
+            assert!(!is_reachable().await);
+            let connecting = async {
+                for _ in 0..2 {
+                    while !is_reachable().await {
+                        sleep(Duration::from_millis(10)).await;
+                    }
+                    nft::run(&reject).await.unwrap();
+                }
+            };
+            tokio::select! {
+                () = keep_prepared(&addresses, Duration::from_millis(100)) => {}
+                connected = timeout(Duration::from_secs(10), connecting) => connected.expect("the server is not reachable"),
+            }
+        });
+    }
 }

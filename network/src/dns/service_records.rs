@@ -1,6 +1,6 @@
 //! The records of one Service and of its endpoints. No I/O.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, rc::Rc};
 
 use hickory_proto::rr::{
     Name, RData, Record, RecordType,
@@ -12,6 +12,9 @@ use super::{
     source::{Port, Target},
     zone::Zone,
 };
+
+/// More records do not fit into the 64 KiB of a response.
+const MAX_RECORDS: usize = 4096;
 
 /// Answers, and records that belong to them.
 #[derive(Debug, Default)]
@@ -61,27 +64,30 @@ struct Place<'a> {
     /// The name of the endpoint with this address. `None` for a cluster IP.
     endpoint: Option<&'a str>,
     address: IpAddr,
-    ports: &'a [Port],
+    /// The ports that the question is about.
+    ports: Rc<[u16]>,
 }
 
 /// The places that `part` of a Service stands for.
-fn places<'a>(zone: &'a Zone, key: &str, part: Part<'_>) -> Vec<Place<'a>> {
-    let mut places: Vec<Place<'a>> = match zone.service(key).map(|service| (&service.target, &service.ports)) {
-        Some((Target::Addresses(addresses), ports)) if !matches!(part, Part::Endpoint(_)) => {
-            addresses.iter().map(|address| Place { endpoint: None, address: *address, ports }).collect()
-        }
-        _ => {
-            let endpoints = zone.slices(key).flat_map(|slice| slice.endpoints.iter().map(|endpoint| (endpoint, &slice.ports)));
-            endpoints
-                .filter(|(endpoint, _)| part.includes_endpoint(&endpoint.name))
-                .map(|(endpoint, ports)| Place { endpoint: Some(&endpoint.name), address: endpoint.address, ports })
-                .collect()
-        }
+fn places<'a>(zone: &'a Zone, key: &'a str, part: Part<'a>) -> Box<dyn Iterator<Item = Place<'a>> + 'a> {
+    let included = move |ports: &[Port]| {
+        let numbers: Rc<[u16]> = ports.iter().filter(|port| part.includes_port(port)).map(|port| port.number).collect();
+        Some(numbers).filter(|numbers| !numbers.is_empty() || !matches!(part, Part::Port { .. }))
     };
-    if matches!(part, Part::Port { .. }) {
-        places.retain(|place| place.ports.iter().any(|port| part.includes_port(port)));
+    match zone.service(key).map(|service| (&service.target, &service.ports)) {
+        Some((Target::Addresses(addresses), ports)) if !matches!(part, Part::Endpoint(_)) => Box::new(
+            addresses
+                .iter()
+                .filter_map(move |address| Some(Place { endpoint: None, address: *address, ports: included(ports)? })),
+        ),
+        _ => Box::new(zone.slices(key).flat_map(move |slice| {
+            let ports = included(&slice.ports);
+            let endpoints = slice.endpoints.iter().filter(move |endpoint| part.includes_endpoint(&endpoint.name));
+            endpoints.filter_map(move |endpoint| {
+                Some(Place { endpoint: Some(&endpoint.name), address: endpoint.address, ports: ports.clone()? })
+            })
+        })),
     }
-    places
 }
 
 /// The records of a type for `part` of a Service. `None` if there is no such part. A headless Service without ready endpoints does
@@ -94,34 +100,33 @@ pub fn service_records(
     part: Part<'_>,
     kind: RecordType,
 ) -> Option<Records> {
-    let places = places(zone, key, part);
-    if places.is_empty() {
-        return None;
-    }
+    let mut places = places(zone, key, part).peekable();
+    places.peek()?;
     if kind == RecordType::SRV {
-        return Some(port_records(domain, owner, key, part, &places));
+        return Some(port_records(domain, owner, key, places));
     }
-    let mut addresses: Vec<IpAddr> = places.iter().map(|place| place.address).collect();
+    let addresses = places.map(|place| place.address).filter(|address| is_asked_for(kind, *address));
+    let mut addresses: Vec<IpAddr> = addresses.take(MAX_RECORDS).collect();
     // An endpoint that moves to another slice is in both for a moment.
     addresses.sort_unstable();
     addresses.dedup();
-    Some(Records { answers: address_records(owner, kind, &addresses), additionals: Vec::new() })
+    Some(Records { answers: addresses_of(owner, &addresses), additionals: Vec::new() })
 }
 
 /// A record for each port at each name, and the addresses of these names.
-fn port_records(domain: &Domain, owner: &Name, key: &str, part: Part<'_>, places: &[Place<'_>]) -> Records {
-    let ports_of = |place: &Place<'_>| place.ports.iter().filter(|port| part.includes_port(port)).count();
-    // As in CoreDNS, all records together have a weight of about 100.
-    let weight = u16::try_from(100 / places.iter().map(ports_of).sum::<usize>().max(1)).unwrap_or_default().max(1);
+fn port_records<'a>(domain: &Domain, owner: &Name, key: &str, places: impl Iterator<Item = Place<'a>>) -> Records {
     let mut ports: Vec<(Option<&str>, u16)> = Vec::new();
     let mut addresses: Vec<(Option<&str>, IpAddr)> = Vec::new();
-    for place in places {
-        let included = place.ports.iter().filter(|port| part.includes_port(port));
-        ports.extend(included.map(|port| (place.endpoint, port.number)));
-        if ports_of(place) > 0 {
-            addresses.push((place.endpoint, place.address));
+    for place in places.filter(|place| !place.ports.is_empty()) {
+        let room = MAX_RECORDS - ports.len();
+        if room == 0 {
+            break;
         }
+        ports.extend(place.ports.iter().take(room).map(|port| (place.endpoint, *port)));
+        addresses.push((place.endpoint, place.address));
     }
+    // As in CoreDNS, all records together have a weight of about 100.
+    let weight = u16::try_from(100 / ports.len().max(1)).unwrap_or_default().max(1);
     ports.sort_unstable();
     ports.dedup();
     addresses.sort_unstable();
@@ -144,12 +149,11 @@ fn port_records(domain: &Domain, owner: &Name, key: &str, part: Part<'_>, places
 
 /// The addresses of the family that a question of this type asks for.
 pub fn address_records(owner: &Name, kind: RecordType, addresses: &[IpAddr]) -> Vec<Record> {
-    let wanted = addresses.iter().filter(|address| match kind {
-        RecordType::A => address.is_ipv4(),
-        RecordType::AAAA => address.is_ipv6(),
-        _ => false,
-    });
-    wanted.map(|address| address_record(owner, *address)).collect()
+    addresses.iter().filter(|address| is_asked_for(kind, **address)).map(|address| address_record(owner, *address)).collect()
+}
+
+fn is_asked_for(kind: RecordType, address: IpAddr) -> bool {
+    kind == if address.is_ipv4() { RecordType::A } else { RecordType::AAAA }
 }
 
 /// The addresses of both families.

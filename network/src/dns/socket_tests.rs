@@ -3,7 +3,7 @@
 use std::{
     net::{Ipv4Addr, SocketAddr},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -18,7 +18,7 @@ use hickory_proto::{
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpListener, TcpStream, UdpSocket},
+    net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
     time::{sleep, timeout},
 };
 
@@ -54,6 +54,12 @@ async fn ask_for(server: SocketAddr, name: &str) -> Message {
     ask(server, &query(name, RecordType::A)).await.0
 }
 
+/// A query as it is sent over TCP.
+fn framed(query: &Message) -> Vec<u8> {
+    let bytes = query.to_vec().unwrap();
+    [&u16::try_from(bytes.len()).unwrap().to_be_bytes(), bytes.as_slice()].concat()
+}
+
 fn addresses(message: &Message) -> Vec<String> {
     let mut found: Vec<String> = message.answers.iter().map(|record| record.data.to_string()).collect();
     found.sort();
@@ -86,8 +92,7 @@ async fn long_responses_are_cut_to_what_the_client_accepts() {
 
     // Two queries at once, and the first half of a third.
     let mut stream = TcpStream::connect(server).await.unwrap();
-    let bytes = query.to_vec().unwrap();
-    let framed = [&u16::try_from(bytes.len()).unwrap().to_be_bytes(), bytes.as_slice()].concat();
+    let framed = framed(&query);
     let (half, rest) = framed.split_at(9);
     stream.write_all(&[&framed, &framed, half].concat()).await.unwrap();
     for number in 0..3 {
@@ -159,6 +164,126 @@ fn add_address(message: &mut Message, ttl: u32, last: u8) {
     message.add_answer(Record::from_rdata(name, ttl, RData::A(A(Ipv4Addr::new(192, 0, 2, last)))));
 }
 
+/// A DNS server for other names that answers with 192.0.2.1. There is no response for names that begin with `dead`, an unreadable one for
+/// `broken`, a late one for `slow`, and only a truncated one for `long`, because connections get no response.
+async fn unreliable_upstream() -> SocketAddr {
+    let listener = TcpListener::bind(ANY_PORT).await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let socket = UdpSocket::bind(address).await.unwrap();
+    tokio::spawn(async move {
+        let _listener = listener;
+        let mut buffer = [0; 4096];
+        loop {
+            let (length, client) = socket.recv_from(&mut buffer).await.unwrap();
+            let mut message = Message::from_vec(&buffer[..length]).unwrap().into_response();
+            let name = message.queries[0].name.to_ascii();
+            add_address(&mut message, 60, 1);
+            message.metadata.truncation = name.starts_with("long");
+            let mut response = message.to_vec().unwrap();
+            if name.starts_with("broken") {
+                response.pop();
+            }
+            if name.starts_with("slow") {
+                sleep(Duration::from_secs(2)).await;
+            }
+            if !name.starts_with("dead") {
+                socket.send_to(&response, client).await.unwrap();
+            }
+        }
+    });
+    address
+}
+
+#[tokio::test]
+async fn clients_that_ask_for_dead_names_leave_sockets_for_others() {
+    let (server, _) = serve(Some(zone()), &[unreliable_upstream().await]).await;
+    for client in ["127.0.0.2", "127.0.0.3"] {
+        let socket = UdpSocket::bind((client, 0)).await.unwrap();
+        socket.connect(server).await.unwrap();
+        for number in 0..600 {
+            let query = query(&format!("dead-{number}.{client}.example.com"), RecordType::A);
+            socket.send(&query.to_vec().unwrap()).await.unwrap();
+            let is_refused = timeout(Duration::from_millis(1), socket.recv(&mut [0; 512])).await.is_ok();
+            if is_refused {
+                break;
+            }
+        }
+    }
+    assert_eq!(addresses(&ask_for(server, "www.example.com").await), ["192.0.2.1"]);
+    let open_files = std::fs::read_dir("/proc/self/fd").unwrap().count();
+    assert!(open_files < 512, "{open_files}");
+}
+
+#[tokio::test]
+async fn questions_count_for_their_client_after_it_has_broken_its_connection() {
+    let (server, _) = serve(Some(zone()), &[unreliable_upstream().await]).await;
+    for connection in 0..12 {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+        let mut stream = socket.connect(server).await.unwrap();
+        let queries =
+            (0..30).flat_map(|number| framed(&query(&format!("dead-{number}.{connection}.example.com"), RecordType::A)));
+        // A query that is too long ends the connection.
+        stream.write_all(&queries.chain([0xFF; 2]).collect::<Vec<u8>>()).await.unwrap();
+        let _ = stream.read_to_end(&mut Vec::new()).await;
+    }
+    assert_eq!(addresses(&ask_for(server, "www.example.com").await), ["192.0.2.1"]);
+}
+
+#[tokio::test]
+async fn a_slow_server_is_waited_for() {
+    let (server, _) = serve(Some(zone()), &[unreliable_upstream().await]).await;
+    assert_eq!(addresses(&ask_for(server, "slow.example.com").await), ["192.0.2.1"]);
+}
+
+#[tokio::test]
+async fn a_response_that_is_longer_than_allowed_is_fetched_over_tcp() {
+    let (other, queries) = upstream(|message, _| (0..200).for_each(|last| add_address(message, 60, last))).await;
+    let (server, _) = serve(Some(zone()), &[other]).await;
+    assert_eq!(ask_for(server, "large.example.com").await.metadata.response_code, ResponseCode::NoError);
+    assert_eq!(queries.load(Ordering::SeqCst), 2);
+}
+
+#[tokio::test]
+async fn a_server_stays_the_first_if_only_one_name_fails() {
+    let (second, _) = upstream(|message, _| add_address(message, 60, 2)).await;
+    let (server, _) = serve(Some(zone()), &[unreliable_upstream().await, second]).await;
+    let dead = tokio::spawn(ask_for(server, "dead.example.com"));
+    let mut number = 0;
+    while !dead.is_finished() {
+        number += 1;
+        assert_eq!(addresses(&ask_for(server, &format!("www-{number}.example.com")).await), ["192.0.2.1"]);
+        sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(addresses(&dead.await.unwrap()), ["192.0.2.2"]);
+    assert_eq!(addresses(&ask_for(server, "broken.example.com").await), ["192.0.2.2"]);
+    assert_eq!(addresses(&ask_for(server, "www.example.com").await), ["192.0.2.1"]);
+}
+
+#[tokio::test]
+async fn clients_get_a_truncated_response_if_a_firewall_drops_tcp() {
+    let (server, _) = serve(Some(zone()), &[unreliable_upstream().await]).await;
+    let response = ask_for(server, "long.example.com").await;
+    assert_eq!((response.metadata.response_code, response.metadata.truncation), (ResponseCode::NoError, true));
+}
+
+#[tokio::test]
+async fn responses_of_former_servers_are_not_remembered() {
+    let (new, _) = upstream(|message, _| add_address(message, 60, 2)).await;
+    let serving = Arc::new(OnceLock::<Arc<Handler>>::new());
+    let handler = serving.clone();
+    // The node moves to another network just before the response arrives.
+    let (former, _) = upstream(move |message, _| {
+        handler.get().unwrap().forwarder.set_servers([new]);
+        add_address(message, 60, 1);
+    })
+    .await;
+    let (server, handler) = serve(Some(zone()), &[former]).await;
+    assert!(serving.set(handler).is_ok());
+    assert_eq!(addresses(&ask_for(server, "www.example.com").await), ["192.0.2.1"]);
+    assert_eq!(addresses(&ask_for(server, "www.example.com").await), ["192.0.2.2"]);
+}
+
 #[tokio::test]
 async fn other_names_are_forwarded_and_remembered() {
     let (other, queries) = upstream(|message, _| add_address(message, 2, 1)).await;
@@ -228,8 +353,7 @@ async fn long_responses_are_fetched_over_tcp() {
     assert!(response.metadata.truncation && response.answers.is_empty());
     assert_eq!(queries.load(Ordering::SeqCst), 2);
     let mut stream = TcpStream::connect(server).await.unwrap();
-    let bytes = query("large.example.com", RecordType::A).to_vec().unwrap();
-    stream.write_all(&[&u16::try_from(bytes.len()).unwrap().to_be_bytes(), bytes.as_slice()].concat()).await.unwrap();
+    stream.write_all(&framed(&query("large.example.com", RecordType::A))).await.unwrap();
     let mut response = vec![0; stream.read_u16().await.unwrap().into()];
     stream.read_exact(&mut response).await.unwrap();
     assert_eq!(Message::from_vec(&response).unwrap().answers.len(), 200);

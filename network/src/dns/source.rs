@@ -141,9 +141,9 @@ impl SliceSource {
         let is_ready =
             |endpoint: &&SliceEndpoint| endpoint.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true);
         let ready = slice.endpoints.iter().flatten().filter(is_ready);
-        let addresses = ready.flat_map(|endpoint| endpoint.addresses.iter().map(move |address| (endpoint, address)));
-        let mut endpoints: Vec<Endpoint> = addresses
-            .filter_map(|(endpoint, address)| Some(Endpoint::new(address.parse().ok()?, endpoint.hostname.as_deref())))
+        // The API defines a meaning only for the first address of an endpoint.
+        let mut endpoints: Vec<Endpoint> = ready
+            .filter_map(|endpoint| Some(Endpoint::new(endpoint.addresses.first()?.parse().ok()?, endpoint.hostname.as_deref())))
             .collect();
         endpoints.sort();
         let ports = slice.ports.iter().flatten();

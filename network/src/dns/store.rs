@@ -1,8 +1,7 @@
 //! Keeps the zone on disk, so that a node agent that starts while no master answers knows the names of the cluster.
 
 use std::{
-    fs::{self, File},
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -13,14 +12,17 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
+use tokio_util::sync::CancellationToken;
+use trireme_containers::files::write_atomically;
 
 use super::zone::{Zone, ZoneContent};
 
 /// The version of the file that this binary writes, and the only one that it reads. Without the file, the zone is empty until a
 /// master answers.
 const FORMAT: u32 = 1;
-/// The least time between two writes.
+/// The limits of the time between two writes.
 const MIN_WRITE_PAUSE: Duration = Duration::from_secs(1);
+const MAX_WRITE_PAUSE: Duration = Duration::from_secs(10);
 /// How much longer than a write the pause after it is, so that large clusters with many changes do not always write.
 const PAUSES_PER_WRITE: u32 = 100;
 
@@ -59,28 +61,27 @@ pub fn load(path: &Path) -> Option<Zone> {
     }
 }
 
-/// Writes a file completely or not at all.
 fn save(path: &Path, zone: &Zone) -> io::Result<()> {
     let stored = Stored { format: FORMAT, zone: zone.into() };
-    let partial = path.with_extension("partial");
-    let mut file = File::create(&partial)?;
-    file.write_all(&serde_json::to_vec(&stored)?)?;
-    file.sync_all()?;
-    fs::rename(partial, path)
+    write_atomically(path, &serde_json::to_vec(&stored)?)
 }
 
-/// Writes the zone after changes. Returns when the zone will not change again.
-pub async fn keep_saved(path: PathBuf, mut zone: watch::Receiver<Option<Arc<Zone>>>) {
-    while zone.changed().await.is_ok() {
-        let current = zone.borrow_and_update().clone();
-        if let Some(current) = current {
-            let (target, started) = (path.clone(), Instant::now());
-            let written = tokio::task::spawn_blocking(move || save(&target, &current)).await;
-            if let Err(error) = written.unwrap_or_else(|error| Err(io::Error::other(error))) {
-                tracing::warn!(path = %path.display(), %error, "failed to save the names of the cluster; retrying after the next change");
-            }
-            sleep(MIN_WRITE_PAUSE.max(started.elapsed() * PAUSES_PER_WRITE)).await;
+/// Writes the zone after changes, and its last changes at the `shutdown`.
+pub async fn keep_saved(path: PathBuf, mut zone: watch::Receiver<Option<Arc<Zone>>>, shutdown: &CancellationToken) {
+    loop {
+        tokio::select! {
+            biased;
+            Ok(()) = zone.changed() => {}
+            () = shutdown.cancelled() => return,
         }
+        let Some(current) = zone.borrow_and_update().clone() else { continue };
+        let (target, started) = (path.clone(), Instant::now());
+        let written = tokio::task::spawn_blocking(move || save(&target, &current)).await;
+        if let Err(error) = written.unwrap_or_else(|error| Err(io::Error::other(error))) {
+            tracing::warn!(path = %path.display(), %error, "failed to save the names of the cluster; retrying after the next change");
+        }
+        let pause = (started.elapsed() * PAUSES_PER_WRITE).clamp(MIN_WRITE_PAUSE, MAX_WRITE_PAUSE);
+        shutdown.run_until_cancelled(sleep(pause)).await;
     }
 }
 
@@ -105,5 +106,16 @@ mod tests {
         assert!(load(&path).is_none(), "a newer format");
         fs::write(&path, "{").unwrap();
         assert!(load(&path).is_none(), "a damaged file");
+    }
+
+    #[tokio::test]
+    async fn the_last_change_is_saved_at_the_shutdown() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, shutdown) = (folder.path().join("dns.json"), CancellationToken::new());
+        let (published, receiver) = watch::channel(None);
+        published.send_replace(Some(Arc::new(zone())));
+        shutdown.cancel();
+        keep_saved(path.clone(), receiver, &shutdown).await;
+        assert!(load(&path).unwrap().has_namespace("shop"));
     }
 }

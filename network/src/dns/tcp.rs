@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use futures::{SinkExt, StreamExt, stream::FuturesUnordered};
 use tokio::{
     net::{TcpListener, TcpStream},
-    task::JoinSet,
+    task::{JoinHandle, JoinSet},
     time::timeout,
 };
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
@@ -18,8 +18,9 @@ use super::{
     request::{MAX_QUERY_BYTES, Transport},
 };
 
-const MAX_CONNECTIONS: usize = 512;
-const MAX_CONNECTIONS_PER_CLIENT: usize = 64;
+/// For each address of the server. The node agent may have only 1024 open files.
+const MAX_CONNECTIONS: usize = 128;
+const MAX_CONNECTIONS_PER_CLIENT: usize = 32;
 /// Queries of one connection that wait for other servers. More are read only when these are answered.
 const MAX_WAITING_PER_CONNECTION: usize = 32;
 /// How long a connection may be idle, and how long a client may take to read a response.
@@ -55,16 +56,16 @@ pub async fn serve_tcp(listener: TcpListener, handler: &Arc<Handler>, waiting: &
 }
 
 /// Answers the queries of one connection, each as soon as its response is known.
-async fn serve_connection(stream: TcpStream, client: SocketAddr, handler: &Handler, waiting: &Arc<Quota>) -> io::Result<()> {
+async fn serve_connection(stream: TcpStream, client: SocketAddr, handler: &Arc<Handler>, waiting: &Arc<Quota>) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let (read, write) = stream.into_split();
     let frames = |max: usize| LengthDelimitedCodec::builder().length_field_length(2).max_frame_length(max).new_codec();
     let mut queries = FramedRead::new(read, frames(MAX_QUERY_BYTES));
     let mut responses = FramedWrite::new(write, frames(u16::MAX.into()));
-    let mut pending = FuturesUnordered::new();
+    let mut pending = FuturesUnordered::<JoinHandle<Vec<u8>>>::new();
     loop {
         let response = tokio::select! {
-            Some(response) = pending.next() => Some(response),
+            Some(response) = pending.next() => Some(response?),
             query = timeout(IDLE_TIMEOUT, queries.next()), if pending.len() < MAX_WAITING_PER_CONNECTION => {
                 let query: Option<Result<BytesMut, io::Error>> = match query {
                     Ok(query) => query,
@@ -77,11 +78,13 @@ async fn serve_connection(stream: TcpStream, client: SocketAddr, handler: &Handl
                     Answer::Now(reply) => Some(reply.message),
                     Answer::Never => None,
                     Answer::Later { pending: unfinished, share } => {
-                        pending.push(async move {
+                        // The question stays open if the client leaves. It must count for this client until then.
+                        let handler = handler.clone();
+                        pending.push(tokio::spawn(async move {
                             let response = handler.finish(unfinished).await;
                             drop(share);
                             response
-                        });
+                        }));
                         None
                     }
                 }
@@ -93,7 +96,7 @@ async fn serve_connection(stream: TcpStream, client: SocketAddr, handler: &Handl
     }
     // The client may have closed only its own direction.
     while let Some(response) = pending.next().await {
-        timeout(IDLE_TIMEOUT, responses.send(Bytes::from(response))).await??;
+        timeout(IDLE_TIMEOUT, responses.send(Bytes::from(response?))).await??;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr},
+    net::IpAddr,
     sync::Arc,
     time::Duration,
 };
@@ -22,29 +22,24 @@ use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informer, Informers};
 
 use super::{
-    arp::{ArpPacket, MacAddress},
     candidates::{Cluster, is_node_relevant, is_service_relevant, is_slice_relevant},
     claim::{Action, Claim, Rank, TICK},
-    interface::{Interface, protect_node},
-    packet_socket::PacketSocket,
+    interface::{Interface, node_is_protected, protect_node},
+    neighbours::{Holder, Neighbours},
 };
-use crate::nft;
+use crate::{addresses, netlink::Netlink, nft};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// How long an address or rule that another program has removed may be missing.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to collect changes before the nodes are ranked again.
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
-/// How many packets are handled before a claim decides. Neighbours must not be able to delay it.
-const MAX_PACKETS_PER_TICK: usize = 10_000;
 
 /// This node's rank for each address; `None` until the cluster's objects are known.
-type Ranks = Option<BTreeMap<Ipv4Addr, Rank>>;
+type Ranks = Option<BTreeMap<IpAddr, Rank>>;
 
 /// Answers for addresses of Services as the cluster's objects say, until `shutdown`. Works on while no master answers.
 pub async fn follow_services(informers: Informers, node: String, own: IpAddr, shutdown: CancellationToken) {
-    let IpAddr::V4(own) = own else {
-        info!("this node has no IPv4 address, so it does not answer for load balancers");
-        return;
-    };
     if own.is_loopback() {
         // All nodes of the cluster are processes on this machine, and nobody else can reach them.
         return;
@@ -60,7 +55,7 @@ pub async fn follow_services(informers: Informers, node: String, own: IpAddr, sh
     }
 }
 
-async fn subnet_of(own: Ipv4Addr, shutdown: &CancellationToken) -> Option<IpCidr> {
+async fn subnet_of(own: IpAddr, shutdown: &CancellationToken) -> Option<IpCidr> {
     loop {
         match Interface::with_address(own).await {
             Ok(interface) => return Some(interface.subnet),
@@ -104,7 +99,7 @@ async fn rank_nodes(informers: &Informers, node: &str, subnet: IpCidr, ranks: &w
 
 /// Answers for the addresses in `ranks` when it is this node's turn, until `shutdown`. `own` is the node's address. The addresses stay
 /// on the interface afterwards, so that a restart interrupts nothing.
-pub async fn announce(own: Ipv4Addr, mut ranks: watch::Receiver<Ranks>, shutdown: CancellationToken) {
+pub async fn announce(own: IpAddr, mut ranks: watch::Receiver<Ranks>, shutdown: CancellationToken) {
     let mut last_failure = String::new();
     loop {
         let announcing = async {
@@ -133,28 +128,31 @@ pub async fn announce(own: Ipv4Addr, mut ranks: watch::Receiver<Ranks>, shutdown
 /// # Errors
 /// When the kernel refuses it.
 pub async fn withdraw_all(own: IpAddr) -> Result<(), NetworkError> {
-    let IpAddr::V4(own) = own else { return Ok(()) };
-    let interface = Interface::with_address(own).await?;
-    for address in interface.service_addresses().await? {
-        interface.remove(address).await?;
+    if own.is_loopback() {
+        return Ok(());
     }
-    protect_node([]).await.map(drop)
+    let netlink = Netlink::open()?;
+    // The interface may be gone, for example after the machine of a local cluster has restarted.
+    for found in addresses::of_node(&netlink.handle).await?.iter().filter(|found| found.address == own) {
+        addresses::remove_for_services(&netlink.handle, found.interface, |_| true).await?;
+    }
+    protect_node(&BTreeSet::new()).await.map(drop)
 }
 
 struct Announcer {
     interface: Interface,
-    socket: PacketSocket,
-    claims: BTreeMap<Ipv4Addr, Claim>,
+    neighbours: Neighbours,
+    claims: BTreeMap<IpAddr, Claim>,
     /// The addresses that [`protect_node`] knows.
-    protected: Option<BTreeSet<Ipv4Addr>>,
+    protected: Option<BTreeSet<IpAddr>>,
     started: Instant,
 }
 
 impl Announcer {
-    async fn start(own: Ipv4Addr) -> Result<Self, NetworkError> {
+    async fn start(own: IpAddr) -> Result<Self, NetworkError> {
         let interface = Interface::with_address(own).await?;
-        let socket = PacketSocket::open(interface.index).map_err(NetworkError::io("cannot open a socket for ARP"))?;
-        Ok(Self { interface, socket, claims: BTreeMap::new(), protected: None, started: Instant::now() })
+        let neighbours = Neighbours::open(interface.index, interface.mac).map_err(NetworkError::io("cannot open raw sockets"))?;
+        Ok(Self { interface, neighbours, claims: BTreeMap::new(), protected: None, started: Instant::now() })
     }
 
     /// Runs until `ranks` is closed.
@@ -166,6 +164,8 @@ impl Announcer {
         }
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut repairs = interval(REPAIR_INTERVAL);
+        repairs.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 changed = ranks.changed() => {
@@ -177,16 +177,18 @@ impl Announcer {
                         self.set_ranks(&known).await?;
                     }
                 }
-                packet = self.socket.receive() => {
-                    let packet = packet.map_err(NetworkError::io("cannot receive ARP packets"))?;
-                    self.hear(&packet).await?;
+                received = self.neighbours.receive() => {
+                    if let Some(holder) = received.map_err(NetworkError::io("cannot receive packets from neighbours"))? {
+                        self.hear(holder).await?;
+                    }
                 }
                 _ = ticks.tick() => self.tick().await?,
+                _ = repairs.tick() => self.repair().await?,
             }
         }
     }
 
-    async fn set_ranks(&mut self, ranks: &BTreeMap<Ipv4Addr, Rank>) -> Result<(), NetworkError> {
+    async fn set_ranks(&mut self, ranks: &BTreeMap<IpAddr, Rank>) -> Result<(), NetworkError> {
         let held = self.interface.service_addresses().await?;
         for address in held.iter().filter(|address| !ranks.contains_key(address)) {
             self.give_up(*address).await?;
@@ -201,7 +203,7 @@ impl Announcer {
             claim.set_rank(*rank);
         }
         // The rules contain every address that this node may ever take, so that taking one needs no other program.
-        let addresses: BTreeSet<Ipv4Addr> = ranks.keys().copied().collect();
+        let addresses: BTreeSet<IpAddr> = ranks.keys().copied().collect();
         if self.protected.as_ref() != Some(&addresses) {
             if protect_node(&addresses).await? == nft::Status::NotInstalled {
                 warn!("nft is not installed: load balancer addresses lead to this node's own ports, too");
@@ -211,8 +213,19 @@ impl Announcer {
         Ok(())
     }
 
-    async fn hear(&mut self, packet: &ArpPacket) -> Result<(), NetworkError> {
-        let (from, address) = packet.sender;
+    /// Restores what other programs have removed: addresses, for example when systemd-networkd starts, and rules, when a firewall does.
+    async fn repair(&self) -> Result<(), NetworkError> {
+        let present = self.interface.service_addresses().await?;
+        for (address, _) in self.claims.iter().filter(|(address, claim)| claim.is_holding() && !present.contains(address)) {
+            self.interface.add(*address).await?;
+        }
+        match &self.protected {
+            Some(addresses) if !addresses.is_empty() && !node_is_protected().await => protect_node(addresses).await.map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    async fn hear(&mut self, (from, address): Holder) -> Result<(), NetworkError> {
         if from == self.interface.mac {
             return Ok(());
         }
@@ -223,9 +236,8 @@ impl Announcer {
 
     async fn tick(&mut self) -> Result<(), NetworkError> {
         // If this process was paused, the answers to its probes wait in the socket.
-        for _ in 0..MAX_PACKETS_PER_TICK {
-            let Some(packet) = self.socket.try_receive() else { break };
-            self.hear(&packet).await?;
+        for holder in self.neighbours.receive_waiting() {
+            self.hear(holder).await?;
         }
         let now = self.started.elapsed();
         let actions: Vec<_> = self.claims.iter_mut().map(|(address, claim)| (*address, claim.tick(now))).collect();
@@ -235,14 +247,11 @@ impl Announcer {
         Ok(())
     }
 
-    async fn act(&mut self, address: Ipv4Addr, actions: Vec<Action>) -> Result<(), NetworkError> {
-        let own = self.interface.mac;
+    async fn act(&mut self, address: IpAddr, actions: Vec<Action>) -> Result<(), NetworkError> {
         for action in actions {
             match action {
-                Action::Probe(to) => self.send(&ArpPacket::probe(own, address), to.unwrap_or(MacAddress::BROADCAST)),
-                Action::Announce => {
-                    ArpPacket::announcements(own, address).iter().for_each(|packet| self.send(packet, MacAddress::BROADCAST));
-                }
+                Action::Probe(holder) => self.neighbours.probe(address, holder),
+                Action::Announce => self.neighbours.announce(address),
                 Action::Take => {
                     self.interface.add(address).await?;
                     info!(%address, "answering for a load balancer address");
@@ -253,16 +262,9 @@ impl Announcer {
         Ok(())
     }
 
-    async fn give_up(&self, address: Ipv4Addr) -> Result<(), NetworkError> {
+    async fn give_up(&self, address: IpAddr) -> Result<(), NetworkError> {
         self.interface.remove(address).await?;
         info!(%address, "no longer answering for a load balancer address");
         Ok(())
-    }
-
-    /// A packet that cannot be sent counts as lost. The interface may be down for a moment.
-    fn send(&self, packet: &ArpPacket, to: MacAddress) {
-        if let Err(error) = self.socket.send(packet, to) {
-            tracing::debug!(%error, address = %packet.target.1, "failed to send an ARP packet");
-        }
     }
 }

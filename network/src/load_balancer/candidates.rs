@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, Ipv4Addr},
+    net::IpAddr,
     sync::Arc,
 };
 
@@ -10,7 +10,7 @@ use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
 };
-use trireme_api::ip_cidr::IpCidr;
+use trireme_api::{ip_cidr::IpCidr, ip_family::IpFamily};
 use trireme_controlloop::{
     Change, Informer, ObjectKey,
     meta::{is_deleting, name, namespace},
@@ -47,7 +47,7 @@ pub fn is_slice_relevant(change: &Change<EndpointSlice>, services: &Informer<Ser
 /// Whether the ranking may change with this node. Nodes report their state all the time.
 pub fn is_node_relevant(change: &Change<Node>) -> bool {
     let Change::Updated { old, new } = change else { return true };
-    let state = |node: &Node| (is_ready(node), is_deleting(&node.metadata), internal_address(node));
+    let state = |node: &Node| (is_ready(node), is_deleting(&node.metadata), internal_addresses(node));
     old.metadata.labels != new.metadata.labels || state(old) != state(new)
 }
 
@@ -70,14 +70,16 @@ struct Candidate<'a> {
 impl Cluster {
     /// The position of the node `own` in the line for each address. Addresses for which it can never answer are left out. Only nodes
     /// in `subnet` hear each other.
-    pub fn ranks(&self, own: &str, subnet: IpCidr) -> BTreeMap<Ipv4Addr, Rank> {
-        let nodes: Vec<Candidate<'_>> = self.nodes.iter().filter_map(|node| candidate(node, subnet)).collect();
-        let node_addresses: BTreeSet<Ipv4Addr> = self.nodes.iter().filter_map(|node| internal_address(node)).collect();
+    pub fn ranks(&self, own: &str, subnet: IpCidr) -> BTreeMap<IpAddr, Rank> {
+        let of_family = |family| self.nodes.iter().filter_map(|node| candidate(node, subnet, family)).collect::<Vec<_>>();
+        let (ipv4_nodes, ipv6_nodes) = (of_family(IpFamily::V4), of_family(IpFamily::V6));
+        let node_addresses: BTreeSet<IpAddr> = self.nodes.iter().flat_map(|node| internal_addresses(node)).collect();
         let local = self.local_endpoints();
         let mut ranks = BTreeMap::new();
         for service in self.services.iter().filter(|service| is_managed(service)) {
             let endpoints = local.get(&ObjectKey::of(&**service));
             for address in addresses(service).filter(|address| !node_addresses.contains(address)) {
+                let nodes = if address.is_ipv4() { &ipv4_nodes } else { &ipv6_nodes };
                 let suitable = nodes.iter().filter_map(|node| match (is_local(service), endpoints) {
                     (false, _) => Some(Candidate { ..*node }),
                     (true, Some(endpoints)) => {
@@ -134,20 +136,15 @@ fn is_local(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| spec.external_traffic_policy.as_deref() == Some("Local"))
 }
 
-fn addresses(service: &Service) -> impl Iterator<Item = Ipv4Addr> {
+fn addresses(service: &Service) -> impl Iterator<Item = IpAddr> {
     let status = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     let ingress = status.into_iter().flat_map(|balancer| balancer.ingress.iter().flatten());
     ingress.filter_map(|ingress| ingress.ip.as_ref()?.parse().ok())
 }
 
-fn internal_address(node: &Node) -> Option<Ipv4Addr> {
+fn internal_addresses(node: &Node) -> Vec<IpAddr> {
     let addresses = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
-    let mut internal =
-        addresses.filter(|address| address.type_ == "InternalIP").filter_map(|address| address.address.parse().ok());
-    internal.find_map(|address| match address {
-        IpAddr::V4(address) => Some(address),
-        IpAddr::V6(_) => None,
-    })
+    addresses.filter(|address| address.type_ == "InternalIP").filter_map(|address| address.address.parse().ok()).collect()
 }
 
 fn is_ready(node: &Node) -> bool {
@@ -155,10 +152,14 @@ fn is_ready(node: &Node) -> bool {
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
-fn candidate(node: &Node, subnet: IpCidr) -> Option<Candidate<'_>> {
+/// A node needs an address of the same family, with which it passes connections on.
+fn candidate(node: &Node, subnet: IpCidr, family: IpFamily) -> Option<Candidate<'_>> {
     let labels = node.metadata.labels.as_ref();
     let is_excluded = labels.and_then(|labels| labels.get(EXCLUDED)).is_some_and(|value| value != "false");
-    if is_excluded || is_deleting(&node.metadata) || !subnet.contains(internal_address(node)?.into()) {
+    let addresses = internal_addresses(node);
+    let is_neighbour = addresses.iter().any(|address| subnet.contains(*address));
+    let has_family = addresses.iter().any(|address| IpFamily::of(*address) == family);
+    if is_excluded || is_deleting(&node.metadata) || !is_neighbour || !has_family {
         return None;
     }
     Some(Candidate {
@@ -170,8 +171,8 @@ fn candidate(node: &Node, subnet: IpCidr) -> Option<Candidate<'_>> {
 
 /// The names of the candidates in their order. It changes little when a node comes or goes (rendezvous hashing). The best node of
 /// each zone comes before all others, so that the next in line survives the failure of a zone.
-fn line(address: Ipv4Addr, mut candidates: Vec<Candidate<'_>>) -> Vec<&str> {
-    let score = |node: &str| xxh3_64(&[&address.octets(), node.as_bytes()].concat());
+fn line(address: IpAddr, mut candidates: Vec<Candidate<'_>>) -> Vec<&str> {
+    let score = |node: &str| xxh3_64(format!("{address} {node}").as_bytes());
     candidates.sort_by_cached_key(|node| (node.suitability, score(node.name), node.name.to_owned()));
     let mut zones = BTreeSet::new();
     let mut ranked: Vec<(Suitability, bool, &str)> =
@@ -186,7 +187,7 @@ mod tests {
 
     use super::*;
 
-    const ADDRESS: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 200);
+    const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 200));
 
     fn node(number: u8, zone: &str, ready: &str) -> Arc<Node> {
         let node = json!({
@@ -277,5 +278,18 @@ mod tests {
         assert_eq!(line_of(&local), [4, 2], "first the ready endpoint, then the one that shuts down");
         let foreign = Cluster { services: vec![service("Cluster", json!({}))], slices: Vec::new(), nodes };
         assert_eq!(line_of(&foreign), [0; 0], "another controller gave the address");
+    }
+
+    #[test]
+    fn only_nodes_with_an_ipv6_address_answer_for_one() {
+        let addresses = ["192.0.2.2", "fd00::2"].map(|address| json!({"type": "InternalIP", "address": address}));
+        let mut dual_stack = (*node(2, "zone-a", "True")).clone();
+        dual_stack.status = serde_json::from_value(json!({"addresses": addresses})).unwrap();
+        let mut cluster = cluster(vec![node(1, "zone-a", "True"), Arc::new(dual_stack)]);
+        Arc::make_mut(&mut cluster.services[0]).status =
+            serde_json::from_value(json!({"loadBalancer": {"ingress": [{"ip": "fd00::200"}]}})).unwrap();
+        let ranks = |node| cluster.ranks(node, "192.0.2.0/24".parse().unwrap());
+        assert_eq!(ranks("node-1"), BTreeMap::new());
+        assert_eq!(ranks("node-2"), BTreeMap::from([("fd00::200".parse().unwrap(), 0)]));
     }
 }

@@ -104,6 +104,11 @@ impl Claim {
         Self { own, rank, state: State::Holding(Hold::new(now)) }
     }
 
+    /// Whether this node answers for the address.
+    pub fn is_holding(&self) -> bool {
+        matches!(self.state, State::Holding(_))
+    }
+
     pub fn set_rank(&mut self, rank: Rank) {
         if self.rank != rank {
             self.rank = rank;

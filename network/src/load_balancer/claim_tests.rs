@@ -177,7 +177,7 @@ fn a_node_without_an_agent_is_not_fought_forever() {
 }
 
 proptest! {
-    /// Whatever happened before: soon after the last fault, exactly one node has the address, and it is the first that runs.
+    /// Whatever happened before: soon after the last fault, exactly one node has the address.
     #[test]
     fn nodes_agree_after_faults(
         macs in Just([1_u8, 2, 3, 4]).prop_shuffle(),

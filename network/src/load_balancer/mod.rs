@@ -11,7 +11,8 @@ mod arp;
 mod candidates;
 mod claim;
 mod interface;
-mod packet_socket;
+mod ndp;
+mod neighbours;
 
 pub use announcer::{announce, follow_services, withdraw_all};
 pub use claim::Rank;

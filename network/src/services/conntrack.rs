@@ -21,7 +21,7 @@ use nix::sys::{
 
 use super::{
     conntrack_message::{Flow, Reply, delete_request, dump_request, replies},
-    service_plan::PortPlan,
+    service_plan::{Answer, PortPlan, ServicePlan},
 };
 use crate::protocol::Protocol;
 
@@ -32,15 +32,23 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// The endpoints that answer behind each UDP address of a Service.
 pub type Serving = HashMap<SocketAddr, BTreeSet<SocketAddr>>;
 
-/// Adds the addresses of a port whose flows may have to end.
+/// The UDP addresses of a Service, each with the endpoints to which its flows may continue.
 ///
-/// As in kube-proxy, only the endpoints' ability to answer counts, and not the policies: a change of the Service does not affect
-/// existing flows. If nothing answers, nothing is better than what a flow has.
-pub fn add_serving(serving: &mut Serving, port: &PortPlan) {
-    if port.protocol != Protocol::Udp || port.serving_endpoints.is_empty() {
-        return;
-    }
-    serving.extend(port.frontends.iter().map(|frontend| (frontend.address, port.serving_endpoints.clone())));
+/// As in kube-proxy, only the endpoints' ability to answer counts, and not the policies.
+pub fn serving_endpoints(plan: &ServicePlan) -> impl Iterator<Item = (SocketAddr, BTreeSet<SocketAddr>)> {
+    forwarded_udp(plan).map(|(address, port)| (address, port.serving_endpoints.clone()))
+}
+
+/// The UDP addresses of a plan that no longer applies. None of their flows may continue: another pod may get the endpoint's address.
+pub fn former_addresses(plan: &ServicePlan) -> impl Iterator<Item = (SocketAddr, BTreeSet<SocketAddr>)> {
+    forwarded_udp(plan).map(|(address, _)| (address, BTreeSet::new()))
+}
+
+fn forwarded_udp(plan: &ServicePlan) -> impl Iterator<Item = (SocketAddr, &PortPlan)> {
+    plan.ports.iter().filter(|port| port.protocol == Protocol::Udp).flat_map(|port| {
+        let forwarded = port.frontends.iter().filter(|frontend| frontend.from_inside != Answer::ThisNode);
+        forwarded.map(move |frontend| (frontend.address, port))
+    })
 }
 
 /// Whether the flow goes to an address of a Service, but to none of its endpoints.

@@ -36,20 +36,27 @@ impl Endpoint<'_> {
 
 pub type Endpoints<'a> = BTreeMap<SocketAddr, Endpoint<'a>>;
 
-/// The endpoints with IPv4 or IPv6 addresses, by the name and protocol of the Service's port.
-pub fn by_port<'a>(
-    slices: impl Iterator<Item = &'a EndpointSlice>,
+/// The name and the protocol of a Service's port.
+pub type PortKey<'a> = (&'a str, Protocol);
+
+/// The endpoints with IPv4 or IPv6 addresses for each of these ports. Reads only the first `limit` endpoints of each port.
+pub fn by_port<'a, 'b: 'a>(
+    ports: impl Iterator<Item = PortKey<'a>>,
+    slices: impl Iterator<Item = &'b EndpointSlice>,
     is_ipv4: bool,
+    limit: usize,
     node: &ThisNode,
-) -> BTreeMap<(&'a str, Protocol), Endpoints<'a>> {
-    let mut by_port: BTreeMap<_, Endpoints<'a>> = BTreeMap::new();
+) -> BTreeMap<PortKey<'a>, Endpoints<'a>> {
+    let mut by_port: BTreeMap<PortKey<'a>, _> = ports.map(|port| (port, (Endpoints::new(), limit))).collect();
     let address_type = if is_ipv4 { "IPv4" } else { "IPv6" };
     for slice in slices.filter(|slice| slice.address_type == address_type) {
         for port in slice.ports.iter().flatten() {
             let Some(protocol) = Protocol::parse(port.protocol.as_deref().unwrap_or("TCP")) else { continue };
             let Some(number) = port.port.and_then(|port| u16::try_from(port).ok()).filter(|port| *port != 0) else { continue };
-            let endpoints = by_port.entry((port.name.as_deref().unwrap_or_default(), protocol)).or_default();
-            for endpoint in slice.endpoints.iter().flatten() {
+            let key = (port.name.as_deref().unwrap_or_default(), protocol);
+            let Some((endpoints, remaining)) = by_port.get_mut(&key) else { continue };
+            for endpoint in slice.endpoints.iter().flatten().take(*remaining) {
+                *remaining -= 1;
                 let Some(address) = usable_address(endpoint, is_ipv4) else { continue };
                 let address = SocketAddr::new(address, number);
                 let endpoint = read(endpoint, node);
@@ -60,7 +67,7 @@ pub fn by_port<'a>(
             }
         }
     }
-    by_port
+    by_port.into_iter().map(|(port, (endpoints, _))| (port, endpoints)).collect()
 }
 
 /// The first address: all addresses of an endpoint are of one pod. The API refuses addresses that would lead to the node's own

@@ -89,7 +89,12 @@ impl HealthChecks {
     async fn open(&self, service: &str, port: u16, addresses: &[IpAddr], health: Health) -> io::Result<Server> {
         let mut listeners = Vec::new();
         for address in addresses {
-            listeners.push(TcpListener::bind(SocketAddr::new(*address, port)).await?);
+            match TcpListener::bind(SocketAddr::new(*address, port)).await {
+                Ok(listener) => listeners.push(listener),
+                // Clouds translate external addresses on the way to the machine.
+                Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
+                Err(error) => return Err(error),
+            }
         }
         let (health, _) = watch::channel(health);
         let stop = CancellationToken::new();

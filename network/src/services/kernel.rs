@@ -70,11 +70,7 @@ impl Kernel {
         if let Err(error) = run(&script.text).await {
             // Another version of this program may have written the table.
             tracing::warn!(%error, "failed to keep the clients' endpoints; replacing the whole table");
-            let delete = |is_ipv4: &bool| {
-                let version = version_keyword(*is_ipv4);
-                format!("add table {version} {TABLE}\ndelete table {version} {TABLE}\n")
-            };
-            let deletion: String = versions.iter().map(delete).collect();
+            let deletion: String = versions.iter().map(|is_ipv4| delete_table(*is_ipv4)).collect();
             let script = script::replace_all(node, versions, &Existing::default(), ruleset.all(), &mut self.choices);
             run(&(deletion + &script.text)).await?;
             self.unused_chains.clear();
@@ -129,6 +125,20 @@ impl Kernel {
     pub fn is_complete(&self) -> bool {
         self.is_complete
     }
+}
+
+/// Removes all rules for Services from this node, for another program that forwards their traffic.
+///
+/// # Errors
+/// When the kernel refuses it.
+pub async fn remove_rules() -> Result<(), NetworkError> {
+    nft::run(&(delete_table(true) + &delete_table(false))).await.map(drop)
+}
+
+/// Works also if there is no such table.
+fn delete_table(is_ipv4: bool) -> String {
+    let version = version_keyword(is_ipv4);
+    format!("add table {version} {TABLE}\ndelete table {version} {TABLE}\n")
 }
 
 fn is_ipv4(item: &Item) -> bool {

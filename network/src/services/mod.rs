@@ -25,11 +25,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
-use trireme_controlloop::{Informers, ObjectKey};
+use trireme_controlloop::{EventKind, Informers, ObjectKey, Recorder};
 
 pub(crate) use self::conntrack::{Serving, end_stale_flows};
 use self::{
-    conntrack::add_serving,
+    conntrack::{former_addresses, serving_endpoints},
     health_checks::HealthChecks,
     kernel::Kernel,
     objects::{Changed, Objects},
@@ -37,6 +37,7 @@ use self::{
     service_plan::ServicePlan,
 };
 pub use self::{
+    kernel::remove_rules,
     service_plan::{Answer, Frontend, FrontendKind, HealthCheck, PortPlan, TrafficPolicy, plan},
     this_node::ThisNode,
 };
@@ -45,7 +46,7 @@ pub use self::{
 const MIN_PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a failed transaction.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
-/// How often somebody may delete the rules until this is noticed.
+/// How often to check that no other program has deleted the rules.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
@@ -58,7 +59,7 @@ pub struct ServicesConfig {
 }
 
 /// Keeps the rules up to date until `shutdown`. They stay after that.
-pub async fn run(informers: &Informers, config: ServicesConfig, shutdown: CancellationToken) {
+pub async fn run(informers: &Informers, config: ServicesConfig, recorder: Recorder, shutdown: CancellationToken) {
     let objects = Objects::watch(informers, &config.node_name);
     let mut services = Services {
         node: ThisNode {
@@ -70,6 +71,8 @@ pub async fn run(informers: &Informers, config: ServicesConfig, shutdown: Cancel
         ruleset: Ruleset::default(),
         kernel: Kernel::default(),
         health_checks: HealthChecks::new(),
+        unchecked_flows: Serving::new(),
+        recorder,
     };
     tokio::select! {
         () = shutdown.cancelled() => {}
@@ -86,6 +89,9 @@ struct Services {
     ruleset: Ruleset,
     kernel: Kernel,
     health_checks: HealthChecks,
+    /// The addresses that may have UDP flows to former endpoints.
+    unchecked_flows: Serving,
+    recorder: Recorder,
 }
 
 impl Services {
@@ -118,42 +124,51 @@ impl Services {
     async fn update(&mut self, objects: &Objects) -> bool {
         let Changed { mut services, node } = objects.take_changed();
         if node.is_some_and(|node| self.node.update(&node)) {
-            services = objects.all_services();
+            services.extend(objects.all_services());
             self.kernel.distrust();
         }
         let plans: Vec<(String, ServicePlan)> =
             services.iter().map(|service| (service.to_string(), objects.plan(service, &self.node))).collect();
+        let former = plans.iter().filter_map(|(service, _)| self.ruleset.plan(service));
+        self.unchecked_flows.extend(former.flat_map(former_addresses));
+        self.unchecked_flows.extend(plans.iter().flat_map(|(_, plan)| serving_endpoints(plan)));
         let changes = self.ruleset.update(plans);
         let applied = self.kernel.apply(&self.node, &self.ruleset, &changes).await;
         if let Err(error) = &applied {
             tracing::warn!(%error, "failed to set the rules for Services; retrying");
         }
-        self.update_health_checks().await;
+        self.update_health_checks(objects).await;
         if applied.is_ok() {
-            self.end_stale_flows(&services.into_iter().collect::<Vec<_>>()).await;
+            self.end_stale_flows().await;
         }
         applied.is_ok()
     }
 
-    async fn update_health_checks(&mut self) {
+    async fn update_health_checks(&mut self, objects: &Objects) {
         let wanted: BTreeMap<String, HealthCheck> =
             self.ruleset.plans().filter_map(|(service, plan)| Some((service.to_owned(), plan.health_check?))).collect();
         for (service, error) in self.health_checks.update(&wanted, &self.node.addresses, self.kernel.is_complete()).await {
             tracing::warn!(%error, service, "failed to open the health check port of a Service");
+            let object = service.split_once('/').and_then(|(namespace, name)| objects.service(&ObjectKey::new(namespace, name)));
+            if let Some((object, HealthCheck { port, .. })) = object.zip(wanted.get(&service)) {
+                // The reason and the message of kube-proxy.
+                let message = format!("node {} failed to start healthcheck {service:?} on port {port}: {error}", self.node.name);
+                self.recorder.event(&*object, EventKind::Warning, "FailedToStartServiceHealthcheck", message);
+            }
         }
     }
 
-    async fn end_stale_flows(&self, services: &[ObjectKey]) {
-        let mut serving = Serving::new();
-        let plans = services.iter().filter_map(|service| self.ruleset.plan(&service.to_string()));
-        plans.flat_map(|plan| &plan.ports).for_each(|port| add_serving(&mut serving, port));
-        if serving.is_empty() {
+    async fn end_stale_flows(&mut self) {
+        if self.unchecked_flows.is_empty() {
             return;
         }
+        let serving = self.unchecked_flows.clone();
         match tokio::task::spawn_blocking(move || end_stale_flows(&serving)).await {
-            Ok(Ok(0)) => {}
-            Ok(Ok(ended)) => tracing::debug!(ended, "ended UDP flows to endpoints that no longer answer"),
-            Ok(Err(error)) => tracing::warn!(%error, "failed to end UDP flows to endpoints that no longer answer"),
+            Ok(Ok(ended)) => {
+                self.unchecked_flows.clear();
+                tracing::debug!(ended, "ended UDP flows to endpoints that no longer answer");
+            }
+            Ok(Err(error)) => tracing::warn!(%error, "failed to end UDP flows to endpoints that no longer answer; retrying"),
             Err(panicked) => tracing::error!(%panicked, "ending UDP flows panicked"),
         }
     }

@@ -78,8 +78,12 @@ impl Objects {
         std::mem::take(&mut *self.changed.lock())
     }
 
+    pub fn service(&self, service: &ObjectKey) -> Option<Arc<Service>> {
+        self.services.get(service)
+    }
+
     pub fn plan(&self, service: &ObjectKey, node: &ThisNode) -> ServicePlan {
-        let Some(object) = self.services.get(service) else { return ServicePlan::default() };
+        let Some(object) = self.service(service) else { return ServicePlan::default() };
         let slices = self.by_service.lock().get(service).cloned().unwrap_or_default();
         plan(&object, slices.values().map(|slice| &**slice), node)
     }
@@ -99,19 +103,23 @@ impl Objects {
             Change::Updated { old, new } => (Some(old), Some(new)),
             Change::Deleted(old) => (Some(old), None),
         };
-        if let Some((service, name)) = old.and_then(|slice| service_of(slice)) {
-            let mut by_service = self.by_service.lock();
-            if let Some(slices) = by_service.get_mut(&service) {
-                slices.remove(&name);
-                if slices.is_empty() {
-                    by_service.remove(&service);
-                }
+        let former = old.and_then(|slice| service_of(slice));
+        let current = new.and_then(|slice| Some((service_of(slice)?, slice)));
+        // Under one lock: between the two steps, the Service would have no endpoints.
+        let mut by_service = self.by_service.lock();
+        if let Some((service, name)) = &former
+            && let Some(slices) = by_service.get_mut(service)
+        {
+            slices.remove(name);
+            if slices.is_empty() {
+                by_service.remove(service);
             }
-            drop(by_service);
-            self.note_service(service);
         }
-        if let Some((slice, (service, name))) = new.and_then(|slice| Some((slice, service_of(slice)?))) {
-            self.by_service.lock().entry(service.clone()).or_default().insert(name, slice.clone());
+        if let Some(((service, name), slice)) = &current {
+            by_service.entry(service.clone()).or_default().insert(name.clone(), Arc::clone(slice));
+        }
+        drop(by_service);
+        for (service, _) in former.into_iter().chain(current.map(|(owner, _)| owner)) {
             self.note_service(service);
         }
     }

@@ -127,3 +127,36 @@ fn each_service_has_its_plan() {
     }
     assert!(cases.len() > 30);
 }
+
+/// An object of less than 1 MiB could otherwise use all memory of every node.
+#[test]
+fn a_service_with_too_many_external_addresses_and_ports_is_reached_inside_the_cluster_only() {
+    let ports: Vec<Value> = (1..=1000).map(|port| json!({ "name": port.to_string(), "port": port })).collect();
+    let external: Vec<String> = (0..1000).map(|number| format!("192.0.{}.{}", number / 250, number % 250 + 1)).collect();
+    let spec = |count: usize| json!({ "clusterIP": "10.96.0.1", "ports": ports, "externalIPs": external[..count] });
+    let frontends = |count| {
+        let service: Service = serde_json::from_value(json!({ "metadata": { "name": "web" }, "spec": spec(count) })).unwrap();
+        plan(&service, [].iter(), &node()).ports.iter().map(|port| port.frontends.len()).sum::<usize>()
+    };
+    assert_eq!(frontends(100), 101_000);
+    assert_eq!(frontends(101), 1000);
+}
+
+#[test]
+fn ports_addresses_and_endpoints_do_not_multiply_without_a_limit() {
+    let address = |number: usize| format!("10.1.{}.{}", number / 250, number % 250 + 1);
+    let endpoints: Vec<Value> = (0..1000).map(|number| json!({ "addresses": [address(number)] })).collect();
+    // Ports, external IPs, the endpoints that each port gets, and its affinity.
+    for (ports, external, used, affinity) in
+        [(2, 0, 1000, Some(10_800)), (3, 0, 1000, None), (2000, 0, 50, None), (1, 999, 100, Some(10_800))]
+    {
+        let ports: Vec<Value> = (1..=ports).map(|port| json!({ "name": format!("p{port}"), "port": port })).collect();
+        let external: Vec<String> = (0..external).map(address).collect();
+        let spec = json!({ "clusterIP": "10.96.0.1", "ports": ports, "externalIPs": external, "sessionAffinity": "ClientIP" });
+        let service = serde_json::from_value(json!({ "metadata": { "name": "web" }, "spec": spec })).unwrap();
+        let slice = serde_json::from_value(json!({ "addressType": "IPv4", "ports": ports, "endpoints": endpoints })).unwrap();
+        let planned = plan(&service, [slice].iter(), &node()).ports;
+        assert_eq!(planned.len(), ports.len());
+        planned.iter().for_each(|port| assert_eq!((port.cluster_endpoints.len(), port.affinity_seconds), (used, affinity)));
+    }
+}

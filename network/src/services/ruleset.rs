@@ -89,12 +89,13 @@ impl Ruleset {
 /// Orders the endpoints of the new plan like those of the old one. So a new endpoint changes one element of the table, and not the
 /// position of all others.
 fn keep_order(old: &ServicePlan, new: &mut ServicePlan) {
+    let identity = |port: &PortPlan| {
+        let is_ipv4 = port.frontends.first().map(|frontend| frontend.address.is_ipv4());
+        (port.name.clone(), port.protocol, is_ipv4)
+    };
+    let old_ports: HashMap<_, &PortPlan> = old.ports.iter().map(|port| (identity(port), port)).collect();
     for port in &mut new.ports {
-        let is_same = |old: &&PortPlan| {
-            let version = |port: &PortPlan| port.frontends.first().map(|frontend| frontend.address.is_ipv4());
-            old.name == port.name && old.protocol == port.protocol && version(old) == version(port)
-        };
-        if let Some(old) = old.ports.iter().find(is_same) {
+        if let Some(old) = old_ports.get(&identity(port)) {
             port.cluster_endpoints = in_old_order(&old.cluster_endpoints, &port.cluster_endpoints);
             port.local_endpoints = in_old_order(&old.local_endpoints, &port.local_endpoints);
         }

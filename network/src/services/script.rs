@@ -24,19 +24,21 @@ use super::{
     ruleset::Change,
     this_node::ThisNode,
 };
-use crate::protocol::Protocol;
+use crate::{encryption::ENCRYPTED_PREFIX, protocol::Protocol, tunnel::TUNNEL_INTERFACE};
 
 pub const TABLE: &str = "trireme-services";
 /// The bit of a packet's mark that says that this node's address will replace the client's. kube-proxy uses the same one.
 const HIDE_CLIENT: &str = "0x00004000";
 const ALL_OTHER_BITS: &str = "0xffffbfff";
 /// The sets and maps whose elements belong to Services.
-const SETS: [&str; 13] = [
+const SETS: [&str; 15] = [
     "set cluster-ips",
     "set local-pods",
     "set hidden-clients",
     "set restricted",
-    "set allowed-clients",
+    "set allowed-tcp-clients",
+    "set allowed-udp-clients",
+    "set allowed-sctp-clients",
     "map services",
     "map services-from-outside",
     "map tcp-endpoints",
@@ -247,7 +249,13 @@ fn frontend_elements(protocol: Protocol, address: SocketAddr, rules: &FrontendRu
     if !rules.allowed_clients.is_empty() {
         elements.push(Element::new("restricted", key.clone()));
     }
-    elements.extend(rules.allowed_clients.iter().map(|range| Element::new("allowed-clients", format!("{key} . {range}"))));
+    let (all, local, allowed) = match protocol {
+        Protocol::Tcp => ("tcp-endpoints", "local-tcp-endpoints", "allowed-tcp-clients"),
+        Protocol::Udp => ("udp-endpoints", "local-udp-endpoints", "allowed-udp-clients"),
+        Protocol::Sctp => ("sctp-endpoints", "local-sctp-endpoints", "allowed-sctp-clients"),
+    };
+    let allow = |range| Element::new(allowed, format!("{} . {} . {range}", address.ip(), address.port()));
+    elements.extend(rules.allowed_clients.iter().map(allow));
     let mut lead = |services: &'static str, map: &'static str, target: &Target| {
         let mut choice = None;
         let verdict = match target {
@@ -266,11 +274,6 @@ fn frontend_elements(protocol: Protocol, address: SocketAddr, rules: &FrontendRu
             Target::ThisNode => "goto this-node".to_owned(),
         };
         elements.push(Element { value: verdict, choice, ..Element::new(services, key.clone()) });
-    };
-    let (all, local) = match protocol {
-        Protocol::Tcp => ("tcp-endpoints", "local-tcp-endpoints"),
-        Protocol::Udp => ("udp-endpoints", "local-udp-endpoints"),
-        Protocol::Sctp => ("sctp-endpoints", "local-sctp-endpoints"),
     };
     lead("services", all, &rules.target);
     if let Some(target) = &rules.target_from_outside {
@@ -309,22 +312,32 @@ fn base_rules(node: &ThisNode, is_ipv4: bool) -> String {
         let _ =
             writeln!(endpoint_maps, "\tmap {among}{protocol}-endpoints {{ typeof {key} : {version} daddr . {protocol} dport; }}");
     }
+    // A set of ranges cannot have the protocol in its key: `nft` 1.0 would convert its byte order, which new kernels refuse.
+    let (mut allowed_clients, mut restrictions) = (String::new(), String::new());
+    for protocol in ["tcp", "udp", "sctp"] {
+        let set = format!("allowed-{protocol}-clients");
+        let _ = writeln!(allowed_clients, "\tset {set} {{ type {address} . inet_service . {address}; flags interval; }}");
+        let client = format!("{version} daddr . th dport . {version} saddr");
+        let _ = writeln!(restrictions, "\t\tmeta l4proto {protocol} {frontend} @restricted {client} != @{set} drop");
+    }
     let interfaces = node.pod_interface_prefix.as_ref();
     // Where the interfaces of pods are not known, their traffic counts as traffic from outside that keeps its source, as in
     // kube-proxy.
     let not_from_pod = interfaces.map(|prefix| format!("iifname != \"{prefix}*\"")).unwrap_or_default();
     let hidden = if interfaces.is_some() { &not_from_pod } else { "fib saddr type local" };
-    // Interfaces of pods have no address of their own, from which `masquerade` could choose.
-    let replace_for_pod = interfaces.zip(node.address(is_ipv4));
-    let replace_for_pod = replace_for_pod.map(|(prefix, own)| format!("\t\toifname \"{prefix}*\" snat to {own} fully-random\n"));
-    let replace_for_pod = replace_for_pod.unwrap_or_default();
+    // The interfaces of pods and those to other nodes have no address of their own, from which `masquerade` could choose.
+    let without_address = interfaces.into_iter().flat_map(|prefix| [prefix.as_str(), TUNNEL_INTERFACE, ENCRYPTED_PREFIX]);
+    let replace_without_address: String = without_address
+        .zip(std::iter::repeat(node.address(is_ipv4)))
+        .filter_map(|(prefix, own)| Some(format!("\t\toifname \"{prefix}*\" snat to {} fully-random\n", own?)))
+        .collect();
     format!(
         "table {version} {TABLE} {{
 \tset cluster-ips {{ type {address}; }}
 \tset local-pods {{ type {address} . {address}; }}
 \tset hidden-clients {{ type {frontend_type}; }}
 \tset restricted {{ type {frontend_type}; }}
-\tset allowed-clients {{ type {frontend_type} . {address}; flags interval; }}
+{allowed_clients}\
 \tmap services {{ type {frontend_type} : verdict; }}
 \tmap services-from-outside {{ type {frontend_type} : verdict; }}
 {endpoint_maps}\
@@ -339,7 +352,7 @@ fn base_rules(node: &ThisNode, is_ipv4: bool) -> String {
 \t\tmeta mark set meta mark | {HIDE_CLIENT}
 \t}}
 \tchain services {{
-\t\t{frontend} @restricted {frontend} . {version} saddr != @allowed-clients drop
+{restrictions}\
 \t\t{not_from_pod} fib saddr type != local {frontend} vmap @services-from-outside
 \t\t{frontend} @hidden-clients jump hide-client
 \t\t{hidden} jump hide-client
@@ -356,7 +369,7 @@ fn base_rules(node: &ThisNode, is_ipv4: bool) -> String {
 \t\tjump services
 \t}}
 \tchain replace-client {{
-{replace_for_pod}\
+{replace_without_address}\
 \t\tmasquerade fully-random
 \t}}
 \tchain postrouting {{

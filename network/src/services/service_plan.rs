@@ -14,14 +14,21 @@ use trireme_api::ip_cidr::IpCidr;
 use trireme_controlloop::ObjectKey;
 
 use super::{
-    endpoints::{self, Endpoints},
+    endpoints::{self, Endpoints, PortKey},
     this_node::ThisNode,
 };
-use crate::protocol::Protocol;
+use crate::{protocol::Protocol, ranges::without_nested};
 
 /// Another program forwards the traffic of Services and EndpointSlices with this label.
 pub const OTHER_PROXY_LABEL: &str = "service.kubernetes.io/service-proxy-name";
 const DEFAULT_AFFINITY_SECONDS: u32 = 10_800;
+/// How many combinations of addresses, ports and allowed clients from outside the cluster a Service may have. Its object has room for
+/// billions.
+const MAX_EXTERNAL_ENTRIES: usize = 100_000;
+/// How many combinations of addresses, ports and endpoints a Service may have. Beyond that, only a part of its endpoints is used.
+const MAX_ENDPOINT_ENTRIES: usize = 100_000;
+/// How many combinations of ports and endpoints can remember their clients. Each needs a set, and the kernel searches sets one by one.
+const MAX_AFFINITY_SETS: usize = 2_000;
 
 /// What this node does for one Service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -114,20 +121,41 @@ pub fn plan<'a>(service: &Service, slices: impl Iterator<Item = &'a EndpointSlic
     let mut plan = ServicePlan::default();
     let mut local_endpoints = 0;
     for cluster_ip in cluster_ips(spec) {
-        let by_port = endpoints::by_port(slices.clone(), cluster_ip.is_ipv4(), node);
         let external = ExternalAccess::of(service, spec, cluster_ip.is_ipv4());
-        let none = Endpoints::new();
-        for port in spec.ports.iter().flatten() {
-            let Some(protocol) = protocol(port) else { continue };
-            let endpoints = by_port.get(&(port.name.as_deref().unwrap_or_default(), protocol)).unwrap_or(&none);
-            plan.ports.extend(plan_port(spec, port, protocol, cluster_ip, &external, endpoints, node));
+        let ports = spec.ports.as_deref().unwrap_or_default();
+        let limit = endpoint_limit(ports, &external, node);
+        let by_port = endpoints::by_port(ports.iter().filter_map(port_key), slices.clone(), cluster_ip.is_ipv4(), limit, node);
+        if by_port.values().any(|endpoints| endpoints.len() == limit) {
+            tracing::warn!(service = %ObjectKey::of(service), limit, "too many addresses, ports and endpoints; using only some");
         }
+        plan.ports.extend(ports.iter().filter_map(|port| {
+            let key @ (_, protocol) = port_key(port)?;
+            plan_port(spec, port, protocol, cluster_ip, &external, by_port.get(&key)?, node)
+        }));
         let local = by_port.values().flatten().filter(|(_, endpoint)| endpoint.is_local_and_ready());
         // A pod that listens on several ports counts once. With two IP versions, it is in the slices of both.
         local_endpoints = local_endpoints.max(local.map(|(address, _)| address.ip()).collect::<BTreeSet<_>>().len());
     }
     plan.health_check = health_check_port(spec).map(|port| HealthCheck { port, local_endpoints });
+    limit_affinity(service, &mut plan.ports);
     plan
+}
+
+/// How many endpoints each port may have.
+fn endpoint_limit(ports: &[ServicePort], external: &ExternalAccess, node: &ThisNode) -> usize {
+    let addresses = 1 + external.external_ips.len() + external.load_balancer_ips.len();
+    let frontends: usize = ports.iter().map(|port| addresses + port.node_port.map_or(0, |_| node.addresses.len())).sum();
+    (MAX_ENDPOINT_ENTRIES / frontends.max(1)).max(1)
+}
+
+/// Switches the affinity of a Service off if it would delay the rules of all others.
+fn limit_affinity(service: &Service, ports: &mut [PortPlan]) {
+    let with_affinity = ports.iter().filter(|port| port.affinity_seconds.is_some());
+    let sets: usize = with_affinity.map(|port| port.cluster_endpoints.len().max(port.local_endpoints.len())).sum();
+    if sets > MAX_AFFINITY_SETS {
+        tracing::warn!(service = %ObjectKey::of(service), sets, "too many ports and endpoints for session affinity; ignoring it");
+        ports.iter_mut().for_each(|port| port.affinity_seconds = None);
+    }
 }
 
 /// The plan for a Service whose cluster IP belongs to a server on this node. Nothing is forwarded, but the address is taken: otherwise
@@ -161,6 +189,10 @@ fn answered_by_this_node(spec: &ServiceSpec) -> ServicePlan {
 
 fn protocol(port: &ServicePort) -> Option<Protocol> {
     Protocol::parse(port.protocol.as_deref().unwrap_or("TCP"))
+}
+
+fn port_key(port: &ServicePort) -> Option<PortKey<'_>> {
+    Some((port.name.as_deref().unwrap_or_default(), protocol(port)?))
 }
 
 fn port_number(port: i32) -> Option<u16> {
@@ -208,12 +240,19 @@ impl ExternalAccess {
         let ingress = balancer.flat_map(|balancer| balancer.ingress.iter().flatten());
         // With the mode `Proxy`, the load balancer wants to see all traffic itself.
         let kept = ingress.filter(|ingress| ingress.ip_mode.as_deref().is_none_or(|mode| mode == "VIP"));
-        ExternalAccess {
+        let mut access = ExternalAccess {
             policy: TrafficPolicy::parse(spec.external_traffic_policy.as_deref()),
             external_ips: spec.external_ips.iter().flatten().filter_map(of_version).collect(),
             load_balancer_ips: kept.filter_map(|ingress| ingress.ip.as_ref().and_then(of_version)).collect(),
             allowed_clients: allowed_clients(spec, is_ipv4),
+        };
+        let balanced = access.load_balancer_ips.len().saturating_mul(access.allowed_clients.len().max(1));
+        let entries = (access.external_ips.len() + balanced).saturating_mul(spec.ports.iter().flatten().count());
+        if entries > MAX_EXTERNAL_ENTRIES {
+            tracing::warn!(service = %ObjectKey::of(service), entries, "too many external addresses, ports and ranges; using none");
+            (access.external_ips, access.load_balancer_ips) = (Vec::new(), Vec::new());
         }
+        access
     }
 }
 
@@ -225,8 +264,7 @@ fn allowed_clients(spec: &ServiceSpec, is_ipv4: bool) -> Vec<IpCidr> {
     if ranges.iter().any(|range| range.prefix_length() == 0) {
         return Vec::new();
     }
-    let is_inside_another = |range: &IpCidr| ranges.iter().any(|other| other != range && other.contains_range(*range));
-    ranges.iter().filter(|range| !is_inside_another(range)).copied().collect()
+    without_nested(&ranges).into_iter().collect()
 }
 
 fn plan_port(

@@ -1,9 +1,11 @@
 //! Two nodes that forward the traffic of Services, and a machine outside of the cluster.
 
 use std::{
+    fmt::Debug,
     fs::File,
     io::{ErrorKind, Read, Write},
     net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket},
+    sync::Arc,
     thread::{self, JoinHandle},
     time::Duration,
 };
@@ -11,8 +13,9 @@ use std::{
 use nix::sched::{CloneFlags, setns};
 use serde_json::{Value, json};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use trireme_api::clock::SystemClock;
 use trireme_containers::testing::namespace::{Namespace, ip};
-use trireme_controlloop::{Informers, ObjectKey, testing::FakeApi};
+use trireme_controlloop::{Informers, ObjectKey, RecorderSink, testing::FakeApi};
 use trireme_network::{
     VETH_PREFIX,
     services::{ServicesConfig, run},
@@ -120,7 +123,9 @@ impl Agent {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async {
                 let informers = Informers::new(api.client(), TaskTracker::new(), stopped.clone(), 0);
-                run(&informers, config, stopped).await;
+                let events = RecorderSink::new(Arc::new(SystemClock));
+                let forwarding = run(&informers, config, events.recorder("kube-proxy"), stopped.clone());
+                tokio::join!(forwarding, events.run(api.client(), stopped));
             });
         });
         Agent { stop, thread: Some(thread) }
@@ -219,11 +224,11 @@ pub fn ask_udp(client: &UdpSocket) -> Reply {
 }
 
 /// Waits until `ask` returns what is expected.
-pub fn eventually(what: &str, expected: impl Fn(Reply) -> bool, ask: impl Fn() -> Reply) {
+pub fn eventually<T: Clone + Debug>(what: &str, expected: impl Fn(T) -> bool, ask: impl Fn() -> T) {
     let began = tokio::time::Instant::now();
     loop {
         let reply = ask();
-        if expected(reply) {
+        if expected(reply.clone()) {
             return;
         }
         assert!(began.elapsed() < PATIENCE, "{what}: {reply:?}");

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    ffi::OsString,
     io::{Read, Write},
     net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket},
     process::Command,
@@ -30,6 +31,7 @@ pub struct Node {
     pub address: IpAddr,
     pub ranges: Vec<String>,
     pub state: TempDir,
+    encryption: Option<Vec<OsString>>,
     pub network: Arc<NodeNetwork>,
 }
 
@@ -45,7 +47,14 @@ impl Node {
         let state = tempfile::tempdir().unwrap();
         let address = address.parse().unwrap();
         let network = Arc::new(NodeNetwork::open(NetworkConfig::new(state.path().to_owned(), address)).unwrap());
-        Node { machine, address, ranges: ranges.iter().map(ToString::to_string).collect(), state, network }
+        let ranges = ranges.iter().map(ToString::to_string).collect();
+        Node { machine, address, ranges, state, encryption: None, network }
+    }
+
+    /// Restarts the node with other settings. `encryption` is the command of user-space WireGuard.
+    pub fn set_encryption(&mut self, encryption: Option<&str>) {
+        self.encryption = encryption.map(|program| vec![program.into()]);
+        self.restart();
     }
 
     /// What the node agent does at its start, when the other nodes are `peers`.
@@ -53,6 +62,7 @@ impl Node {
         let peer = |node: &&Node| Peer {
             pod_cidrs: node.ranges.iter().map(|range| range.parse().unwrap()).collect(),
             addresses: vec![node.address],
+            encryption_key: node.network.encryption_key().cloned(),
         };
         let (network, ranges) = (self.network.clone(), self.ranges.clone());
         let peers: BTreeSet<Peer> = peers.iter().map(peer).collect();
@@ -64,7 +74,8 @@ impl Node {
 
     /// Replaces the agent by a new process with the same state.
     pub fn restart(&mut self) {
-        self.network = Arc::new(NodeNetwork::open(NetworkConfig::new(self.state.path().to_owned(), self.address)).unwrap());
+        let config = NetworkConfig::new(self.state.path().to_owned(), self.address);
+        self.network = Arc::new(NodeNetwork::open(NetworkConfig { encryption: self.encryption.clone(), ..config }).unwrap());
     }
 
     pub fn add_pod(&self, id: &str) -> Pod {

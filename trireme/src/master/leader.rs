@@ -32,6 +32,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const FIRST_OBJECTS_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the leader checks which masters serve the API.
 const MASTERS_INTERVAL: Duration = Duration::from_secs(2);
+/// How much longer the prefix of a node's pod range may be than that of the whole range, as in Kubernetes.
+const MAX_NODE_BITS: u8 = 16;
 
 /// What the leader's loops need.
 pub struct Leader {
@@ -52,23 +54,42 @@ pub struct Leader {
 pub struct AddressRanges {
     /// The ranges from which each node gets its pod addresses, at most one of each IP version.
     pods: Vec<IpCidr>,
+    /// Empty if another program gives addresses to Services of type LoadBalancer.
     load_balancers: AddressPool,
 }
 
 impl AddressRanges {
     /// # Errors
-    /// When a range is invalid, or overlaps another one.
+    /// When a range is invalid, has the wrong size, or overlaps another one.
     pub fn new(settings: &MasterSettings) -> Result<Self> {
         let pods: Result<Vec<IpCidr>, _> = settings.pod_cidr.split(',').map(|range| IpCidr::from_first(range.trim())).collect();
         let pods = pods.context("--pod-cidr")?;
         let is_pair = |pods: &[IpCidr]| matches!(pods, [one, other] if one.is_ipv4() != other.is_ipv4());
         ensure!(pods.len() == 1 || is_pair(&pods), "--pod-cidr must be one range, or one of IPv4 and one of IPv6");
+        pods.iter().try_for_each(|range| check_size(*range))?;
+        for services in settings.service_cidr.split(',').filter_map(|range| range.trim().parse::<IpCidr>().ok()) {
+            let overlaps = pods.iter().any(|pods| pods.contains_range(services) || services.contains_range(*pods));
+            ensure!(!overlaps, "--pod-cidr overlaps {services}, the range of Services; change it or --service-cidr");
+        }
         let services = settings.service_cidr.split(',').map(|range| (range.trim().to_owned(), "the range of Services"));
         let reserved: Vec<(String, &str)> =
             services.chain(pods.iter().map(|range| (range.to_string(), "the range of pods"))).collect();
         let load_balancers = AddressPool::new(settings.load_balancer_pool.clone(), &reserved).context("--load-balancer-pool")?;
-        Ok(Self { pods, load_balancers })
+        let gives_addresses = is_enabled(&settings.disable, LOAD_BALANCERS);
+        Ok(Self { pods, load_balancers: if gives_addresses { load_balancers } else { AddressPool::default() } })
     }
+}
+
+/// Refuses a range of pods that is too small for one node, or too large to keep track of its parts.
+fn check_size(range: IpCidr) -> Result<()> {
+    let config = ControllersConfig::default();
+    let node_prefix = if range.is_ipv4() { config.node_cidr_prefix } else { config.node_cidr_prefix_ipv6 };
+    let shortest = node_prefix - MAX_NODE_BITS;
+    ensure!(
+        (shortest..=node_prefix).contains(&range.prefix_length()),
+        "--pod-cidr: {range} must have a prefix length from {shortest} to {node_prefix}, because each node gets a /{node_prefix} of it"
+    );
+    Ok(())
 }
 
 /// Runs the loops whenever this master leads, until `shutdown`.
@@ -124,17 +145,15 @@ impl Leader {
             let context = RequestContext::master(user).fenced(term);
             kube::Client::new(self.api_server.service(context), "default")
         };
-        let mut disabled: BTreeSet<String> = self.disabled.iter().map(|part| part.name().to_owned()).collect();
-        if !is_enabled(&self.disabled, LOAD_BALANCERS) {
-            disabled.insert(trireme_controllers::load_balancer::NAME.to_owned());
-        }
         let controllers = ControllersConfig {
             seed: term.0,
             pod_cidrs: self.ranges.pods.clone(),
             load_balancer_pool: self.ranges.load_balancers.clone(),
             node_grace: self.node_grace,
             root_ca: Some(self.root_ca.clone()),
-            disabled,
+            // `load-balancers` is no controller's name. That controller runs without a pool, because existing Services have its
+            // finalizer.
+            disabled: self.disabled.iter().map(|part| part.name().to_owned()).collect(),
             ..ControllersConfig::default()
         };
         let controlling =
@@ -185,6 +204,57 @@ async fn keep_first_objects(
         };
         if stop.run_until_cancelled(sleep(pause)).await.is_none() {
             return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct MasterCommand {
+        #[command(flatten)]
+        settings: MasterSettings,
+    }
+
+    fn ranges(flags: &[&str]) -> Result<AddressRanges> {
+        let required = "master --name m --zone z --data-dir d --pki-dir p --cluster-id c --initial-members m=a:1 \
+                        --advertise-api 127.0.0.1:1";
+        let line = required.split_whitespace().chain(flags.iter().copied());
+        AddressRanges::new(&MasterCommand::try_parse_from(line).unwrap().settings)
+    }
+
+    #[test]
+    fn nodes_must_get_a_part_of_each_pod_range() {
+        for valid in ["11.0.0.0/8", "10.244.0.0/24", "10.244.0.0/16,fd00:10:244::/48", "fd00:10:244::/64"] {
+            assert!(ranges(&["--pod-cidr", valid]).is_ok(), "{valid}");
+        }
+        for (range, expected) in [
+            ("10.0.0.0/7", "from 8 to 24, because each node gets a /24"),
+            ("10.244.0.0/25", "from 8 to 24, because each node gets a /24"),
+            ("10.244.0.0/16,fd00::/47", "from 48 to 64, because each node gets a /64"),
+            ("10.244.0.0/16,fd00:10:244::/112", "from 48 to 64, because each node gets a /64"),
+        ] {
+            let error = format!("{:#}", ranges(&["--pod-cidr", range]).map(drop).unwrap_err());
+            assert!(error.starts_with("--pod-cidr: ") && error.contains(expected), "{range}: {error}");
+        }
+    }
+
+    #[test]
+    fn another_load_balancer_leaves_only_the_clean_up() {
+        let pool = ["--load-balancer-pool", "192.0.2.0/28"];
+        assert!(!ranges(&pool).unwrap().load_balancers.is_empty());
+        assert!(ranges(&[&pool[..], &["--disable", "load-balancers"]].concat()).unwrap().load_balancers.is_empty());
+    }
+
+    #[test]
+    fn pods_and_services_cannot_share_addresses() {
+        for range in ["10.0.0.0/8", "10.100.0.0/16"] {
+            let error = ranges(&["--pod-cidr", range]).map(drop).unwrap_err().to_string();
+            assert!(error.starts_with("--pod-cidr overlaps 10.96.0.0/12, the range of Services"), "{error}");
         }
     }
 }

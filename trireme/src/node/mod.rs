@@ -6,12 +6,13 @@ mod runtime;
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rustls::ServerConfig;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_api::clock::SystemClock;
 use trireme_containers::{choice::RuntimeChoice, mounts::unmount_under, runtime::RuntimeKind};
 use trireme_controlloop::{Informers, client};
+use trireme_network::ENCRYPTION_KEY;
 use trireme_nodeagent::{NodeAgentConfig, volume::pods_directory};
 use trireme_transport::{
     certificates::{TlsPaths, create_private_folder, renew},
@@ -23,6 +24,8 @@ use crate::{random_seed::short_seed, settings::NodeSettings};
 
 /// Runs the node agent until `shutdown`. The pods keep running.
 pub async fn run(settings: NodeSettings, shutdown: CancellationToken) -> Result<()> {
+    let is_other_version = settings.second_address.is_none_or(|second| second.is_ipv4() != settings.address.is_ipv4());
+    ensure!(is_other_version, "--second-address must be IPv6 if --address is IPv4, and the other way round");
     let paths = TlsPaths::in_folder(&settings.pki_dir, "node");
     let certificate = LiveCertificate::load(&paths)?;
     let serving_tls = certificate.server(ClientCertificates::Required)?;
@@ -31,12 +34,16 @@ pub async fn run(settings: NodeSettings, shutdown: CancellationToken) -> Result<
     // One for the whole process: every part of the node gets a clone.
     let informers = Informers::new(client.clone(), TaskTracker::new(), shutdown.clone(), short_seed());
 
+    let encryption_key = network.as_ref().and_then(|network| network.encryption_key());
+    ensure!(encryption_key.is_some() || !settings.encrypt_pods, "`encrypt-pods` needs the embedded runtime");
+
     let mut config = agent_config(&settings, serving_tls);
+    config.annotations.insert(ENCRYPTION_KEY.to_owned(), encryption_key.map(ToString::to_string));
     let has_real_pods = runtime.kind() == RuntimeKind::Real;
     if has_real_pods {
         config.services = Some(informers.get());
     }
-    let agent = trireme_nodeagent::run(client, config, runtime, Arc::new(SystemClock), shutdown.clone());
+    let agent = trireme_nodeagent::run(client.clone(), config, runtime, Arc::new(SystemClock), shutdown.clone());
     // If the agent fails, the other tasks stop too.
     let agent = async {
         let ended = agent.await;
@@ -46,7 +53,7 @@ pub async fn run(settings: NodeSettings, shutdown: CancellationToken) -> Result<
     let networking = async {
         // Simulated pods have no traffic.
         if has_real_pods {
-            networking::run(&informers, &settings, network, &shutdown).await;
+            networking::run(client, &informers, &settings, network, &shutdown).await;
         }
     };
     let reloading = reload_changed(vec![certificate.watched(&paths)], shutdown.clone());
@@ -71,6 +78,7 @@ async fn open_runtime(settings: &NodeSettings) -> Result<OpenRuntime> {
 
 fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeAgentConfig {
     let mut config = NodeAgentConfig::new(settings.name.clone(), settings.address);
+    config.second_node_ip = settings.second_address;
     config.zone = settings.zone.clone();
     config.labels = settings.labels.iter().map(|label| (label.key.clone(), label.value.clone())).collect();
     // Only on the node's own address, because several agents may share a machine.
@@ -92,15 +100,16 @@ async fn renew_certificate(settings: &NodeSettings, shutdown: CancellationToken)
     }
 }
 
-/// Stops every pod of this node, and unmounts the pods' volumes.
+/// Stops every pod of this node, removes what the node has set in the kernel for them, and unmounts their volumes.
 pub async fn stop_pods(settings: &NodeSettings) -> Result<()> {
     let found = node_folder::check(&settings.data_dir, &owner(settings)?.cluster, &settings.name)?;
     if let Some(choice @ (RuntimeChoice::Embedded | RuntimeChoice::Cri)) = found.map(|folder| folder.runtime) {
-        let OpenRuntime { runtime, .. } = runtime::open(settings, choice).await?;
+        let OpenRuntime { runtime, network, .. } = runtime::open(settings, choice).await?;
         for sandbox in runtime.list_sandboxes().await? {
             runtime.stop_sandbox(&sandbox.id).await?;
             runtime.remove_sandbox(&sandbox.id).await?;
         }
+        networking::remove(settings, network).await?;
     }
     let pods = pods_directory(&agent_folder(settings));
     if pods.exists() {

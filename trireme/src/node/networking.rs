@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
+use kube::Client;
 use tokio_util::sync::CancellationToken;
 use trireme_api::clock::SystemClock;
-use trireme_controlloop::{Informers, ObjectKey};
+use trireme_containers::network::NetworkError;
+use trireme_controlloop::{Informers, ObjectKey, RecorderSink};
 use trireme_network::{
     NodeNetwork, VETH_PREFIX,
     dns::{self, DnsConfig, SERVICE_NAME, SERVICE_NAMESPACE, serve_dns},
@@ -20,6 +22,7 @@ use crate::{
 
 /// Runs all of them until `shutdown`, except the disabled ones. `network` is the built-in pod network, if the node uses it.
 pub async fn run(
+    client: Client,
     informers: &Informers,
     settings: &NodeSettings,
     network: Option<Arc<NodeNetwork>>,
@@ -37,12 +40,18 @@ pub async fn run(
             let dns = enabled(DNS).then(|| ObjectKey::new(SERVICE_NAMESPACE, SERVICE_NAME));
             let answered_here = dns.into_iter().collect();
             let config = ServicesConfig { node_name: settings.name.clone(), answered_here, pod_interface_prefix };
-            services::run(informers, config, shutdown.clone()).await;
+            let events = RecorderSink::new(Arc::new(SystemClock));
+            let recorder = events.recorder("kube-proxy").on_host(&settings.name);
+            tokio::join!(services::run(informers, config, recorder, shutdown.clone()), events.run(client, shutdown.clone()));
+        } else if let Err(error) = services::remove_rules().await {
+            tracing::warn!(%error, "failed to remove the former rules for Services");
         }
     };
     let balancing = async {
         if enabled(LOAD_BALANCERS) {
             load_balancer::follow_services(informers.clone(), settings.name.clone(), settings.address, shutdown.clone()).await;
+        } else if let Err(error) = load_balancer::withdraw_all(settings.address).await {
+            tracing::warn!(%error, "failed to give up the addresses of load balancers");
         }
     };
     let naming = async {
@@ -54,4 +63,15 @@ pub async fn run(
         }
     };
     tokio::join!(routes, forwarding, balancing, naming);
+}
+
+/// Removes what these parts have set in the kernel. It stays when an agent stops, so that traffic goes on.
+pub async fn remove(settings: &NodeSettings, network: Option<Arc<NodeNetwork>>) -> Result<(), NetworkError> {
+    services::remove_rules().await?;
+    load_balancer::withdraw_all(settings.address).await?;
+    dns::prepare_node(&[]).await?;
+    match network {
+        Some(network) => network.remove().await,
+        None => Ok(()),
+    }
 }

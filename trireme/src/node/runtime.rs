@@ -19,7 +19,7 @@ use trireme_containers::{
         hollow::{HollowConfig, HollowRuntime, Logs},
     },
 };
-use trireme_network::{CniConfig, CniNetwork, NetworkConfig, NodeNetwork};
+use trireme_network::{CniConfig, CniNetwork, NetworkConfig, NodeNetwork, encryption::user_space::ENCRYPT};
 use trireme_transport::certificates::TlsPaths;
 
 use crate::settings::NodeSettings;
@@ -91,7 +91,7 @@ async fn probe_cri(settings: &NodeSettings) -> Result<CriRuntime> {
 async fn open_embedded(settings: &NodeSettings) -> Result<OpenRuntime> {
     let program = std::env::current_exe().context("this program's own path is not known")?;
     let folder = settings.data_dir.join("runtime");
-    let OpenNetwork { pods, built_in } = open_network(settings, &folder).context("the pod network cannot be set up")?;
+    let OpenNetwork { pods, built_in } = open_network(settings, &folder, &program).context("the pod network cannot be set up")?;
     let runtime = EmbeddedRuntime::open(EmbeddedConfig {
         data_dir: folder,
         image_store: settings.image_dir.clone().unwrap_or_else(|| settings.data_dir.join("images")),
@@ -115,13 +115,15 @@ struct OpenNetwork {
 }
 
 /// Opens the network of the operator's CNI plugins, or the built-in one.
-fn open_network(settings: &NodeSettings, folder: &Path) -> Result<OpenNetwork> {
+fn open_network(settings: &NodeSettings, folder: &Path, program: &Path) -> Result<OpenNetwork> {
     if let Some(configurations) = &settings.cni_conf_dir {
         info!(folder = %configurations.display(), "CNI plugins connect the pods");
         let network = CniNetwork::open(CniConfig::new(configurations.clone(), folder.join("cni")))?;
         return Ok(OpenNetwork { pods: Arc::new(network), built_in: None });
     }
-    let network = Arc::new(NodeNetwork::open(NetworkConfig::new(folder.join("network"), settings.address))?);
+    let mut config = NetworkConfig::new(folder.join("network"), settings.address);
+    config.encryption = settings.encrypt_pods.then(|| vec![program.into(), ENCRYPT.into()]);
+    let network = Arc::new(NodeNetwork::open(config)?);
     Ok(OpenNetwork { pods: network.clone(), built_in: Some(network) })
 }
 

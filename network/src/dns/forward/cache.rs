@@ -9,12 +9,14 @@ use tokio::time::{Duration, Instant};
 
 use super::{question::Question, response::Response};
 
+const MAX_BYTES: usize = 8 << 20;
+
+#[derive(Default)]
 pub struct Cache {
     entries: HashMap<Arc<Question>, Entry>,
     /// The questions in the order in which they are checked when the cache is full.
     order: VecDeque<Arc<Question>>,
     bytes: usize,
-    max_bytes: usize,
 }
 
 struct Entry {
@@ -25,10 +27,6 @@ struct Entry {
 }
 
 impl Cache {
-    pub fn new(max_bytes: usize) -> Cache {
-        Cache { entries: HashMap::new(), order: VecDeque::new(), bytes: 0, max_bytes }
-    }
-
     pub fn get(&mut self, question: &Question, now: Instant) -> Option<Arc<Response>> {
         let entry = self.entries.get_mut(question).filter(|entry| entry.expires > now)?;
         entry.is_used = true;
@@ -38,7 +36,7 @@ impl Cache {
     /// Keeps a response for its lifetime, unless there are too many others.
     pub fn insert(&mut self, question: Question, response: Arc<Response>, now: Instant) {
         let size = size(&question, &response);
-        if response.lifetime == Duration::ZERO || size > self.max_bytes {
+        if response.lifetime == Duration::ZERO || size > MAX_BYTES {
             return;
         }
         let question = Arc::new(question);
@@ -48,7 +46,7 @@ impl Cache {
             None => self.order.push_back(question),
         }
         self.bytes += size;
-        while self.bytes > self.max_bytes {
+        while self.bytes > MAX_BYTES {
             self.remove_one(now);
         }
     }
@@ -66,10 +64,6 @@ impl Cache {
             self.entries.remove(&question);
             return;
         }
-    }
-
-    pub fn clear(&mut self) {
-        *self = Cache::new(self.max_bytes);
     }
 }
 

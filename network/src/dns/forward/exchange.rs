@@ -3,13 +3,14 @@
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    time::Duration,
 };
 
 use hickory_proto::op::ResponseCode;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpStream, UdpSocket},
-    time::Instant,
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -17,6 +18,11 @@ use super::{
     response::{Mismatch, Response},
 };
 use crate::dns::request::MAX_UDP_RESPONSE_BYTES;
+
+/// How long the complete response may take when a truncated one has arrived. Some firewalls drop DNS over TCP without an error.
+const TCP_TIMEOUT: Duration = Duration::from_millis(750);
+/// When a query without a response is sent again. A late response to the first one still counts.
+const RESEND_INTERVAL: Duration = Duration::from_millis(1600);
 
 /// Sends a question to a server, and returns its response. `ids` are random, so that nobody else can answer.
 pub async fn ask(server: SocketAddr, question: &Question, ids: [u16; 2]) -> io::Result<Response> {
@@ -30,15 +36,17 @@ pub async fn ask(server: SocketAddr, question: &Question, ids: [u16; 2]) -> io::
 
 async fn ask_with(server: SocketAddr, question: &Question, id: u16, extensions: Extensions) -> io::Result<Response> {
     let query = question.query(id, extensions);
-    let response = over_udp(server, &query, id, question).await?;
-    if !response.is_truncated() {
-        return Ok(response);
+    let response = over_udp(server, &query, id, question).await;
+    // Some servers cut a response in the middle of a record, or send more than the query allows.
+    if !response.as_ref().map_or_else(|error| error.kind() == io::ErrorKind::InvalidData, Response::is_truncated) {
+        return response;
     }
-    match over_tcp(server, &query, id, question).await {
+    let complete = timeout(TCP_TIMEOUT, over_tcp(server, &query, id, question)).await;
+    match complete.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(complete) => Ok(complete),
         Err(error) => {
             tracing::debug!(%server, %error, "failed to get a long response over TCP; a part of it must do");
-            Ok(response)
+            response
         }
     }
 }
@@ -51,8 +59,11 @@ async fn over_udp(server: SocketAddr, query: &[u8], id: u16, question: &Question
     socket.send(query).await?;
     let mut buffer = [0; MAX_UDP_RESPONSE_BYTES as usize];
     loop {
-        let length = socket.recv(&mut buffer).await?;
-        match Response::read(buffer[..length].to_vec(), id, question, Instant::now()) {
+        let Ok(length) = timeout(RESEND_INTERVAL, socket.recv(&mut buffer)).await else {
+            socket.send(query).await?;
+            continue;
+        };
+        match Response::read(buffer[..length?].to_vec(), id, question, Instant::now()) {
             Ok(response) => return Ok(response),
             Err(Mismatch::OtherQuery) => {}
             Err(mismatch @ Mismatch::Malformed) => return Err(io::Error::new(io::ErrorKind::InvalidData, mismatch)),

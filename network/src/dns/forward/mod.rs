@@ -25,12 +25,12 @@ use tokio::{
 };
 use trireme_containers::resolv_conf::read_resolv_conf;
 
-use self::{cache::Cache, exchange::ask, resolv_conf::name_servers, upstream::Upstream};
+use self::{exchange::ask, upstream::Upstream};
 pub use self::{question::Question, response::Response};
 
-const MAX_CACHE_BYTES: usize = 8 << 20;
-/// How many different questions wait for servers at the same time. CoreDNS has the same limit in Kubernetes.
-const MAX_QUESTIONS_IN_FLIGHT: usize = 1000;
+/// How many different questions wait for servers at the same time. Each has its own socket, and the node agent may have only 1024 open
+/// files.
+const MAX_QUESTIONS_IN_FLIGHT: usize = 300;
 /// How often `resolv.conf` is read.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// How often servers that do not answer are tested for a loop.
@@ -43,7 +43,6 @@ type Shared = Option<Arc<Response>>;
 
 pub struct Forwarder {
     upstream: RwLock<Arc<Upstream>>,
-    cache: Mutex<Cache>,
     in_flight: Mutex<HashMap<Question, watch::Receiver<Option<Shared>>>>,
     /// The names of questions that this server must never get itself.
     loop_tests: Mutex<HashSet<Name>>,
@@ -54,7 +53,6 @@ impl Forwarder {
     pub fn new(seed: [u8; 32]) -> Arc<Forwarder> {
         Arc::new(Forwarder {
             upstream: RwLock::default(),
-            cache: Mutex::new(Cache::new(MAX_CACHE_BYTES)),
             in_flight: Mutex::default(),
             loop_tests: Mutex::default(),
             random: Mutex::new(StdRng::from_seed(seed)),
@@ -63,7 +61,7 @@ impl Forwarder {
 
     /// The response, if it is remembered.
     pub fn cached(&self, question: &Question) -> Option<Arc<Response>> {
-        self.cache.lock().get(question, Instant::now())
+        self.upstream.read().cache.lock().get(question, Instant::now())
     }
 
     /// Asks the servers, or waits for the response to the same question of another client. `None` if no server responds, or too
@@ -96,7 +94,7 @@ impl Forwarder {
             let response = upstream.ask(&question, &forwarder.random).await.map(Arc::new);
             // In this order, so that no client asks again in between.
             if let Some(response) = &response {
-                forwarder.cache.lock().insert(question.clone(), response.clone(), Instant::now());
+                upstream.cache.lock().insert(question.clone(), response.clone(), Instant::now());
             }
             forwarder.in_flight.lock().remove(&question);
             sender.send_replace(Some(response));
@@ -104,11 +102,9 @@ impl Forwarder {
         Some(receiver)
     }
 
-    /// Uses these servers from now on.
+    /// Uses these servers from now on, and forgets the responses of the others: another network may have other names.
     pub fn set_servers(&self, servers: impl IntoIterator<Item = SocketAddr>) {
         *self.upstream.write() = Arc::new(Upstream::new(servers));
-        // Another network may have other names.
-        self.cache.lock().clear();
     }
 
     /// Uses the servers of a `resolv.conf`, and follows its changes. `own_addresses` are those of this server. Never returns.
@@ -135,7 +131,7 @@ impl Forwarder {
 
     fn apply(self: &Arc<Self>, path: &Path, text: Result<&str, &String>, own: &[IpAddr]) {
         let path = path.display();
-        let mut servers = name_servers(text.unwrap_or_default());
+        let mut servers = resolv_conf::servers(text.unwrap_or_default());
         let listed = servers.len();
         servers.retain(|server| !own.contains(&server.ip()));
         match text {

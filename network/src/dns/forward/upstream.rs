@@ -1,17 +1,17 @@
 //! The servers that know names outside of the cluster: which one is asked, and what happens when it does not answer.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{collections::VecDeque, io, net::SocketAddr, time::Duration};
 
 use hickory_proto::op::ResponseCode;
 use parking_lot::Mutex;
 use rand::{Rng, rngs::StdRng};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
-use super::{exchange::ask, question::Question, response::Response};
+use super::{cache::Cache, exchange::ask, question::Question, response::Response};
 
 /// Clients give up after five seconds.
 const TOTAL_TIMEOUT: Duration = Duration::from_millis(4500);
-/// How long one server may take before the next one is asked, or the same one again if it is the only one.
+/// How long one server may take before the next one is asked. The last one may take all the time that is left.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// For how long a server that did not answer is asked only after the others.
 const PENALTY: Duration = Duration::from_secs(10);
@@ -25,7 +25,9 @@ pub struct Server {
 enum State {
     /// It has not been asked yet.
     New,
-    Working,
+    Working {
+        last_response: Instant,
+    },
     Failing {
         until: Instant,
     },
@@ -33,16 +35,17 @@ enum State {
     Looping,
 }
 
-/// The servers of a `resolv.conf`, in its order.
+/// The servers of a `resolv.conf`, in its order, and what they have answered.
 #[derive(Default)]
 pub struct Upstream {
     pub servers: Vec<Server>,
+    pub cache: Mutex<Cache>,
 }
 
 impl Upstream {
     pub fn new(addresses: impl IntoIterator<Item = SocketAddr>) -> Upstream {
         let server = |address| Server { address, state: Mutex::new(State::New) };
-        Upstream { servers: addresses.into_iter().map(server).collect() }
+        Upstream { servers: addresses.into_iter().map(server).collect(), cache: Mutex::default() }
     }
 
     /// The servers to ask, the failing ones last.
@@ -52,7 +55,7 @@ impl Upstream {
             match *server.state.lock() {
                 State::Looping => {}
                 State::Failing { until } if until > now => failing.push(server),
-                State::New | State::Working | State::Failing { .. } => working.push(server),
+                State::New | State::Working { .. } | State::Failing { .. } => working.push(server),
             }
         }
         working.append(&mut failing);
@@ -62,30 +65,30 @@ impl Upstream {
     /// Asks the servers until one knows an answer. `None` if none of them responds.
     pub async fn ask(&self, question: &Question, random: &Mutex<StdRng>) -> Option<Response> {
         let deadline = Instant::now() + TOTAL_TIMEOUT;
-        let mut waiting = self.in_order(Instant::now());
+        let mut waiting = VecDeque::from(self.in_order(Instant::now()));
+        let mut not_asked = waiting.len();
         let mut refusal = None;
-        while !waiting.is_empty() && Instant::now() < deadline {
-            for server in std::mem::take(&mut waiting) {
-                let ids = random.lock().next_u32();
-                let attempt = timeout(ATTEMPT_TIMEOUT, ask(server.address, question, [(ids >> 16) as u16, ids as u16]));
-                match timeout_at(deadline, attempt).await {
-                    Ok(Ok(Ok(response))) => {
-                        *server.state.lock() = State::Working;
-                        match response.code() {
-                            ResponseCode::NoError | ResponseCode::NXDomain => return Some(response),
-                            // Another server may know more.
-                            _ => refusal = Some(response),
-                        }
+        while let Some(server) = waiting.pop_front().filter(|_| Instant::now() < deadline) {
+            let ids = random.lock().next_u32();
+            let asked = Instant::now();
+            not_asked = not_asked.saturating_sub(1);
+            let limit = if not_asked == 0 { deadline } else { deadline.min(asked + ATTEMPT_TIMEOUT) };
+            match timeout_at(limit, ask(server.address, question, [(ids >> 16) as u16, ids as u16])).await {
+                Ok(Ok(response)) => {
+                    server.has_responded();
+                    match response.code() {
+                        ResponseCode::NoError | ResponseCode::NXDomain => return Some(response),
+                        // Another server may know more.
+                        _ => refusal = Some(response),
                     }
-                    Ok(Ok(Err(error))) => {
-                        server.has_failed(&error);
-                        // Such errors come at once, and would come again.
-                    }
-                    Ok(Err(_)) => {
-                        server.has_failed(&"no response");
-                        waiting.push(server);
-                    }
-                    Err(_) => return refusal,
+                }
+                // Nobody can read its response, but those for other names may be good.
+                Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => server.has_responded(),
+                // Such errors come at once, and would come again.
+                Ok(Err(error)) => server.has_failed(asked, &error),
+                Err(_) => {
+                    server.has_failed(asked, &"no response");
+                    waiting.push_back(server);
                 }
             }
         }
@@ -94,18 +97,27 @@ impl Upstream {
 }
 
 impl Server {
-    fn has_failed(&self, error: &dyn std::fmt::Display) {
+    fn has_responded(&self) {
+        *self.state.lock() = State::Working { last_response: Instant::now() };
+    }
+
+    /// There is no response to a question that was sent at `asked`.
+    fn has_failed(&self, asked: Instant, error: &dyn std::fmt::Display) {
         let mut state = self.state.lock();
-        if matches!(*state, State::New | State::Working) {
-            tracing::warn!(server = %self.address, %error, "a DNS server of this node does not answer; asking the others first");
+        match *state {
+            State::Looping => return,
+            // It works. Perhaps the servers for this one name do not.
+            State::Working { last_response } if last_response > asked => return,
+            State::New | State::Working { .. } => {
+                tracing::warn!(server = %self.address, %error, "a DNS server of this node does not answer; asking the others first");
+            }
+            State::Failing { .. } => {}
         }
-        if *state != State::Looping {
-            *state = State::Failing { until: Instant::now() + PENALTY };
-        }
+        *state = State::Failing { until: Instant::now() + PENALTY };
     }
 
     pub fn is_working(&self) -> bool {
-        *self.state.lock() == State::Working
+        matches!(*self.state.lock(), State::Working { .. })
     }
 
     /// A server that asks this one in turn is no longer asked. Returns whether that is new.

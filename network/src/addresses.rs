@@ -1,0 +1,99 @@
+//! The addresses of interfaces: the node's own, and those of Services for which this node answers.
+
+use std::{collections::BTreeSet, net::IpAddr};
+
+use futures::TryStreamExt;
+use rtnetlink::{
+    Handle,
+    packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, AddressScope, CacheInfo},
+};
+use trireme_api::ip_cidr::IpCidr;
+use trireme_containers::network::NetworkError;
+
+use super::netlink::{ignore, netlink};
+
+/// Marks the addresses of Services, so that an agent that restarts finds them. They have no route, so the metric has no other effect.
+/// Labels exist only for IPv4.
+const SERVICE_MARK: AddressAttribute = AddressAttribute::RoutePriority(8484);
+
+/// An address of the node itself.
+pub struct NodeAddress {
+    pub interface: u32,
+    pub address: IpAddr,
+    pub subnet: IpCidr,
+}
+
+/// The addresses of the node itself, except those that are valid on one link only.
+pub async fn of_node(handle: &Handle) -> Result<Vec<NodeAddress>, NetworkError> {
+    let messages = list(handle).await?;
+    let own = messages.iter().filter(|message| !message.attributes.contains(&SERVICE_MARK)).filter_map(|message| {
+        let address = address_of(message).filter(|address| !is_link_local(*address))?;
+        Some(NodeAddress { interface: message.header.index, address, subnet: IpCidr::new(address, message.header.prefix_len)? })
+    });
+    Ok(own.collect())
+}
+
+/// The addresses of Services on an interface.
+pub async fn of_services(handle: &Handle, interface: u32) -> Result<BTreeSet<IpAddr>, NetworkError> {
+    Ok(list(handle).await?.iter().filter_map(|message| service_address(message, interface)).collect())
+}
+
+/// Lets the kernel answer for the address of a Service, unless the interface has it already.
+pub async fn add_for_service(handle: &Handle, interface: u32, address: IpAddr) -> Result<(), NetworkError> {
+    let mut request = handle.address().add(interface, address, IpCidr::single(address).prefix_length());
+    let message = request.message_mut();
+    message.attributes.push(SERVICE_MARK);
+    // The node's own connections must not come from this address, because other nodes may have it too. The scope ensures that for
+    // IPv4, the preferred lifetime of zero for IPv6.
+    if address.is_ipv4() {
+        message.header.scope = AddressScope::Host;
+    } else {
+        let mut lifetime = CacheInfo::default();
+        lifetime.ifa_valid = u32::MAX;
+        message.attributes.push(AddressAttribute::CacheInfo(lifetime));
+        message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute));
+    }
+    request.execute().await.or_else(ignore(&[libc::EEXIST])).map_err(netlink(format!("cannot add the address {address}")))
+}
+
+/// Removes the addresses of Services from an interface for which `is_removed` is true.
+pub async fn remove_for_services(
+    handle: &Handle,
+    interface: u32,
+    is_removed: impl Fn(IpAddr) -> bool,
+) -> Result<(), NetworkError> {
+    for message in list(handle).await? {
+        if let Some(address) = service_address(&message, interface).filter(|address| is_removed(*address)) {
+            handle.address().del(message).execute().await.map_err(netlink(format!("cannot remove the address {address}")))?;
+        }
+    }
+    Ok(())
+}
+
+async fn list(handle: &Handle) -> Result<Vec<AddressMessage>, NetworkError> {
+    handle.address().get().execute().try_collect().await.map_err(netlink("cannot read the node's addresses"))
+}
+
+fn service_address(message: &AddressMessage, interface: u32) -> Option<IpAddr> {
+    address_of(message).filter(|_| message.header.index == interface && message.attributes.contains(&SERVICE_MARK))
+}
+
+/// The address that the interface itself has. On a point-to-point link, `Address` is that of the other end.
+fn address_of(message: &AddressMessage) -> Option<IpAddr> {
+    let mut found = None;
+    for attribute in &message.attributes {
+        match attribute {
+            AddressAttribute::Local(address) => return Some(*address),
+            AddressAttribute::Address(address) => found = Some(*address),
+            _ => {}
+        }
+    }
+    found
+}
+
+fn is_link_local(address: IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => address.is_link_local(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    }
+}
