@@ -43,6 +43,8 @@ pub enum Pods {
     Hollow,
     /// Real containers. Each node has its own network namespace. Needs root.
     Real,
+    /// Real containers in the containerd of this machine.
+    Containerd,
 }
 
 /// The only cluster on this machine. Dropping it stops it and deletes its folder.
@@ -73,6 +75,7 @@ impl Cluster {
         let folder = std::env::temp_dir().join(format!("trireme-e2e-{}-{port_base}", std::process::id()));
         let kind: &[&str] = match pods {
             Pods::Hollow => &["--runtime", "hollow", "--netns", "none"],
+            Pods::Containerd => &["--runtime", "cri"],
             Pods::Real => {
                 assert!(nix::unistd::geteuid().is_root(), "real containers need root; run this test as root");
                 &["--runtime", "embedded", "--netns", "nodes"]

@@ -7,8 +7,7 @@ use nix::sched::{CloneFlags, unshare};
 /// Makes `/sys` show the new network, but keeps the machine's cgroups there.
 ///
 /// The gateway has a MAC address, so that packets to it are sent.
-const SETUP_SCRIPT: &str = "set -e
-mount --make-rprivate /
+const SETUP_SCRIPT: &str = "mount --make-rprivate /
 cgroups=$(mktemp -d)
 mount --rbind /sys/fs/cgroup $cgroups
 mount -t sysfs sysfs /sys
@@ -28,7 +27,15 @@ ip route add default via 192.0.2.1";
 /// When the caller is not root, or iproute2 is missing.
 pub fn enter() {
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).expect("a new network needs root");
-    let output = Command::new("sh").args(["-c", SETUP_SCRIPT]).output().expect("sh runs");
+    configure(SETUP_SCRIPT);
+}
+
+/// Runs a script that changes the network or the mounts of this test, after [`enter`].
+///
+/// # Panics
+/// When it fails.
+pub fn configure(script: &str) {
+    let output = Command::new("sh").args(["-e", "-c", script]).output().expect("sh runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -39,6 +39,10 @@ fn invalid_flags_are_refused_and_create_nothing() {
     let refused: &[(&[&str], &str)] = &[
         (&["up", "--masters", "0", "--runtime", "hollow"], "--masters must be between 1 and"),
         (&["up", "--nodes", "1000", "--runtime", "hollow"], "--nodes must be at most"),
+        (&["up", "--nodes", "2", "--runtime", "cri"], "has room for one node"),
+        (&["up", "--netns", "nodes", "--runtime", "cri"], "has room for one node"),
+        (&["up", "--netns", "none", "--runtime", "embedded"], "cannot share a network"),
+        (&["up", "--disable", "schedular", "--runtime", "hollow"], "there is no part `schedular`"),
         (&["up", "--port-base", "80", "--runtime", "hollow"], "--port-base must be between"),
         (&["up", "--zones", "a zone", "--runtime", "hollow"], "`a zone` is not a zone's name"),
         (&["up", "--zones=-a", "--runtime", "hollow"], "`-a` is not a zone's name"),

@@ -123,3 +123,21 @@ fn names_are_resolved_in_pods_and_without_masters() {
         assert_eq!(resolve_over_tcp("web.default.svc.cluster.local").expect("the server answers over TCP"), [10, 96, 0, 77]);
     });
 }
+
+#[test]
+fn a_broken_resolv_conf_gets_an_event_and_pods_still_find_the_api() {
+    isolated_network::enter();
+    isolated_network::configure("mount --bind /bin/true /etc/resolv.conf");
+    let cluster = Cluster::start_with(Pods::Real, 1, &["--masters", "1"]);
+    image::load(&cluster);
+    let kubectl = cluster.kubectl();
+    // In another namespace than that of the Service `kubernetes`.
+    let in_namespace = |arguments: &[&str]| kubectl.ok(&[&["--namespace=kube-system"], arguments].concat());
+    in_namespace(&["run", "asker", "--image", image::BUSYBOX, "--", "sleep", "1000000"]);
+    in_namespace(&["wait", "--for=condition=Ready", "--timeout=60s", "pod/asker"]);
+    let script = "echo $KUBERNETES_SERVICE_HOST; ping -c 1 -W 1 kubernetes.default | head -n 1";
+    let output = in_namespace(&["exec", "asker", "--", "sh", "-c", script]);
+    assert!(output.starts_with("10.96.0.1\nPING kubernetes.default (10.96.0.1)"), "{output}");
+    let events = kubectl.ok(&["get", "events", "--field-selector=reason=CheckLimitsForResolvConf"]);
+    assert!(events.contains("node/node-1") && events.contains("cannot read /etc/resolv.conf"), "{events}");
+}

@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use k8s_openapi::api::core::v1::{Binding, ObjectReference, Pod};
+use k8s_openapi::api::core::v1::{Binding, ObjectReference, Pod, Service};
 use kube::{
     Api, Client, ResourceExt,
-    api::{ObjectMeta, PostParams},
+    api::{ObjectMeta, Patch, PatchParams, PostParams},
     runtime::{WatchStreamExt, watcher},
 };
 use serde_json::json;
 use trireme_tests::{
     cluster::{Cluster, Pods},
     image::{self, BUSYBOX, programs_layer},
-    pods::node_of,
+    isolated_network,
+    pods::{self, node_of, web},
     wait::until,
 };
 
@@ -97,4 +98,33 @@ async fn another_scheduler_and_another_dns_server_take_the_place_of_the_built_in
     })
     .await;
     scheduling.abort();
+}
+
+/// Neither Debian nor PyPI has a proxy for Services or a controller for load balancers, so the test does their work.
+#[tokio::test]
+async fn services_and_load_balancers_are_left_to_other_programs() {
+    isolated_network::enter();
+    let cluster = Cluster::start_with(Pods::Real, 1, &["--masters", "1", "--disable", "services,load-balancers"]);
+    let (kubectl, client) = (cluster.kubectl(), cluster.client("trireme").await);
+    image::load(&cluster);
+    kubectl.ok_with_input(&["apply", "-f", "-"], &web(1, "one").to_string());
+    kubectl.ok(&["expose", "deployment/web", "--port=8080", "--type=LoadBalancer", "--cluster-ip=10.96.0.77"]);
+    let pod = pods::wait_until_ready(&client, 1, &[], TIMEOUT).await[0].name_any();
+    let endpoint = until("the Service has an endpoint", TIMEOUT, || async {
+        let address = kubectl.ok(&["get", "endpoints/web", "--output=jsonpath={.subsets[*].addresses[*].ip}"]);
+        Some(address).filter(|address| !address.is_empty()).ok_or("none")
+    })
+    .await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let request = ["exec", &pod, "--", "wget", "-qO-", "http://web:8080"];
+    assert!(kubectl.refused(&request, "").contains("10.96.0.77"), "the name works, but nothing forwards");
+    assert!(kubectl.ok(&["get", "service/web"]).contains("<pending>"), "nothing gives addresses");
+
+    let status = Patch::Merge(json!({ "status": { "loadBalancer": { "ingress": [{ "ip": ADDRESS }] } } }));
+    let services: Api<Service> = Api::default_namespaced(client);
+    services.patch_status("web", &PatchParams::default(), &status).await.expect("the status can be written");
+    let rule = format!("iptables -t nat -A PREROUTING -d 10.96.0.77 -j DNAT --to-destination {endpoint}");
+    isolated_network::configure(&format!("nsenter --net --target {} {rule}", cluster.pid("node-1")));
+    assert_eq!(kubectl.ok(&request), format!("{pod}\n"));
+    assert!(kubectl.ok(&["get", "service/web"]).contains(ADDRESS), "the address of the other program stays");
 }

@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
-use serde_json::json;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
+use trireme_containers::{choice::CONTAINERD_SOCKET, testing::containerd::Containerd};
 use trireme_tests::{
     cluster::{Cluster, Pods},
     image::{self, BUSYBOX},
@@ -33,26 +33,40 @@ fn people_can_work_in_running_pods() {
     runtime.block_on(async {
         let cluster = Cluster::start(Pods::Real, 2);
         image::load(&cluster);
-        let kubectl = cluster.kubectl();
-        kubectl.ok_with_input(&["apply", "-f", "-"], &web(1, "one").to_string());
-        let service = json!({
-            "apiVersion": "v1", "kind": "Service", "metadata": { "name": "web" },
-            "spec": { "selector": { "app": "web" }, "ports": [{ "port": 80, "targetPort": 8080 }] },
-        });
-        kubectl.ok_with_input(&["apply", "-f", "-"], &service.to_string());
-        let pods = pods::wait_until_ready(&cluster.client("trireme").await, 1, &[], TIMEOUT).await;
-        let pod = pods[0].metadata.name.clone().expect("a pod has a name");
-        for kubectl in [&Kubectl::old(cluster.kubeconfig(), cluster.folder()), &kubectl] {
-            run_commands(kubectl, &pod);
-            copy_files(kubectl, &pod, &cluster);
-            follow_a_log(kubectl, &pod);
-            attach(kubectl);
-            forward_a_port(kubectl, &pod).await;
-            proxy(kubectl, &pod).await;
-        }
-        // Kubernetes has changed this part of the API since kubectl 1.20.
-        debug(&kubectl, &pod);
+        work_in_a_pod(&cluster).await;
     });
+}
+
+#[test]
+fn people_can_work_in_the_pods_of_containerd() {
+    isolated_network::enter();
+    // Hides the machine's own containerd. Volumes in memory need shared mounts.
+    isolated_network::configure("mkdir -p /run/containerd; mount -t tmpfs tmpfs /run/containerd; mount --make-rshared /");
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    runtime.block_on(async {
+        let folder = tempfile::tempdir().expect("a folder");
+        let _containerd = Containerd::start(folder.path(), CONTAINERD_SOCKET.as_ref(), BUSYBOX).await;
+        work_in_a_pod(&Cluster::start_with(Pods::Containerd, 1, &["--masters", "1"])).await;
+    });
+}
+
+async fn work_in_a_pod(cluster: &Cluster) {
+    let kubectl = cluster.kubectl();
+    kubectl.ok_with_input(&["apply", "-f", "-"], &web(1, "one").to_string());
+    kubectl.ok(&["expose", "deployment/web", "--port=80", "--target-port=8080"]);
+    let pods = pods::wait_until_ready(&cluster.client("trireme").await, 1, &[], TIMEOUT).await;
+    let pod = pods[0].metadata.name.clone().expect("a pod has a name");
+    for kubectl in [&Kubectl::old(cluster.kubeconfig(), cluster.folder()), &kubectl] {
+        run_commands(kubectl, &pod);
+        copy_files(kubectl, &pod, cluster);
+        follow_a_log(kubectl, &pod);
+        attach(kubectl);
+        forward_a_port(kubectl, &pod).await;
+        proxy(kubectl, &pod).await;
+    }
+    // Kubernetes has changed this part of the API since kubectl 1.20.
+    debug(&kubectl, &pod);
+    assert_eq!(kubectl.ok(&["exec", &pod, "--", "wget", "-qO-", "http://web"]), format!("{pod}\n"), "by the Service's name");
 }
 
 fn run_commands(kubectl: &Kubectl, pod: &str) {
