@@ -111,6 +111,16 @@ bench: build bench-program packages-bench ## Measure start-up, memory and fail-o
 bench-store: dist bench-program packages-bench-store ## Measure the store side by side with etcd, both with three members, with the release binary
 	bin/trireme-bench compare-etcd --binary $(CARGO_TARGET_DIR)/dist/trireme
 
+.PHONY: bench-services
+bench-services: build bench-program packages-bench ## Measure how soon a ready pod is reachable, and what a Service costs
+	@$(if $(AS_ROOT),sudo -v)
+	$(if $(AS_ROOT),sudo) bin/trireme-bench services
+
+.PHONY: bench-dns
+bench-dns: packages-bench ## Measure the DNS server side by side with dnsmasq, in a release build
+	$(WITH_ROCKSDB) cargo build --locked --workspace --exclude trireme-jepsen --exclude trireme-tests --bin trireme-bench --profile dist
+	$(CARGO_TARGET_DIR)/dist/trireme-bench dns
+
 .PHONY: packages-build packages-up packages-bench packages-test packages-bench-store
 packages-build packages-up packages-bench packages-test packages-bench-store: packages-%:
 	@cargo xtask packages $*

@@ -1,4 +1,4 @@
-//! `trireme-bench`: starts local clusters on this machine and measures them. `make bench` and `make bench-store` run it.
+//! `trireme-bench`: starts local clusters on this machine and measures them. The `bench` targets of the Makefile run it.
 
 #![forbid(unsafe_code)]
 
@@ -31,7 +31,7 @@ enum Benchmark {
     CompareEtcd(compare_etcd::CompareEtcdArgs),
     /// Measure the cluster's DNS server side by side with dnsmasq.
     Dns(dns::DnsArgs),
-    /// Measure Services: how soon a new endpoint is reachable, and what a connection costs. Needs root.
+    /// Measure Services: how soon a ready pod is reachable, and what a connection costs. Needs root.
     Services(services::ServicesArgs),
     /// Run only the DNS server, for `dns`.
     #[command(hide = true)]

@@ -46,6 +46,7 @@ pub fn serve_names(args: &ServeNamesArgs) -> Result<()> {
 
 /// Measures both servers, and prints a line for each.
 pub fn run(args: &DnsArgs) -> Result<()> {
+    ensure!(!cfg!(debug_assertions), "this build is not optimised, but dnsmasq is: run `make bench-dns`");
     ensure!(args.services > 0 && args.concurrent > 0, "without Services and queries there is nothing to measure");
     let folder = std::env::temp_dir().join(format!("trireme-bench-dns-{}", std::process::id()));
     std::fs::create_dir_all(&folder)?;

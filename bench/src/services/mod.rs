@@ -1,18 +1,24 @@
-//! Measures the Services of a local cluster: how soon every node reaches a new endpoint, and what a connection through a Service
-//! costs. It takes the place of clients on the nodes, so no pods are needed.
+//! Measures the Services of a local cluster: how soon pods on every node reach a pod that becomes ready, and what a connection
+//! through a Service costs. The pods are idle: this program is the server and the clients in their networks.
 
 mod api;
-mod node;
+mod pod;
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use hdrhistogram::Histogram;
+use tokio::runtime::Runtime;
+use trireme_containers::image::build::busybox_image;
 
 use self::{
-    api::{Api, PORT},
-    node::Node,
+    api::{Api, IMAGE, PORT},
+    pod::Pod,
 };
 use crate::{
     measured_cluster::{MeasuredCluster, binary},
@@ -29,10 +35,10 @@ pub struct ServicesArgs {
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
     /// With how many Services to measure, in ascending order.
-    #[arg(long, value_name = "COUNT", value_delimiter = ',', default_value = "10,1000,10000")]
+    #[arg(long, value_name = "COUNT", value_delimiter = ',', default_value = "1,10,1000,10000")]
     services: Vec<u32>,
-    /// How many endpoints become ready at each of these sizes.
-    #[arg(long, value_name = "COUNT", default_value_t = 50)]
+    /// How often a pod becomes ready at each of these sizes.
+    #[arg(long, value_name = "COUNT", default_value_t = 100)]
     times: u32,
     /// The first port that the cluster uses.
     #[arg(long, value_name = "PORT", default_value_t = 22443)]
@@ -47,50 +53,66 @@ pub fn run(args: &ServicesArgs) -> Result<()> {
     ensure!(args.times > 0 && args.services.is_sorted(), "nothing to measure, or the numbers of Services do not ascend");
     let folder = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
     let port = args.port_base.to_string();
-    let flags = ["--masters", "3", "--nodes", "2", "--runtime", "embedded", "--netns", "nodes", "--port-base", &port];
+    let flags = ["--masters", "3", "--nodes", "3", "--runtime", "embedded", "--netns", "nodes", "--port-base", &port];
     let cluster = MeasuredCluster::start_with(binary(args.binary.as_ref())?, folder, &flags)?;
-    let runtime = tokio::runtime::Runtime::new()?;
+    load_image(&cluster)?;
+    let runtime = Runtime::new()?;
     let api = runtime.block_on(Api::connect(&cluster.local.layout().kubeconfig()))?;
-    let nodes = Node::all(&cluster.local)?;
-    let server = nodes.first().context("the cluster has no nodes")?;
+    let start = |role: &str, node: &str| {
+        let name = format!("{role}-{node}-{}", std::process::id());
+        let address = runtime.block_on(api.start_pod(&name, node))?;
+        Pod::find(name, address)
+    };
+    let server = start("server", "node-3")?;
+    let clients = [start("client", "node-1")?, start("client", "node-2")?, start("client", "node-3")?];
     server.serve(PORT)?;
+    let service = (runtime.block_on(api.create_service("measured", Some(&server.name)))?, PORT).into();
 
-    println!(
-        "{:>9} {:>14} {:>11} {:>14} {:>14} {:>16}",
-        "Services", "reachable p50", "p99", "own address", "via a Service", "CPU of a change"
-    );
-    let mut existing = 0;
+    println!("         ready → reachable, ms   connection to the pod, µs   through the Service, µs");
+    println!("Services        p50        p99         latency         CPU       latency         CPU");
+    let mut existing = 1;
     for count in &args.services {
         runtime.block_on(api.create_services(existing..*count, server.address))?;
         existing = *count;
-        let mut reachable = Histogram::<u64>::new(3)?;
-        let mut cluster_ip = None;
-        let mut cpu = Duration::ZERO;
-        for time in 0..args.times {
-            let name = format!("new-{count}-{time}");
-            let address = (runtime.block_on(api.create_service(&name))?, PORT).into();
-            // Until every node refuses, it does not know the Service yet.
-            nodes.iter().try_for_each(|node| node.wait_until_refused(address))?;
-            std::thread::sleep(PAUSE);
-            let before = server.cpu_time()?;
-            let began = now();
-            let ready = runtime.block_on(api.add_endpoint(&name, server.address));
-            ready.and_then(|()| nodes.iter().try_for_each(|node| node.wait_until_connected(address)))?;
-            reachable.record(u64::try_from(began.elapsed().as_micros())?)?;
-            std::thread::sleep(PAUSE);
-            cpu += server.cpu_time()?.saturating_sub(before);
-            cluster_ip = Some(address);
-        }
-        let through_service = cluster_ip.context("no Service was measured")?;
-        let [direct, through_service] = server.connect_in_turns([(server.address, PORT).into(), through_service], CONNECTIONS)?;
+        let set_ready = |status: &str| runtime.block_on(api.set_ready(&server.name, status));
+        let reachable = time_until_reachable(set_ready, &clients, service, args.times)?;
+        let [direct, through_service] = clients[0].connect_in_turns([(server.address, PORT).into(), service], CONNECTIONS)?;
+        let micros = |time: Duration| time.as_secs_f64() * 1e6;
         println!(
-            "{count:>9} {:>11} ms {:>8} ms {:>11} µs {:>11} µs {:>13} ms",
-            reachable.value_at_quantile(0.5) / 1000,
-            reachable.value_at_quantile(0.99) / 1000,
-            direct.as_micros(),
-            through_service.as_micros(),
-            (cpu / args.times).as_millis(),
+            "{count:>8} {:>10} {:>10} {:>15.1} {:>11.1} {:>13.1} {:>11.1}",
+            reachable.value_at_quantile(0.5),
+            reachable.value_at_quantile(0.99),
+            micros(direct.latency),
+            micros(direct.cpu),
+            micros(through_service.latency),
+            micros(through_service.cpu),
         );
     }
     Ok(())
+}
+
+fn load_image(cluster: &MeasuredCluster) -> Result<()> {
+    let archive = cluster.local.layout().root().join("busybox.tar");
+    busybox_image(Path::new("/bin/busybox"))?.write_docker_archive(&archive, IMAGE)?;
+    cluster.local.run(&["image", "load", &archive.to_string_lossy(), "--name", IMAGE]).map(drop)
+}
+
+/// The milliseconds from the request that makes the server ready until the last client has reached it through the Service.
+fn time_until_reachable(
+    set_ready: impl Fn(&str) -> Result<()>,
+    clients: &[Pod],
+    service: SocketAddr,
+    times: u32,
+) -> Result<Histogram<u64>> {
+    let mut reachable = Histogram::new(3)?;
+    for _ in 0..times {
+        set_ready("False")?;
+        clients.iter().try_for_each(|client| client.wait_until_refused(service))?;
+        std::thread::sleep(PAUSE);
+        let began = now();
+        set_ready("True")?;
+        clients.iter().try_for_each(|client| client.wait_until_connected(service))?;
+        reachable.record(u64::try_from(began.elapsed().as_millis())?)?;
+    }
+    Ok(reachable)
 }
