@@ -163,6 +163,8 @@ fn what_other_programs_remove_comes_back() {
         assert!(began.elapsed() < Duration::from_secs(10), "{}", output(&nodes[0].machine, "ip addr"));
         thread::sleep(Duration::from_millis(100));
     }
+    let restored = output(&nodes[0].machine, "ip addr show dev eth0");
+    assert!(ADDRESSES.iter().all(|address| restored.contains(&format!(" {address}/"))), "{restored}");
     switch.run(async || wait_for(1, Duration::from_secs(10)));
     nodes[0].stop_agent();
 }
