@@ -5,7 +5,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as core;
 use trireme_api::{
-    kinds::pod_resources::{is_sidecar, pod_requests},
+    pod_resources::{is_sidecar, pod_requests},
     selector::{LabelSelector, Operator, Requirement},
 };
 

@@ -9,12 +9,15 @@ use serde_json::Value;
 /// The floor of every crate of the workspace. A crate may import only from lower floors.
 const FLOORS: &[(&str, u8)] = &[
     ("trireme-api", 0),
+    ("trireme-cel", 1),
+    ("trireme-schema", 1),
     ("trireme-storage", 1),
     ("trireme-terminal", 1),
     ("trireme-transport", 1),
     ("trireme-consensus", 2),
     ("trireme-containers", 2),
     ("trireme-controlloop", 2),
+    ("trireme-kinds", 2),
     ("trireme-apiserver", 3),
     ("trireme-controllers", 3),
     ("trireme-etcd", 3),

@@ -1,5 +1,6 @@
 //! Runs pods. `plan` and `status` decide without I/O what to do with a pod and what its status is. `worker` does it.
 
+mod ephemeral;
 pub mod backoff;
 pub mod deadline;
 pub mod desired;

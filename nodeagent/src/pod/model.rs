@@ -3,7 +3,8 @@
 use std::borrow::Cow;
 
 use k8s_openapi::api::core::v1::{Container, EphemeralContainer, Pod, PodSpec};
-use trireme_api::kinds::pod::ephemeral;
+
+use super::ephemeral;
 use trireme_containers::runtime::PodIdentity;
 
 /// When a container is restarted after its exit.

@@ -9,7 +9,7 @@ use serde::Serialize;
 use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
-use trireme_api::{clock::SystemClock, kinds};
+use trireme_api::clock::SystemClock;
 use trireme_apiserver::{ApiServer, ApiServerConfig, NodeClientConfig, NodeReach, ServiceCidrs, VersionInfo};
 use trireme_consensus::{Consensus, MemberStatus};
 use trireme_etcd::{EtcdServer, EtcdServerConfig};

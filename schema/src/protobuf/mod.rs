@@ -1,0 +1,77 @@
+//! `application/vnd.kubernetes.protobuf`: converts between JSON and protobuf by the table of types.
+//!
+//! A body is `k8s\0` and a `runtime.Unknown`, which has the kind and the object's own message.
+
+mod decode;
+mod encode;
+mod wire;
+
+use serde_json::Value;
+
+pub use self::{
+    encode::message,
+    wire::{ProtobufError, put_header},
+};
+use self::wire::{Reader, put_bytes, put_message};
+use crate::{json::Json, normalize::normalize, types};
+
+pub const MEDIA_TYPE: &str = "application/vnd.kubernetes.protobuf";
+const MAGIC: &[u8] = b"k8s\0";
+/// The end of every body: an empty `contentEncoding` and `contentType`.
+pub const BODY_TAIL: &[u8] = &[0x1a, 0, 0x22, 0];
+
+/// Decodes a body to a normalized object. `expected` is the apiVersion and kind of a body that names none.
+pub fn decode(body: &[u8], expected: (&str, &str)) -> Result<Value, ProtobufError> {
+    let envelope = body.strip_prefix(MAGIC).ok_or(ProtobufError::Magic)?;
+    let type_meta = Reader::bytes_of(envelope, 1)?;
+    let name = |number, expected: &str| match Reader::bytes_of(type_meta, number)? {
+        [] => Ok(expected.to_owned()),
+        given => Ok(String::from_utf8_lossy(given).into_owned()),
+    };
+    let (api_version, kind) = (name(1, expected.0)?, name(2, expected.1)?);
+    let Some(object_type) = types::of_kind(&api_version, &kind) else {
+        return Err(ProtobufError::Unsupported { api_version, kind });
+    };
+    let mut object = decode::message(&object_type, Reader::bytes_of(envelope, 2)?)?;
+    normalize(&object_type, &mut object).map_err(|error| ProtobufError::Invalid(error.0))?;
+    object.set("apiVersion", api_version);
+    object.set("kind", kind);
+    Ok(object)
+}
+
+/// Encodes an object as a body; `None` if its kind is not built in.
+pub fn encode(object: &Value) -> Option<Vec<u8>> {
+    let (api_version, kind) = (object["apiVersion"].text(), object["kind"].text());
+    Some(body(api_version, kind, &message(&types::of_kind(api_version, kind)?, object)))
+}
+
+/// The body with a message.
+pub fn body(api_version: &str, kind: &str, message: &[u8]) -> Vec<u8> {
+    [&body_head(api_version, kind, message.len()), message, BODY_TAIL].concat()
+}
+
+/// What a body has before its message.
+pub fn body_head(api_version: &str, kind: &str, message_bytes: usize) -> Vec<u8> {
+    let mut head = MAGIC.to_vec();
+    put_message(&mut head, 1, |out| {
+        put_bytes(out, 1, api_version.as_bytes());
+        put_bytes(out, 2, kind.as_bytes());
+    });
+    put_header(&mut head, 2, message_bytes);
+    head
+}
+
+/// An event of a watch: four bytes of length, and a `WatchEvent` with the body of the object.
+pub fn watch_frame(event_type: &str, body: &[u8]) -> Vec<u8> {
+    let mut frame = vec![0; 4];
+    put_bytes(&mut frame, 1, event_type.as_bytes());
+    put_message(&mut frame, 2, |out| put_bytes(out, 1, body));
+    let length = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    frame
+}
+
+/// The type and the body in a `WatchEvent`, for clients.
+pub fn split_watch_event(event: &[u8]) -> Result<(&[u8], &[u8]), ProtobufError> {
+    Ok((Reader::bytes_of(event, 1)?, Reader::bytes_of(Reader::bytes_of(event, 2)?, 1)?))
+}
