@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod json;
+pub mod managed;
 pub mod normalize;
 pub mod parse;
 pub mod patch;
