@@ -1,9 +1,9 @@
 //! Columns and cells for `kubectl get`, with the texts of Kubernetes' printers (`pkg/printers/internalversion`).
 
-use std::collections::BTreeMap;
-
 use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, Time};
+use serde_json::Value;
+use trireme_api::selector::LabelSelector;
+use trireme_schema::json::Json;
 
 use crate::registry::Column;
 
@@ -12,46 +12,86 @@ pub const NONE: &str = "<none>";
 /// The text for an unknown value.
 pub const UNKNOWN: &str = "<unknown>";
 
-/// A column that is always shown.
-pub fn column(name: &'static str, column_type: &'static str, description: &'static str) -> Column {
-    let format = if name == "Name" { "name" } else { "" };
-    Column {
-        name: name.into(),
-        column_type: column_type.into(),
-        format: format.into(),
-        description: description.into(),
-        priority: 0,
+type MakeCell = dyn Fn(&Value, Timestamp) -> Value + Send + Sync;
+
+/// A column, and how its cell is made from an object.
+pub struct TableColumn {
+    pub definition: Column,
+    make_cell: Box<MakeCell>,
+}
+
+impl TableColumn {
+    pub fn cell(&self, object: &Value, now: Timestamp) -> Value {
+        (self.make_cell)(object, now)
+    }
+
+    /// Shown only with `-o wide`.
+    pub fn wide(mut self) -> Self {
+        self.definition.priority = 1;
+        self
+    }
+
+    /// The default type is `string`.
+    pub fn of_type(mut self, column_type: &str) -> Self {
+        column_type.clone_into(&mut self.definition.column_type);
+        self
     }
 }
 
-/// A column that is shown only with `-o wide`.
-pub fn wide(name: &'static str, column_type: &'static str, description: &'static str) -> Column {
-    Column { priority: 1, format: "".into(), ..column(name, column_type, description) }
+/// A column whose cell depends on the current time.
+pub fn timed<Cell: Into<Value>>(
+    name: &str,
+    description: &str,
+    cell: impl Fn(&Value, Timestamp) -> Cell + Send + Sync + 'static,
+) -> TableColumn {
+    let format = if name == "Name" { "name" } else { "" }.to_owned();
+    let definition =
+        Column { name: name.into(), column_type: "string".into(), format, description: description.into(), priority: 0 };
+    TableColumn { definition, make_cell: Box::new(move |object, now| cell(object, now).into()) }
 }
 
-pub fn name_column() -> Column {
-    column("Name", "string", "Name of the object; unique among the objects of its kind in its namespace.")
+pub fn column<Cell: Into<Value>>(
+    name: &str,
+    description: &str,
+    cell: impl Fn(&Value) -> Cell + Send + Sync + 'static,
+) -> TableColumn {
+    timed(name, description, move |object, _| cell(object))
 }
 
-pub fn age_column() -> Column {
-    column("Age", "string", "Time since the object was created.")
+/// The string at a path.
+pub fn text(name: &str, path: &'static str) -> TableColumn {
+    text_or(name, path, "")
 }
 
-pub fn name(metadata: &ObjectMeta) -> String {
-    metadata.name.clone().unwrap_or_default()
+/// The same, with a text for a string that is missing or empty.
+pub fn text_or(name: &str, path: &'static str, fallback: &'static str) -> TableColumn {
+    let cell = move |object: &Value| Some(object.at(path).text()).filter(|text| !text.is_empty()).unwrap_or(fallback).to_owned();
+    column(name, &format!("The value of {path}."), cell)
 }
 
-/// The age of an object, or `<unknown>` if it has no creation time.
-pub fn age(metadata: &ObjectMeta, now: Timestamp) -> String {
-    since(metadata.creation_timestamp.as_ref(), now)
+pub fn integer(name: &str, path: &'static str) -> TableColumn {
+    column(name, &format!("The value of {path}."), move |object| object.at(path).int()).of_type("integer")
 }
 
-pub fn since(time: Option<&Time>, now: Timestamp) -> String {
-    time.map_or_else(|| UNKNOWN.to_owned(), |time| since_timestamp(time.0, now))
+pub fn boolean(name: &str, path: &'static str) -> TableColumn {
+    column(name, &format!("The value of {path}."), move |object| object.at(path).flag()).of_type("boolean")
 }
 
-pub fn since_timestamp(time: Timestamp, now: Timestamp) -> String {
-    human_duration(now.as_millisecond() - time.as_millisecond())
+pub fn name() -> TableColumn {
+    text("Name", "metadata.name")
+}
+
+pub fn age() -> TableColumn {
+    timed("Age", "Time since the object was created.", |object, now| since(object.at("metadata.creationTimestamp"), now))
+}
+
+pub fn created_at() -> TableColumn {
+    text("Created At", "metadata.creationTimestamp").of_type("date")
+}
+
+/// How long ago a time was, or `<unknown>`.
+pub fn since(time: &Value, now: Timestamp) -> String {
+    time.time().map_or_else(|| UNKNOWN.to_owned(), |time| human_duration(now.as_millisecond() - time.as_millisecond()))
 }
 
 /// A duration in its one or two largest units (`k8s.io/apimachinery/pkg/util/duration`).
@@ -80,9 +120,14 @@ pub fn human_duration(milliseconds: i64) -> String {
     }
 }
 
-/// The text, or `<none>` if it is missing or empty.
-pub fn or_none(text: Option<&str>) -> String {
-    text.filter(|text| !text.is_empty()).unwrap_or(NONE).to_owned()
+/// The text, or `<none>` if it is empty.
+pub fn or_none(text: &str) -> String {
+    if text.is_empty() { NONE } else { text }.to_owned()
+}
+
+/// `a,b,c`
+pub fn joined(items: impl IntoIterator<Item = impl Into<String>>) -> String {
+    items.into_iter().map(Into::into).collect::<Vec<String>>().join(",")
 }
 
 /// The first items, and how many more of the `count` items there are: `a,b,c + 2 more...`.
@@ -92,31 +137,13 @@ pub fn first_few(first: &[String], count: usize) -> String {
 }
 
 /// `a=b,c=d`, or `<none>`.
-pub fn labels(labels: Option<&BTreeMap<String, String>>) -> String {
-    let joined = labels.into_iter().flatten().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
-    or_none(Some(&joined))
+pub fn labels(labels: &Value) -> String {
+    or_none(&joined(labels.entries().map(|(key, value)| format!("{key}={}", value.text()))))
 }
 
-/// A label selector in one line: `app=x,tier in (a,b),!gone`, or `<none>` if it selects everything.
-pub fn selector(selector: &LabelSelector) -> String {
-    let mut terms: Vec<(String, String)> =
-        selector.match_labels.iter().flatten().map(|(key, value)| (key.clone(), format!("{key}={value}"))).collect();
-    for expression in selector.match_expressions.iter().flatten() {
-        let key = &expression.key;
-        let mut values = expression.values.clone().unwrap_or_default();
-        values.sort();
-        let text = match expression.operator.as_str() {
-            "In" => format!("{key} in ({})", values.join(",")),
-            "NotIn" => format!("{key} notin ({})", values.join(",")),
-            "Exists" => key.clone(),
-            "DoesNotExist" => format!("!{key}"),
-            _ => return "<error>".to_owned(),
-        };
-        terms.push((key.clone(), text));
-    }
-    terms.sort();
-    let joined = terms.into_iter().map(|(_, text)| text).collect::<Vec<_>>().join(",");
-    or_none(Some(&joined))
+/// A label selector in one line: `app=x,tier in (a,b),!gone`, or `<none>`.
+pub fn selector(selector: &Value) -> String {
+    LabelSelector::from_json(selector).map_or_else(|_| "<error>".to_owned(), |selector| or_none(&selector.to_string()))
 }
 
 #[cfg(test)]

@@ -1,37 +1,85 @@
-//! The registry of kinds: everything that the generic verbs need to know about a kind, as data and a few functions.
-//!
-//! Each built-in kind is a [`Resource`] from one file in `kinds/`. The verbs of the API server work with any `Resource`, and do
-//! not name kinds.
+//! Everything that the verbs need to know about a kind, as data and a few functions. Built-in and custom kinds are the same to
+//! them.
 
-use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use serde_json::Value;
+use trireme_api::names;
+use trireme_schema::{json::Json, normalize::TypeError, types::Type};
 
-use crate::field::FieldError;
-
-type Text = Cow<'static, str>;
+use crate::{features::FeatureGates, validation::Field};
 
 /// One kind at one version.
 pub struct Resource {
     /// Empty for the core group.
-    pub group: Text,
-    pub version: Text,
-    pub kind: Text,
+    pub group: String,
+    pub version: String,
+    /// `v1` or `apps/v1`.
+    pub api_version: String,
+    pub kind: String,
+    pub list_kind: String,
     /// The name in URLs: `pods`.
-    pub plural: Text,
-    pub singular: Text,
-    pub short_names: Vec<Text>,
-    pub categories: Vec<Text>,
+    pub plural: String,
+    pub singular: String,
+    pub short_names: Vec<String>,
+    pub categories: Vec<String>,
     pub scope: Scope,
+    pub verbs: Vec<&'static str>,
     pub subresources: Vec<Subresource>,
     /// The columns of `kubectl get`. [`Behaviour::row`] returns the cells in the same order.
     pub columns: Vec<Column>,
+    pub object_type: Type,
+    /// `None` for a kind whose objects are not stored, such as a review.
+    pub storage: Option<Arc<Storage>>,
+    /// The names in this version's field selectors, each with its name in [`Storage::selectable`].
+    pub selectable: Vec<(String, String)>,
+    pub policy: Policy,
+    pub scale: Option<ScalePaths>,
+    /// Of the group and of the version. Discovery lists the highest first.
+    pub priority: (u32, u32),
+    /// The warning for every request.
+    pub deprecation: Option<String>,
+    /// The `openAPIV3Schema` of a custom kind, as JSON text; `None` for a built-in kind.
+    pub custom_schema: Option<Arc<str>>,
     pub behaviour: Box<dyn Behaviour>,
-    /// The name of the kind's schema in OpenAPI documents: `io.k8s.api.core.v1.Pod`.
-    pub schema_name: Text,
-    /// Adds the schema of the kind, and all schemas that it refers to, to a generator. Returns a reference to it.
-    pub schema: fn(&mut schemars::SchemaGenerator) -> schemars::Schema,
+}
+
+/// All versions of one kind.
+#[derive(Clone)]
+pub struct Versions {
+    /// The version in which objects are stored. It may not be served.
+    pub stored: Arc<Resource>,
+    pub served: Vec<Arc<Resource>>,
+}
+
+/// How the objects of a kind are stored. All its versions share this.
+#[derive(Debug)]
+pub struct Storage {
+    /// The part of the keys that names the kind: `core/pods`, `apps/deployments`.
+    pub segment: String,
+    pub api_version: Arc<str>,
+    /// Without `metadata.name` and `metadata.namespace`.
+    pub selectable: Vec<SelectableField>,
+}
+
+#[derive(Clone, Debug)]
+pub struct SelectableField {
+    pub name: String,
+    /// Paths in the stored object. The first one with a value counts.
+    pub paths: Vec<String>,
+    /// The value if no path has one.
+    pub default: &'static str,
+}
+
+impl SelectableField {
+    pub fn read(&self, object: &Value) -> String {
+        match self.paths.iter().map(|path| object.at(path)).find(|value| !value.is_null()) {
+            None => self.default.to_owned(),
+            Some(Value::String(text)) => text.clone(),
+            Some(other) => other.to_string(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,63 +88,103 @@ pub enum Scope {
     Cluster,
 }
 
+/// The reasons why a text is invalid; empty for a valid one.
+pub type SyntaxRule = fn(&str) -> Vec<String>;
+
+/// Where the verbs differ between kinds.
+#[derive(Clone, Copy, Debug)]
+pub struct Policy {
+    pub name_rule: SyntaxRule,
+    /// Whether a PUT of an object that does not exist creates it.
+    pub put_creates: bool,
+    /// Whether a PUT must have a resourceVersion.
+    pub put_needs_version: bool,
+    /// Whether a delete returns the object instead of a Status.
+    pub delete_returns_object: bool,
+    /// Whether a delete without a propagation policy leaves the dependents alone.
+    pub delete_orphans: bool,
+}
+
+impl Default for Policy {
+    fn default() -> Self {
+        Self {
+            name_rule: names::is_dns1123_subdomain,
+            put_creates: false,
+            put_needs_version: false,
+            delete_returns_object: false,
+            delete_orphans: false,
+        }
+    }
+}
+
+/// Where the values of the `scale` subresource are in an object: `spec.replicas`.
+#[derive(Clone, Debug)]
+pub struct ScalePaths {
+    pub spec_replicas: String,
+    pub status_replicas: String,
+    pub selector: Option<String>,
+}
+
 /// The description of a subresource for discovery. The API server has the handlers, in `apiserver/src/subresource/table.rs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subresource {
     /// `status`, `scale`, `exec`.
-    pub name: Text,
+    pub name: &'static str,
     /// The group, version and kind of its objects: (`autoscaling`, `v1`, `Scale`).
-    pub group: Text,
-    pub version: Text,
-    pub kind: Text,
-    /// Some of `create`, `delete`, `get`, `patch` and `update`, in this order.
-    pub verbs: Vec<Text>,
-}
-
-impl Subresource {
-    /// A subresource of the core group.
-    pub fn core(name: &'static str, kind: &'static str, verbs: &[&'static str]) -> Self {
-        let verbs = verbs.iter().map(|verb| (*verb).into()).collect();
-        Self { name: name.into(), group: "".into(), version: "v1".into(), kind: kind.into(), verbs }
-    }
-
-    /// The subresource that passes HTTP requests on. `kind` is that of its options.
-    pub fn proxy(kind: &'static str) -> Self {
-        Self::core("proxy", kind, &["create", "delete", "get", "patch", "update"])
-    }
+    pub group: String,
+    pub version: String,
+    pub kind: String,
+    pub verbs: Vec<&'static str>,
 }
 
 /// A column definition of a `meta.k8s.io/v1` Table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
-    pub name: Text,
+    pub name: String,
     /// `string`, `integer`, `date`, …
-    pub column_type: Text,
+    pub column_type: String,
     /// `name` for the column of names, and usually empty for others.
-    pub format: Text,
-    pub description: Text,
+    pub format: String,
+    pub description: String,
     /// Columns with the priority 0 are always shown, and others only with `-o wide`.
-    pub priority: i32,
+    pub priority: i64,
 }
 
-/// The part of an object that an update changes.
+/// The part of an object that a write changes. The rest keeps its stored value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// Everything except `status`, which keeps its stored value.
+    /// Everything that has no subresource of its own.
     Main,
-    /// `status`, and the metadata that writers of the status may change. Everything else keeps its stored value.
+    /// `status` and the metadata.
     Status,
-    /// `spec.ephemeralContainers` of a Pod. Everything else keeps its stored value.
+    /// `spec.ephemeralContainers` of a Pod.
     EphemeralContainers,
+    /// The resources of a Pod's containers.
+    Resize,
+    /// `spec.finalizers` of a Namespace.
+    Finalize,
+    /// The conditions of a CertificateSigningRequest.
+    Approval,
 }
 
-/// Why a kind refused an object.
-#[derive(Clone, Debug, PartialEq)]
-pub enum AdmissionError {
-    /// The object cannot be decoded as this kind (400 BadRequest). Has the message of Kubernetes.
-    Decode(String),
-    /// The object has invalid values (422 Invalid).
-    Invalid(Vec<FieldError>),
+/// What the rules of a kind know about a write, beside the objects.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    pub part: Part,
+    /// The version that the client uses.
+    pub api_version: &'a str,
+    pub now: Timestamp,
+    pub gates: &'a FeatureGates,
+    pub user: &'a str,
+    pub groups: &'a [String],
+}
+
+/// The fields that the writer of a part can own (`GetResetFields` in Kubernetes).
+#[derive(Clone, Copy, Debug)]
+pub enum Ownable {
+    AllBut(&'static [&'static str]),
+    /// A path goes through lists: `spec.containers.resources`.
+    Only(&'static [&'static str]),
 }
 
 /// The effect of a delete.
@@ -106,23 +194,26 @@ pub enum Deletion {
     Now,
     /// The object gets a deletion timestamp. Its node agent removes it later (a pod on a node).
     Graceful { seconds: i64 },
+    /// The object stays until a controller has emptied it (a Namespace with finalizers in its spec).
+    Blocked,
 }
 
-/// The rules of one kind. The functions are pure: no clock, no storage, no I/O.
+/// The rules of one kind at one version, in the order of a write's phases. They are pure: no clock, no storage, no I/O.
 pub trait Behaviour: Send + Sync + 'static {
-    /// Converts an object from a client to the new object that is stored. Ignores unknown fields, sets defaults, and resets
-    /// fields that clients may not set (`status`, and `metadata.generation`, which is 1 for kinds with a spec). Validates
-    /// everything except the generic metadata.
-    fn create(&self, object: Value) -> Result<Value, AdmissionError>;
+    /// Checks the types, removes unknown fields and sets the defaults. Returns the paths of the unknown fields. All other methods
+    /// but `convert` expect decoded objects of this version.
+    fn decode(&self, object: &mut Value) -> Result<Vec<String>, TypeError>;
 
-    /// The same for an update of `old` to `new`, which only changes `part`. Increments `metadata.generation` when the spec
-    /// changes, if the kind has a generation.
-    fn update(&self, new: Value, old: &Value, part: Part) -> Result<Value, AdmissionError>;
+    /// Resets what this write may not change, and sets `metadata.generation`. `old` is `None` for a new object.
+    fn prepare(&self, new: &mut Value, old: Option<&Value>, context: &Context);
 
-    /// The names and values of all selectable fields except `metadata.name` and `metadata.namespace`.
-    fn selectable_fields(&self, _object: &Value) -> Vec<(&'static str, String)> {
-        Vec::new()
-    }
+    /// Reports errors and warnings to `new`, except for those of the generic metadata.
+    fn validate(&self, new: &Field, old: Option<&Value>, context: &Context);
+
+    /// Converts an object of any version of this kind, as its `apiVersion` says, to a decoded one of another or the same version.
+    fn convert(&self, object: Value, api_version: &str) -> Result<Value, String>;
+
+    fn ownable(&self, part: Part) -> Ownable;
 
     /// The cells of the object's table row, in the order of the columns.
     fn row(&self, object: &Value, now: Timestamp) -> Vec<Value>;
@@ -132,57 +223,27 @@ pub trait Behaviour: Send + Sync + 'static {
         Deletion::Now
     }
 
-    /// Changes an object that is marked as deleted but not removed yet (a Namespace becomes `Terminating`).
-    fn begin_deletion(&self, _object: &mut Value) {}
-
-    /// Whether the object has finalizers in its spec, which prevent its removal like those in the metadata. Only a Namespace can
-    /// have them.
-    fn has_spec_finalizers(&self, _object: &Value) -> bool {
-        false
-    }
-
-    /// Whether an update (PUT) of an object that does not exist creates it (`AllowCreateOnUpdate` in Kubernetes).
-    fn allows_create_on_update(&self) -> bool {
-        false
-    }
-
-    /// The kind as which the objects are stored, if that is another one (`events.k8s.io` Events are stored as core Events). All
-    /// other methods expect and return objects in the form of this kind.
-    fn stored_as(&self) -> Option<StoredAs> {
-        None
-    }
-}
-
-/// Describes how the objects of a kind are stored as another kind. Both kinds have the same keys and resource versions, but
-/// different fields.
-#[derive(Clone, Copy, Debug)]
-pub struct StoredAs {
-    /// The group, version and plural of the stored kind, which must be in the registry. An empty group is the core group.
-    pub group: &'static str,
-    pub version: &'static str,
-    pub plural: &'static str,
-    /// Converts an object of this kind to the stored kind.
-    pub to_stored: fn(Value) -> Value,
-    /// Converts an object of the stored kind to this kind.
-    pub from_stored: fn(Value) -> Value,
-    /// The selectable fields with different names: the name in this kind, and in the stored one.
-    pub selectable: &'static [(&'static str, &'static str)],
+    /// Changes an object at its first delete, before it is decided whether it can be removed.
+    fn begin_deletion(&self, _object: &mut Value, _now: Timestamp) {}
 }
 
 impl Resource {
-    /// `v1` or `apps/v1`.
-    pub fn api_version(&self) -> String {
-        if self.group.is_empty() { self.version.to_string() } else { format!("{}/{}", self.group, self.version) }
-    }
-
-    /// `pods` or `deployments.apps`, for error messages.
+    /// `pods` or `deployments.apps`.
     pub fn qualified_plural(&self) -> String {
-        if self.group.is_empty() { self.plural.to_string() } else { format!("{}.{}", self.plural, self.group) }
+        if self.group.is_empty() { self.plural.clone() } else { format!("{}.{}", self.plural, self.group) }
     }
 
-    /// Whether this is the resource of the core group with this plural name.
+    /// Whether this is any version of a built-in resource.
+    pub fn is(&self, group: &str, plural: &str) -> bool {
+        self.plural == plural && self.group == group
+    }
+
     pub fn is_core(&self, plural: &str) -> bool {
-        self.group.is_empty() && self.plural == plural
+        self.is("", plural)
+    }
+
+    pub fn is_custom(&self) -> bool {
+        self.custom_schema.is_some()
     }
 
     pub fn subresource(&self, name: &str) -> Option<&Subresource> {
@@ -190,33 +251,37 @@ impl Resource {
     }
 }
 
-/// All kinds, by group, version and plural.
+/// The served resources.
 #[derive(Clone, Default)]
 pub struct Registry {
-    resources: BTreeMap<(String, String, String), Arc<Resource>>,
+    by_group: BTreeMap<String, Vec<Arc<Resource>>>,
 }
 
 impl Registry {
-    pub fn new(resources: impl IntoIterator<Item = Resource>) -> Self {
+    pub fn new<'a>(kinds: impl IntoIterator<Item = &'a Versions>) -> Self {
         let mut registry = Self::default();
-        for resource in resources {
-            let key = (resource.group.to_string(), resource.version.to_string(), resource.plural.to_string());
-            let before = registry.resources.insert(key, Arc::new(resource));
-            assert!(before.is_none(), "a kind is registered twice");
+        for resource in kinds.into_iter().flat_map(|versions| &versions.served) {
+            registry.by_group.entry(resource.group.clone()).or_default().push(resource.clone());
+        }
+        for resources in registry.by_group.values_mut() {
+            resources.sort_by(|left, right| (&left.version, &left.plural).cmp(&(&right.version, &right.plural)));
         }
         registry
     }
 
     pub fn get(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<Resource>> {
-        self.resources.get(&(group.to_owned(), version.to_owned(), plural.to_owned()))
-    }
-
-    pub fn by_kind(&self, group: &str, version: &str, kind: &str) -> Option<&Arc<Resource>> {
-        self.iter().find(|resource| resource.group == group && resource.version == version && resource.kind == kind)
+        let resources = self.by_group.get(group)?;
+        let found = resources.binary_search_by(|resource| (&*resource.version, &*resource.plural).cmp(&(version, plural)));
+        found.ok().map(|position| &resources[position])
     }
 
     /// In order of group, version and plural.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Resource>> {
-        self.resources.values()
+        self.by_group.values().flatten()
     }
+}
+
+/// The group and the version in `apps/v1` or `v1`.
+pub fn split_api_version(api_version: &str) -> (&str, &str) {
+    api_version.split_once('/').unwrap_or(("", api_version))
 }

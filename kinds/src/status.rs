@@ -1,8 +1,9 @@
 //! `v1.Status`: the errors that clients get, as in Kubernetes (`k8s.io/apimachinery/pkg/api/errors`).
 
 use serde_json::{Value, json};
+use trireme_api::field::FieldError;
 
-use crate::{field::FieldError, registry::Resource};
+use crate::registry::Resource;
 
 /// The maximum number of field errors in a Status. An object of 3 MiB can have a million.
 const FIELD_ERRORS_LIMIT: usize = 100;

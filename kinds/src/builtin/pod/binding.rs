@@ -2,8 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
-
-use crate::field::FieldError;
+use trireme_api::field::FieldError;
 
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum BindError {

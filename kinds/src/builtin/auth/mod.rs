@@ -1,0 +1,7 @@
+//! Roles, certificates and reviews.
+
+use crate::kind::Kind;
+
+pub(super) fn kinds() -> Vec<Kind> {
+    vec![]
+}

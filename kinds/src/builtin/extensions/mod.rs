@@ -1,0 +1,7 @@
+//! CustomResourceDefinition.
+
+use crate::kind::Kind;
+
+pub(super) fn kinds() -> Vec<Kind> {
+    vec![]
+}

@@ -1,0 +1,7 @@
+//! LimitRange and ResourceQuota.
+
+use crate::kind::Kind;
+
+pub(super) fn kinds() -> Vec<Kind> {
+    vec![]
+}

@@ -1,0 +1,9 @@
+//! Volumes, claims and the group storage.k8s.io.
+
+mod storage_class;
+
+use crate::kind::Kind;
+
+pub(super) fn kinds() -> Vec<Kind> {
+    vec![storage_class::kind()]
+}

@@ -1,0 +1,3 @@
+//! Table tests of the kinds. The input is an object, and the result the stored object, the errors or the table row.
+
+mod support;
