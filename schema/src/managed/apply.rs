@@ -55,7 +55,7 @@ impl FieldManager<'_> {
 
         let shape = self.shape_in(self.api_version);
         let mut wanted = shape.fields(configuration);
-        self.tracked.restrict(&mut wanted);
+        self.ownable.restrict(&mut wanted);
         let mut own = Entry::new(identity, self.api_version, wanted);
         let mut object = live.clone();
         merge(shape, &mut object, configuration);

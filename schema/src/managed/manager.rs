@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{
     diff::Diff,
     entry::{Entries, Entry, Identity, MANAGED_FIELDS, UPDATE},
-    set::{FieldSet, Fields, Tracked},
+    set::{FieldSet, Fields, Ownable},
     shape::Shape,
 };
 use crate::{
@@ -52,7 +52,7 @@ pub struct FieldManager<'a> {
     pub api_version: &'a str,
     pub kind: &'a str,
     pub object_type: &'a Type,
-    pub tracked: Tracked<'a>,
+    pub ownable: Ownable,
     pub versions: &'a dyn Versions,
     pub now: Timestamp,
 }
@@ -150,8 +150,8 @@ impl FieldManager<'_> {
         let diff_in = |version: &str| {
             let [old, new] = [old, new].map(|object| self.converted(object, self.api_version, version));
             let mut diff = Diff::between(self.shape_in(version), &old, &new);
-            self.tracked.restrict(&mut diff.changed);
-            self.tracked.restrict(&mut diff.removed);
+            self.ownable.restrict(&mut diff.changed);
+            self.ownable.restrict(&mut diff.removed);
             diff
         };
         let mut others = BTreeMap::new();

@@ -5,6 +5,7 @@
 
 mod apply;
 mod check;
+mod configuration;
 mod conflict;
 mod diff;
 mod element;
@@ -18,9 +19,10 @@ mod shape;
 
 pub use self::{
     apply::{ApplyError, OnConflict},
+    configuration::Configuration,
     conflict::{Conflict, Conflicts},
     entry::{MANAGED_FIELDS, restore_times_if_unchanged},
     manager::{FieldManager, Versions},
     scale::ReplicaPaths,
-    set::Tracked,
+    set::Ownable,
 };

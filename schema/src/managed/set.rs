@@ -160,17 +160,17 @@ pub fn canonical(value: &Value) -> Result<Fields, Malformed> {
 
 /// The fields that a request can come to own. The server resets the others, such as `status` in a write to the main resource.
 #[derive(Clone, Copy, Debug)]
-pub enum Tracked<'a> {
-    AllExcept(&'a [&'a str]),
-    /// In these paths, `*` stands for any item of a list.
-    Only(&'a [&'a str]),
+pub enum Ownable {
+    AllBut(&'static [&'static str]),
+    /// A path goes through lists: `spec.containers.resources`.
+    Only(&'static [&'static str]),
 }
 
-impl Tracked<'_> {
+impl Ownable {
     pub(super) fn restrict(self, set: &mut Fields) {
         match self {
             _ if set.is_empty() => {}
-            Self::AllExcept(paths) => paths.iter().for_each(|path| remove_tree(set, path)),
+            Self::AllBut(paths) => paths.iter().for_each(|path| remove_tree(set, path)),
             Self::Only(paths) => keep_trees(set, &Fields::of_paths(paths)),
         }
     }
@@ -186,7 +186,7 @@ fn remove_tree(set: &mut Fields, path: &str) {
 fn keep_trees(set: &mut Fields, patterns: &Fields) {
     let elements: Vec<String> = set.children().map(|(element, _)| element.clone()).collect();
     for element in elements {
-        match patterns.child(&element).or_else(|| patterns.child("f:*")) {
+        match element::field_name(&element).map_or(Some(patterns), |_| patterns.child(&element)) {
             Some(rest) if rest.is_member() => {}
             Some(rest) => set.change_below(&element, |below| keep_trees(below, rest)),
             None => drop(set.remove(&element)),
