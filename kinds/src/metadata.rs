@@ -14,6 +14,17 @@ use crate::{
 const IMMUTABLE: &[&str] = &["name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"];
 pub const ORPHAN: &str = "orphan";
 pub const FOREGROUND: &str = "foregroundDeletion";
+/// The finalizer that the namespace controller removes from an empty namespace.
+pub const KUBERNETES: &str = "kubernetes";
+/// The built-in groups whose finalizers need no domain, like those of custom kinds and events.
+const FREE_FINALIZER_GROUPS: &[&str] = &[
+    "admissionregistration.k8s.io",
+    "apiextensions.k8s.io",
+    "apiregistration.k8s.io",
+    "coordination.k8s.io",
+    "node.k8s.io",
+    "policy",
+];
 
 /// Checks the metadata of an object, after the server has set its own fields. `old` is `None` for a new object.
 pub fn validate(resource: &Resource, object: &Field, old: Option<&Value>) {
@@ -23,6 +34,20 @@ pub fn validate(resource: &Resource, object: &Field, old: Option<&Value>) {
         Some(old) => validate_change(&metadata, &old["metadata"]),
     }
     validate_content(&metadata);
+    if !resource.is_custom() && !resource.is_core("events") && !FREE_FINALIZER_GROUPS.contains(&resource.group.as_str()) {
+        // An object that was stored without this rule can still be changed.
+        let stored: BTreeSet<&str> = old.iter().flat_map(|old| old.at("metadata.finalizers").texts()).collect();
+        let added = metadata.at("finalizers").each().filter(|name| !stored.contains(name.text()));
+        added.for_each(|name| name.syntax(is_standard_or_prefixed));
+    }
+}
+
+/// Finalizers without a domain are reserved for Kubernetes.
+pub fn is_standard_or_prefixed(finalizer: &str) -> Vec<String> {
+    if finalizer.contains('/') || [KUBERNETES, ORPHAN, FOREGROUND].contains(&finalizer) {
+        return Vec::new();
+    }
+    vec!["name is neither a standard finalizer name nor is it fully qualified".to_owned()]
 }
 
 fn validate_names(resource: &Resource, metadata: &Field) {

@@ -2,5 +2,6 @@
 
 mod checks;
 mod field;
+pub mod ip;
 
 pub use self::field::{Field, Findings};

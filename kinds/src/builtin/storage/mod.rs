@@ -1,5 +1,7 @@
 //! Volumes, claims and the group storage.k8s.io.
 
+pub mod claim_spec;
+pub mod driver_name;
 mod storage_class;
 
 use crate::kind::Kind;
