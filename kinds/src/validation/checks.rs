@@ -46,8 +46,12 @@ impl Field<'_> {
     /// `supported` must have the order of Kubernetes' message.
     pub fn one_of(&self, supported: &[&str]) {
         if !supported.contains(&self.text()) {
-            self.report(|path| FieldError::not_supported(path, self.text(), supported));
+            self.unsupported(supported);
         }
+    }
+
+    pub fn unsupported(&self, supported: &[&str]) {
+        self.report(|path| FieldError::not_supported(path, self.text(), supported));
     }
 
     pub fn required_one_of(&self, supported: &[&str]) {
@@ -135,6 +139,13 @@ impl Field<'_> {
     }
 
     pub fn label_requirement(&self) {
+        self.selector_operator();
+        self.at("key").syntax(names::is_qualified_name);
+        self.at("values").each().for_each(|value| value.syntax(names::is_label_value));
+    }
+
+    /// Checks that the operator of a requirement fits its values.
+    pub(super) fn selector_operator(&self) {
         let (operator, values) = (self.at("operator"), self.at("values"));
         match (operator.text(), values.is_zero()) {
             ("In" | "NotIn", true) => values.missing("must be specified when `operator` is 'In' or 'NotIn'"),
@@ -144,8 +155,6 @@ impl Field<'_> {
             ("In" | "NotIn" | "Exists" | "DoesNotExist", _) => {}
             _ => operator.invalid("not a valid selector operator"),
         }
-        self.at("key").syntax(names::is_qualified_name);
-        values.each().for_each(|value| value.syntax(names::is_label_value));
     }
 
     /// A list of `meta.v1.Condition`.

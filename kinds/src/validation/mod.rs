@@ -3,7 +3,11 @@
 mod checks;
 mod domains;
 mod field;
+pub mod files;
 pub mod ip;
+pub mod node_selector;
+pub mod resources;
+pub mod tolerations;
 mod webhook;
 
 pub use self::field::{Field, Findings};

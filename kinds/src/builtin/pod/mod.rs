@@ -1,5 +1,6 @@
 //! Pod, and the pod spec that all kinds with a pod template share.
 
+pub mod amounts;
 pub mod binding;
 
 use crate::kind::Kind;

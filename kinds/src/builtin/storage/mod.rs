@@ -2,6 +2,7 @@
 
 pub mod claim_spec;
 pub mod driver_name;
+pub mod sources;
 mod storage_class;
 
 use crate::kind::Kind;
