@@ -105,6 +105,12 @@ impl Field<'_> {
         count <= limit
     }
 
+    /// Reports each field whose value an earlier one has.
+    pub fn distinct(fields: impl Iterator<Item = Self>) {
+        let mut seen = HashSet::new();
+        fields.filter(|field| !seen.insert(field.value())).for_each(|field| field.duplicate());
+    }
+
     /// Reports the paths below this field whose values differ in `old`, which is the old value of this field.
     pub fn immutable(&self, old: &Value, paths: &[&str]) {
         for path in paths {

@@ -1,7 +1,20 @@
-//! The kinds of the core group, except for those of pods, networking and storage.
+//! The kinds of the core group that belong to no other folder.
+
+mod config_data;
+mod event;
+mod namespace;
+mod node;
+mod service_account;
 
 use crate::kind::Kind;
 
 pub(super) fn kinds() -> Vec<Kind> {
-    vec![]
+    vec![
+        config_data::config_map(),
+        config_data::secret(),
+        event::kind(),
+        namespace::kind(),
+        node::kind(),
+        service_account::kind(),
+    ]
 }
