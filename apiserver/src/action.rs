@@ -1,7 +1,7 @@
 //! The operation that a request for a resource asks for.
 
 use http::Method;
-use trireme_api::{
+use trireme_kinds::{
     registry::{Part, Resource, Scope},
     status::Status,
 };
@@ -12,6 +12,7 @@ use crate::{
         handler::{DocumentHandler, Handler, StreamHandler, verb_of},
         table,
     },
+    unstored,
 };
 
 #[derive(Clone, Copy)]
@@ -24,7 +25,7 @@ pub enum Action {
     Patch(Part),
     Delete,
     DeleteCollection,
-    /// A subresource that is a document.
+    /// A subresource that is a document, or a kind that is not stored.
     Document {
         verb: &'static str,
         handler: DocumentHandler,
@@ -79,7 +80,7 @@ impl Action {
         }
         // `watch` in the query turns a list into a watch, but not a GET of one object.
         let is_watch = path.watch || path.name.is_none() && query.flag("watch");
-        match (method, path.name.is_some()) {
+        let action = match (method, path.name.is_some()) {
             (&Method::GET | &Method::HEAD, _) if is_watch => Ok(Self::Watch),
             (&Method::GET | &Method::HEAD, true) => Ok(Self::Get),
             (&Method::GET | &Method::HEAD, false) => Ok(Self::List),
@@ -87,10 +88,13 @@ impl Action {
             (&Method::PUT, true) => Ok(Self::Update(Part::Main)),
             (&Method::PATCH, true) => Ok(Self::Patch(Part::Main)),
             (&Method::DELETE, true) => Ok(Self::Delete),
-            // Namespaces can only be deleted one at a time.
-            (&Method::DELETE, false) if resource.is_core("namespaces") => Err(not_allowed()),
             (&Method::DELETE, false) if path.namespace.is_some() == is_namespaced => Ok(Self::DeleteCollection),
             _ => Err(not_allowed()),
+        }?;
+        match action.verb() {
+            verb if !resource.verbs.contains(&verb) => Err(not_allowed()),
+            _ if resource.storage.is_some() => Ok(action),
+            verb => unstored::find(resource, verb).map(|handler| Self::Document { verb, handler }).ok_or_else(not_allowed),
         }
     }
 }
@@ -105,6 +109,7 @@ fn of_subresource(handler: &Handler, path: &ResourcePath, method: &Method) -> Re
     }
     let verb = verb_of(method);
     match handler {
+        Handler::Part(Part::Finalize) if method != Method::PUT => Err(not_allowed()),
         Handler::Part(part) => match *method {
             Method::GET => Ok(Action::Get),
             Method::PUT => Ok(Action::Update(*part)),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::Value;
-use trireme_api::registry::Resource;
+use trireme_kinds::registry::Resource;
 use trireme_storage::model::Revision;
 
 use crate::{body::ResponseBody, cache::CachedObject};

@@ -2,16 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use trireme_api::{
-    clock::Clock,
+use trireme_api::clock::Clock;
+use trireme_kinds::{
+    builtin,
+    features::FeatureGates,
     registry::{Registry, Resource},
-    schema::Schemas,
     status::Status,
 };
 use trireme_storage::store::Store;
@@ -23,7 +22,6 @@ use crate::{
     flow_control::{FlowControl, Limits},
     metrics::Metrics,
     node_client::NodeClient,
-    openapi::documents::Documents,
     service_cidr::ServiceCidrs,
     stream_limit::OpenStreams,
     work_pool::WorkPool,
@@ -33,8 +31,9 @@ use crate::{
 /// The Kubernetes API over a [`Store`].
 pub struct ApiServer {
     pub(crate) store: Arc<dyn Store>,
-    pub(crate) registry: Registry,
-    pub(crate) schemas: Arc<Schemas>,
+    /// The built-in resources. The catalogue of the caches also has the custom ones.
+    pub(crate) builtin: Registry,
+    pub(crate) feature_gates: FeatureGates,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) caches: Caches,
     pub(crate) write_queues: WriteQueues,
@@ -46,7 +45,6 @@ pub struct ApiServer {
     pub(crate) version: VersionInfo,
     pub(crate) node_client: Option<NodeClient>,
     pub(crate) extra: axum::Router,
-    pub(crate) openapi: Documents,
     pub(crate) flow_control: FlowControl,
     pub(crate) streams: Arc<OpenStreams>,
     pub(crate) work_pool: Arc<WorkPool>,
@@ -56,15 +54,15 @@ pub struct ApiServer {
 
 impl ApiServer {
     pub fn new(config: ApiServerConfig) -> Arc<Self> {
-        let schemas = Arc::new(Schemas::build(&config.registry));
+        let kinds = builtin::served(&config.runtime_config, &config.feature_gates);
         Arc::new(Self {
-            caches: Caches::new(&config.registry, config.watch_history),
+            builtin: Registry::new(&kinds),
+            caches: Caches::new(kinds, config.watch_history),
             write_queues: WriteQueues::default(),
             metrics: Metrics::default(),
             random: Mutex::new(StdRng::from_seed(config.random_seed)),
-            schemas,
             store: config.store,
-            registry: config.registry,
+            feature_gates: config.feature_gates,
             clock: config.clock,
             service_cidrs: config.service_cidrs,
             bookmark_period: config.bookmark_period,
@@ -72,7 +70,6 @@ impl ApiServer {
             version: config.version,
             node_client: config.node_client.map(NodeClient::new),
             extra: config.extra,
-            openapi: Documents::default(),
             flow_control: FlowControl::new(Limits::default()),
             streams: Arc::default(),
             work_pool: Arc::default(),
@@ -102,11 +99,12 @@ impl ApiServer {
     /// The text of `/metrics`, in the OpenMetrics format.
     pub fn metrics_text(&self) -> String {
         self.metrics.streams.set(i64::try_from(self.streams.count()).unwrap_or(i64::MAX));
-        self.metrics.encode(&self.registry, &self.caches)
+        self.metrics.encode(&self.caches)
     }
 
-    pub(crate) fn cache(&self, resource: &Resource) -> Result<&Arc<ResourceCache>, Status> {
-        self.caches.get(resource).ok_or_else(|| Status::internal(format!("{} has no watch cache", resource.qualified_plural())))
+    /// A custom kind gets a new cache when its definition changes, so call this after waiting for a revision, not before.
+    pub(crate) fn cache(&self, resource: &Resource) -> Result<Arc<ResourceCache>, Status> {
+        self.caches.get(resource).ok_or_else(Status::unknown_path)
     }
 
     /// A random (version 4) UID.
@@ -115,40 +113,9 @@ impl ApiServer {
         uuid::Builder::from_random_bytes(bytes).into_uuid()
     }
 
-    /// Whether the objects of a kind are stored in the form of another kind.
-    pub(crate) fn is_converted(&self, resource: &Resource) -> bool {
-        resource.behaviour.stored_as().is_some()
-    }
-
-    /// Converts stored JSON to the requested kind. The results of writes are in the stored form, too.
-    pub(crate) fn converted(&self, resource: &Resource, json: Bytes) -> Bytes {
-        let Some(stored) = resource.behaviour.stored_as() else { return json };
-        match serde_json::from_slice::<Value>(&json) {
-            Ok(value) => (stored.from_stored)(value).to_string().into(),
-            Err(error) => {
-                tracing::error!(%error, "failed to convert a stored object that is not JSON");
-                json
-            }
-        }
-    }
-
-    /// The JSON of a cached object in the form of the requested kind.
-    pub(crate) fn converted_json(&self, resource: &Resource, object: &CachedObject) -> Bytes {
-        self.converted(resource, object.json.clone())
-    }
-
-    /// A cached object in the form of the requested kind.
-    pub(crate) fn converted_object(&self, resource: &Resource, object: Arc<CachedObject>) -> Arc<CachedObject> {
-        if !self.is_converted(resource) {
-            return object;
-        }
-        let json = self.converted(resource, object.json.clone());
-        Arc::new(object.with_json(json))
-    }
-
-    /// An object of any kind, if the caches have it.
+    /// An object of a built-in kind, if the caches have it.
     pub(crate) fn cached(&self, group: &str, version: &str, plural: &str, path: &str) -> Option<Arc<CachedObject>> {
-        let resource = self.registry.get(group, version, plural)?;
+        let resource = self.builtin.get(group, version, plural)?;
         self.caches.get(resource)?.object(path)
     }
 }

@@ -1,7 +1,7 @@
 //! Authorization: a static table of rules, until the server supports RBAC.
 
 use http::Method;
-use trireme_api::status::{Details, Status};
+use trireme_kinds::status::{Details, Status};
 use trireme_transport::identity::MASTERS;
 
 use crate::{

@@ -7,7 +7,7 @@ use futures::{Stream, StreamExt};
 use http_body::Frame;
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
 use crate::{flow_control::Seat, work_pool::HEAVY_BYTES};
 

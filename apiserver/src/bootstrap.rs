@@ -7,19 +7,15 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use trireme_api::{registry::Part, status::Status};
+use trireme_kinds::{registry::Part, status::Status};
+use trireme_schema::json::Json;
 
 use crate::{
     ApiServer,
     context::RequestContext,
     keys,
-    request::Persistence,
-    verbs::{
-        create::Creation,
-        delete::{DeleteOptions, delete_object},
-        update::plan_update,
-    },
-    write::{Current, Modification, Plan, Target},
+    verbs::delete::{DeleteOptions, delete_object},
+    write::{Target, Write},
 };
 
 const NAMESPACES: &[&str] = &["default", "kube-system", "kube-public", "kube-node-lease"];
@@ -146,21 +142,14 @@ impl ApiServer {
 
     /// Removes the slices of ports that no master uses now.
     async fn remove_slices(&self, context: &RequestContext, first: usize) -> Result<(), BootstrapError> {
-        let Some(resource) = self.registry.get("discovery.k8s.io", "v1", "endpointslices") else { return Ok(()) };
+        let Some(resource) = self.builtin.get("discovery.k8s.io", "v1", "endpointslices") else { return Ok(()) };
         for name in (first..).map(slice_name) {
             let path = keys::object_path(Some("default"), &name);
             if self.caches.get(resource).is_none_or(|cache| cache.object(&path).is_none()) {
                 break;
             }
             let target = Target { resource: resource.clone(), namespace: Some("default".to_owned()), name };
-            let options = DeleteOptions {
-                grace_period_seconds: None,
-                uid: None,
-                resource_version: None,
-                propagation: None,
-                persistence: Persistence::Stored,
-            };
-            match delete_object(self, context, &target, options).await {
+            match delete_object(Write::own(self, context, target), DeleteOptions::default()).await {
                 Err(status) if status.reason != "NotFound" => {
                     return Err(BootstrapError { what: format!("endpointslices {path}"), status });
                 }
@@ -179,14 +168,10 @@ impl ApiServer {
         object: Value,
     ) -> Result<(), BootstrapError> {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        let Some(resource) = self.registry.get(group, "v1", plural) else { return Ok(()) };
+        let Some(resource) = self.builtin.get(group, "v1", plural) else { return Ok(()) };
         let target = Target { resource: resource.clone(), namespace: namespace.map(str::to_owned), name };
-        let mut creation = Creation { object, warnings: Vec::new() };
-        match self.modify(context, &target, Persistence::Stored, &mut creation).await {
-            Ok(_) => Ok(()),
-            Err(status) if status.reason == "AlreadyExists" => Ok(()),
-            Err(status) => Err(BootstrapError { what: format!("{plural}/{}", target.name), status }),
-        }
+        let what = format!("{plural}/{}", target.name);
+        Write::own(self, context, target).create_if_missing(object).await.map_err(|status| BootstrapError { what, status })
     }
 
     /// Creates an object in the namespace `default`, or updates `fields` of the existing one.
@@ -198,37 +183,20 @@ impl ApiServer {
         fields: &'static [&'static str],
     ) -> Result<(), BootstrapError> {
         let name = object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        let Some(resource) = self.registry.get(group, "v1", plural) else { return Ok(()) };
+        let Some(resource) = self.builtin.get(group, "v1", plural) else { return Ok(()) };
         let what = keys::object_path(Some("default"), &name);
         let target = Target { resource: resource.clone(), namespace: Some("default".to_owned()), name };
-        let mut modification = CreateOrUpdate { object, fields };
-        let written = self.modify(context, &target, Persistence::Stored, &mut modification).await;
-        written.map(|_| ()).map_err(|status| BootstrapError { what: format!("{plural} {what}"), status })
+        let write = Write::own(self, context, target);
+        let written =
+            match write.edit(Part::Main, &|stored| fields.iter().for_each(|field| stored.copy_from(&object, field))).await {
+                Err(status) if status.reason == "NotFound" => write.create_if_missing(object).await,
+                edited => edited,
+            };
+        written.map_err(|status| BootstrapError { what: format!("{plural} {what}"), status })
     }
 }
 
 /// `kubernetes`, `kubernetes-1`, …
 fn slice_name(number: usize) -> String {
     if number == 0 { "kubernetes".to_owned() } else { format!("kubernetes-{number}") }
-}
-
-/// Creates an object, or updates some of its fields.
-struct CreateOrUpdate {
-    object: Value,
-    fields: &'static [&'static str],
-}
-
-#[async_trait::async_trait]
-impl Modification for CreateOrUpdate {
-    async fn plan(&mut self, server: &ApiServer, target: &Target, current: Option<&Current>) -> Result<Plan, Status> {
-        let Some(current) = current else {
-            let mut creation = Creation { object: self.object.clone(), warnings: Vec::new() };
-            return creation.plan(server, target, None).await;
-        };
-        let mut updated = current.value.clone();
-        for field in self.fields {
-            updated[field] = self.object[field].clone();
-        }
-        plan_update(server, target, updated, current, Part::Main).await
-    }
 }

@@ -2,14 +2,16 @@
 
 use std::{sync::Arc, time::Duration};
 
-use trireme_api::{clock::Clock, registry::Registry};
+use trireme_api::clock::Clock;
+use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_storage::store::Store;
 
 use crate::service_cidr::ServiceCidrs;
 
 pub struct ApiServerConfig {
     pub store: Arc<dyn Store>,
-    pub registry: Registry,
+    pub runtime_config: RuntimeConfig,
+    pub feature_gates: FeatureGates,
     pub clock: Arc<dyn Clock>,
     /// The ranges of the Services' addresses.
     pub service_cidrs: ServiceCidrs,

@@ -1,34 +1,33 @@
 //! Decodes the body of a request, and checks its fields.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::{Value, json};
-use trireme_api::{
-    decode::{self, DecodeError, Parsed},
-    field_paths::PATHS_LIMIT,
-    registry::Resource,
-    status::Status,
+use trireme_api::field_paths::PATHS_LIMIT;
+use trireme_kinds::{registry::Resource, status::Status};
+use trireme_schema::{
+    normalize::normalize,
+    parse::{self, DecodeError, Parsed},
+    protobuf::{self, ProtobufError},
+    types,
 };
 
 use crate::{
-    ApiServer,
     negotiate::MediaType,
-    protobuf::{self, ProtobufError},
     request::{ApiRequest, FieldValidation},
 };
 
-/// Parses a JSON or YAML body.
+/// Parses a body in JSON, YAML or protobuf. `expected` is the apiVersion and kind of a protobuf body that names none.
 ///
 /// # Errors
 /// 400 for a malformed one, 415 for another media type.
-pub fn parse(content_type: Option<&str>, body: &[u8]) -> Result<Parsed, Status> {
-    let media = MediaType::parse(content_type.unwrap_or_default());
+pub fn parse(request: &ApiRequest, expected: (&str, &str)) -> Result<Parsed, Status> {
+    let (media, body) = (MediaType::parse(request.content_type.as_deref().unwrap_or_default()), &request.body);
     let parsed = match media.essence.as_str() {
         // A client that names no type sends JSON, or YAML, which holds JSON.
-        "" | "application/json" => decode::parse_json(body),
-        "application/yaml" | "application/x-yaml" | "text/yaml" => decode::parse_yaml(body),
-        "application/vnd.kubernetes.protobuf" => {
-            return match protobuf::parse(body) {
-                Ok(value) => check_size(&value).map(|()| Parsed { value, duplicates: Vec::new() }),
+        "" | "application/json" => parse::parse_json(body),
+        "application/yaml" | "application/x-yaml" | "text/yaml" => parse::parse_yaml(body),
+        protobuf::MEDIA_TYPE => {
+            return match protobuf::decode(body, expected) {
+                Ok(value) => Ok(Parsed { value, duplicates: Vec::new() }),
                 Err(error @ ProtobufError::Unsupported { .. }) => Err(Status::unsupported_media_type(error.to_string())),
                 Err(error) => Err(Status::bad_request(error.to_string())),
             };
@@ -56,7 +55,7 @@ pub fn decode_error(error: &DecodeError) -> Status {
 /// # Errors
 /// 413
 pub fn check_size(object: &Value) -> Result<(), Status> {
-    if decode::has_too_many_nested(object) { Err(decode_error(&DecodeError::TooManyNested)) } else { Ok(()) }
+    if parse::has_too_many_nested(object) { Err(decode_error(&DecodeError::TooManyNested)) } else { Ok(()) }
 }
 
 /// Parses the object of a create or an update. Checks its kind, and handles unknown and duplicate fields as `fieldValidation`
@@ -64,33 +63,39 @@ pub fn check_size(object: &Value) -> Result<(), Status> {
 ///
 /// # Errors
 /// 400 or 415.
-pub fn object(server: &ApiServer, request: &mut ApiRequest) -> Result<Value, Status> {
+pub fn object(request: &mut ApiRequest) -> Result<Value, Status> {
     let validation = request.field_validation()?;
-    let parsed = parse(request.content_type.as_deref(), &request.body)?;
-    let resource = request.resource.clone();
-    let mut value = parsed.value;
-    check_kind(&mut value, &resource)?;
-    server.schemas.replace_null_strings(&resource.schema_name, &mut value);
-    check_metadata(&value, &resource)?;
-    let errors = field_errors(server, &resource, &value, &parsed.duplicates, validation);
-    warn_or_refuse(errors, validation, &mut request.warnings)
-        .map_err(|errors| Status::bad_request(format!("{}: {errors}", cannot_be_handled(&resource))))?;
+    let resource = &request.resource;
+    let Parsed { mut value, duplicates } = parse(request, (&resource.api_version, &resource.kind))?;
+    let unknown = decode(resource, &mut value)?;
+    warn_or_refuse(field_errors(&unknown, &duplicates), validation, &mut request.warnings)
+        .map_err(|errors| Status::bad_request(format!("{}: {errors}", cannot_be_handled(resource))))?;
+    Ok(value)
+}
+
+/// Checks the kind and the types of an object, and sets its defaults. Returns the paths of its unknown fields.
+///
+/// # Errors
+/// 400
+pub fn decode(resource: &Resource, object: &mut Value) -> Result<Vec<String>, Status> {
+    check_kind(object, resource)?;
+    resource.behaviour.decode(object).map_err(|why| Status::bad_request(format!("{}: {why}", cannot_be_handled(resource))))
+}
+
+/// Parses and normalizes the body of a subresource that has a kind of its own.
+///
+/// # Errors
+/// 400 or 415.
+pub fn document(request: &ApiRequest, api_version: &str, kind: &str) -> Result<Value, Status> {
+    let mut value = parse(request, (api_version, kind))?.value;
+    normalize(&types::of_kind(api_version, kind).unwrap_or_default(), &mut value)
+        .map_err(|why| Status::bad_request(format!("{kind} in version \"v1\" cannot be handled as a {kind}: {why}")))?;
     Ok(value)
 }
 
 /// The messages for unknown and duplicate fields: `unknown field "spec.foo"`, `duplicate field "x"`.
-pub fn field_errors(
-    server: &ApiServer,
-    resource: &Resource,
-    value: &Value,
-    duplicates: &[String],
-    validation: FieldValidation,
-) -> Vec<String> {
-    if validation == FieldValidation::Ignore {
-        return Vec::new();
-    }
-    let unknown = server.schemas.unknown_fields(&resource.schema_name, value);
-    let unknown = unknown.into_iter().map(|path| format!("unknown field \"{path}\""));
+pub fn field_errors(unknown: &[String], duplicates: &[String]) -> Vec<String> {
+    let unknown = unknown.iter().map(|path| format!("unknown field \"{path}\""));
     let duplicates = duplicates.iter().map(|path| format!("duplicate field \"{path}\""));
     unknown.chain(duplicates).take(PATHS_LIMIT).collect()
 }
@@ -113,18 +118,6 @@ pub fn cannot_be_handled(resource: &Resource) -> String {
     format!("{} in version \"{}\" cannot be handled as a {}", resource.kind, resource.version, resource.kind)
 }
 
-/// Checks that the metadata are an ObjectMeta. All later code relies on this: without it, a name that is no string would count as
-/// missing.
-fn check_metadata(value: &Value, resource: &Resource) -> Result<(), Status> {
-    match value.get("metadata") {
-        None | Some(Value::Null) => Ok(()),
-        Some(metadata) => serde_path_to_error::deserialize::<_, ObjectMeta>(metadata).map(drop).map_err(|error| {
-            let (field, reason) = (error.path(), error.inner());
-            Status::bad_request(format!("{}: metadata.{field}: {reason}", cannot_be_handled(resource)))
-        }),
-    }
-}
-
 /// Checks that the body is an object of the resource's kind. Sets a missing kind or version.
 fn check_kind(value: &mut Value, resource: &Resource) -> Result<(), Status> {
     let Some(object) = value.as_object_mut() else {
@@ -135,7 +128,7 @@ fn check_kind(value: &mut Value, resource: &Resource) -> Result<(), Status> {
             resource.kind
         )));
     };
-    let expected = resource.api_version();
+    let expected = resource.api_version.as_str();
     let given = |object: &serde_json::Map<String, Value>, field: &str| {
         object.get(field).and_then(Value::as_str).unwrap_or_default().to_owned()
     };

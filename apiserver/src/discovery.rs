@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use http::{HeaderValue, header, request::Parts};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
-use trireme_api::{
+use trireme_kinds::{
     registry::{Registry, Resource, Scope, Subresource},
     status::Status,
 };
@@ -15,7 +15,6 @@ use crate::{
     answer::Answer,
     body,
     negotiate::MediaType,
-    openapi,
     router::{Query, Route},
 };
 
@@ -24,14 +23,12 @@ use crate::{
 /// # Errors
 /// 404 for an unknown group or version.
 pub fn answer(server: &ApiServer, route: &Route, parts: &Parts, query: &Query) -> Result<Answer, Status> {
-    let registry = &server.registry;
+    let registry = &server.caches.catalogue().registry;
     let value = match route {
         Route::Root => json!({ "paths": paths(registry) }),
         Route::Version => version(server),
         Route::Metrics => return Ok(metrics(server)),
-        Route::OpenApiV2 => return Ok(openapi::v2(server, parts)),
-        Route::OpenApiV3Index => return Ok(openapi::v3_index(server, parts)),
-        Route::OpenApiV3(path) => return openapi::v3(server, path, parts, query),
+        Route::OpenApiV2 | Route::OpenApiV3Index | Route::OpenApiV3(_) => return Err(Status::unknown_path()),
         Route::CoreVersions | Route::Groups => match aggregated_version(parts) {
             Some(version) => return Ok(aggregated(registry, parts, *route == Route::CoreVersions, version)),
             None if *route == Route::CoreVersions => core_versions(parts),
@@ -149,15 +146,6 @@ fn group_document(registry: &Registry, group: &str) -> Option<Value> {
     Some(document)
 }
 
-fn verbs(resource: &Resource) -> Vec<&'static str> {
-    let mut verbs = vec!["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
-    if resource.is_core("namespaces") {
-        // Namespaces can only be deleted one at a time.
-        verbs.retain(|verb| *verb != "deletecollection");
-    }
-    verbs
-}
-
 fn resources(registry: &Registry, group: &str, version: &str) -> Option<Value> {
     let mut listed = Vec::new();
     for resource in registry.iter().filter(|resource| resource.group == group && resource.version == version) {
@@ -166,7 +154,7 @@ fn resources(registry: &Registry, group: &str, version: &str) -> Option<Value> {
             "singularName": resource.singular,
             "namespaced": resource.scope == Scope::Namespaced,
             "kind": resource.kind,
-            "verbs": verbs(resource),
+            "verbs": resource.verbs,
             "storageVersionHash": storage_version_hash(resource),
         });
         add_names(&mut entry, "shortNames", &resource.short_names);
@@ -195,7 +183,7 @@ fn subresource_entry(resource: &Resource, subresource: &Subresource) -> Value {
     entry
 }
 
-fn add_names(entry: &mut Value, field: &str, names: &[std::borrow::Cow<'static, str>]) {
+fn add_names(entry: &mut Value, field: &str, names: &[String]) {
     if !names.is_empty() {
         entry[field] = json!(names);
     }
@@ -250,7 +238,7 @@ fn aggregated(registry: &Registry, parts: &Parts, is_core: bool, version: &'stat
         "v2" => "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList",
         _ => "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList",
     };
-    openapi::tagged(&document, content_type, parts)
+    Answer::Response(crate::respond::bytes(document.to_string().into(), content_type))
 }
 
 fn aggregated_resources(registry: &Registry, group: &str, version: &str) -> Vec<Value> {
@@ -263,7 +251,7 @@ fn aggregated_resources(registry: &Registry, group: &str, version: &str) -> Vec<
                 "responseKind": kind,
                 "scope": if resource.scope == Scope::Namespaced { "Namespaced" } else { "Cluster" },
                 "singularResource": resource.singular,
-                "verbs": verbs(resource),
+                "verbs": resource.verbs,
             });
             add_names(&mut entry, "shortNames", &resource.short_names);
             add_names(&mut entry, "categories", &resource.categories);

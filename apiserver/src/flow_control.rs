@@ -6,7 +6,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 use trireme_transport::identity::MASTERS;
 
 use crate::context::{CONTROLLER_MANAGER, RequestContext, SCHEDULER};

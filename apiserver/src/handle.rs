@@ -5,7 +5,8 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 use futures::{FutureExt, future::BoxFuture};
 use http::{HeaderValue, Method, Request, Response, header, request::Parts};
 use tower::ServiceExt;
-use trireme_api::{field_paths::shortened, registry::Resource, status::Status};
+use trireme_api::field_paths::shortened;
+use trireme_kinds::{registry::Resource, status::Status};
 
 use crate::{
     ApiServer,
@@ -32,6 +33,8 @@ use crate::{
 
 /// The longest time for a request that is neither a watch nor a stream. A client can only ask for less.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long discovery waits for the newest definitions. A master without a quorum then answers with those that it has.
+const DISCOVERY_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl ApiServer {
     /// Answers one request of an authenticated caller.
@@ -92,6 +95,9 @@ impl ApiServer {
             Route::Other => return self.handle_extra(Request::from_parts(parts, request_body)).await,
             route => route,
         };
+        if !matches!(route, Route::Version | Route::Metrics | Route::CoreVersions) {
+            let _ = tokio::time::timeout(DISCOVERY_CATCH_UP_TIMEOUT, self.caches.read_barrier(self.store.as_ref())).await;
+        }
         let accepted = if route == Route::Version { Accepted::JSON.pretty() } else { Accepted::JSON };
         let options = self.response_options(&context, &parts, accepted, IncludeObject::default());
         // The first request for an OpenAPI document generates it.
@@ -143,7 +149,7 @@ impl ApiServer {
         labels: &mut RequestLabels,
     ) -> Response<ResponseBody> {
         let (parts, request_body) = request.into_parts();
-        let (resource, action, accepted, include) = match self.check(&context, &path, &query, &parts) {
+        let (resource, action, accepted, include) = match self.check(&context, &path, &query, &parts).await {
             Ok(checked) => checked,
             Err(status) => return respond::error_response(&status),
         };
@@ -171,9 +177,11 @@ impl ApiServer {
             Ok(time_limit) => time_limit,
             Err(status) => return respond::error_response(&status),
         };
-        let content_type = parts.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).map(str::to_owned);
+        let text = |name| parts.headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
+        let (content_type, user_agent) = (text(header::CONTENT_TYPE), text(header::USER_AGENT).unwrap_or_default());
         drop(parts);
         let api_request = ApiRequest {
+            warnings: resource.deprecation.iter().cloned().collect(),
             context,
             resource,
             namespace: path.namespace.clone(),
@@ -181,9 +189,9 @@ impl ApiServer {
             query,
             options_kind: action.options_kind(),
             accepted,
+            user_agent,
             content_type,
             body: bytes::Bytes::new(),
-            warnings: Vec::new(),
         };
         let answered = self.read_and_run(action, request_body, api_request, seat, options.class);
         let answered = tokio::time::timeout(time_limit, answered).await;
@@ -197,28 +205,48 @@ impl ApiServer {
         response
     }
 
+    /// The resource of a path. A definition that any master has acknowledged is in force here, too, unless the client accepts old data.
+    async fn find_resource(
+        &self,
+        context: &RequestContext,
+        path: &ResourcePath,
+        query: &Query,
+        method: &Method,
+    ) -> Result<Option<Arc<Resource>>, Status> {
+        if let Some(builtin) = self.builtin.get(&path.group, &path.version, &path.plural) {
+            return Ok(Some(builtin.clone()));
+        }
+        let find = || self.caches.catalogue().registry.get(&path.group, &path.version, &path.plural).cloned();
+        let accepts_old = method == Method::GET && query.non_empty("resourceVersion").is_some() && find().is_some();
+        // The group of a custom kind has a dot.
+        if !accepts_old && path.group.contains('.') && context.user != ANONYMOUS {
+            self.caches.read_barrier(self.store.as_ref()).await.map_err(|error| store_error::status_of(&error))?;
+        }
+        Ok(find())
+    }
+
     /// Authorizes the request, and finds out what it asks for.
-    fn check(
+    async fn check(
         &self,
         context: &RequestContext,
         path: &ResourcePath,
         query: &Query,
         parts: &Parts,
     ) -> Result<(Arc<Resource>, Action, Accepted, IncludeObject), Status> {
-        let registered = self.registry.get(&path.group, &path.version, &path.plural);
-        let action = registered.map(|resource| Action::find(resource, path, query, &parts.method));
+        let registered = self.find_resource(context, path, query, &parts.method).await?;
+        let action = registered.as_ref().map(|resource| Action::find(resource, path, query, &parts.method));
         let verb = match &action {
             Some(Ok(action)) => action.verb(),
             _ => "get",
         };
         authorize::resource(context, &Attributes { verb, path })?;
-        let resource = registered.ok_or_else(Status::unknown_path)?.clone();
+        let resource = registered.ok_or_else(Status::unknown_path)?;
         let action = action.unwrap_or_else(|| Err(Status::unknown_path()))?;
         if matches!(action, Action::Stream { .. }) {
             // The other server decides what it answers, and what its query means.
             return Ok((resource, action, Accepted::JSON, IncludeObject::default()));
         }
-        let accepted = negotiate(parts.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()))?;
+        let accepted = negotiate(parts.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()), &resource)?;
         let accepted = if query.flag("pretty") { accepted.pretty() } else { accepted };
         let include = IncludeObject::parse(query.get("includeObject"))?;
         Ok((resource, action, accepted, include))
@@ -261,7 +289,10 @@ impl ApiServer {
         };
         // A short JSON patch can copy a lot of data, and a short YAML document can repeat its anchors.
         let can_grow = request.content_type.as_deref().is_some_and(|kind| kind.contains("json-patch") || kind.contains("yaml"));
+        // The rules of a custom kind can take long for a small object, and so can checking them.
+        let has_rules = request.resource.is_custom() || request.resource.group == "apiextensions.k8s.io";
         request.body.len() > HEAVY_BYTES
+            || has_rules
             || can_grow && !request.body.is_empty()
             || stored().is_some_and(|object| object.json.len() > HEAVY_BYTES)
     }

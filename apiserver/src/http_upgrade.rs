@@ -7,7 +7,7 @@ use http::{Response, StatusCode, header};
 use hyper::{body::Incoming, upgrade::on};
 use hyper_util::rt::TokioIo;
 use tokio_util::sync::CancellationToken;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 use trireme_transport::splice::splice;
 
 use crate::{

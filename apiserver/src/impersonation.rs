@@ -2,7 +2,7 @@
 //! nobody else may impersonate.
 
 use http::HeaderMap;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 use trireme_transport::identity::MASTERS;
 
 use crate::{

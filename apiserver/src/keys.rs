@@ -1,24 +1,13 @@
 //! The keys of objects in the store: `/registry/<group or "core">/<plural>/[<namespace>/]<name>`.
 
-use trireme_api::registry::Resource;
+use trireme_kinds::registry::Resource;
 
 /// The prefix of all keys that the API server writes.
 pub const ROOT: &str = "/registry/";
 
-/// The first two segments after the root, which identify the resource: `core/pods`, `apps/deployments`. A kind whose objects are
-/// stored as another kind has the segments of that kind.
-pub fn resource_segment(resource: &Resource) -> String {
-    let (group, plural) = match resource.behaviour.stored_as() {
-        Some(stored) => (stored.group, stored.plural),
-        None => (resource.group.as_ref(), resource.plural.as_ref()),
-    };
-    let group = if group.is_empty() { "core" } else { group };
-    format!("{group}/{plural}")
-}
-
 /// The prefix of all keys of a resource, with a slash at the end.
 pub fn resource_prefix(resource: &Resource) -> String {
-    format!("{ROOT}{}/", resource_segment(resource))
+    format!("{ROOT}{}/", resource.storage.as_ref().map_or("", |storage| &storage.segment))
 }
 
 /// The key of an object without the prefix of its resource: `default/web` or `node-1`.

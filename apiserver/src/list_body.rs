@@ -1,55 +1,68 @@
 //! Encodes a list in pieces. The next piece is made when the client has received the one before. A list of all pods may have a
 //! gigabyte, but only one piece of it is in memory in addition to the cache.
 
-use std::{io::Write, sync::Arc};
+use std::{io::Write, sync::Arc, vec};
 
 use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use futures::stream;
+use serde_json::{Value, json};
+use trireme_kinds::registry::Resource;
+use trireme_schema::{protobuf, types};
 
 use crate::{
     answer::ListAnswer,
     body::{self, ResponseBody},
-    cache::CachedObject,
-    flow_control::CallerClass,
-    negotiate::Form,
+    form,
+    negotiate::{Encoding, Form},
+    pieces::Pieces,
     response_options::ResponseOptions,
     table,
     work_pool::WorkPool,
 };
 
-/// A piece has at least this much JSON, unless it is the last one.
+/// The size of the objects that are encoded at a time.
 const PIECE_BYTES: usize = 256 * 1024;
+/// The field with the items in the message of every list.
+const ITEMS_FIELD: u32 = 2;
 
 /// A list that is being encoded.
 pub struct ListBody {
-    list: ListAnswer,
+    resource: Arc<Resource>,
     options: ResponseOptions,
-    /// The number of encoded objects.
-    encoded: usize,
-    progress: Progress,
+    /// The objects that are not encoded yet.
+    items: vec::IntoIter<Bytes>,
+    /// What follows the last object; `None` when that is encoded, too.
+    tail: Option<&'static [u8]>,
+    encoded: Pieces,
     compression: Option<GzEncoder<Vec<u8>>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Progress {
-    NotStarted,
-    Started,
-    Finished,
-}
-
 impl ListBody {
-    pub fn new(list: ListAnswer, options: ResponseOptions) -> Self {
-        Self { list, options, encoded: 0, progress: Progress::NotStarted, compression: None }
+    /// `items` are the objects of the list in the format of the options.
+    pub fn new(list: ListAnswer, items: Vec<Bytes>, options: ResponseOptions) -> Self {
+        let metadata = table::list_metadata(&list.revision.to_string(), list.continue_token.as_deref(), list.remaining);
+        let (api_version, kind) = options.accepted.form.list_kind(&list.resource);
+        let (head, tail) = if options.accepted.encoding == Encoding::Protobuf {
+            (protobuf_head(&api_version, kind, metadata, &items), protobuf::BODY_TAIL)
+        } else {
+            let field = match options.accepted.form {
+                Form::Table { .. } => &format!("\"columnDefinitions\":{},\"rows\"", table::columns(&list.resource)),
+                Form::Full | Form::Metadata { .. } => "\"items\"",
+            };
+            (
+                format!("{{\"kind\":\"{kind}\",\"apiVersion\":\"{api_version}\",\"metadata\":{metadata},{field}:[").into(),
+                &b"]}\n"[..],
+            )
+        };
+        let mut encoded = Pieces::default();
+        encoded.copy(&head);
+        Self { resource: list.resource, options, items: items.into_iter(), tail: Some(tail), encoded, compression: None }
     }
 
     /// The whole list in one piece.
     pub fn into_document(mut self) -> Bytes {
-        let mut document = Vec::new();
-        while let Some(piece) = self.next_json() {
-            document.extend_from_slice(&piece);
-        }
-        document.into()
+        std::iter::from_fn(|| self.next_plain()).collect::<Vec<_>>().concat().into()
     }
 
     /// Compresses all pieces.
@@ -58,12 +71,17 @@ impl ListBody {
         self
     }
 
-    /// A body that encodes the pieces on threads of the class.
-    pub fn into_body(self, pool: Arc<WorkPool>, class: CallerClass) -> ResponseBody {
+    /// A body that encodes the pieces on threads of the caller's class.
+    pub fn into_body(self, pool: Arc<WorkPool>) -> ResponseBody {
         body::stream(stream::unfold((self, pool), move |(mut list, pool)| async move {
             let is_copied = list.options.accepted.form == Form::Full && list.compression.is_none();
-            let (piece, list) =
-                if is_copied { (list.next_piece(), list) } else { pool.run(class, move || (list.next_piece(), list)).await };
+            let (piece, list) = if is_copied {
+                // A client that reads fast never makes this task wait, and other requests need the thread, too.
+                tokio::task::yield_now().await;
+                (list.next_piece(), list)
+            } else {
+                pool.run(list.options.class, move || (list.next_piece(), list)).await
+            };
             piece.map(|piece| (piece, (list, pool)))
         }))
     }
@@ -71,13 +89,10 @@ impl ListBody {
     /// The next bytes to send; `None` at the end.
     fn next_piece(&mut self) -> Option<Bytes> {
         loop {
-            let json = self.next_json()?;
-            let Some(compression) = &mut self.compression else { return Some(json.into()) };
             // Writes to memory cannot fail.
-            let _ = compression.write_all(&json);
-            if self.progress == Progress::Finished {
-                let _ = compression.try_finish();
-            }
+            let Some(plain) = self.next_plain() else { return self.compression.take()?.finish().ok().map(Bytes::from) };
+            let Some(compression) = &mut self.compression else { return Some(plain) };
+            let _ = compression.write_all(&plain);
             let compressed = std::mem::take(compression.get_mut());
             if !compressed.is_empty() {
                 return Some(compressed.into());
@@ -85,53 +100,52 @@ impl ListBody {
         }
     }
 
-    fn next_json(&mut self) -> Option<Vec<u8>> {
-        let mut json = match self.progress {
-            Progress::NotStarted => self.head().into_bytes(),
-            Progress::Started => Vec::new(),
-            Progress::Finished => return None,
-        };
-        self.progress = Progress::Started;
-        while json.len() < PIECE_BYTES {
-            let Some(object) = self.list.objects.get(self.encoded) else {
-                json.extend_from_slice(b"]}\n");
-                self.progress = Progress::Finished;
-                break;
-            };
-            if self.encoded > 0 {
-                json.push(b',');
-            }
-            json.extend_from_slice(&self.item(object));
-            self.encoded += 1;
-        }
-        Some(json)
-    }
-
-    /// Everything before the first object.
-    fn head(&self) -> String {
-        let list = &self.list;
-        let metadata = table::list_metadata(&list.revision.to_string(), list.continue_token.as_deref(), list.remaining);
-        let (kind, api_version, items) = match self.options.accepted.form {
-            Form::Full => (format!("{}List", list.resource.kind), list.resource.api_version(), "\"items\"".to_owned()),
-            Form::Metadata { version } => {
-                ("PartialObjectMetadataList".to_owned(), format!("meta.k8s.io/{version}"), "\"items\"".to_owned())
-            }
-            Form::Table { version } => {
-                let columns = table::columns(&list.resource);
-                ("Table".to_owned(), format!("meta.k8s.io/{version}"), format!("\"columnDefinitions\":{columns},\"rows\""))
-            }
-        };
-        format!("{{\"kind\":\"{kind}\",\"apiVersion\":\"{api_version}\",\"metadata\":{metadata},{items}:[")
-    }
-
-    fn item(&self, object: &CachedObject) -> Bytes {
-        match self.options.accepted.form {
-            Form::Full => object.json.clone(),
-            Form::Metadata { version } => table::partial_metadata(&object.value(), version).to_string().into(),
-            Form::Table { version } => {
-                let ResponseOptions { include, now, .. } = self.options;
-                table::row(&self.list.resource, &object.value(), include, now, version).to_string().into()
+    fn next_plain(&mut self) -> Option<Bytes> {
+        if self.encoded.size_bytes() == 0 {
+            let count = count_within(self.items.as_slice().iter().map(Bytes::len), PIECE_BYTES);
+            self.encoded
+                .reserve(self.items.as_slice()[..count].iter().map(|item| item.len() + 4).sum::<usize>().min(2 * PIECE_BYTES));
+            (0..count).for_each(|_| self.encode_item());
+            if self.items.len() == 0 {
+                self.encoded.copy(self.tail.take()?);
             }
         }
+        self.encoded.pop()
     }
+
+    fn encode_item(&mut self) {
+        let Some(item) = self.items.next() else { return };
+        let ResponseOptions { accepted, include, now, .. } = self.options;
+        if accepted.encoding == Encoding::Protobuf {
+            self.encoded.copy(&item_header(&item));
+            return self.encoded.push(&item);
+        }
+        match accepted.form {
+            Form::Full => self.encoded.push(&item),
+            Form::Metadata { version } => self.encoded.copy(&form::partial_metadata(&item, version)),
+            Form::Table { version } => {
+                self.encoded.copy(&form::to_json(&table::row(&self.resource, &item, include, now, version)))
+            }
+        }
+        if self.items.len() > 0 {
+            self.encoded.copy(b",");
+        }
+    }
+}
+
+/// How many of the first sizes it takes to reach a limit; all if they stay below it.
+pub fn count_within(sizes: impl Iterator<Item = usize>, limit: usize) -> usize {
+    sizes.scan(0, |total, size| (*total < limit).then(|| *total += size)).count()
+}
+
+fn protobuf_head(api_version: &str, kind: &str, metadata: Value, items: &[Bytes]) -> Vec<u8> {
+    let start = protobuf::message(&types::of_kind("v1", "List").unwrap_or_default(), &json!({ "metadata": metadata }));
+    let items_bytes: usize = items.iter().map(|item| item_header(item).len() + item.len()).sum();
+    [protobuf::body_head(api_version, kind, start.len() + items_bytes), start].concat()
+}
+
+fn item_header(item: &[u8]) -> Vec<u8> {
+    let mut header = Vec::new();
+    protobuf::put_header(&mut header, ITEMS_FIELD, item.len());
+    header
 }

@@ -2,12 +2,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
+use trireme_schema::json::time_text;
 use uuid::Uuid;
-
-/// A time as in Kubernetes: RFC 3339 with whole seconds.
-pub fn time(timestamp: Timestamp) -> String {
-    timestamp.strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
-}
 
 /// The metadata of an object. If it is no JSON object, it is replaced by an empty one.
 pub fn fields_mut(object: &mut Value) -> &mut Map<String, Value> {
@@ -66,7 +62,7 @@ pub fn fill_new(object: &mut Value, namespace: Option<&str>, name: &str, uid: Uu
         None => metadata.remove("namespace"),
     };
     metadata.insert("uid".to_owned(), json!(uid.to_string()));
-    metadata.insert("creationTimestamp".to_owned(), json!(time(now)));
+    metadata.insert("creationTimestamp".to_owned(), json!(time_text(now)));
 }
 
 /// Copies from the old object the fields that an update cannot change or may leave out.
@@ -100,7 +96,7 @@ pub fn mark_deleted(object: &mut Value, now: Timestamp, grace_seconds: i64) {
     let grace_seconds = grace_seconds.max(0);
     let at = now.checked_add(SignedDuration::from_secs(grace_seconds)).unwrap_or(Timestamp::MAX);
     let metadata = fields_mut(object);
-    metadata.insert("deletionTimestamp".to_owned(), json!(time(at)));
+    metadata.insert("deletionTimestamp".to_owned(), json!(time_text(at)));
     metadata.insert("deletionGracePeriodSeconds".to_owned(), json!(grace_seconds));
 }
 

@@ -148,9 +148,12 @@ impl Metrics {
     }
 
     /// The text of all metrics, in the OpenMetrics format.
-    pub fn encode(&self, resources: &trireme_api::registry::Registry, caches: &Caches) -> String {
-        for resource in resources.iter() {
-            let Some(cache) = caches.get(resource) else { continue };
+    pub fn encode(&self, caches: &Caches) -> String {
+        let registry = self.registry.lock();
+        // Custom kinds come and go.
+        [&self.objects, &self.watchers, &self.terminated].into_iter().for_each(Family::clear);
+        for cache in caches.catalogue().caches() {
+            let resource = cache.resource();
             let labels = ResourceLabels { group: resource.group.to_string(), resource: resource.plural.to_string() };
             let count = |number: usize| i64::try_from(number).unwrap_or(i64::MAX);
             self.objects.get_or_create(&labels).set(count(cache.object_count()));
@@ -159,7 +162,7 @@ impl Metrics {
         }
         self.applied.set(i64::try_from(caches.applied().0).unwrap_or(i64::MAX));
         let mut text = String::new();
-        if encode(&mut text, &self.registry.lock()).is_err() {
+        if encode(&mut text, &registry).is_err() {
             tracing::error!("failed to encode the metrics");
         }
         text

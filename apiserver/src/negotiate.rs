@@ -1,6 +1,9 @@
-//! Content negotiation: JSON or YAML, and the full object, a Table, or only metadata.
+//! Content negotiation: JSON, YAML or protobuf, and the full object, a Table, or only metadata.
 
-use trireme_api::status::Status;
+use trireme_kinds::{registry::Resource, status::Status};
+use trireme_schema::protobuf;
+
+use crate::form::{Format, METADATA_KIND};
 
 /// The form of an answer's object or list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +22,28 @@ pub enum Encoding {
     /// Indented, for people (`?pretty=true`).
     PrettyJson,
     Yaml,
+    Protobuf,
+}
+
+impl Form {
+    /// The apiVersion and kind of one object in this form.
+    pub fn kind(self, resource: &Resource) -> (String, &str) {
+        match self {
+            Self::Full => (resource.api_version.clone(), &resource.kind),
+            Self::Table { version } => (format!("meta.k8s.io/{version}"), "Table"),
+            Self::Metadata { version } => (format!("meta.k8s.io/{version}"), METADATA_KIND),
+        }
+    }
+
+    /// The same for a list.
+    pub fn list_kind(self, resource: &Resource) -> (String, &str) {
+        let kind = match self {
+            Self::Full => &resource.list_kind,
+            Self::Table { .. } => "Table",
+            Self::Metadata { .. } => "PartialObjectMetadataList",
+        };
+        (self.kind(resource).0, kind)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +59,16 @@ impl Accepted {
     pub fn pretty(self) -> Self {
         match self.encoding {
             Encoding::Json => Self { encoding: Encoding::PrettyJson, ..self },
-            Encoding::PrettyJson | Encoding::Yaml => self,
+            Encoding::PrettyJson | Encoding::Yaml | Encoding::Protobuf => self,
+        }
+    }
+
+    /// The format from which the answer is made.
+    pub fn format(self) -> Format {
+        match (self.encoding, self.form) {
+            (Encoding::Protobuf, Form::Full) => Format::Protobuf,
+            (Encoding::Protobuf, _) => Format::MetadataProtobuf,
+            _ => Format::Json,
         }
     }
 }
@@ -64,25 +98,34 @@ impl<'a> MediaType<'a> {
     }
 }
 
-/// Chooses the first form in the `Accept` header that the server supports. Clients that prefer protobuf also list JSON.
+/// Chooses the first form in the `Accept` header that the server supports. Tables and custom objects have no protobuf form.
 ///
 /// # Errors
 /// 406 when the server supports none of them.
-pub fn negotiate(accept: Option<&str>) -> Result<Accepted, Status> {
+pub fn negotiate(accept: Option<&str>, resource: &Resource) -> Result<Accepted, Status> {
     let Some(accept) = accept.filter(|accept| !accept.trim().is_empty()) else {
         return Ok(Accepted::JSON);
     };
-    accept
-        .split(',')
-        .map(MediaType::parse)
-        .find_map(|media| supported(&media))
-        .ok_or_else(|| Status::not_acceptable("only the following media types are accepted: application/json, application/yaml"))
+    let is_possible = |accepted: &Accepted| match (accepted.encoding, accepted.form) {
+        (Encoding::Protobuf, Form::Table { .. }) => false,
+        (Encoding::Protobuf, Form::Full) => !resource.is_custom(),
+        _ => true,
+    };
+    accept.split(',').filter_map(|media| supported(&MediaType::parse(media))).find(is_possible).ok_or_else(|| {
+        let accepted = "only the following media types are accepted: application/json, application/yaml";
+        Status::not_acceptable(if resource.is_custom() {
+            accepted.to_owned()
+        } else {
+            format!("{accepted}, {}", protobuf::MEDIA_TYPE)
+        })
+    })
 }
 
 fn supported(media: &MediaType<'_>) -> Option<Accepted> {
     let encoding = match media.essence.as_str() {
         "application/json" | "*/*" | "application/*" => Encoding::Json,
         "application/yaml" | "application/x-yaml" => Encoding::Yaml,
+        protobuf::MEDIA_TYPE => Encoding::Protobuf,
         _ => return None,
     };
     let version = match media.parameter("v") {
@@ -105,6 +148,10 @@ fn supported(media: &MediaType<'_>) -> Option<Accepted> {
 mod tests {
     use super::*;
 
+    fn negotiate(accept: Option<&str>) -> Result<Accepted, Status> {
+        super::negotiate(accept, trireme_kinds::builtin::default_registry().get("", "v1", "pods").expect("pods"))
+    }
+
     fn form(accept: &str) -> Result<Form, u16> {
         negotiate(Some(accept)).map(|accepted| accepted.form).map_err(|status| status.code)
     }
@@ -121,7 +168,8 @@ mod tests {
         assert_eq!(form(metadata), Ok(Form::Metadata { version: "v1" }));
         assert_eq!(form("*/*"), Ok(Form::Full));
         assert_eq!(form("text/html, */*;q=0.8"), Ok(Form::Full));
-        assert_eq!(form("application/vnd.kubernetes.protobuf"), Err(406));
+        assert_eq!(form("application/vnd.kubernetes.protobuf"), Ok(Form::Full));
+        assert_eq!(form("application/vnd.kubernetes.protobuf;as=Table;v=v1;g=meta.k8s.io"), Err(406));
         assert_eq!(negotiate(None), Ok(Accepted::JSON));
         assert_eq!(negotiate(Some("application/yaml")).map(|accepted| accepted.encoding), Ok(Encoding::Yaml));
     }

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use serde_json::Value;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
 use crate::{
     ApiServer,
@@ -54,7 +54,7 @@ impl ApiServer {
     /// # Errors
     /// 404 for an unknown node, 500 when its address is not known.
     pub(crate) fn node_agent(&self, name: &str) -> Result<NodeAgent<'_>, Status> {
-        let nodes = self.registry.get("", "v1", "nodes").ok_or_else(Status::unknown_path)?;
+        let nodes = self.builtin.get("", "v1", "nodes").ok_or_else(Status::unknown_path)?;
         let node = self.cache(nodes)?.object(name).ok_or_else(|| Status::not_found(nodes, name))?;
         let unknown = || Status::internal(format!("Internal error occurred: the address of node \"{name}\" is not known"));
         let address = agent_address(&node.value()).ok_or_else(unknown)?;

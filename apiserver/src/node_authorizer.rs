@@ -1,7 +1,8 @@
 //! What a node agent may read: the pods of its node, and the objects that they refer to (Kubernetes' Node authorizer).
 //! [`authorize`] lists the verbs of node agents. [`node_restriction`](crate::node_restriction) decides what they may write.
 
-use trireme_api::{selector::FieldSelector, status::Status};
+use trireme_api::selector::FieldSelector;
+use trireme_kinds::status::Status;
 use trireme_transport::identity::MASTERS;
 
 use crate::{
@@ -71,7 +72,7 @@ impl ApiServer {
     }
 
     fn is_related(&self, node: &str, namespace: &str, relation: &Relation<'_>) -> bool {
-        let Some(pods) = self.registry.get("", "v1", "pods").and_then(|pods| self.caches.get(pods)) else { return false };
+        let Some(pods) = self.builtin.get("", "v1", "pods").and_then(|pods| self.caches.get(pods)) else { return false };
         match relation {
             Relation::Pod(name) => {
                 pods.object(&keys::object_path(Some(namespace), name)).is_some_and(|pod| pod.field("spec.nodeName") == Some(node))
@@ -79,9 +80,7 @@ impl ApiServer {
             Relation::ServiceAccount(name) => {
                 pods.any_on_node(node, namespace, |pod| pod.field("spec.serviceAccountName") == Some(*name))
             }
-            Relation::Referenced(reference) => {
-                pods.any_on_node(node, namespace, |pod| pod.references.binary_search(reference).is_ok())
-            }
+            Relation::Referenced(reference) => pods.any_on_node(node, namespace, |pod| pod.refers_to(reference)),
         }
     }
 }

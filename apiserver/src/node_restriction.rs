@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use trireme_api::{node_labels, status::Status};
+use trireme_api::node_labels;
+use trireme_kinds::status::Status;
 
 use crate::{
     context::RequestContext,

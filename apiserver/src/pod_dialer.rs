@@ -8,7 +8,7 @@ use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio_util::either::Either;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 use trireme_transport::tcp::TcpConnection;
 
 use crate::{

@@ -1,7 +1,7 @@
 //! The Secrets and ConfigMaps that a pod refers to (`VisitPodSecretNames` and `VisitPodConfigmapNames` in Kubernetes).
 
 use serde_json::Value;
-use trireme_api::registry::Resource;
+use trireme_kinds::registry::Resource;
 
 /// The annotation of a mirror pod, which a node creates for a static pod. It must not give the node access to anything.
 const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
@@ -18,6 +18,20 @@ const VOLUME_SECRETS: &[&str] = &[
     "/rbd/secretRef/name",
     "/scaleIO/secretRef/name",
     "/storageos/secretRef/name",
+];
+
+/// The fields of a pod that [`find`] reads.
+pub const PATHS: &[&str] = &[
+    "metadata.annotations",
+    "spec.nodeName",
+    "spec.imagePullSecrets",
+    "spec.volumes",
+    "spec.initContainers.envFrom",
+    "spec.initContainers.env.valueFrom",
+    "spec.containers.envFrom",
+    "spec.containers.env.valueFrom",
+    "spec.ephemeralContainers.envFrom",
+    "spec.ephemeralContainers.env.valueFrom",
 ];
 
 /// An object in the pod's namespace.
@@ -92,13 +106,13 @@ fn given(name: &Value) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use trireme_api::kinds;
+    use trireme_kinds::builtin;
 
     use super::*;
 
     #[test]
     fn all_references_are_found() {
-        let registry = kinds::registry();
+        let registry = builtin::default_registry();
         let pods = registry.get("", "v1", "pods").expect("pods");
         let mut pod = json!({ "metadata": {}, "spec": {
             "nodeName": "n",

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trireme_api::{field::FieldError, registry::Resource, status::Status};
+use trireme_api::field::FieldError;
+use trireme_kinds::{registry::Resource, status::Status};
 
 use crate::{context::RequestContext, negotiate::Accepted, router::Query};
 
@@ -21,6 +22,7 @@ pub struct ApiRequest {
     /// The kind of the options in the query, such as `CreateOptions`.
     pub options_kind: &'static str,
     pub accepted: Accepted,
+    pub user_agent: String,
     pub content_type: Option<String>,
     pub body: Bytes,
     /// The text of `Warning` headers. The verb adds them.
@@ -28,8 +30,9 @@ pub struct ApiRequest {
 }
 
 /// Whether a write is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Persistence {
+    #[default]
     Stored,
     DryRun,
 }

@@ -6,14 +6,16 @@ use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use serde_json::Value;
-use trireme_api::{registry::Resource, status::Status};
+use trireme_kinds::{registry::Resource, status::Status};
+use trireme_schema::protobuf;
 
 use crate::{
     ApiServer,
     answer::{Answer, ListAnswer},
     body::{self, ResponseBody},
     flow_control::CallerClass,
-    list_body::ListBody,
+    form,
+    list_body::{ListBody, count_within},
     negotiate::{Accepted, Encoding, Form},
     response_options::ResponseOptions,
     table,
@@ -22,6 +24,9 @@ use crate::{
 
 /// Smaller answers are not compressed. `k8s.io/apiserver` has the same limit.
 const GZIP_MINIMUM_BYTES: usize = 128 * 1024;
+
+/// How much of a list is converted to another version or to protobuf at a time.
+const CONVERTED_PART_BYTES: usize = 1024 * 1024;
 
 const NOT_CACHED: &str = "no-cache, private";
 
@@ -32,13 +37,13 @@ impl ApiServer {
             Answer::Object { code, resource, json } => {
                 let is_unchanged = options.accepted == Accepted::JSON;
                 if json.len() <= HEAVY_BYTES || is_unchanged {
-                    return document(code, object(&resource, json, &options), options.accepted.encoding);
+                    return object(code, &resource, json, &options);
                 }
-                let work = move || document(code, object(&resource, json, &options), options.accepted.encoding);
+                let work = move || object(code, &resource, json, &options);
                 self.work_pool.run(options.class, work).await
             }
             Answer::List(list) => self.respond_list(list, options).await,
-            Answer::Value { code, value } => document(code, value.to_string().into(), options.accepted.encoding),
+            Answer::Value { code, value } => value_document(code, &value, options.accepted.encoding),
             Answer::Stream { content_type, body } => {
                 let mut response = Response::new(body);
                 response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
@@ -48,26 +53,41 @@ impl ApiServer {
         }
     }
 
+    /// The objects of a list in a format. Missing forms are made on the work pool, a part at a time, so that others get their turn.
+    async fn items(&self, list: &ListAnswer, options: ResponseOptions) -> Result<Vec<Bytes>, Status> {
+        let (format, mut items) = (options.accepted.format(), Vec::with_capacity(list.objects.len()));
+        loop {
+            items.extend(list.objects[items.len()..].iter().map_while(|object| object.ready_form(&list.resource, format)));
+            let rest = &list.objects[items.len()..];
+            if rest.is_empty() {
+                return Ok(items);
+            }
+            let part = rest[..count_within(rest.iter().map(|object| object.json.len()), CONVERTED_PART_BYTES)].to_vec();
+            let resource = list.resource.clone();
+            let convert = move || part.iter().map(|object| object.form(&resource, format)).collect::<Result<Vec<_>, _>>();
+            items.extend(self.work_pool.run(options.class, convert).await?);
+        }
+    }
+
     async fn respond_list(&self, list: ListAnswer, options: ResponseOptions) -> Response<ResponseBody> {
-        let has_more_than = |limit| {
-            let mut size_bytes = 0;
-            list.objects.iter().any(|object| {
-                size_bytes += object.json.len();
-                size_bytes > limit
-            })
+        let items = match self.items(&list, options).await {
+            Ok(items) => items,
+            Err(status) => return error_response(&status),
         };
-        let (is_heavy, is_compressed) = (has_more_than(HEAVY_BYTES), options.accepts_gzip && has_more_than(GZIP_MINIMUM_BYTES));
-        let list = ListBody::new(list, options);
-        if !is_heavy {
-            return document(200, list.into_document(), options.accepted.encoding);
-        }
-        if options.accepted.encoding != Encoding::Json {
-            let work = move || document(200, list.into_document(), options.accepted.encoding);
-            return self.work_pool.run(options.class, work).await;
-        }
+        let size_bytes: usize = items.iter().map(Bytes::len).sum();
+        let is_compressed = options.accepts_gzip && size_bytes > GZIP_MINIMUM_BYTES;
+        let (list, encoding) = (ListBody::new(list, items, options), options.accepted.encoding);
+        let content_type = match encoding {
+            _ if size_bytes <= HEAVY_BYTES => return document(200, list.into_document(), encoding),
+            Encoding::Json => "application/json",
+            Encoding::Protobuf => protobuf::MEDIA_TYPE,
+            Encoding::PrettyJson | Encoding::Yaml => {
+                return self.work_pool.run(options.class, move || document(200, list.into_document(), encoding)).await;
+            }
+        };
         let list = if is_compressed { list.compressed() } else { list };
-        let mut response = Response::new(list.into_body(self.work_pool.clone(), options.class));
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        let mut response = Response::new(list.into_body(self.work_pool.clone()));
+        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
         response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static(NOT_CACHED));
         if is_compressed {
             set_gzip(response.headers_mut());
@@ -115,31 +135,38 @@ pub fn error_response(status: &Status) -> Response<ResponseBody> {
     response
 }
 
-fn object(resource: &Resource, json: Bytes, options: &ResponseOptions) -> Bytes {
-    if options.accepted.form == Form::Full {
-        return json;
-    }
-    // The server made the JSON itself, so it is valid.
-    let value: Value = serde_json::from_slice(&json).unwrap_or_default();
-    match options.accepted.form {
-        Form::Full => json,
-        Form::Metadata { version } => table::partial_metadata(&value, version).to_string().into(),
-        Form::Table { version } => {
-            let revision = value.pointer("/metadata/resourceVersion").and_then(Value::as_str).unwrap_or_default();
-            let rows = vec![table::row(resource, &value, options.include, options.now, version)];
-            table::table(resource, rows, revision, None, None, version).to_string().into()
+fn object(code: u16, resource: &Resource, json: Bytes, options: &ResponseOptions) -> Response<ResponseBody> {
+    let ResponseOptions { accepted, include, now, .. } = *options;
+    let body = match accepted.form {
+        _ if accepted.encoding == Encoding::Protobuf => {
+            let (api_version, kind) = accepted.form.kind(resource);
+            match form::encode(resource, &json, accepted.format()) {
+                Ok(message) => protobuf::body(&api_version, kind, &message).into(),
+                Err(status) => return error_response(&status),
+            }
         }
+        Form::Full => json,
+        Form::Metadata { version } => form::partial_metadata(&json, version).into(),
+        Form::Table { version } => form::to_json(&table::of_object(resource, &json, include, now, version)).into(),
+    };
+    document(code, body, accepted.encoding)
+}
+
+fn value_document(code: u16, value: &Value, encoding: Encoding) -> Response<ResponseBody> {
+    match (encoding == Encoding::Protobuf).then(|| protobuf::encode(value)) {
+        Some(Some(body)) => document(code, body.into(), encoding),
+        Some(None) => document(code, form::to_json(value).into(), Encoding::Json),
+        None => document(code, form::to_json(value).into(), encoding),
     }
 }
 
-fn document(code: u16, json: Bytes, encoding: Encoding) -> Response<ResponseBody> {
+/// `body` is JSON for all encodings but protobuf.
+fn document(code: u16, body: Bytes, encoding: Encoding) -> Response<ResponseBody> {
     let (content_type, bytes) = match encoding {
-        Encoding::Json => ("application/json", json),
-        Encoding::PrettyJson => ("application/json", to_pretty_json(&json).map_or(json, Bytes::from)),
-        Encoding::Yaml => match to_yaml(&json) {
-            Some(yaml) => ("application/yaml", yaml.into()),
-            None => ("application/json", json),
-        },
+        Encoding::Json => ("application/json", body),
+        Encoding::Protobuf => (protobuf::MEDIA_TYPE, body),
+        Encoding::PrettyJson => ("application/json", to_pretty_json(&body).map_or(body, Bytes::from)),
+        Encoding::Yaml => to_yaml(&body).map_or(("application/json", body), |yaml| ("application/yaml", yaml.into())),
     };
     let mut response = self::bytes(bytes, content_type);
     *response.status_mut() = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

@@ -16,7 +16,7 @@ use hyper_util::{
 use rand::RngExt;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 use trireme_transport::{
     identity::Identity,
     serve::{accept, handshake},

@@ -7,7 +7,8 @@ use std::{
 
 use rand::seq::SliceRandom;
 use serde_json::Value;
-use trireme_api::status::Status;
+use trireme_api::selector::Labels;
+use trireme_kinds::status::Status;
 
 use crate::{ApiServer, cache::CachedObject, pod_dialer::Destination};
 
@@ -19,7 +20,7 @@ impl ApiServer {
     /// # Errors
     /// 404 for an unknown Service, 503 when it has no such port or pod.
     pub(crate) fn pod_of_service(&self, namespace: &str, name: &str, port: &str) -> Result<Destination, Status> {
-        let services = self.registry.get("", "v1", "services").ok_or_else(Status::unknown_path)?;
+        let services = self.builtin.get("", "v1", "services").ok_or_else(Status::unknown_path)?;
         let service = self.cache(services)?.object(&format!("{namespace}/{name}"));
         let service = service.ok_or_else(|| Status::not_found(services, name))?.value();
         let port = port_name(&service, name, port)?;
@@ -41,9 +42,9 @@ impl ApiServer {
     }
 
     fn slices_of(&self, namespace: &str, service: &str) -> Result<Vec<Arc<CachedObject>>, Status> {
-        let resource = self.registry.get("discovery.k8s.io", "v1", "endpointslices").ok_or_else(Status::unknown_path)?;
+        let resource = self.builtin.get("discovery.k8s.io", "v1", "endpointslices").ok_or_else(Status::unknown_path)?;
         let snapshot = self.cache(resource)?.snapshot(self.caches.applied());
-        let belongs = |slice: &&Arc<CachedObject>| slice.labels.get(SERVICE_LABEL).is_some_and(|name| name == service);
+        let belongs = |slice: &&Arc<CachedObject>| slice.label(SERVICE_LABEL) == Some(service);
         Ok(snapshot.iter(Some(namespace), None).filter(belongs).cloned().collect())
     }
 

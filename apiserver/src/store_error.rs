@@ -1,6 +1,6 @@
 //! Converts errors of the store to a `Status`. All of them are converted here.
 
-use trireme_api::status::{Cause, Details, Status};
+use trireme_kinds::status::{Cause, Details, Status};
 use trireme_storage::{model::Revision, store::StoreError};
 
 pub fn status_of(error: &StoreError) -> Status {

@@ -5,7 +5,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
 /// A stream needs up to 200 KB for the buffers of its two connections.
 const STREAMS: usize = 2000;

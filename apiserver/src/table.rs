@@ -1,8 +1,11 @@
-//! `meta.k8s.io` Tables and objects with only metadata.
+//! `meta.k8s.io` Tables.
 
 use jiff::Timestamp;
 use serde_json::{Map, Value, json};
-use trireme_api::{registry::Resource, status::Status};
+use trireme_kinds::{registry::Resource, status::Status};
+use trireme_schema::{json::Json, projection::Projection};
+
+use crate::form;
 
 /// How much of its object a table row contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,15 +44,6 @@ pub fn list_metadata(revision: &str, continue_token: Option<&str>, remaining: Op
     Value::Object(metadata)
 }
 
-/// Only the metadata of an object.
-pub fn partial_metadata(object: &Value, version: &str) -> Value {
-    json!({
-        "kind": "PartialObjectMetadata",
-        "apiVersion": format!("meta.k8s.io/{version}"),
-        "metadata": object.get("metadata").cloned().unwrap_or_else(|| json!({})),
-    })
-}
-
 /// The column definitions of a resource.
 pub fn columns(resource: &Resource) -> Value {
     resource
@@ -67,34 +61,30 @@ pub fn columns(resource: &Resource) -> Value {
         .collect()
 }
 
-/// The row of one object.
-pub fn row(resource: &Resource, object: &Value, include: IncludeObject, now: Timestamp, version: &str) -> Value {
-    let mut row = Map::new();
-    row.insert("cells".to_owned(), Value::Array(resource.behaviour.row(object, now)));
+/// The row of one object. The server has made the JSON itself, so it is valid.
+pub fn row(resource: &Resource, json: &[u8], include: IncludeObject, now: Timestamp, version: &str) -> Value {
+    let mut object = form::parse(json).unwrap_or_default();
+    let cells = resource.behaviour.row(&object, now).into();
     let included = match include {
-        IncludeObject::None => None,
-        IncludeObject::Metadata => Some(partial_metadata(object, version)),
-        IncludeObject::Object => Some(object.clone()),
+        IncludeObject::None => Value::Null,
+        IncludeObject::Object => object,
+        IncludeObject::Metadata => {
+            let mut partial = json!({ "kind": form::METADATA_KIND, "apiVersion": format!("meta.k8s.io/{version}") });
+            partial.set("metadata", object.remove_at("metadata"));
+            partial
+        }
     };
-    if let Some(included) = included {
-        row.insert("object".to_owned(), included);
-    }
-    Value::Object(row)
+    Value::from_iter([("cells", cells), ("object", included)])
 }
 
-pub fn table(
-    resource: &Resource,
-    rows: Vec<Value>,
-    revision: &str,
-    continue_token: Option<&str>,
-    remaining: Option<u64>,
-    version: &str,
-) -> Value {
+/// A table with one object.
+pub fn of_object(resource: &Resource, json: &[u8], include: IncludeObject, now: Timestamp, version: &str) -> Value {
+    let revision = Projection::new(["metadata.resourceVersion"]).parse(json).unwrap_or_default();
     json!({
         "kind": "Table",
         "apiVersion": format!("meta.k8s.io/{version}"),
-        "metadata": list_metadata(revision, continue_token, remaining),
+        "metadata": revision["metadata"],
         "columnDefinitions": columns(resource),
-        "rows": rows,
+        "rows": [row(resource, json, include, now, version)],
     })
 }

@@ -9,10 +9,7 @@ use base64::{
 };
 use jiff::Timestamp;
 use serde_json::{Map, Value};
-use trireme_api::{
-    field_paths::FieldPaths,
-    quantity::Quantity,
-};
+use trireme_api::{field_paths::FieldPaths, quantity::Quantity};
 
 use crate::{
     json::{Json, micro_time_text, time_text},
@@ -252,14 +249,16 @@ mod tests {
 
     #[test]
     fn opaque_json_is_kept_as_it_is() {
-        let schema = json!({ "default": [], "properties": { "limits": {} }, "additionalProperties": false, "items": { "enum": [{}] } });
+        let schema =
+            json!({ "default": [], "properties": { "limits": {} }, "additionalProperties": false, "items": { "enum": [{}] } });
         assert_eq!(normalized("apiextensions.k8s.io.v1.JSONSchemaProps", schema.clone()), Ok((schema, Vec::new())));
     }
 
     #[test]
     fn a_value_of_the_wrong_type_gets_the_message_of_go() {
         let pod = json!({ "spec": { "containers": [{ "ports": [{ "containerPort": "80" }] }] } });
-        let expected = "json: cannot unmarshal string into Go struct field ContainerPort.spec.containers.ports.containerPort of type int32";
+        let expected =
+            "json: cannot unmarshal string into Go struct field ContainerPort.spec.containers.ports.containerPort of type int32";
         assert_eq!(normalized("core.v1.Pod", pod).unwrap_err(), expected);
     }
 

@@ -83,7 +83,10 @@ mod tests {
     fn only_the_paths_are_kept() {
         let projection = Projection::new(["a.b", "c"]);
         let parse = |value: Value| projection.parse(value.to_string().as_bytes()).unwrap();
-        assert_eq!(parse(json!({ "a": [{ "b": 1, "x": 2 }], "c": { "d": 3 }, "e": 4 })), json!({ "a": [{ "b": 1 }], "c": { "d": 3 } }));
+        assert_eq!(
+            parse(json!({ "a": [{ "b": 1, "x": 2 }], "c": { "d": 3 }, "e": 4 })),
+            json!({ "a": [{ "b": 1 }], "c": { "d": 3 } })
+        );
         assert_eq!(parse(json!({ "a": 1, "\n": 2, "c": 3 }))["c"], 3);
         assert!(projection.parse(b"{\"e\":").is_err());
     }

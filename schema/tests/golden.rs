@@ -19,7 +19,8 @@ fn protobuf_and_json_convert_to_each_other() {
         if !object.has("kind") {
             // A WatchEvent names no kind.
             assert_eq!(protobuf::decode(body, ("v1", "WatchEvent")).unwrap()["object"], object["object"]);
-            let frame = protobuf::watch_frame(object["type"].text(), object["object"].to_string().as_bytes());
+            let inner = object["object"].to_string().into_bytes();
+            let frame = [protobuf::watch_frame_head(object["type"].text(), inner.len()), inner].concat();
             assert_eq!(protobuf::body("", "", &frame[4..]), *body);
             continue;
         }

@@ -1,72 +1,61 @@
-//! Admission: defaults and checks that depend on other objects, such as namespaces, service accounts, priority classes, and the
-//! addresses of other Services.
+//! Admission: defaults and checks that depend on other objects. Each plug-in is one file, and a line in [`PLUGINS`].
 
+mod definition;
 mod namespace;
+mod plugin;
 mod pod;
 mod priority_class;
-mod service;
 
 use serde_json::Value;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
-use crate::{
-    ApiServer,
-    write::{Target, TransactionExtras},
-};
+pub use self::plugin::Draft;
+use self::plugin::Plugin;
+use crate::write::{TransactionExtras, Write};
 
-/// Runs before the kind sets its defaults and validates a new object. Returns conditions for the transaction.
-///
-/// # Errors
-/// 403 or 404.
-pub fn before_create(server: &ApiServer, target: &Target, object: &mut Value) -> Result<TransactionExtras, Status> {
-    let extras = namespace::before_create(server, target)?;
-    if target.resource.is_core("pods") {
-        pod::before_create(server, target, object)?;
-    }
-    Ok(extras)
+/// In the order in which they run in each phase.
+static PLUGINS: &[&dyn Plugin] = &[
+    // Where an object may be created.
+    &namespace::NamespaceLifecycle,
+    &definition::DefinitionLifecycle,
+    // The rules of single kinds.
+    &pod::PodDefaults,
+    &priority_class::SingleDefault,
+];
+
+fn plugins<'a>(write: &'a Write<'_>) -> impl Iterator<Item = &'static dyn Plugin> + Send + 'a {
+    PLUGINS.iter().copied().filter(|plugin| plugin.handles(&write.target.resource))
 }
 
-/// Runs before the kind sets its defaults and validates a changed object.
-///
-/// # Errors
-/// 403.
-pub fn before_update(_server: &ApiServer, target: &Target, new: &mut Value, old: &Value) -> Result<(), Status> {
-    if target.resource.is_core("pods") {
-        pod::before_update(new, old);
+/// Runs before the kind prepares and validates an object.
+pub async fn mutate(write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    for plugin in plugins(write) {
+        plugin.mutate(write, draft).await?;
     }
     Ok(())
 }
 
-/// Runs after the kind has validated an object. Allocates the address and ports of a Service, and refuses a second default
-/// PriorityClass.
-///
-/// # Errors
-/// 403 or 422 when another object has what this one requests.
-pub async fn after_validation(
-    server: &ApiServer,
-    target: &Target,
-    object: &mut Value,
-    old: Option<&Value>,
-) -> Result<TransactionExtras, Status> {
-    if target.resource.is_core("services") {
-        return service::allocate(server, target, object, old).await;
+/// Runs when the kind has accepted an object.
+pub async fn finish(write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    for plugin in plugins(write) {
+        plugin.allocate(write, draft).await?;
     }
-    priority_class::check_default(server, target, object).await?;
-    Ok(TransactionExtras::default())
+    for plugin in plugins(write) {
+        let extras = plugin.validate(write, draft).await?;
+        draft.extras.extend(extras);
+    }
+    Ok(())
 }
 
-/// Runs before an object is deleted.
-///
-/// # Errors
-/// 403 for an object that must not be deleted.
-pub fn before_delete(_server: &ApiServer, target: &Target) -> Result<(), Status> {
-    namespace::before_delete(target)
+pub fn check_delete(write: &Write<'_>) -> Result<(), Status> {
+    plugins(write).try_for_each(|plugin| plugin.check_delete(write))
 }
 
 /// The operations that release what a removed object had allocated.
-pub fn release(target: &Target, object: &Value) -> TransactionExtras {
-    if target.resource.is_core("services") {
-        return service::release(object);
+pub async fn release(write: &Write<'_>, object: &Value) -> Result<TransactionExtras, Status> {
+    let mut extras = TransactionExtras::default();
+    for plugin in plugins(write) {
+        extras.extend(plugin.release(write, object).await?);
     }
-    TransactionExtras::default()
+    Ok(extras)
 }

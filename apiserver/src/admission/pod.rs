@@ -1,16 +1,42 @@
 //! Admission of pods: service account, priority, and default tolerations.
 
+use async_trait::async_trait;
 use serde_json::{Map, Value, json};
-use trireme_api::{registry::Resource, status::Status};
+use trireme_kinds::{
+    registry::{Part, Resource},
+    status::Status,
+};
 
-use crate::{ApiServer, keys, write::Target};
+use super::plugin::{Draft, Plugin};
+use crate::{
+    ApiServer, keys,
+    write::{Target, Write},
+};
 
 /// How long a pod stays on a node that is not ready or not reachable, unless it has its own toleration.
 const TOLERATION_SECONDS: i64 = 300;
 const NOT_READY_TAINTS: &[&str] = &["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 const DEFAULT_ACCOUNT: &str = "default";
 
-pub fn before_create(server: &ApiServer, target: &Target, pod: &mut Value) -> Result<(), Status> {
+pub struct PodDefaults;
+
+#[async_trait]
+impl Plugin for PodDefaults {
+    fn handles(&self, resource: &Resource) -> bool {
+        resource.is_core("pods")
+    }
+
+    async fn mutate(&self, write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+        match (draft.old, draft.part) {
+            (None, _) => before_create(write.server, &write.target, &mut draft.object)?,
+            (Some(old), Part::Main) => before_update(&mut draft.object, old),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+fn before_create(server: &ApiServer, target: &Target, pod: &mut Value) -> Result<(), Status> {
     let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) else {
         // Validation refuses a pod without a spec.
         return Ok(());
@@ -21,7 +47,7 @@ pub fn before_create(server: &ApiServer, target: &Target, pod: &mut Value) -> Re
 }
 
 /// Keeps the priority of a pod when an update leaves it out.
-pub fn before_update(new: &mut Value, old: &Value) {
+fn before_update(new: &mut Value, old: &Value) {
     let Some(spec) = new.get_mut("spec").and_then(Value::as_object_mut) else { return };
     for field in ["priority", "preemptionPolicy"] {
         let is_missing = spec.get(field).is_none_or(Value::is_null);
@@ -48,7 +74,7 @@ fn add_service_account(server: &ApiServer, target: &Target, spec: &mut Map<Strin
     let namespace = target.namespace.as_deref().unwrap_or_default();
     // A controller creates the default account, and may not have done so yet.
     let is_present = name == DEFAULT_ACCOUNT
-        || server.registry.get("", "v1", "serviceaccounts").is_none()
+        || server.builtin.get("", "v1", "serviceaccounts").is_none()
         || server.cached("", "v1", "serviceaccounts", &keys::object_path(Some(namespace), &name)).is_some();
     if is_present {
         return Ok(());
@@ -90,7 +116,7 @@ struct Priority {
 
 /// Sets the priority of the pod's PriorityClass, or of the default class.
 fn add_priority(server: &ApiServer, target: &Target, spec: &mut Map<String, Value>) -> Result<(), Status> {
-    let Some(classes) = server.registry.get("scheduling.k8s.io", "v1", "priorityclasses") else { return Ok(()) };
+    let Some(classes) = server.builtin.get("scheduling.k8s.io", "v1", "priorityclasses") else { return Ok(()) };
     let forbidden = |why: String| Status::forbidden(&target.resource, &target.name, &why);
     let class = text(spec, "priorityClassName").to_owned();
     let priority = if class.is_empty() {
@@ -136,7 +162,7 @@ fn default_priority(server: &ApiServer, classes: &Resource) -> Priority {
     let snapshot = server.caches.get(classes).map(|cache| cache.snapshot(server.caches.applied()));
     let defaults = snapshot.iter().flat_map(|snapshot| snapshot.iter(None, None)).filter_map(|object| {
         let value = object.value();
-        (value.get("globalDefault") == Some(&Value::Bool(true))).then(|| priority_of(object.name.clone(), &value))
+        (value.get("globalDefault") == Some(&Value::Bool(true))).then(|| priority_of(object.name().to_owned(), &value))
     });
     defaults.min_by_key(|priority| priority.value).unwrap_or(Priority {
         class: String::new(),

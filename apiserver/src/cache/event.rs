@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
 use trireme_storage::model::Revision;
 
 use super::{CachedObject, Filter};
@@ -37,8 +36,8 @@ pub struct CacheEvent {
     pub current: Option<Arc<CachedObject>>,
     /// The object before the change; `None` when it was created.
     pub previous: Option<Arc<CachedObject>>,
-    /// The `ADDED` and the `DELETED` frame. Each is encoded when the first watcher needs it.
-    frames: [OnceLock<Bytes>; 2],
+    /// The object before the change with the revision of the change. It is made when the first watcher needs it.
+    deleted: OnceLock<Box<CachedObject>>,
 }
 
 /// The event that one watcher gets for a change. An object that leaves its selection counts as deleted, and one that enters it as
@@ -60,17 +59,12 @@ pub enum Delivery {
 impl CacheEvent {
     pub fn new(revision: Revision, current: Option<Arc<CachedObject>>, previous: Option<Arc<CachedObject>>) -> Self {
         assert!(current.is_some() || previous.is_some(), "an event is about an object");
-        Self { revision, current, previous, frames: Default::default() }
+        Self { revision, current, previous, deleted: OnceLock::new() }
     }
 
     /// Roughly how much memory the event needs. The object before the change is counted with the event before.
     pub fn size_bytes(&self) -> usize {
-        let frames = match (&self.previous, &self.current) {
-            (Some(_), Some(object)) | (Some(object), None) => object.json.len(),
-            // The object and its `ADDED` frame.
-            (None, object) => 2 * object.as_ref().map_or(0, |object| object.json.len()),
-        };
-        frames + OVERHEAD_BYTES
+        self.current.as_ref().or(self.previous.as_ref()).map_or(0, |object| object.json.len()) + OVERHEAD_BYTES
     }
 
     /// The type of the event for a watcher with this filter; `None` if the watcher gets no event.
@@ -87,33 +81,13 @@ impl CacheEvent {
 }
 
 impl WatchEvent {
-    /// The JSON of the object in the event, with the revision of the event.
-    pub fn object_json(&self) -> Bytes {
-        let object = match self.kind {
-            ChangeKind::Added | ChangeKind::Modified => self.change.current.as_ref(),
-            ChangeKind::Deleted => self.change.previous.as_ref(),
-        };
-        object.map(|object| object.json_at(self.change.revision)).unwrap_or_default()
+    /// The object in the event, with the revision of the event.
+    pub fn object(&self) -> &CachedObject {
+        let CacheEvent { revision, current, previous, deleted } = self.change.as_ref();
+        match (self.kind, previous, current) {
+            (ChangeKind::Deleted, Some(object), _) => deleted.get_or_init(|| Box::new(object.at_revision(*revision))),
+            (_, _, Some(object)) => object,
+            _ => unreachable!("a watcher only gets the event of an object that it has selected"),
+        }
     }
-
-    /// The encoded event with the full object. It is encoded once for all watchers.
-    pub fn frame(&self) -> Bytes {
-        let frame = match (self.kind, &self.change.current) {
-            (ChangeKind::Modified, Some(object)) => return object.modified_frame.clone(),
-            (ChangeKind::Added | ChangeKind::Modified, _) => &self.change.frames[0],
-            (ChangeKind::Deleted, _) => &self.change.frames[1],
-        };
-        frame.get_or_init(|| self::frame(self.kind.name(), &self.object_json())).clone()
-    }
-}
-
-/// `{"type":"ADDED","object":{…}}` and a line break.
-pub fn frame(kind: &str, object: &[u8]) -> Bytes {
-    let mut bytes = Vec::with_capacity(object.len() + kind.len() + 24);
-    bytes.extend_from_slice(b"{\"type\":\"");
-    bytes.extend_from_slice(kind.as_bytes());
-    bytes.extend_from_slice(b"\",\"object\":");
-    bytes.extend_from_slice(object);
-    bytes.extend_from_slice(b"}\n");
-    bytes.into()
 }

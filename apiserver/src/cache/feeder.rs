@@ -13,7 +13,7 @@ use trireme_storage::{
     store::{Store, StoreError},
 };
 
-use super::{Caches, ObjectMap, ResourceCache, resource::PathChange};
+use super::{Caches, DEFINITIONS, ObjectMap, ResourceCache, resource::PathChange};
 use crate::{
     keys,
     work_pool::{HEAVY_BYTES, run_blocking},
@@ -60,23 +60,28 @@ impl Caches {
             if !self.is_filled() && self.applied() >= target {
                 self.filled.send_replace(true);
             }
-            self.apply(watch.next().await?).await;
+            self.apply(store, watch.next().await?).await?;
         }
     }
 
     /// Removes all objects and ends every watch, because the data may be wrong.
     fn clear(&self) {
         self.filled.send_replace(false);
-        for cache in self.by_segment.values() {
+        for cache in self.catalogue().caches() {
             cache.replace(ObjectMap::default(), self.applied());
         }
     }
 
     async fn fill(&self, store: &Arc<dyn Store>, at: Revision) -> Result<(), StoreError> {
-        let mut filled = Vec::with_capacity(self.by_segment.len());
-        for cache in self.by_segment.values() {
-            let (objects, _) = cache.read(store, at).await?;
-            filled.push((cache, objects));
+        let catalogue = self.catalogue();
+        let mut filled = Vec::new();
+        for cache in catalogue.caches() {
+            filled.push((cache, cache.read(store, at).await?.0));
+        }
+        if let Some((_, definitions)) = filled.iter().find(|(cache, _)| cache.segment() == DEFINITIONS) {
+            let removed = catalogue.definitions.keys().filter(|name| !definitions.contains_key(name.as_str()));
+            let present = definitions.iter().map(|(name, object)| (name.to_string(), Some(object.clone())));
+            self.define(store, removed.map(|name| (name.clone(), None)).chain(present).collect(), at).await?;
         }
         for (cache, objects) in filled {
             cache.replace(objects, at);
@@ -85,20 +90,39 @@ impl Caches {
         Ok(())
     }
 
-    async fn apply(&self, batch: EventBatch) {
-        let (revision, caches) = (batch.revision, self.by_segment.clone());
+    async fn apply(&self, store: &Arc<dyn Store>, batch: EventBatch) -> Result<(), StoreError> {
+        let (revision, catalogue) = (batch.revision, self.catalogue());
         let size_bytes: usize = batch.events.iter().map(|event| event.key_value.value.len()).sum();
         let changes = if size_bytes > HEAVY_BYTES {
-            run_blocking(move || changes(&caches, &batch)).await
+            let catalogue = catalogue.clone();
+            run_blocking(move || changes(&catalogue.caches, &batch)).await
         } else {
-            changes(&caches, &batch)
+            changes(&catalogue.caches, &batch)
         };
+        // First, so that a client that sees a definition become established finds its kind served.
+        if let Some(definitions) = changes.get(DEFINITIONS) {
+            self.define(store, definitions.clone(), revision).await?;
+        }
         for (segment, changes) in changes {
-            if let Some(cache) = self.by_segment.get(&segment) {
+            if let Some(cache) = catalogue.caches.get(&segment) {
                 cache.apply(revision, changes);
             }
         }
         self.applied.send_replace(revision);
+        Ok(())
+    }
+
+    /// Replaces the catalogue after changes of CustomResourceDefinitions at a revision.
+    async fn define(&self, store: &Arc<dyn Store>, changes: Vec<PathChange>, at: Revision) -> Result<(), StoreError> {
+        let (before, base) = (self.catalogue(), self.catalogue());
+        let change = move || base.changed(changes.iter().map(|(name, object)| (name.as_str(), object.as_deref())));
+        let after = Arc::new(run_blocking(change).await);
+        for cache in after.caches_not_in(&before) {
+            cache.replace(cache.read(store, at).await?.0, at);
+        }
+        self.catalogue.send_replace(after.clone());
+        before.caches_not_in(&after).for_each(|cache| cache.retire(self.applied()));
+        Ok(())
     }
 }
 

@@ -1,17 +1,16 @@
 //! The selection of a list or a watch.
 
-use serde_json::json;
-use trireme_api::{
+use trireme_api::selector::{FieldSelector, LabelSelector};
+use trireme_kinds::{
     registry::{Resource, Scope},
-    selector::{FieldSelector, LabelSelector},
     status::Status,
 };
 
 use super::CachedObject;
 use crate::router::Query;
 
-/// A namespace, a name, and selectors of labels and fields.
-#[derive(Clone, Debug)]
+/// A namespace, a name, and selectors of labels and fields. The default selects everything.
+#[derive(Clone, Debug, Default)]
 pub struct Filter {
     /// Only objects in this namespace.
     pub namespace: Option<String>,
@@ -39,10 +38,8 @@ impl Filter {
             check_fields(resource, fields)?;
         }
         // The cache holds objects in their stored form, so the selector must use the field names of that form.
-        let fields = match resource.behaviour.stored_as() {
-            Some(stored) => fields.map(|fields| fields.renamed(stored.selectable)),
-            None => fields,
-        };
+        let names: Vec<(&str, &str)> = resource.selectable.iter().map(|(own, stored)| (own.as_str(), stored.as_str())).collect();
+        let fields = fields.map(|fields| fields.renamed(&names));
         let selected = |field: &str| fields.as_ref().and_then(|fields| fields.required_value(field)).map(str::to_owned);
         let is_namespaced = resource.scope == Scope::Namespaced;
         Ok(Self {
@@ -57,9 +54,9 @@ impl Filter {
     }
 
     pub fn matches(&self, object: &CachedObject) -> bool {
-        self.namespace.as_ref().is_none_or(|namespace| object.namespace.as_ref() == Some(namespace))
-            && self.name.as_ref().is_none_or(|name| *name == object.name)
-            && self.labels.as_ref().is_none_or(|labels| labels.matches(&object.labels))
+        self.namespace.as_ref().is_none_or(|namespace| object.namespace() == Some(namespace))
+            && self.name.as_ref().is_none_or(|name| *name == object.name())
+            && self.labels.as_ref().is_none_or(|labels| labels.matches(object))
             && self.fields.as_ref().is_none_or(|fields| fields.matches(|field| object.field(field)))
     }
 
@@ -90,10 +87,8 @@ impl Filter {
 
 /// Refuses a selector that names a field which the kind does not make selectable.
 fn check_fields(resource: &Resource, fields: &FieldSelector) -> Result<(), Status> {
-    let blank = json!({ "apiVersion": resource.api_version(), "kind": resource.kind, "metadata": {} });
-    let selectable = resource.behaviour.selectable_fields(&blank);
     let is_known = |field: &str| {
-        matches!(field, "metadata.name" | "metadata.namespace") || selectable.iter().any(|(name, _)| *name == field)
+        matches!(field, "metadata.name" | "metadata.namespace") || resource.selectable.iter().any(|(name, _)| *name == field)
     };
     match fields.requirements().iter().find(|requirement| !is_known(&requirement.field)) {
         None => Ok(()),

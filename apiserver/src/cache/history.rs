@@ -77,19 +77,11 @@ impl ResourceCache {
                 Some(object)
             });
             if let Some(object) = object {
-                objects.insert(Arc::from(path), object);
+                objects.insert(object.path.clone(), object);
             }
             ControlFlow::Continue(())
         })?;
         Ok((objects, own_bytes))
-    }
-
-    /// Parses a stored object. Logs a malformed one and returns `None`.
-    pub(super) fn parse(&self, path: &str, stored: &[u8], revision: Revision) -> Option<Arc<CachedObject>> {
-        CachedObject::from_stored(self.resource(), path, stored, revision)
-            .inspect_err(|error| tracing::error!(%error, "malformed object is missing in the watch cache"))
-            .ok()
-            .map(Arc::new)
     }
 }
 
@@ -101,8 +93,9 @@ impl Caches {
     /// The store's.
     pub async fn load_events(&self, store: &dyn Store, after: Revision) -> Result<(), StoreError> {
         let _loading = self.loading_history.lock().await;
+        let catalogue = self.catalogue();
         let mut loaded: HashMap<&str, LoadedEvents> = HashMap::new();
-        for (segment, cache) in self.by_segment.iter() {
+        for (segment, cache) in &catalogue.caches {
             if let Some(floor) = cache.begin_loading(after) {
                 let events = LoadedEvents { cache: cache.clone(), floor, events: Vec::new(), objects: HashMap::new() };
                 loaded.insert(segment, events);

@@ -48,9 +48,9 @@ impl WatcherIndex {
             }
         };
         for object in [&event.current, &event.previous].into_iter().flatten() {
-            visit(Bucket::Object(object.path.clone()));
-            if let Some(namespace) = &object.namespace {
-                visit(Bucket::Namespace(namespace.clone()));
+            visit(Bucket::Object(object.path.to_string()));
+            if let Some(namespace) = object.namespace() {
+                visit(Bucket::Namespace(namespace.to_owned()));
             }
             if let Some(node) = object.node() {
                 visit(Bucket::Node(node.to_owned()));

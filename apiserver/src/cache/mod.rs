@@ -5,6 +5,7 @@
 
 mod bucket;
 mod by_node;
+mod catalogue;
 mod event;
 mod feeder;
 mod filter;
@@ -16,31 +17,30 @@ mod resource;
 mod snapshot;
 mod subscription;
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tokio::sync::{Mutex, watch};
-use trireme_api::registry::{Registry, Resource};
+use trireme_kinds::registry::{Resource, Versions};
 use trireme_storage::{
     model::Revision,
     store::{Store, StoreError},
 };
 
-pub use event::{CacheEvent, ChangeKind, Delivery, WatchEvent, frame as event_frame};
+pub use catalogue::{Catalogue, DEFINITIONS};
+pub use event::{CacheEvent, ChangeKind, Delivery, WatchEvent};
 pub use filter::Filter;
-pub use object::{CachedObject, ObjectMap, with_revision};
+pub use object::{CachedObject, ObjectMap};
 pub use resource::{ResourceCache, SubscribeError};
 pub use snapshot::Snapshot;
 pub use subscription::{Subscription, TryNext};
-
-use crate::keys;
 
 /// How long a request waits until this server has a revision that the client has seen on another one.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The caches of all resources.
 pub struct Caches {
-    /// By `core/pods`.
-    by_segment: Arc<HashMap<String, Arc<ResourceCache>>>,
+    /// Written by the feeder.
+    catalogue: watch::Sender<Arc<Catalogue>>,
     /// The caches and the watchers have every change up to this revision. Written by the feeder.
     applied: watch::Sender<Revision>,
     /// Whether the caches have been complete once. Written by the feeder.
@@ -57,25 +57,23 @@ pub struct CacheBehind {
 }
 
 impl Caches {
-    /// Empty caches for all resources of the registry. Each keeps up to `ring_capacity` events.
-    pub fn new(registry: &Registry, ring_capacity: usize) -> Self {
-        let mut by_segment: HashMap<String, Arc<ResourceCache>> = HashMap::new();
-        for resource in registry.iter().filter(|resource| resource.behaviour.stored_as().is_none()) {
-            by_segment
-                .entry(keys::resource_segment(resource))
-                .or_insert_with(|| Arc::new(ResourceCache::new(resource.clone(), ring_capacity)));
-        }
+    /// Empty caches for the built-in kinds. Each keeps up to `ring_capacity` events.
+    pub fn new(builtin: Vec<Versions>, ring_capacity: usize) -> Self {
         Self {
-            by_segment: Arc::new(by_segment),
+            catalogue: watch::Sender::new(Arc::new(Catalogue::new(builtin, ring_capacity))),
             applied: watch::Sender::new(Revision::default()),
             filled: watch::Sender::new(false),
             loading_history: Mutex::default(),
         }
     }
 
-    /// The cache of a resource; `None` for a resource that was not registered when the caches were made.
-    pub fn get(&self, resource: &Resource) -> Option<&Arc<ResourceCache>> {
-        self.by_segment.get(&keys::resource_segment(resource))
+    pub fn catalogue(&self) -> Arc<Catalogue> {
+        self.catalogue.borrow().clone()
+    }
+
+    /// The cache of a resource; `None` if it is not stored, or no longer defined.
+    pub fn get(&self, resource: &Resource) -> Option<Arc<ResourceCache>> {
+        self.catalogue.borrow().cache(resource).cloned()
     }
 
     /// The revision up to which the caches are complete.
@@ -92,6 +90,9 @@ impl Caches {
     /// # Errors
     /// When that takes longer than a few seconds.
     pub async fn wait_for(&self, revision: Revision) -> Result<(), CacheBehind> {
+        if self.is_filled() && self.applied() >= revision {
+            return Ok(());
+        }
         let mut filled = self.filled.subscribe();
         let mut applied = self.applied.subscribe();
         let reached = async {

@@ -14,7 +14,7 @@ use tokio::{
     sync::mpsc::{self, error::TrySendError},
     time::Instant,
 };
-use trireme_api::registry::{Resource, Scope};
+use trireme_kinds::registry::{Resource, Scope};
 use trireme_storage::model::Revision;
 
 use super::{
@@ -22,6 +22,7 @@ use super::{
     bucket::Bucket,
     by_node::PathsByNode,
     index::{Watcher, WatcherIndex},
+    object::ObjectReader,
     pinned_snapshots::PinnedSnapshots,
 };
 
@@ -47,7 +48,7 @@ pub(super) type PathChange = (String, Option<Arc<CachedObject>>);
 
 /// The objects of one resource, the recent events, and the watchers.
 pub struct ResourceCache {
-    resource: Arc<Resource>,
+    reader: ObjectReader,
     ring_capacity: usize,
     next_id: AtomicU64,
     /// How many slow watchers were disconnected since the start.
@@ -76,6 +77,8 @@ struct State {
     replaced_bytes: u64,
     watchers: WatcherIndex,
     by_node: PathsByNode,
+    /// The last revision of a cache that the feeder no longer feeds.
+    retired_at: Option<Revision>,
 }
 
 impl State {
@@ -94,6 +97,7 @@ impl State {
     }
 
     fn snapshot(&self, applied: Revision) -> Snapshot {
+        let applied = self.retired_at.map_or(applied, |last| last.min(applied));
         Snapshot { objects: self.objects.clone(), since: self.revision, revision: self.revision.max(applied) }
     }
 
@@ -121,10 +125,11 @@ pub enum SubscribeError {
 }
 
 impl ResourceCache {
-    pub fn new(resource: Arc<Resource>, ring_capacity: usize) -> Self {
+    /// `None` for a kind that is not stored.
+    pub fn new(resource: Arc<Resource>, ring_capacity: usize) -> Option<Self> {
         assert!(ring_capacity > 0, "a cache keeps at least one event");
-        Self {
-            resource,
+        Some(Self {
+            reader: ObjectReader::new(resource)?,
             ring_capacity,
             next_id: AtomicU64::new(0),
             terminated: AtomicU64::new(0),
@@ -140,13 +145,25 @@ impl ResourceCache {
                 replaced_bytes: 0,
                 watchers: WatcherIndex::default(),
                 by_node: PathsByNode::default(),
+                retired_at: None,
             }),
             loading_snapshot: tokio::sync::Mutex::default(),
-        }
+        })
     }
 
     pub fn resource(&self) -> &Arc<Resource> {
-        &self.resource
+        &self.reader.resource
+    }
+
+    /// `core/pods`
+    pub fn segment(&self) -> &str {
+        &self.reader.storage.segment
+    }
+
+    /// Parses a stored object. Logs a malformed one and returns `None`.
+    pub(super) fn parse(&self, path: &str, stored: &[u8], revision: Revision) -> Option<Arc<CachedObject>> {
+        let log = |error: &String| tracing::error!(path, error, "malformed object is missing in the watch cache");
+        self.reader.read(path, stored, revision).inspect_err(log).ok().map(Arc::new)
     }
 
     pub fn watcher_count(&self) -> usize {
@@ -186,7 +203,7 @@ impl ResourceCache {
     }
 
     fn bucket(&self, filter: &Filter) -> Bucket {
-        Bucket::of(filter, self.resource.scope == Scope::Namespaced)
+        Bucket::of(filter, self.resource().scope == Scope::Namespaced)
     }
 
     /// The snapshot of a revision, if it was pinned for the pages of a list.
@@ -227,7 +244,9 @@ impl ResourceCache {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let bucket = self.bucket(&filter);
         let (sender, receiver) = mpsc::channel(WATCHER_BUFFER_EVENTS);
-        state.watchers.insert(bucket.clone(), id, Watcher { filter, sender });
+        if state.retired_at.is_none() {
+            state.watchers.insert(bucket.clone(), id, Watcher { filter, sender });
+        }
         let cache = Arc::downgrade(self);
         Subscription::new(replay, receiver, move || {
             if let Some(cache) = cache.upgrade() {
@@ -241,7 +260,7 @@ impl ResourceCache {
         let mut state = self.state.lock();
         assert!(revision > state.revision, "changes come in the order of their revisions");
         for (path, current) in changes {
-            let path: Arc<str> = path.into();
+            let path = current.as_ref().map_or_else(|| path.into(), |object| object.path.clone());
             let previous = match &current {
                 Some(object) => state.objects.insert(path.clone(), object.clone()),
                 None => state.objects.remove(&path),
@@ -301,12 +320,19 @@ impl ResourceCache {
                 Ok(()) => true,
                 Err(TrySendError::Full(_)) => {
                     self.terminated.fetch_add(1, Ordering::Relaxed);
-                    tracing::warn!(resource = %self.resource.plural, "disconnected a slow watcher");
+                    tracing::warn!(resource = self.segment(), "disconnected a slow watcher");
                     false
                 }
                 Err(TrySendError::Closed(_)) => false,
             }
         });
+    }
+
+    /// Ends every watch without an error, also those that start later. Their clients resume with the cache that replaces this one.
+    pub(super) fn retire(&self, last: Revision) {
+        let mut state = self.state.lock();
+        state.retired_at = Some(last);
+        state.watchers.drain();
     }
 
     /// Replaces all objects. Ends every watch, and drops all events and pinned snapshots.
@@ -332,15 +358,15 @@ fn watch_event(event: &Arc<CacheEvent>, filter: &Filter) -> Option<WatchEvent> {
 
 #[cfg(test)]
 mod tests {
-    use trireme_api::kinds;
+    use trireme_kinds::builtin;
 
     use super::*;
     use crate::{cache::TryNext, router::Query};
 
     fn cache(ring_capacity: usize) -> Arc<ResourceCache> {
-        let registry = kinds::registry();
+        let registry = builtin::default_registry();
         let resource = registry.get("", "v1", "configmaps").expect("config maps").clone();
-        Arc::new(ResourceCache::new(resource, ring_capacity))
+        Arc::new(ResourceCache::new(resource, ring_capacity).expect("a cache"))
     }
 
     fn put(cache: &ResourceCache, path: &str, revision: u64) {
@@ -350,7 +376,7 @@ mod tests {
     }
 
     fn filter(cache: &ResourceCache, namespace: Option<&str>) -> Filter {
-        Filter::parse(&cache.resource, namespace, None, &Query::default()).expect("a filter")
+        Filter::parse(cache.resource(), namespace, None, &Query::default()).expect("a filter")
     }
 
     #[tokio::test]
@@ -380,8 +406,8 @@ mod tests {
 
     #[test]
     fn a_list_of_one_node_reads_only_its_pods() {
-        let registry = kinds::registry();
-        let cache = ResourceCache::new(registry.get("", "v1", "pods").expect("pods").clone(), 10);
+        let registry = builtin::default_registry();
+        let cache = ResourceCache::new(registry.get("", "v1", "pods").expect("pods").clone(), 10).expect("a cache");
         for (revision, path, node) in [(1, "a/x", "n1"), (2, "a/y", "n2"), (3, "b/x", "n1"), (4, "b/y", "")] {
             let stored = format!(r#"{{"apiVersion":"v1","kind":"Pod","metadata":{{}},"spec":{{"nodeName":"{node}"}}}}"#);
             let object = cache.parse(path, stored.as_bytes(), Revision(revision)).expect("an object");
@@ -389,7 +415,7 @@ mod tests {
         }
         let paths = |selector: &str| {
             let query = Query::parse(Some(&format!("fieldSelector={selector}")));
-            let filter = Filter::parse(&cache.resource, None, None, &query).expect("a filter");
+            let filter = Filter::parse(cache.resource(), None, None, &query).expect("a filter");
             let snapshot = cache.snapshot_for(&filter, Revision(0));
             assert_eq!(snapshot.revision, Revision(4));
             snapshot.objects.keys().map(|path| path.to_string()).collect::<Vec<_>>()

@@ -67,15 +67,15 @@ impl Snapshot {
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
-    use trireme_api::kinds;
+    use trireme_kinds::builtin;
 
     use super::*;
     use crate::{cache::ResourceCache, router::Query};
 
     #[tokio::test]
     async fn select_yields_to_other_tasks() {
-        let registry = kinds::registry();
-        let cache = ResourceCache::new(registry.get("", "v1", "configmaps").expect("config maps").clone(), 10);
+        let registry = builtin::default_registry();
+        let cache = ResourceCache::new(registry.get("", "v1", "configmaps").expect("config maps").clone(), 10).expect("a cache");
         for revision in 1..=10_000 {
             let path = format!("n/{revision:05}");
             let stored = br#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{}}"#;

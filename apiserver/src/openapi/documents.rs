@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::OnceLock};
 
 use bytes::Bytes;
 use serde_json::Value;
-use trireme_api::{openapi, registry::Registry, schema::Schemas};
+use trireme_kinds::{openapi, registry::Registry};
 
 const JSON: &str = "application/json";
 /// The content type of the version 2 document as protobuf. Old clients ask for `…spec.v2@v1.0+protobuf`. That is no valid media

@@ -4,7 +4,7 @@ pub mod documents;
 
 use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use serde_json::Value;
-use trireme_api::status::Status;
+use trireme_kinds::{status::Status};
 
 use self::documents::Document;
 use crate::{

@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use http_body::Body;
 use hyper::body::Incoming;
 use tokio_rustls::TlsConnector;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 use trireme_transport::unverified_tls;
 
 use super::{

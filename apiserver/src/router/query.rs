@@ -1,6 +1,6 @@
 //! The query of a request.
 
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
 use super::path::percent_decode;
 

@@ -1,7 +1,7 @@
 //! `pods/eviction`: a deletion that the server may refuse to protect an application.
 
 use serde_json::Value;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
 use crate::{
     ApiServer,
@@ -9,7 +9,7 @@ use crate::{
     decode_body, metadata,
     request::{ApiRequest, Persistence},
     verbs::delete::{DeleteOptions, delete_object},
-    write::Target,
+    write::Write,
 };
 
 /// Evicts a pod: deletes it with the options in the body. The server does not support disruption budgets yet, so it never
@@ -19,7 +19,7 @@ use crate::{
 /// 400, 404, 409, and errors of the store.
 pub async fn evict(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
     let from_query = request.persistence()?;
-    let eviction = decode_body::parse(request.content_type.as_deref(), &request.body)?.value;
+    let eviction = decode_body::document(request, "policy/v1", "Eviction")?;
     let name = request.object_name()?.to_owned();
     let given = metadata::name(&eviction);
     if !given.is_empty() && given != name {
@@ -31,7 +31,6 @@ pub async fn evict(server: &ApiServer, request: &ApiRequest) -> Result<Answer, S
     if from_query == Persistence::DryRun {
         options.persistence = from_query;
     }
-    let target = Target { resource: request.resource.clone(), namespace: request.namespace.clone(), name };
-    delete_object(server, &request.context, &target, options).await?;
+    delete_object(Write::of(server, request)?, options).await?;
     Ok(success(201, None))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Response, header, request::Parts};
 use hyper::upgrade::OnUpgrade;
-use trireme_api::{
+use trireme_kinds::{
     registry::{Part, Resource},
     status::Status,
 };

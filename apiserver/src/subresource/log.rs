@@ -7,7 +7,8 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use serde_json::Value;
 use tokio_util::{io::StreamReader, sync::CancellationToken};
-use trireme_api::{field::FieldError, status::Status};
+use trireme_api::field::FieldError;
+use trireme_kinds::status::Status;
 use trireme_transport::streams::output;
 
 use super::{

@@ -2,7 +2,6 @@
 
 mod binding;
 mod eviction;
-mod finalize;
 pub mod handler;
 mod log;
 mod pod;

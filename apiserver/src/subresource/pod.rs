@@ -1,7 +1,7 @@
 //! The pod of a request for its logs or streams, and the container that the client means.
 
 use serde_json::Value;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
 use super::handler::StreamRequest;
 use crate::{ApiServer, store_error::status_of};

@@ -2,7 +2,7 @@
 //! the pod's node. It does not understand what they say to each other.
 
 use http::{HeaderMap, HeaderName, Request, Response, header};
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
 use super::{
     handler::StreamRequest,

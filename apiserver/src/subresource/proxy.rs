@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use http::Response;
 use serde_json::Value;
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
 use super::{handler::StreamRequest, pod::read};
 use crate::{

@@ -2,19 +2,20 @@
 
 use async_trait::async_trait;
 use serde_json::{Map, Value, json};
-use trireme_api::{field::FieldError, registry::Part, status::Status};
+use trireme_api::field::FieldError;
+use trireme_kinds::{registry::Part, status::Status};
 
 use crate::{
     ApiServer,
     answer::Answer,
     decode_body, metadata,
+    phases::plan_update,
     request::ApiRequest,
     verbs::{
         create::check_namespace,
         patch::{PatchType, parse_body},
-        update::plan_update,
     },
-    write::{Current, Modification, Plan, Target},
+    write::{Current, Modification, Plan, Target, Write},
 };
 
 /// Returns the Scale of an object.
@@ -22,7 +23,7 @@ use crate::{
 /// # Errors
 /// 404 when the object does not exist.
 pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
-    let target = target(request)?;
+    let target = Write::of(server, request)?.target;
     let current = server.read_newest(&target).await?.ok_or_else(|| Status::not_found(&target.resource, &target.name))?;
     Ok(Answer::Value { code: 200, value: scale_of(&current.value) })
 }
@@ -32,7 +33,7 @@ pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Sta
 /// # Errors
 /// 400, 404, 409, 422, and errors of the store.
 pub async fn update(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
-    let scale = decode_body::parse(request.content_type.as_deref(), &request.body)?.value;
+    let scale = decode_body::document(request, "autoscaling/v1", "Scale")?;
     write(server, request, Source::Scale(scale)).await
 }
 
@@ -51,19 +52,9 @@ pub async fn patch(server: &ApiServer, request: &ApiRequest) -> Result<Answer, S
 }
 
 async fn write(server: &ApiServer, request: &ApiRequest, source: Source) -> Result<Answer, Status> {
-    let persistence = request.persistence()?;
-    let target = target(request)?;
-    let outcome = server.modify(&request.context, &target, persistence, &mut Scaling { source }).await?;
-    let object: Value = serde_json::from_slice(outcome.json()).unwrap_or_default();
+    let outcome = Write::of(server, request)?.run(&mut Scaling { source }).await?;
+    let object: Value = serde_json::from_slice(&outcome.json).unwrap_or_default();
     Ok(Answer::Value { code: 200, value: scale_of(&object) })
-}
-
-fn target(request: &ApiRequest) -> Result<Target, Status> {
-    Ok(Target {
-        resource: request.resource.clone(),
-        namespace: request.namespace.clone(),
-        name: request.object_name()?.to_owned(),
-    })
 }
 
 enum Source {
@@ -77,11 +68,14 @@ struct Scaling {
 
 #[async_trait]
 impl Modification for Scaling {
-    async fn plan(&mut self, server: &ApiServer, target: &Target, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+        let target = &write.target;
         let current = current.ok_or_else(|| Status::not_found(&target.resource, &target.name))?;
         let mut scale = match &self.source {
             Source::Scale(scale) => scale.clone(),
-            Source::Patch { patch_type, patch } => patch_type.apply(&server.schemas, "", &scale_of(&current.value), patch)?,
+            Source::Patch { patch_type, patch } => {
+                patch_type.apply(&trireme_schema::types::Type::Any, &scale_of(&current.value), patch)?
+            }
         };
         let mut new = current.value.clone();
         check_identity(&mut scale, target, current)?;
@@ -90,7 +84,7 @@ impl Modification for Scaling {
             new["spec"] = json!({});
         }
         new["spec"]["replicas"] = json!(replicas);
-        plan_update(server, target, new, current, Part::Main).await
+        plan_update(write, new, current, Part::Main).await
     }
 }
 

@@ -1,11 +1,11 @@
-//! The subresources that the server knows. A new one needs a row here, an entry in `subresources()` of its kind, which describes
+//! The subresources that the server knows. A new one needs a row here, an entry in the table of types, which describes
 //! it for discovery, and usually a file with its handler.
 
 use futures::FutureExt;
 use http::Method;
-use trireme_api::registry::{Part, Resource};
+use trireme_kinds::registry::{Part, Resource};
 
-use super::{binding, eviction, finalize, handler::Handler, log, pod_streams, proxy, scale};
+use super::{binding, eviction, handler::Handler, log, pod_streams, proxy, scale};
 
 /// The methods by which a client can ask for an upgrade. SPDY clients use POST, WebSocket clients GET.
 static UPGRADES: &[Method] = &[Method::GET, Method::POST];
@@ -22,11 +22,8 @@ static SUBRESOURCES: &[(&str, &str, Handler)] = &[
             (Method::PATCH, |server, request| scale::patch(server, request).boxed()),
         ]),
     ),
-    (
-        "namespaces",
-        "finalize",
-        Handler::Document(&[(Method::PUT, |server, request| finalize::finalize(server, request).boxed())]),
-    ),
+    ("certificatesigningrequests", "approval", Handler::Part(Part::Approval)),
+    ("namespaces", "finalize", Handler::Part(Part::Finalize)),
     ("nodes", "proxy", Handler::Proxy(|server, request, body| proxy::node(server, request, body).boxed())),
     ("services", "proxy", Handler::Proxy(|server, request, body| proxy::service(server, request, body).boxed())),
     ("pods", "proxy", Handler::Proxy(|server, request, body| proxy::pod(server, request, body).boxed())),
@@ -37,6 +34,7 @@ static SUBRESOURCES: &[(&str, &str, Handler)] = &[
     ("pods", "binding", Handler::Document(&[(Method::POST, |server, request| binding::bind(server, request).boxed())])),
     ("pods", "eviction", Handler::Document(&[(Method::POST, |server, request| eviction::evict(server, request).boxed())])),
     ("pods", "ephemeralcontainers", Handler::Part(Part::EphemeralContainers)),
+    ("pods", "resize", Handler::Part(Part::Resize)),
 ];
 
 /// The handler of a subresource, if the kind has it.
@@ -48,7 +46,7 @@ pub fn find(resource: &Resource, name: &str) -> Option<&'static Handler> {
 
 #[cfg(test)]
 mod tests {
-    use trireme_api::kinds;
+    use trireme_kinds::builtin;
 
     use super::*;
     use crate::subresource::handler::verb_of;
@@ -56,7 +54,7 @@ mod tests {
     /// The verbs of discovery must be those that the server carries out.
     #[test]
     fn every_subresource_of_a_kind_has_a_handler() {
-        for resource in kinds::registry().iter() {
+        for resource in builtin::default_registry().iter() {
             for subresource in &resource.subresources {
                 let name = format!("{}/{}", resource.plural, subresource.name);
                 let handler = find(resource, &subresource.name).unwrap_or_else(|| panic!("{name} has no handler"));

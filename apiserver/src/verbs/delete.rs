@@ -3,25 +3,24 @@
 use async_trait::async_trait;
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use trireme_api::{
-    field::FieldError,
+use trireme_api::field::FieldError;
+use trireme_kinds::{
+    metadata::{FOREGROUND, ORPHAN},
     registry::{Deletion, Resource},
     status::Status,
 };
+use trireme_schema::json::Json;
 use trireme_storage::planted_bug;
 
 use crate::{
     ApiServer, admission,
     answer::{Answer, success},
-    context::RequestContext,
     decode_body, metadata,
     request::{ApiRequest, Persistence, invalid_options, persistence},
-    write::{Change, Current, Modification, Plan, Target, TransactionExtras, WriteKind, WriteOutcome},
+    write::{Change, Current, Effect, Modification, Plan, Target, TransactionExtras, Write, WriteKind, WriteOutcome},
 };
 
 const KIND: &str = "DeleteOptions";
-const FOREGROUND: &str = "foregroundDeletion";
-const ORPHAN: &str = "orphan";
 
 /// What happens to the objects that the deleted one owns (`propagationPolicy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +31,7 @@ pub enum Propagation {
 }
 
 /// `meta.k8s.io/v1` DeleteOptions.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteOptions {
     pub grace_period_seconds: Option<i64>,
     pub uid: Option<String>,
@@ -59,7 +58,7 @@ impl DeleteOptions {
                 persistence: from_query,
             });
         }
-        let body = decode_body::parse(request.content_type.as_deref(), &request.body)?.value;
+        let body = decode_body::parse(request, ("v1", KIND))?.value;
         let mut options = Self::from_value(&body)?;
         if from_query == Persistence::DryRun {
             options.persistence = from_query;
@@ -135,16 +134,10 @@ fn propagation(orphan_dependents: Option<bool>, policy: Option<&str>) -> Result<
 /// 400, 404, 409 (a precondition failed), and errors of the store.
 pub async fn delete(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
     let options = DeleteOptions::parse(request)?;
-    let target = Target {
-        resource: request.resource.clone(),
-        namespace: request.namespace.clone(),
-        name: request.object_name()?.to_owned(),
-    };
-    let outcome = delete_object(server, &request.context, &target, options).await?;
-    let json = server.converted(&request.resource, outcome.json().clone());
-    if matches!(outcome, WriteOutcome::Removed(_)) && !returns_object(&request.resource) {
+    let WriteOutcome { effect, json, .. } = delete_object(Write::of(server, request)?, options).await?;
+    if effect == Effect::Removed && !request.resource.policy.delete_returns_object {
         let object: Value = serde_json::from_slice(&json).unwrap_or_default();
-        let mut details = json!({ "name": target.name, "kind": request.resource.plural, "uid": metadata::text(&object, "uid") });
+        let mut details = json!({ "name": request.name, "kind": request.resource.plural, "uid": metadata::text(&object, "uid") });
         if !request.resource.group.is_empty() {
             details["group"] = json!(request.resource.group);
         }
@@ -153,23 +146,12 @@ pub async fn delete(server: &ApiServer, request: &ApiRequest) -> Result<Answer, 
     Ok(Answer::object(200, &request.resource, json))
 }
 
-/// Whether a deletion returns the object and not a Status (`ReturnDeletedObject` in Kubernetes).
-fn returns_object(resource: &Resource) -> bool {
-    ["pods", "podtemplates", "namespaces", "services", "serviceaccounts"].into_iter().any(|plural| resource.is_core(plural))
-}
-
 /// Deletes one object with these options.
 ///
 /// # Errors
 /// As [`delete`].
-pub async fn delete_object(
-    server: &ApiServer,
-    context: &RequestContext,
-    target: &Target,
-    options: DeleteOptions,
-) -> Result<WriteOutcome, Status> {
-    let persistence = options.persistence;
-    server.modify(context, target, persistence, &mut DeleteObject { options }).await
+pub async fn delete_object(write: Write<'_>, options: DeleteOptions) -> Result<WriteOutcome, Status> {
+    Write { persistence: options.persistence, ..write }.run(&mut DeleteObject { options }).await
 }
 
 struct DeleteObject {
@@ -178,17 +160,18 @@ struct DeleteObject {
 
 #[async_trait]
 impl Modification for DeleteObject {
-    async fn plan(&mut self, server: &ApiServer, target: &Target, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+        let target = &write.target;
         let resource = &target.resource;
         let current = current.ok_or_else(|| Status::not_found(resource, &target.name))?;
         check_preconditions(&self.options, target, current)?;
-        admission::before_delete(server, target)?;
-        let change = plan_deletion(resource, &current.value, &self.options, server.clock.now());
+        admission::check_delete(write)?;
+        let change = plan_deletion(resource, &current.value, &self.options, write.server.clock.now());
         let extras = match &change {
-            Change::Remove(object) => admission::release(target, object),
+            Change::Remove(object) => admission::release(write, object).await?,
             Change::Put(_) => TransactionExtras::default(),
         };
-        Ok(Plan { change, extras })
+        Ok(Plan { change, extras, warnings: Vec::new() })
     }
 
     fn kind(&self) -> WriteKind {
@@ -218,19 +201,19 @@ fn check_preconditions(options: &DeleteOptions, target: &Target, current: &Curre
 fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, now: Timestamp) -> Change {
     let finalizers = finalizers_for(resource, object, options.propagation);
     let mut object = object.clone();
-    metadata::set_finalizers(&mut object, finalizers.clone());
+    metadata::set_finalizers(&mut object, finalizers);
     let running_seconds = metadata::deletion_grace_seconds(&object).unwrap_or(0);
     if metadata::is_being_deleted(&object) && running_seconds > 0 && options.grace_period_seconds.is_none() {
         // A second delete without a grace period does not change that of the first one.
         return Change::Put(object);
     }
-    let seconds = match resource.behaviour.deletion(&object, options.grace_period_seconds) {
-        Deletion::Now => 0,
-        Deletion::Graceful { seconds } => seconds.max(0),
-    };
-    let is_blocked =
-        (!finalizers.is_empty() && !planted_bug!("delete/finalizers")) || resource.behaviour.has_spec_finalizers(&object);
-    if seconds == 0 && !is_blocked {
+    if !metadata::is_being_deleted(&object) {
+        resource.behaviour.begin_deletion(&mut object, now);
+    }
+    let deletion = resource.behaviour.deletion(&object, options.grace_period_seconds);
+    let seconds = if let Deletion::Graceful { seconds } = deletion { seconds.max(0) } else { 0 };
+    let has_finalizers = !metadata::finalizers(&object).is_empty() && !planted_bug!("delete/finalizers");
+    if seconds == 0 && !has_finalizers && deletion != Deletion::Blocked {
         return Change::Remove(object);
     }
     if metadata::is_being_deleted(&object) {
@@ -241,7 +224,9 @@ fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, n
         return Change::Put(object);
     }
     metadata::mark_deleted(&mut object, now, seconds);
-    resource.behaviour.begin_deletion(&mut object);
+    if let Some(generation) = object.at_mut("metadata.generation") {
+        *generation = generation.int().saturating_add(1).into();
+    }
     Change::Put(object)
 }
 
@@ -261,8 +246,7 @@ fn finalizers_for(resource: &Resource, object: &Value, propagation: Option<Propa
         Some(Propagation::Foreground) => (false, true),
         Some(Propagation::Background) => (false, false),
         None if has(ORPHAN) || has(FOREGROUND) => (has(ORPHAN), has(FOREGROUND)),
-        // Only ReplicationControllers orphan their pods by default.
-        None => (resource.is_core("replicationcontrollers"), false),
+        None => (resource.policy.delete_orphans, false),
     };
     let mut finalizers: Vec<String> =
         present.iter().filter(|name| **name != ORPHAN && **name != FOREGROUND).map(|name| (*name).to_owned()).collect();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures::{FutureExt, future};
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
 use super::{
     delete::{DeleteOptions, delete_object},
@@ -15,7 +15,7 @@ use crate::{
     answer::{Answer, ListAnswer},
     cache::Filter,
     request::ApiRequest,
-    write::Target,
+    write::{Target, Write},
 };
 
 const CONCURRENT_DELETIONS: usize = 16;
@@ -35,13 +35,16 @@ pub async fn delete_collection(server: &ApiServer, request: &ApiRequest) -> Resu
         .iter()
         .map(|object| Target {
             resource: Arc::clone(&request.resource),
-            namespace: object.namespace.clone(),
-            name: object.name.clone(),
+            namespace: object.namespace().map(str::to_owned),
+            name: object.name().to_owned(),
         })
         .collect();
+    let write = Write::of(server, request)?;
     for chunk in targets.chunks(CONCURRENT_DELETIONS) {
-        let deletions: Vec<_> =
-            chunk.iter().map(|target| delete_object(server, &request.context, target, options.clone()).boxed()).collect();
+        let deletions: Vec<_> = chunk
+            .iter()
+            .map(|target| delete_object(Write { target: target.clone(), ..write }, options.clone()).boxed())
+            .collect();
         for outcome in future::join_all(deletions).await {
             match outcome {
                 Ok(_) => {}

@@ -1,11 +1,12 @@
 //! `GET`: returns one object.
 
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 
 use super::list_options::parse_revision;
 use crate::{
     ApiServer,
     answer::Answer,
+    form::Format,
     keys,
     request::ApiRequest,
     store_error::{status_of, too_large_resource_version},
@@ -17,7 +18,6 @@ use crate::{
 /// 404 when the object does not exist, 400 for an invalid resourceVersion, and errors of the store.
 pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
     let name = request.object_name()?;
-    let cache = server.cache(&request.resource)?;
     match parse_revision(request.query.get("resourceVersion"))? {
         None => {
             server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
@@ -28,8 +28,8 @@ pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Sta
             .await
             .map_err(|behind| too_large_resource_version(behind.requested, behind.current))?,
     }
-    match cache.object(&keys::object_path(request.namespace.as_deref(), name)) {
-        Some(object) => Ok(Answer::object(200, &request.resource, server.converted_json(&request.resource, &object))),
+    match server.cache(&request.resource)?.object(&keys::object_path(request.namespace.as_deref(), name)) {
+        Some(object) => Ok(Answer::object(200, &request.resource, object.form(&request.resource, Format::Json)?)),
         None => Err(Status::not_found(&request.resource, name)),
     }
 }

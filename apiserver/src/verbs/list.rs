@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use trireme_api::status::Status;
+use trireme_kinds::status::Status;
 use trireme_storage::{model::Revision, store::StoreError};
 
 use super::list_options::{ContinueToken, ListOptions, RevisionMatch};
@@ -40,14 +40,13 @@ pub async fn collect(
     options: &ListOptions,
     filter: &Filter,
 ) -> Result<ListAnswer, Status> {
-    let cache = server.cache(&request.resource)?;
     if let Some(token) = &options.continue_token {
         if options.revision.is_some_and(|revision| revision.0 > 0) {
             return Err(Status::bad_request("specifying resource version is not allowed when using continue"));
         }
         let Some(revision) = token.revision else {
             server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
-            let snapshot = cache.snapshot(server.caches.applied());
+            let snapshot = server.cache(&request.resource)?.snapshot(server.caches.applied());
             return Ok(page_of(server, request, options, filter, &snapshot, Some(&token.after)).await);
         };
         return page_at(server, request, options, filter, revision, Some(&token.after)).await;
@@ -67,7 +66,7 @@ pub async fn collect(
             .await
             .map_err(|behind| too_large_resource_version(behind.requested, behind.current))?,
     }
-    let applied = server.caches.applied();
+    let (applied, cache) = (server.caches.applied(), server.cache(&request.resource)?);
     // A list in pages pins its snapshot, which then must be complete.
     let snapshot = if options.limit.is_some() { cache.snapshot(applied) } else { cache.snapshot_for(filter, applied) };
     Ok(page_of(server, request, options, filter, &snapshot, None).await)
@@ -116,11 +115,10 @@ async fn page_of(
     }
     let last = objects.last().filter(|_| is_cut && filter.selects_everything());
     let remaining = last.map(|last| snapshot.iter(filter.namespace.as_deref(), Some(&last.path)).count() as u64);
-    answer(server, request, objects, revision, is_cut, remaining)
+    answer(request, objects, revision, is_cut, remaining)
 }
 
 fn answer(
-    server: &ApiServer,
     request: &ApiRequest,
     objects: Vec<Arc<CachedObject>>,
     revision: Revision,
@@ -128,9 +126,8 @@ fn answer(
     remaining: Option<u64>,
 ) -> ListAnswer {
     let continue_token = match objects.last() {
-        Some(last) if is_cut => Some(ContinueToken { revision: Some(revision), after: last.path.clone() }.encode()),
+        Some(last) if is_cut => Some(ContinueToken { revision: Some(revision), after: last.path.to_string() }.encode()),
         _ => None,
     };
-    let objects = objects.into_iter().map(|object| server.converted_object(&request.resource, object)).collect();
     ListAnswer { resource: request.resource.clone(), objects, revision, continue_token, remaining }
 }

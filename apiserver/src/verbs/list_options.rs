@@ -1,7 +1,8 @@
 //! The parameters of lists and watches (`meta.k8s.io/v1` ListOptions).
 
 use serde_json::{Value, json};
-use trireme_api::{field::FieldError, status::Status};
+use trireme_api::field::FieldError;
+use trireme_kinds::status::Status;
 use trireme_storage::model::Revision;
 
 use crate::{request::invalid_options, router::Query};

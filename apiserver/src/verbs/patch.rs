@@ -2,23 +2,25 @@
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
-use trireme_api::{
-    decode,
-    field::FieldError,
-    patch::{self, PatchError},
+use trireme_api::field::FieldError;
+use trireme_kinds::{
     registry::Part,
-    schema::Schemas,
     status::{Cause, Details, Status},
 };
+use trireme_schema::{
+    parse,
+    patch::{self, PatchError},
+    types::Type,
+};
 
-use super::update::plan_update;
 use crate::{
     ApiServer,
     answer::Answer,
     decode_body, metadata,
     negotiate::MediaType,
+    phases::plan_update,
     request::{ApiRequest, FieldValidation},
-    write::{Current, Modification, Plan, Target},
+    write::{Current, Modification, Plan, Write},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,11 +55,11 @@ impl PatchType {
     ///
     /// # Errors
     /// 400 for a malformed patch, 422 for one that cannot be applied to the value.
-    pub fn apply(self, schemas: &Schemas, schema_name: &str, current: &Value, patch: &Value) -> Result<Value, Status> {
+    pub fn apply(self, object_type: &Type, current: &Value, patch: &Value) -> Result<Value, Status> {
         match self {
             Self::Json => patch::json_patch(current, patch),
             Self::Merge => patch::merge_patch(current, patch),
-            Self::StrategicMerge => patch::strategic_merge_patch(schemas, schema_name, current, patch),
+            Self::StrategicMerge => patch::strategic_merge_patch(object_type, current, patch),
         }
         .map_err(|error| patch_error(&error))
     }
@@ -67,8 +69,8 @@ impl PatchType {
 ///
 /// # Errors
 /// 400 when it is not JSON.
-pub fn parse_body(request: &ApiRequest) -> Result<decode::Parsed, Status> {
-    decode::parse_json(&request.body).map_err(|error| decode_body::decode_error(&error))
+pub fn parse_body(request: &ApiRequest) -> Result<parse::Parsed, Status> {
+    parse::parse_json(&request.body).map_err(|error| decode_body::decode_error(&error))
 }
 
 fn patch_error(error: &PatchError) -> Status {
@@ -99,21 +101,12 @@ fn invalid_patch(patched: &Value, why: String) -> Status {
 /// # Errors
 /// 400, 403, 404, 409, 415, 422, and errors of the store.
 pub async fn patch(server: &ApiServer, request: &mut ApiRequest, part: Part) -> Result<Answer, Status> {
-    let persistence = request.persistence()?;
     let patch_type = PatchType::parse(request.content_type.as_deref())?;
     let validation = request.field_validation()?;
     let parsed = parse_body(request)?;
-    let target = Target {
-        resource: request.resource.clone(),
-        namespace: request.namespace.clone(),
-        name: request.object_name()?.to_owned(),
-    };
-    let mut modification =
-        ApplyPatch { patch_type, patch: parsed.value, duplicates: parsed.duplicates, validation, part, warnings: Vec::new() };
-    let outcome = server.modify(&request.context, &target, persistence, &mut modification).await?;
-    request.warnings.extend(modification.warnings);
-    let json = server.converted(&request.resource, outcome.json().clone());
-    Ok(Answer::object(200, &request.resource, json))
+    let mut modification = ApplyPatch { patch_type, patch: parsed.value, duplicates: parsed.duplicates, validation, part };
+    let outcome = Write::of(server, request)?.run(&mut modification).await?;
+    Ok(outcome.into_answer(request))
 }
 
 struct ApplyPatch {
@@ -122,17 +115,17 @@ struct ApplyPatch {
     duplicates: Vec<String>,
     validation: FieldValidation,
     part: Part,
-    warnings: Vec<String>,
 }
 
 #[async_trait]
 impl Modification for ApplyPatch {
-    async fn plan(&mut self, server: &ApiServer, target: &Target, current: Option<&Current>) -> Result<Plan, Status> {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+        let target = &write.target;
         let resource = &target.resource;
         let current = current.ok_or_else(|| Status::not_found(resource, &target.name))?;
-        let mut patched = self.patch_type.apply(&server.schemas, &resource.schema_name, &current.value, &self.patch)?;
+        let apply = || self.patch_type.apply(&resource.object_type, &current.value, &self.patch);
+        let mut patched = apply()?;
         decode_body::check_size(&patched)?;
-        server.schemas.replace_null_strings(&resource.schema_name, &mut patched);
         if !patched.is_object() {
             return Err(Status::bad_request(format!(
                 "{}: the patched object is not an object",
@@ -141,7 +134,7 @@ impl Modification for ApplyPatch {
         }
         if patched["kind"] != current.value["kind"] || patched["apiVersion"] != current.value["apiVersion"] {
             patched["kind"] = json!(resource.kind);
-            patched["apiVersion"] = json!(resource.api_version());
+            patched["apiVersion"] = json!(resource.api_version);
         }
         if metadata::name(&patched) != target.name {
             let why = format!(
@@ -151,17 +144,14 @@ impl Modification for ApplyPatch {
             );
             return Err(Status::bad_request(why));
         }
-        let errors = decode_body::field_errors(server, resource, &patched, &self.duplicates, self.validation);
-        self.warnings.clear();
-        decode_body::warn_or_refuse(errors, self.validation, &mut self.warnings).map_err(|why| invalid_patch(&patched, why))?;
-        // The error for a field with a value of the wrong type contains the result.
-        let result = patched.clone();
-        plan_update(server, target, patched, current, self.part).await.map_err(|status| {
-            let why = status.message.strip_prefix(&format!("{}: ", decode_body::cannot_be_handled(resource)));
-            match why.filter(|_| status.code == 400) {
-                Some(why) => invalid_patch(&result, why.to_owned()),
-                None => status,
-            }
-        })
+        // The error contains the result of the patch, which decoding has changed.
+        let refuse = |why| apply().map_or_else(|status| status, |patched| invalid_patch(&patched, why));
+        let unknown = resource.behaviour.decode(&mut patched).map_err(|error| refuse(error.0))?;
+        let mut warnings = Vec::new();
+        decode_body::warn_or_refuse(decode_body::field_errors(&unknown, &self.duplicates), self.validation, &mut warnings)
+            .map_err(refuse)?;
+        let mut plan = plan_update(write, patched, current, self.part).await?;
+        plan.warnings.extend(warnings);
+        Ok(plan)
     }
 }

@@ -6,7 +6,8 @@ pub mod queues;
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde_json::Value;
-use trireme_api::{registry::Resource, status::Status};
+use trireme_kinds::{registry::Resource, status::Status};
+use trireme_schema::json::Json;
 use trireme_storage::{
     model::{Compare, KeyRange, KeyValue, Operation, OperationResult, RangeRequest, Revision, Transaction},
     planted_bug,
@@ -14,8 +15,18 @@ use trireme_storage::{
 
 pub use self::plan::{Change, Current, Plan, Target, TransactionExtras, WriteKind};
 use crate::{
-    ApiServer, cache::with_revision, context::RequestContext, node_restriction, request::Persistence, store_error::status_of,
+    ApiServer,
+    answer::Answer,
+    context::RequestContext,
+    form::{self, Format},
+    node_restriction,
+    request::{ApiRequest, Persistence},
+    store_error::status_of,
+    stored_json::with_revision,
 };
+
+/// The field manager of the server's own writes.
+const OWN_MANAGER: &str = "kube-apiserver";
 
 /// After this many conflicts, a write queues with the other writers of its object on this server.
 const CONFLICTS_BEFORE_QUEUE: usize = 2;
@@ -31,129 +42,119 @@ pub trait Modification: Send {
     ///
     /// # Errors
     /// The error for the client. If `current` may have been out of date, the server plans again with the newest object first.
-    async fn plan(&mut self, server: &ApiServer, target: &Target, current: Option<&Current>) -> Result<Plan, Status>;
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status>;
 
     fn kind(&self) -> WriteKind {
         WriteKind::Write
     }
 }
 
-/// The result of a write, with the JSON of the object.
-#[derive(Clone, Debug, PartialEq)]
-pub enum WriteOutcome {
-    Created(Bytes),
-    Updated(Bytes),
-    Removed(Bytes),
+/// Who writes which object.
+#[derive(Clone)]
+pub struct Write<'a> {
+    pub server: &'a ApiServer,
+    pub context: &'a RequestContext,
+    /// The name under which the writer owns fields.
+    pub manager: &'a str,
+    pub target: Target,
+    pub persistence: Persistence,
+}
+
+pub struct WriteOutcome {
+    pub effect: Effect,
+    /// The object in the version of the target.
+    pub json: Bytes,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    Created,
+    Updated,
+    Removed,
 }
 
 impl WriteOutcome {
-    pub fn json(&self) -> &Bytes {
-        match self {
-            Self::Created(json) | Self::Updated(json) | Self::Removed(json) => json,
-        }
+    pub fn into_answer(self, request: &mut ApiRequest) -> Answer {
+        request.warnings.extend(self.warnings);
+        Answer::object(if self.effect == Effect::Created { 201 } else { 200 }, &request.resource, self.json)
     }
 }
 
-impl ApiServer {
+impl<'a> Write<'a> {
+    /// The write of a request to the object in its path.
+    ///
+    /// # Errors
+    /// 422 for invalid options.
+    pub fn of(server: &'a ApiServer, request: &'a ApiRequest) -> Result<Self, Status> {
+        let name = request.name.clone().unwrap_or_default();
+        let target = Target { resource: request.resource.clone(), namespace: request.namespace.clone(), name };
+        let manager = request.query.non_empty("fieldManager").or(request.user_agent.split('/').next()).unwrap_or_default();
+        Ok(Self { server, context: &request.context, manager, target, persistence: request.persistence()? })
+    }
+
+    /// A write of the server itself.
+    pub fn own(server: &'a ApiServer, context: &'a RequestContext, target: Target) -> Self {
+        Self { server, context, manager: OWN_MANAGER, target, persistence: Persistence::Stored }
+    }
+
     /// Reads the object, plans the change and writes it. Starts again when the object has changed in between, for as long as the
     /// caller waits.
-    pub(crate) async fn modify(
-        &self,
-        context: &RequestContext,
-        target: &Target,
-        persistence: Persistence,
-        modification: &mut dyn Modification,
-    ) -> Result<WriteOutcome, Status> {
-        let key = target.key();
+    pub async fn run(&self, modification: &mut dyn Modification) -> Result<WriteOutcome, Status> {
+        let (Self { server, target, .. }, key) = (self, self.target.key());
         // This member's own state may be behind. A write finds that out, because the store compares the revision. An error or a
         // dry run does not, so both need the newest object.
-        let mut is_fresh = persistence == Persistence::DryRun;
-        let mut current = if is_fresh { self.read_newest(target).await? } else { self.read_local(target).await? };
+        let mut is_fresh = self.persistence == Persistence::DryRun;
+        let mut current = if is_fresh { server.read_newest(target).await? } else { server.read_local(target).await? };
         let (mut conflicts, mut turn) = (0, None);
         loop {
-            let plan = match self.plan_if_allowed(context, target, current.as_ref(), modification).await {
-                Ok(plan) => plan,
-                Err(_) if !is_fresh => {
-                    current = self.read_newest(target).await?;
-                    is_fresh = true;
-                    continue;
-                }
-                Err(status) => return Err(status),
-            };
-            let (operation, stored) = match &plan.change {
-                Change::Put(value) => {
-                    let bytes = to_stored(&target.resource, value)?;
-                    // An object that is too large already may still be made smaller.
-                    let before = current.as_ref().map_or(0, |current| current.stored.len());
-                    if bytes.len() > OBJECT_LIMIT_BYTES.max(before) {
-                        let why = format!("Request entity too large: limit of an object is {OBJECT_LIMIT_BYTES}");
-                        return Err(Status::too_large(why));
-                    }
-                    (Operation::put(key.clone(), bytes.clone()), bytes)
-                }
-                Change::Remove(value) => (Operation::delete(key.clone()), to_stored(&target.resource, value)?),
-            };
-            let is_unchanged = current.as_ref().is_some_and(|current| current.stored == stored)
-                && plan.extras.operations.is_empty()
-                && !matches!(plan.change, Change::Remove(_));
-            if is_unchanged && !is_fresh {
-                current = self.read_newest(target).await?;
+            let planned = self.plan(current.as_ref(), modification).await;
+            if !is_fresh && !matches!(planned, Ok(EncodedPlan { is_unchanged: false, .. })) {
+                current = server.read_newest(target).await?;
                 is_fresh = true;
                 continue;
             }
+            let mut planned = planned?;
             let seen = current.as_ref().map_or(Revision::default(), |current| current.revision);
-            if is_unchanged || persistence == Persistence::DryRun {
-                return Ok(outcome(&plan.change, current.is_some(), &stored, seen));
+            if planned.is_unchanged || self.persistence == Persistence::DryRun {
+                return planned.into_outcome(&target.resource, seen);
             }
-            let mut compares = vec![Compare::mod_revision(key.clone(), seen)];
-            if planted_bug!("update/unchecked") && current.is_some() {
-                compares.clear();
-            }
-            compares.extend(plan.extras.compares);
-            let mut success = vec![operation];
-            success.extend(plan.extras.operations);
-            let transaction = Transaction { compares, success, failure: vec![Operation::get(key.clone())], fence: context.fence };
-            let result = self.store.transact(transaction).await.map_err(|error| status_of(&error))?;
+            let transaction = planned.transaction(&key, seen, self.context);
+            let result = server.store.transact(transaction).await.map_err(|error| status_of(&error))?;
             if result.succeeded {
-                return Ok(outcome(&plan.change, current.is_some(), &stored, result.revision));
+                return planned.into_outcome(&target.resource, result.revision);
             }
             current = match result.responses.into_iter().next() {
-                Some(OperationResult::Range(range)) => {
-                    range.key_values.into_iter().next().map(|key_value| to_current(&target.resource, key_value)).transpose()?
-                }
-                _ => self.read_newest(target).await?,
+                Some(OperationResult::Range(range)) => to_current(&target.resource, range.key_values)?,
+                _ => server.read_newest(target).await?,
             };
             is_fresh = true;
             // The next plan may read the caches, so they must have the change that made the comparison fail.
-            let _ = self.caches.wait_for(result.revision).await;
+            let _ = server.caches.wait_for(result.revision).await;
             conflicts += 1;
             if conflicts >= CONFLICTS_BEFORE_QUEUE && turn.is_none() {
-                turn = Some(self.write_queues.wait(&key).await);
-                current = self.read_local(target).await?;
+                turn = Some(server.write_queues.wait(&key).await);
+                current = server.read_local(target).await?;
                 is_fresh = false;
             }
         }
     }
 
     /// Plans the write, and checks that the caller may do it.
-    async fn plan_if_allowed(
-        &self,
-        context: &RequestContext,
-        target: &Target,
-        current: Option<&Current>,
-        modification: &mut dyn Modification,
-    ) -> Result<Plan, Status> {
-        node_restriction::check_object(context, target, current, modification.kind())?;
-        let plan = modification.plan(self, target, current).await?;
-        node_restriction::check_plan(context, target, current, &plan)?;
-        Ok(plan)
+    async fn plan(&self, current: Option<&Current>, modification: &mut dyn Modification) -> Result<EncodedPlan, Status> {
+        node_restriction::check_object(self.context, &self.target, current, modification.kind())?;
+        let plan = modification.plan(self, current).await?;
+        node_restriction::check_plan(self.context, &self.target, current, &plan)?;
+        EncodedPlan::new(&self.target.resource, plan, current)
     }
+}
 
+impl ApiServer {
     /// Reads an object from this member's own state, which may be behind.
     async fn read_local(&self, target: &Target) -> Result<Option<Current>, Status> {
         let request = RangeRequest::new(KeyRange::One(target.key().into()));
         let result = self.store.range(request).await.map_err(|error| status_of(&error))?;
-        result.key_values.into_iter().next().map(|key_value| to_current(&target.resource, key_value)).transpose()
+        to_current(&target.resource, result.key_values)
     }
 
     /// Reads the newest version of an object, whichever master wrote it.
@@ -164,42 +165,73 @@ impl ApiServer {
     }
 }
 
-fn outcome(change: &Change, existed: bool, stored: &[u8], revision: Revision) -> WriteOutcome {
-    let json = if revision == Revision::default() {
-        // Only the dry run of a creation has no revision.
-        Bytes::copy_from_slice(stored)
-    } else {
-        with_revision(stored, revision)
-    };
-    match change {
-        Change::Remove(_) => WriteOutcome::Removed(json),
-        Change::Put(_) if !existed => WriteOutcome::Created(json),
-        Change::Put(_) => WriteOutcome::Updated(json),
+/// A plan whose object is encoded for the store.
+struct EncodedPlan {
+    effect: Effect,
+    stored: Bytes,
+    /// Whether nothing needs to be written.
+    is_unchanged: bool,
+    extras: TransactionExtras,
+    warnings: Vec<String>,
+}
+
+impl EncodedPlan {
+    fn new(resource: &Resource, Plan { change, extras, warnings }: Plan, current: Option<&Current>) -> Result<Self, Status> {
+        let (effect, object) = match change {
+            Change::Remove(object) => (Effect::Removed, object),
+            Change::Put(object) => (if current.is_some() { Effect::Updated } else { Effect::Created }, object),
+        };
+        let (stored, before) = (to_stored(resource, object)?, current.map_or(&[][..], |current| &current.stored));
+        // An object that is too large already may still be made smaller.
+        if effect != Effect::Removed && stored.len() > OBJECT_LIMIT_BYTES.max(before.len()) {
+            return Err(Status::too_large(format!("Request entity too large: limit of an object is {OBJECT_LIMIT_BYTES}")));
+        }
+        let is_unchanged = effect == Effect::Updated && stored == before && extras.operations.is_empty();
+        Ok(Self { effect, stored, is_unchanged, extras, warnings })
     }
+
+    /// Writes the object if it still has the revision `seen`, and reads it otherwise.
+    fn transaction(&mut self, key: &str, seen: Revision, context: &RequestContext) -> Transaction {
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let mut compares = vec![Compare::mod_revision(key.clone(), seen)];
+        if planted_bug!("update/unchecked") && self.effect != Effect::Created {
+            compares.clear();
+        }
+        let mut success = match self.effect {
+            Effect::Created | Effect::Updated => vec![Operation::put(key.clone(), self.stored.clone())],
+            Effect::Removed => vec![Operation::delete(key.clone())],
+        };
+        compares.append(&mut self.extras.compares);
+        success.append(&mut self.extras.operations);
+        Transaction { compares, success, failure: vec![Operation::get(key)], fence: context.fence }
+    }
+
+    fn into_outcome(self, resource: &Resource, revision: Revision) -> Result<WriteOutcome, Status> {
+        // Only the dry run of a creation has no revision.
+        let json = if revision == Revision::default() { self.stored } else { with_revision(&self.stored, revision) };
+        let json = if other_stored_version(resource).is_some() { form::encode(resource, &json, Format::Json)? } else { json };
+        Ok(WriteOutcome { effect: self.effect, json, warnings: self.warnings })
+    }
+}
+
+/// The version in the store, unless it is the resource's own.
+fn other_stored_version(resource: &Resource) -> Option<&str> {
+    resource.storage.as_ref().map(|storage| &*storage.api_version).filter(|stored| *stored != resource.api_version)
 }
 
 /// Encodes an object for the store.
-fn to_stored(resource: &Resource, value: &Value) -> Result<Bytes, Status> {
-    let mut value = match resource.behaviour.stored_as() {
-        Some(stored) => (stored.to_stored)(value.clone()),
-        None => value.clone(),
-    };
-    if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.remove("resourceVersion");
+pub fn to_stored(resource: &Resource, mut object: Value) -> Result<Bytes, Status> {
+    if let Some(api_version) = other_stored_version(resource) {
+        object = form::convert(resource, object, api_version)?;
     }
-    serde_json::to_vec(&value)
-        .map(Bytes::from)
-        .map_err(|error| Status::internal(format!("the object cannot be encoded: {error}")))
+    object.remove_at("metadata.resourceVersion");
+    Ok(form::to_json(&object).into())
 }
 
-fn to_current(resource: &Resource, key_value: KeyValue) -> Result<Current, Status> {
-    let mut value: Value = serde_json::from_slice(&key_value.value)
-        .map_err(|error| Status::internal(format!("the stored object cannot be decoded: {error}")))?;
-    if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
-        metadata.insert("resourceVersion".to_owned(), key_value.mod_revision.to_string().into());
-    }
-    if let Some(stored) = resource.behaviour.stored_as() {
-        value = (stored.from_stored)(value);
-    }
-    Ok(Current { value, revision: key_value.mod_revision, stored: key_value.value })
+fn to_current(resource: &Resource, found: Vec<KeyValue>) -> Result<Option<Current>, Status> {
+    let Some(KeyValue { value: stored, mod_revision: revision, .. }) = found.into_iter().next() else { return Ok(None) };
+    // Also within one version: an object from before a change of its type or its defaults would look changed in every update.
+    let mut value = form::convert(resource, form::parse(&stored)?, &resource.api_version)?;
+    value.set("metadata.resourceVersion", revision.to_string());
+    Ok(Some(Current { value, revision, stored }))
 }

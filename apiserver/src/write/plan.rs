@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::Value;
-use trireme_api::registry::Resource;
+use trireme_kinds::{registry::Resource, status::Status};
 use trireme_storage::model::{Compare, Operation, Revision};
 
 use crate::keys;
@@ -21,12 +21,16 @@ impl Target {
     pub fn key(&self) -> String {
         keys::object_key(&self.resource, self.namespace.as_deref(), &self.name)
     }
+
+    pub fn not_found(&self) -> Status {
+        Status::not_found(&self.resource, &self.name)
+    }
 }
 
 /// An object as it is stored now.
 #[derive(Clone, Debug)]
 pub struct Current {
-    /// The object with its resourceVersion.
+    /// The decoded object with its resourceVersion, in the version of the target.
     pub value: Value,
     pub revision: Revision,
     /// The object's bytes in the store.
@@ -60,11 +64,13 @@ impl TransactionExtras {
 pub struct Plan {
     pub change: Change,
     pub extras: TransactionExtras,
+    /// For the client.
+    pub warnings: Vec<String>,
 }
 
 impl Plan {
     pub fn put(value: Value) -> Self {
-        Self { change: Change::Put(value), extras: TransactionExtras::default() }
+        Self { change: Change::Put(value), extras: TransactionExtras::default(), warnings: Vec::new() }
     }
 }
 

@@ -13,7 +13,12 @@ pub mod quota;
 pub mod storage;
 pub mod workloads;
 
-use crate::{features::FeatureGates, kind, registry::Versions, runtime_config::RuntimeConfig};
+use crate::{
+    features::FeatureGates,
+    kind,
+    registry::{Registry, Versions},
+    runtime_config::RuntimeConfig,
+};
 
 /// The built-in kinds that are served with these settings.
 pub fn served(config: &RuntimeConfig, gates: &FeatureGates) -> Vec<Versions> {
@@ -31,4 +36,9 @@ pub fn served(config: &RuntimeConfig, gates: &FeatureGates) -> Vec<Versions> {
         workloads::kinds(),
     ];
     kind::build(all.into_iter().flatten().collect(), config, gates)
+}
+
+/// The resources that are served by default.
+pub fn default_registry() -> Registry {
+    Registry::new(&served(&RuntimeConfig::default(), &FeatureGates::default()))
 }

@@ -47,7 +47,8 @@ impl Decoder {
             Type::Scalar(scalar) => scalar_value(scalar, field),
             Type::Any => match Reader::bytes_of(field.bytes()?, 1)? {
                 [] => Ok(Value::Null),
-                json => parse::parse_part(json, self.depth, &mut self.nested).map_err(|error| ProtobufError::Invalid(error.to_string())),
+                json => parse::parse_part(json, self.depth, &mut self.nested)
+                    .map_err(|error| ProtobufError::Invalid(error.to_string())),
             },
             Type::Struct(definition) => {
                 self.count_nested()?;
@@ -78,7 +79,9 @@ impl Decoder {
             let (wire, field) = (&definition.message[position], &definition.message[position].field);
             match &field.value_type {
                 Type::Struct(embedded) if field.name.is_empty() => self.fields(embedded, content.bytes()?, object)?,
-                Type::List(_) if wire.is_wrapped => drop(object.insert(field.name.to_string(), self.value(&field.value_type, content)?)),
+                Type::List(_) if wire.is_wrapped => {
+                    drop(object.insert(field.name.to_string(), self.value(&field.value_type, content)?))
+                }
                 value_type => self.add(value_type, content, object.entry(field.name.as_ref()).or_insert(Value::Null))?,
             }
         }

@@ -8,11 +8,11 @@ mod wire;
 
 use serde_json::Value;
 
+use self::wire::{Reader, put_bytes, put_message};
 pub use self::{
     encode::message,
     wire::{ProtobufError, put_header},
 };
-use self::wire::{Reader, put_bytes, put_message};
 use crate::{json::Json, normalize::normalize, types};
 
 pub const MEDIA_TYPE: &str = "application/vnd.kubernetes.protobuf";
@@ -61,14 +61,14 @@ pub fn body_head(api_version: &str, kind: &str, message_bytes: usize) -> Vec<u8>
     head
 }
 
-/// An event of a watch: four bytes of length, and a `WatchEvent` with the body of the object.
-pub fn watch_frame(event_type: &str, body: &[u8]) -> Vec<u8> {
-    let mut frame = vec![0; 4];
-    put_bytes(&mut frame, 1, event_type.as_bytes());
-    put_message(&mut frame, 2, |out| put_bytes(out, 1, body));
-    let length = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
-    frame[..4].copy_from_slice(&length.to_be_bytes());
-    frame
+/// What an event of a watch has before the body of its object: four bytes of length, and the start of a `WatchEvent`.
+pub fn watch_frame_head(event_type: &str, body_bytes: usize) -> Vec<u8> {
+    let (mut event, mut raw) = (Vec::new(), Vec::new());
+    put_header(&mut raw, 1, body_bytes);
+    put_bytes(&mut event, 1, event_type.as_bytes());
+    put_header(&mut event, 2, raw.len() + body_bytes);
+    let length = u32::try_from(event.len() + raw.len() + body_bytes).unwrap_or(u32::MAX);
+    [&length.to_be_bytes()[..], &event, &raw].concat()
 }
 
 /// The type and the body in a `WatchEvent`, for clients.

@@ -3,10 +3,7 @@
 mod model;
 mod table;
 
-use std::{
-    ops::Deref,
-    sync::LazyLock,
-};
+use std::{ops::Deref, sync::LazyLock};
 
 use serde_json::Value;
 

@@ -66,7 +66,14 @@ impl Table {
         fields.sort_by(|left, right| left.name.cmp(&right.name));
         message.sort_by_key(|field| field.number);
         let Declaration { name, words, .. } = declaration;
-        Struct { name: name.clone(), fields, message, is_atomic: words.has("struct=atomic"), preserves_unknown: false, words: *words }
+        Struct {
+            name: name.clone(),
+            fields,
+            message,
+            is_atomic: words.has("struct=atomic"),
+            preserves_unknown: false,
+            words: *words,
+        }
     }
 
     fn field(&self, package: &str, name: &'static str, words: Words) -> Field {
@@ -114,7 +121,8 @@ impl Table {
             "IntOrString" => Scalar::IntOrString,
             "RawExtension" | "FieldsV1" | "JSON" | "any" => return Type::Any,
             name => {
-                let index = self.by_name.get(&qualified(name)).unwrap_or_else(|| panic!("{package} uses the unknown type {name}"));
+                let index =
+                    self.by_name.get(&qualified(name)).unwrap_or_else(|| panic!("{package} uses the unknown type {name}"));
                 return Type::Struct(StructRef::BuiltIn(*index));
             }
         })

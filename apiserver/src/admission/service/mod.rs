@@ -13,16 +13,12 @@ use std::{
 
 use k8s_openapi::api::core::v1::{ServicePort, ServiceSpec};
 use serde_json::{Value, json};
-use trireme_api::{
-    field::FieldError,
-    ip_family::IpFamily,
-    kinds::service::{
+use trireme_api::{field::FieldError, ip_family::IpFamily};
+use trireme_kinds::{builtin::service::{
         service_type::{is_headless, is_health_checked, list, needs_cluster_ip, needs_node_ports, text},
         set_ip_families,
-    },
-    status::Status,
-    types,
-};
+    }, status::Status};
+use trireme_schema::{types};
 use trireme_storage::model::{Compare, Operation, Revision};
 
 use self::ranges::{NODE_PORTS, address_key, free_address, free_port, is_taken, port_key};

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::IpAddr};
 
 use rand::RngExt;
-use trireme_api::status::Status;
+use trireme_kinds::{status::Status};
 use trireme_storage::model::{KeyRange, RangeContent, RangeRequest};
 
 use crate::{ApiServer, keys, service_cidr::ServiceCidr, store_error::status_of};

@@ -1,11 +1,9 @@
 //! Dry runs on a member that is behind the others.
 
-mod support;
-
 use std::{sync::Arc, time::Duration};
 
+use crate::support::{TestServer, store::MemberStore};
 use serde_json::json;
-use support::{TestServer, store::MemberStore};
 use trireme_storage::{local::LocalStore, store::Store};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";

@@ -1,14 +1,12 @@
 //! `pods/proxy`, `services/proxy` and `nodes/proxy`.
 
-mod support;
-
-use http::{Method, Request};
-use http_body_util::BodyExt;
-use serde_json::{Value, json};
-use support::{
+use crate::support::{
     Authority, TestServer,
     http::{Answer, answer, echo, serve, start_agent},
 };
+use http::{Method, Request};
+use http_body_util::BodyExt;
+use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 
 const PODS: &str = "/api/v1/namespaces/default/pods";

@@ -1,11 +1,9 @@
 //! The initial objects of a cluster.
 
-mod support;
-
 use std::net::SocketAddr;
 
+use crate::support::TestServer;
 use serde_json::Value;
-use support::TestServer;
 use trireme_apiserver::RequestContext;
 
 /// `address:port` of all endpoints in the Endpoints and in the slices, and the names of the slices.

@@ -1,15 +1,13 @@
 //! Clients whose requests need as much work as possible. The server must still answer all others.
 
-mod support;
-
 use std::{fmt::Write, sync::Arc, time::Duration};
 
+use crate::support::{Reply, TestServer};
 use bytes::Bytes;
 use http::{Method, Request};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use serde_json::{Value, json};
-use support::{Reply, TestServer};
 use tower::ServiceExt;
 use trireme_apiserver::RequestContext;
 

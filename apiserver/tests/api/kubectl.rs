@@ -1,12 +1,10 @@
 //! The output of an unmodified kubectl, which talks to the server over TLS.
 
-mod support;
-
 use std::{path::PathBuf, process::Output};
 
+use crate::support::{Authority, TestServer};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rcgen::ExtendedKeyUsagePurpose;
-use support::{Authority, TestServer};
 use tokio::process::Command;
 
 /// A kubectl with its own home folder.

@@ -1,12 +1,11 @@
 //! Lists and watches through the whole server, in process.
 
-mod support;
-
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use crate::support::{TestServer, store::MemberStore};
 use futures::TryStreamExt;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
@@ -15,7 +14,6 @@ use kube::{
     runtime::{WatchStreamExt, watcher},
 };
 use serde_json::{Value, json};
-use support::{TestServer, store::MemberStore};
 use trireme_storage::{
     local::LocalStore,
     model::{Operation, Revision, Transaction},

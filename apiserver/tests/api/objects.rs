@@ -1,12 +1,10 @@
 //! Creates, changes and deletes objects through the whole server, in process.
 
-mod support;
-
 use std::{sync::Arc, time::Duration};
 
+use crate::support::{TestServer, store::MemberStore};
 use http::Method;
 use serde_json::{Value, json};
-use support::{TestServer, store::MemberStore};
 use trireme_apiserver::RequestContext;
 use trireme_storage::{local::LocalStore, model::Term};
 

@@ -1,9 +1,7 @@
 //! What the API server gives to Services, and takes back.
 
-mod support;
-
+use crate::support::{Reply, TestServer};
 use serde_json::{Value, json};
-use support::{Reply, TestServer};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 

@@ -1,5 +1,4 @@
 //! An API server with a store in memory, and clients for it.
-#![allow(dead_code, reason = "each test file uses its own part of this")]
 
 pub mod http;
 pub mod store;
@@ -22,15 +21,19 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
-use trireme_api::{
-    clock::{Clock, SystemClock},
-    kinds,
-};
+use trireme_api::clock::{Clock, SystemClock};
 use trireme_apiserver::{ApiServer, ApiServerConfig, NodeClientConfig, NodeReach, RequestContext, ServiceCidrs, VersionInfo};
 use trireme_storage::{local::LocalStore, store::Store};
 
 /// The maximum age of connections.
 pub const CONNECTION_AGE: Duration = Duration::from_secs(1);
+
+const ALL_KINDS_GATES: &str =
+    "ClusterTrustBundle=true,PodCertificateRequest=true,GenericWorkload=true,StorageVersionMigrator=true";
+
+pub fn empty_store() -> Arc<LocalStore> {
+    Arc::new(LocalStore::in_memory().expect("a store in memory"))
+}
 
 /// The machine's clock, which tests can move forward.
 #[derive(Default)]
@@ -84,60 +87,57 @@ impl Reply {
 impl TestServer {
     /// A server with all built-in kinds and the initial objects of a cluster.
     pub async fn start() -> Self {
-        Self::over(Arc::new(LocalStore::in_memory().expect("a store in memory"))).await
+        Self::over(empty_store()).await
     }
 
     pub async fn over(store: Arc<LocalStore>) -> Self {
-        Self::with(store, 1000, Duration::from_secs(60)).await
+        Self::configured(store, |_| {}).await
     }
 
     pub async fn with(store: Arc<LocalStore>, watch_history: usize, bookmark_period: Duration) -> Self {
-        Self::configured(store.clone(), store, watch_history, bookmark_period, None).await
+        Self::configured(store, |config| (config.watch_history, config.bookmark_period) = (watch_history, bookmark_period)).await
     }
 
     /// A server that connects to node agents.
     pub async fn reaching_nodes(client: NodeClientConfig) -> Self {
-        let store = Arc::new(LocalStore::in_memory().expect("a store in memory"));
-        Self::configured(store.clone(), store, 1000, Duration::from_secs(60), Some(client)).await
+        Self::configured(empty_store(), |config| config.node_client = Some(client)).await
     }
 
     /// A server with other ranges of Service addresses.
     pub async fn with_service_cidrs(ranges: &str) -> Self {
-        let store = Arc::new(LocalStore::in_memory().expect("a store in memory"));
-        let ranges = ranges.parse().expect("ranges of addresses");
-        Self::with_ranges(store.clone(), store, 1000, Duration::from_secs(60), None, ranges).await
+        Self::configured(empty_store(), |config| config.service_cidrs = ranges.parse().expect("ranges of addresses")).await
     }
 
     /// A server that uses the store through a wrapper.
     pub async fn with_wrapper(store: Arc<LocalStore>, wrapper: Arc<dyn Store>) -> Self {
-        Self::configured(store, wrapper, 1000, Duration::from_secs(60), None).await
+        Self::configured(store, |config| config.store = wrapper).await
     }
 
-    async fn configured(
-        store: Arc<LocalStore>,
-        wrapper: Arc<dyn Store>,
-        watch_history: usize,
-        bookmark_period: Duration,
-        node_client: Option<NodeClientConfig>,
-    ) -> Self {
-        Self::with_ranges(store, wrapper, watch_history, bookmark_period, node_client, ServiceCidrs::default()).await
+    /// A server that also serves all alpha and beta kinds.
+    pub async fn with_all_kinds() -> Self {
+        Self::configured(empty_store(), |config| {
+            config.runtime_config = "api/all=true".parse().expect("versions");
+            config.feature_gates = ALL_KINDS_GATES.parse().expect("gates");
+        })
+        .await
     }
 
-    async fn with_ranges(
-        store: Arc<LocalStore>,
-        wrapper: Arc<dyn Store>,
-        watch_history: usize,
-        bookmark_period: Duration,
-        node_client: Option<NodeClientConfig>,
-        service_cidrs: ServiceCidrs,
-    ) -> Self {
+    /// Also runs the control loops of the API, as the leader does.
+    pub fn leading(self) -> Self {
+        let loops = self.api.clone().reconcile(RequestContext::master("leader"));
+        tokio::spawn(self.shutdown.clone().run_until_cancelled_owned(loops));
+        self
+    }
+
+    pub async fn configured(store: Arc<LocalStore>, configure: impl FnOnce(&mut ApiServerConfig)) -> Self {
         let clock = Arc::new(MovedClock::default());
-        let api = ApiServer::new(ApiServerConfig {
-            store: wrapper,
-            registry: kinds::registry(),
+        let mut config = ApiServerConfig {
+            store: store.clone(),
+            runtime_config: Default::default(),
+            feature_gates: Default::default(),
             clock: clock.clone(),
-            service_cidrs,
-            node_client,
+            service_cidrs: ServiceCidrs::default(),
+            node_client: None,
             version: VersionInfo {
                 minor: 36,
                 trireme: "0.1.0".into(),
@@ -145,11 +145,13 @@ impl TestServer {
                 build_date: "2026-01-01T00:00:00Z".into(),
             },
             random_seed: [7; 32],
-            watch_history,
-            bookmark_period,
+            watch_history: 1000,
+            bookmark_period: Duration::from_secs(60),
             connection_age: CONNECTION_AGE,
             extra: axum::Router::new(),
-        });
+        };
+        configure(&mut config);
+        let api = ApiServer::new(config);
         let shutdown = CancellationToken::new();
         api.start_caches(shutdown.clone());
         let server = Self { api, store, clock, shutdown };

@@ -1,15 +1,13 @@
 //! Limits of connections: the size of headers, and the age of a connection.
 
-mod support;
-
 use std::sync::Arc;
 
+use crate::support::{Authority, CONNECTION_AGE, TestServer};
 use bytes::Bytes;
 use http::Request;
 use http_body_util::Full;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
-use support::{Authority, CONNECTION_AGE, TestServer};
 use tokio::net::TcpStream;
 
 type Sender = hyper::client::conn::http2::SendRequest<Full<Bytes>>;

@@ -1,10 +1,8 @@
 //! Details of validation and defaults that must be the same as in Kubernetes, through the whole server.
 
-mod support;
-
+use crate::support::TestServer;
 use http::Method;
 use serde_json::{Value, json};
-use support::TestServer;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/default/pods";

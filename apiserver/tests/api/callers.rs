@@ -1,14 +1,12 @@
 //! Authentication and authorization through the whole server: node agents, impersonation, unknown tokens, expired certificates.
 
-mod support;
-
 use std::sync::Arc;
 
+use crate::support::{Authority, Reply, TestServer};
 use http::{Method, Request};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use support::{Authority, Reply, TestServer};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use trireme_apiserver::RequestContext;

@@ -1,17 +1,15 @@
 //! Requests that the API server passes on to the agent of a pod's node: logs, exec, attach and port-forward.
 
-mod support;
-
 use std::time::Duration;
 
+use crate::support::{
+    Authority, CONNECTION_AGE, TestServer,
+    http::{Upgraded, start_agent},
+};
 use futures::StreamExt;
 use http::Request;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
-use support::{
-    Authority, CONNECTION_AGE, TestServer,
-    http::{Upgraded, start_agent},
-};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_tungstenite::{WebSocketStream, tungstenite::protocol::Role};
 

@@ -1,0 +1,15 @@
+//! Control loops that belong to the API itself. The leader runs them. They read the watch caches, so they need no informers.
+
+use std::sync::Arc;
+
+use futures::future::{BoxFuture, join_all};
+
+use crate::{ApiServer, context::RequestContext};
+
+impl ApiServer {
+    /// Runs the loops until the future is dropped.
+    pub async fn reconcile(self: Arc<Self>, _context: RequestContext) {
+        let loops: Vec<BoxFuture<'_, ()>> = vec![];
+        join_all(loops).await;
+    }
+}

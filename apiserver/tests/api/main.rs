@@ -1,0 +1,16 @@
+//! Tests of an API server over a store in memory. They are one program, because linking takes longer than most of them.
+
+mod bootstrap;
+mod callers;
+mod connections;
+mod dry_run;
+mod hostile_clients;
+mod kubectl;
+mod lists_and_watches;
+mod objects;
+mod parity;
+mod pod_streams;
+mod proxy;
+mod refusals;
+mod services;
+mod support;

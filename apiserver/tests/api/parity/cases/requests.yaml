@@ -1,0 +1,85 @@
+# What is the same for all kinds: bodies, options, paths, preconditions and finalizers.
+- create: { apiVersion: v1, kind: ConfigMap, metadata: { name: a, labels: { app: web } }, data: { k: v } }
+- create: { apiVersion: v1, kind: ConfigMap, metadata: { name: a } }
+- try: { metadata: { name: a }, data: { "bad key": v } }
+- try: { metadata: { name: null, generateName: made- } }
+- try: { metadata: { name: null } }
+- try: { metadata: { namespace: other } }
+- try: { metadata: { uid: mine, generation: 7, creationTimestamp: "2020-01-01T00:00:00Z", deletionTimestamp: "2020-01-01T00:00:00Z" } }
+- try: { metadata: { creationTimestamp: yesterday } }
+- try: { metadata: { labels: [a] } }
+- try: { data: { k: 1 } }
+- try: { binaryData: { k: "%%%" } }
+- try: { immutable: "yes" }
+- try: { unknown: 1 }
+- { try: { unknown: 1, metadata: { other: 2 } }, query: fieldValidation=Strict }
+- { try: {}, query: fieldValidation=Sometimes }
+- { try: {}, query: dryRun=Half }
+- try: { kind: Secret }
+- try: { apiVersion: apps/v1 }
+- try: { apiVersion: null, kind: null }
+- { request: POST /api/v1/namespaces/parity/configmaps, body: { metadata: { name: b, resourceVersion: "5" } } }
+- { request: POST /api/v1/namespaces/parity/configmaps, body: "{" }
+- { request: POST /api/v1/namespaces/parity/configmaps, body: "[]" }
+- { request: POST /api/v1/namespaces/parity/configmaps, body: "x", type: text/plain }
+- { request: POST /api/v1/namespaces/parity/configmaps, body: "nothing", type: application/vnd.kubernetes.protobuf }
+- { request: POST /api/v1/namespaces/parity/configmaps, body: "metadata: {name: yaml}\ndata: {k: null}", type: application/yaml }
+- { request: "POST /api/v1/namespaces/parity/configmaps?fieldValidation=Strict", body: '{"metadata":{"name":"b","name":"c"}}' }
+- { request: POST /api/v1/namespaces/missing/configmaps, body: { metadata: { name: b } } }
+- { request: POST /api/v1/configmaps, body: { metadata: { name: b } } }
+- { request: POST /api/v1/namespaces/parity/configmaps/a, body: {} }
+- { request: POST /api/v1/namespaces, body: { metadata: { name: second, namespace: ignored } } }
+- { request: PUT /api/v1/namespaces/parity/configmaps/missing, body: { metadata: { name: missing } } }
+- request: GET /api/v1/namespaces/parity/configmaps/missing
+- request: GET /api/v1/namespaces/parity/configmaps/a/status
+- request: GET /api/v1/namespaces/parity/nodes
+- request: GET /api/v1/nothing
+- request: GET /api/v1/namespaces/parity/bindings
+- request: DELETE /api/v1/namespaces
+- request: DELETE /api/v1/namespaces/default
+- { request: GET /api/v1/namespaces/parity/configmaps/a, accept: text/html }
+- { request: GET /api/v1/namespaces/parity/configmaps/a, accept: application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1 }
+- { request: GET /api/v1/namespaces/parity/configmaps, accept: application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1 }
+- { request: GET /api/v1/namespaces/parity/configmaps, accept: application/json;as=Table;g=meta.k8s.io;v=v1 }
+- { list: {}, query: limit=1 }
+- { list: {}, query: labelSelector=app }
+- { list: {}, query: labelSelector=app+in+web }
+- { list: {}, query: fieldSelector=metadata.name!%3Da }
+- { list: {}, query: fieldSelector=data.k%3Dv }
+- { list: {}, query: fieldSelector=nothing }
+- { list: {}, query: limit=many }
+- { list: {}, query: continue=nonsense }
+- { list: {}, query: resourceVersion=x }
+- { list: {}, query: resourceVersionMatch=Exact }
+- { list: {}, query: resourceVersionMatch=Exact&resourceVersion=0 }
+- { list: {}, query: resourceVersionMatch=Newest&resourceVersion=1 }
+- { list: {}, query: resourceVersionMatch=NotOlderThan&resourceVersion=1 }
+- { list: {}, query: sendInitialEvents=true }
+- { list: {}, query: watch=true&sendInitialEvents=true }
+- { list: {}, query: watch=true&resourceVersionMatch=Exact&resourceVersion=1 }
+- { list: {}, query: timeout=soon }
+- put: { data: { k: w } }
+- put: { metadata: { resourceVersion: "1" } }
+- put: { metadata: { resourceVersion: null, uid: null, creationTimestamp: null } }
+- put: { metadata: { name: other } }
+- put: { metadata: { uid: other } }
+- put: { metadata: { deletionTimestamp: "2020-01-01T00:00:00Z" } }
+- patch: { metadata: { uid: other } }
+- patch: { metadata: { namespace: other } }
+- patch: { metadata: { resourceVersion: "1" } }
+- patch: { metadata: { generation: 9 } }
+- json: [{ op: add, path: /data/more, value: x }]
+- json: [{ op: test, path: /data/more, value: z }]
+- json: [{ op: remove, path: /nothing }]
+- strategic: { metadata: { finalizers: [example.com/keep] } }
+- delete: { preconditions: { uid: other } }
+- delete: { propagationPolicy: Sideways }
+- delete: { propagationPolicy: Orphan, orphanDependents: true }
+- delete: { propagationPolicy: Foreground, dryRun: [All] }
+- delete: {}
+- strategic: { metadata: { finalizers: [example.com/late] } }
+- patch: { metadata: { finalizers: null } }
+- get: {}
+- delete: {}
+- patch: { data: { k: v } }
+- delete-all: {}

@@ -1,0 +1,50 @@
+//! The same requests get the same answers as from kube-apiserver. See `README.md`.
+
+pub mod compare;
+pub mod peer;
+pub mod steps;
+
+use std::{fs, path::Path};
+
+use serde_json::Value;
+use trireme_schema::{json::Json, parse::parse_yaml};
+
+use self::{peer::Peer, steps::Session};
+use crate::support::TestServer;
+
+macro_rules! case_files {
+    ($($name:ident)*) => {$(
+        #[tokio::test]
+        async fn $name() {
+            check_file(stringify!($name)).await;
+        }
+    )*};
+}
+
+case_files!(requests);
+
+async fn check_file(name: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/api/parity/cases/{name}.yaml"));
+    check(name, parse_yaml(&fs::read(path).expect("a file of cases")).expect("YAML").value.items()).await;
+}
+
+/// Runs steps, and compares the answers with those that were recorded under this name.
+pub async fn check(name: &str, steps: &[Value]) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/api/parity/answers/{name}.jsonl"));
+    if let Some(reference) = Peer::reference().await {
+        let lines: String = Session::run(reference, steps).await.iter().map(|answer| format!("{answer}\n")).collect();
+        fs::write(&path, lines).expect("the answers are written");
+    }
+    let recorded = fs::read_to_string(path).expect("recorded answers");
+    assert_eq!(recorded.lines().count(), steps.len(), "the steps have changed; record the answers again");
+    let server = if name.starts_with("alpha") { TestServer::with_all_kinds().await } else { TestServer::start().await }.leading();
+    let answers = Session::run(Peer(server.client()), steps).await;
+    let mut report = String::new();
+    for (number, ((step, expected), actual)) in steps.iter().zip(recorded.lines()).zip(answers).enumerate() {
+        let differences = compare::differences(step, serde_json::from_str(expected).expect("JSON"), actual);
+        if !differences.is_empty() {
+            report += &format!("\nstep {}: {:.200}\n  {}\n", number + 1, step.to_string(), differences.join("\n  "));
+        }
+    }
+    assert!(report.is_empty(), "- kube-apiserver, + Trireme{report}");
+}

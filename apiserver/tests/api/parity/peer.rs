@@ -1,0 +1,38 @@
+//! One of the two servers.
+
+use http::Request;
+use http_body_util::BodyExt;
+use kube::config::{KubeConfigOptions, Kubeconfig};
+use serde_json::Value;
+
+pub struct Peer(pub kube::Client);
+
+impl Peer {
+    /// The real server, if answers are to be recorded.
+    pub async fn reference() -> Option<Self> {
+        let kubeconfig = Kubeconfig::read_from(std::env::var_os("TRIREME_RECORD")?).expect("a kubeconfig");
+        let mut config =
+            kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.expect("a context");
+        config.proxy_url = None;
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        Some(Self(config.try_into().expect("a client")))
+    }
+
+    /// The code and the body of the answer. `types` are those of the request's body and of the answer.
+    pub async fn send(&self, method: &str, path: &str, types: (&str, &str), body: &Value) -> (u16, Value) {
+        let body = match body {
+            Value::Null => String::new(),
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        let request = Request::builder().method(method).uri(path).header("content-type", types.0).header("accept", types.1);
+        let request = request.header("user-agent", "parity/1").body(body.into_bytes().into()).expect("a request");
+        let (parts, body) = self.0.send(request).await.expect("an answer").into_parts();
+        let body = body.collect().await.expect("a body").to_bytes();
+        (parts.status.as_u16(), serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into()))
+    }
+
+    pub async fn json(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
+        self.send(method, path, ("application/json", "application/json"), body).await
+    }
+}
