@@ -81,6 +81,14 @@ pub fn name() -> TableColumn {
     text("Name", "metadata.name")
 }
 
+/// The name of a class, with a mark if one of these annotations makes it the default.
+pub fn class_name(annotations: &'static [&'static str]) -> TableColumn {
+    column("Name", "The value of metadata.name.", move |class| {
+        let is_default = annotations.iter().any(|key| class.at("metadata.annotations")[key] == "true");
+        [class.at("metadata.name").text(), if is_default { " (default)" } else { "" }].concat()
+    })
+}
+
 pub fn age() -> TableColumn {
     timed("Age", "Time since the object was created.", |object, now| since(object.at("metadata.creationTimestamp"), now))
 }

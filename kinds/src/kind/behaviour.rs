@@ -104,6 +104,11 @@ impl Rules {
                 others.for_each(|field| new.copy_from(old, &field.name));
                 // A node may write the status of objects whose deletion it must not cause.
                 new.copy_from(old, "metadata.ownerReferences");
+                if self.kind.status_keeps_metadata {
+                    ["metadata.labels", "metadata.annotations", "metadata.finalizers"]
+                        .iter()
+                        .for_each(|path| new.copy_from(old, path));
+                }
             }
             _ => {}
         }

@@ -27,6 +27,7 @@ pub struct Kind {
     pub(super) struct_defaults: Vec<(&'static str, Edit)>,
     pub(super) generation: Option<&'static [&'static str]>,
     pub(super) creates_status: bool,
+    pub(super) status_keeps_metadata: bool,
     pub(super) prepare_create: fn(&mut Value, &Context),
     pub(super) prepare_update: PrepareUpdate,
     pub(super) validate: Validate,
@@ -59,6 +60,7 @@ impl Kind {
             struct_defaults: Vec::new(),
             generation: None,
             creates_status: false,
+            status_keeps_metadata: false,
             prepare_create: |_, _| {},
             prepare_update: |_, _, _| {},
             validate: |_, _, _| {},
@@ -141,6 +143,11 @@ impl Kind {
     /// A new object keeps the client's status, although there is a status subresource.
     pub fn creates_status(self) -> Self {
         Self { creates_status: true, ..self }
+    }
+
+    /// A write of the status cannot change labels, annotations or finalizers.
+    pub fn status_keeps_metadata(self) -> Self {
+        Self { status_keeps_metadata: true, ..self }.ownable(Part::Status, Ownable::AllBut(&["metadata", "spec"]))
     }
 
     /// Completes a new object. It has its name and UID, and its status is reset.

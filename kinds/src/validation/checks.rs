@@ -133,8 +133,13 @@ impl Field<'_> {
 
     pub fn annotations(&self) {
         self.entries().for_each(|(key, _)| self.syntax_of(key, |key| names::is_qualified_name(&key.to_lowercase())));
-        if self.entries().map(|(key, value)| key.len() + value.text().len()).sum::<usize>() > ANNOTATIONS_LIMIT_BYTES {
-            self.too_long(ANNOTATIONS_LIMIT_BYTES);
+        self.max_map_bytes(ANNOTATIONS_LIMIT_BYTES);
+    }
+
+    /// For the keys and strings of a map together.
+    pub fn max_map_bytes(&self, limit: usize) {
+        if self.entries().map(|(key, value)| key.len() + value.text().len()).sum::<usize>() > limit {
+            self.too_long(limit);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The spec of a PersistentVolumeClaim, which is also a part of pods and StatefulSets.
 
-use serde_json::json;
+use serde_json::{Value, json};
 use trireme_api::names;
 use trireme_schema::json::Json;
 
@@ -9,6 +9,8 @@ use crate::validation::Field;
 const ACCESS_MODES: &[&str] = &["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", ONE_POD];
 const ONE_POD: &str = "ReadWriteOncePod";
 pub(super) const VOLUME_MODES: &[&str] = &["Block", "Filesystem"];
+/// The predecessor of `storageClassName`, on claims and volumes. It wins if both are set.
+pub(super) const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 pub fn validate(spec: &Field) {
     if !spec.has("accessModes") {
@@ -67,5 +69,24 @@ fn validate_data_sources(spec: &Field) {
         spec.invalid_value(json!({}), "may not be specified when dataSourceRef.namespace is specified");
     } else if ["apiGroup", "kind", "name"].iter().any(|name| local[name] != reference[name]) {
         spec.invalid_value(json!({}), "must match dataSourceRef");
+    }
+}
+
+pub(super) fn class_annotation(object: &Value) -> Option<&str> {
+    object.at("metadata.annotations")[CLASS_ANNOTATION].as_str()
+}
+
+pub(super) fn warn_of_class_annotation(object: &Field) {
+    if class_annotation(object).is_some() {
+        object
+            .at("metadata.annotations")
+            .key(CLASS_ANNOTATION)
+            .warn("deprecated since v1.8; use \"storageClassName\" attribute instead");
+    }
+}
+
+pub(super) fn refuse_negative_size(size: &Field) {
+    if size.quantity().sign() < 0 {
+        size.invalid_value(size.quantity().value(), "must be a valid resource quantity");
     }
 }
