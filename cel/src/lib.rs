@@ -1,1 +1,30 @@
-//! CEL.
+//! The Common Expression Language as Kubernetes uses it in validation rules: parser, type checker, cost estimate, evaluator and the
+//! libraries of Kubernetes' base environment. The crate knows neither schemas nor kinds: callers describe their variables with
+//! [`Type`] and pass plain JSON. Start reading at [`compile`], which names the stages.
+
+#![forbid(unsafe_code)]
+
+mod ast;
+mod checker;
+mod comparison;
+mod cost;
+mod error;
+mod estimate;
+mod evaluator;
+pub mod formats;
+mod lexer;
+mod library;
+mod literals;
+mod macros;
+mod meter;
+mod overload;
+mod parser;
+mod pattern;
+mod program;
+mod types;
+mod value;
+
+pub use error::{CompileError, EvalError};
+pub use pattern::compile_regex;
+pub use program::{Output, Program, ResultType, check_syntax, compile};
+pub use types::{Field, ListKind, Type};

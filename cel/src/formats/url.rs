@@ -1,0 +1,129 @@
+//! URLs as Go's `net/url` reads them. Unlike browsers and the `url` crate it normalises almost nothing.
+
+use std::net::Ipv6Addr;
+
+use super::quoting::quote;
+
+#[derive(Default)]
+pub(crate) struct Url {
+    /// With the scheme in lower case.
+    pub text: String,
+    pub scheme: String,
+    /// With the port.
+    pub host: String,
+    path: String,
+    query: String,
+}
+
+fn is_unreserved_or(byte: u8, others: &str) -> bool {
+    byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) || others.as_bytes().contains(&byte)
+}
+
+fn unescape(text: &str) -> Result<Vec<u8>, String> {
+    let mut pieces = text.split('%');
+    let mut bytes = Vec::from(pieces.next().unwrap_or_default());
+    for piece in pieces {
+        let code = piece.get(..2).filter(|code| !code.starts_with('+')).and_then(|code| u8::from_str_radix(code, 16).ok());
+        bytes.push(code.ok_or_else(|| format!("invalid URL escape \"%{piece:.2}\""))?);
+        bytes.extend(piece.bytes().skip(2));
+    }
+    Ok(bytes)
+}
+
+fn unescape_text(text: &str) -> Result<String, String> {
+    Ok(String::from_utf8_lossy(&unescape(text)?).into_owned())
+}
+
+fn is_port(text: &str) -> bool {
+    text.bytes().all(|b| b.is_ascii_digit())
+}
+
+fn parse_host(authority: &str) -> Result<String, String> {
+    let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let port = if let Some(inner) = host.strip_prefix('[') {
+        let (address, port) = inner.rsplit_once(']').ok_or("missing ']' in host")?;
+        address.split("%25").next().unwrap_or(address).parse::<Ipv6Addr>().map_err(|_| "invalid IP-literal")?;
+        port
+    } else {
+        host.rfind(':').map_or("", |colon| &host[colon..])
+    };
+    if !port.is_empty() && !port.strip_prefix(':').is_some_and(is_port) {
+        return Err(format!("invalid port {} after host", quote(port)));
+    }
+    if let Some(byte) = host.bytes().find(|b| b.is_ascii() && !is_unreserved_or(*b, "!$&'()*+,;=:[]<>\"%")) {
+        return Err(format!("invalid character {} in host name", quote(&char::from(byte).to_string())));
+    }
+    if let Some(ascii) = host.split('%').skip(1).find(|piece| *piece < "8" && !piece.starts_with("25")) {
+        return Err(format!("invalid URL escape \"%{ascii:.2}\""));
+    }
+    if !user.bytes().all(|b| is_unreserved_or(b, "!$&'()*+,;=:%@")) {
+        return Err("net/url: invalid userinfo".into());
+    }
+    unescape(user).and_then(|_| unescape_text(host))
+}
+
+/// Reads a text without a fragment. `bare_authority` is the prefix that starts a host when there is no scheme.
+fn parse_parts(text: &str, bare_authority: Option<&str>) -> Result<Url, String> {
+    match text {
+        "" => return Err("empty url".into()),
+        _ if text.contains(|c: char| c.is_ascii_control()) => return Err("net/url: invalid control character in URL".into()),
+        _ if text.starts_with(':') => return Err("missing protocol scheme".into()),
+        _ => {}
+    }
+    let is_scheme = |name: &str| {
+        name.starts_with(char::is_alphabetic) && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"+-.".contains(&b))
+    };
+    let (scheme, rest) = text.split_once(':').filter(|(name, _)| is_scheme(name)).unwrap_or(("", text));
+    let (mut path, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let mut url = Url { scheme: scheme.to_ascii_lowercase(), query: query.to_owned(), ..Url::default() };
+    if !path.starts_with('/') && text != "*" {
+        return if scheme.is_empty() { Err("invalid URI for request".into()) } else { Ok(url) };
+    }
+    let marker = if scheme.is_empty() { bare_authority.filter(|_| !path.starts_with("///")) } else { Some("//") };
+    if let Some(rest) = marker.and_then(|marker| path.strip_prefix(marker)) {
+        let (authority, rest) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        (url.host, path) = (parse_host(authority)?, rest);
+    }
+    unescape(path).map(|_| Url { path: path.to_owned(), ..url })
+}
+
+fn explain(text: &str, why: &str) -> String {
+    format!("parse {}: {why}", quote(text))
+}
+
+/// Go's `ParseRequestURI`, which knows no fragments.
+pub(crate) fn check_request_uri(text: &str) -> Result<(), String> {
+    parse_parts(text, None).map(drop).map_err(|why| explain(text, &why))
+}
+
+impl Url {
+    pub fn parse(text: &str) -> Result<Url, String> {
+        check_request_uri(text)?;
+        let (main, fragment) = text.split_once('#').unwrap_or((text, ""));
+        let url = unescape(fragment).and_then(|_| parse_parts(main, Some("//"))).map_err(|why| explain(text, &why))?;
+        Ok(Url { text: url.scheme.clone() + &text[url.scheme.len()..], ..url })
+    }
+
+    pub fn hostname_and_port(&self) -> (&str, &str) {
+        let (name, port) = self.host.rsplit_once(':').filter(|(_, port)| is_port(port)).unwrap_or((&self.host, ""));
+        (name.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).unwrap_or(name), port)
+    }
+
+    /// The path as it was written if that is a valid encoding, otherwise encoded again.
+    pub fn escaped_path(&self) -> String {
+        if self.path.bytes().all(|b| is_unreserved_or(b, "!$&'()*+,;=:@[]%/")) {
+            return self.path.clone();
+        }
+        let escape = |b| if is_unreserved_or(b, "$&+,/:;=@") { char::from(b).to_string() } else { format!("%{b:02X}") };
+        unescape(&self.path).unwrap_or_default().into_iter().map(escape).collect()
+    }
+
+    /// Leaves out malformed pairs.
+    pub fn query_pairs(&self) -> impl Iterator<Item = (String, String)> {
+        self.query.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';')).filter_map(|pair| {
+            let pair = pair.replace('+', " ");
+            let (key, value) = pair.split_once('=').unwrap_or((&pair, ""));
+            unescape_text(key).ok().zip(unescape_text(value).ok())
+        })
+    }
+}

@@ -1,0 +1,92 @@
+//! From source text to a program, and from a program to its result.
+
+use serde_json::Value as Json;
+
+use crate::{
+    ast::{Expr, Node},
+    checker,
+    error::{CompileError, EvalError, report},
+    estimate, evaluator, literals,
+    meter::Meter,
+    parser,
+    types::{Ty, Type},
+    value::Value,
+};
+
+/// A checked expression.
+#[derive(Debug)]
+pub struct Program {
+    root: Expr,
+    types: Vec<Type>,
+    used: Vec<String>,
+    max_cost: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ResultType {
+    Bool,
+    String,
+    Other,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    Bool(bool),
+    String(String),
+    Other,
+}
+
+/// Checks the grammar and the use of macros, but neither names nor types.
+pub fn check_syntax(source: &str) -> Result<(), CompileError> {
+    parser::parse(source).map(drop).map_err(|issue| report(source, vec![issue]))
+}
+
+/// Parses and checks `source`, and estimates its cost. The first variable should be `self`: Kubernetes takes its size for some
+/// values of unknown size.
+pub fn compile(source: &str, variables: &[(&str, Type)]) -> Result<Program, CompileError> {
+    let mut root = parser::parse(source).map_err(|issue| report(source, vec![issue]))?;
+    checker::check(&mut root, variables).map_err(|issues| report(source, issues))?;
+    literals::check(&root).map_err(|issues| report(source, issues))?;
+    literals::instantiate(&root).map_err(CompileError::Instantiation)?;
+    let types: Vec<Type> = variables.iter().map(|(_, of)| of.clone()).collect();
+    let used =
+        variables.iter().enumerate().filter(|(slot, _)| reads(&root, *slot)).map(|(_, (name, _))| name.to_string()).collect();
+    Ok(Program { max_cost: estimate::max_cost(&root, &types), root, types, used })
+}
+
+fn reads(expr: &Expr, slot: usize) -> bool {
+    matches!(*expr.node, Node::Variable(read) if read == slot) || expr.operands.iter().any(|operand| reads(operand, slot))
+}
+
+impl Program {
+    pub fn result_type(&self) -> ResultType {
+        match self.root.ty {
+            Ty::Bool => ResultType::Bool,
+            Ty::String => ResultType::String,
+            _ => ResultType::Other,
+        }
+    }
+
+    /// Kubernetes' estimate of the worst cost of one evaluation.
+    pub fn max_cost(&self) -> u64 {
+        self.max_cost
+    }
+
+    pub fn uses(&self, variable: &str) -> bool {
+        self.used.iter().any(|name| name == variable)
+    }
+
+    /// Evaluates the program and takes its cost off `budget`. `values` are in the order of the variables. A missing value is
+    /// `optional.none()` if its type is optional; otherwise reading it is an error.
+    pub fn evaluate(&self, values: &[Option<&Json>], budget: &mut u64) -> Result<Output, EvalError> {
+        let meter = Meter::new(*budget);
+        let result = evaluator::evaluate(&self.root, &self.types, values, &meter).and_then(|value| match value {
+            Value::Bool(value) => Ok(Output::Bool(value)),
+            Value::String(text) => meter.work(text.len()).map(|()| Output::String(text.to_string())),
+            _ => Ok(Output::Other),
+        });
+        let left = budget.checked_sub(meter.spent());
+        *budget = left.unwrap_or(0);
+        left.map_or(Err(EvalError::BudgetExhausted), |_| result)
+    }
+}
