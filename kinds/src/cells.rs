@@ -1,5 +1,7 @@
 //! Columns and cells for `kubectl get`, with the texts of Kubernetes' printers (`pkg/printers/internalversion`).
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use serde_json::Value;
 use trireme_api::selector::LabelSelector;
@@ -142,6 +144,12 @@ pub fn joined(items: impl IntoIterator<Item = impl Into<String>>) -> String {
 pub fn first_few(first: &[String], count: usize) -> String {
     let listed = first.join(",");
     if count > first.len() { format!("{listed} + {} more...", count - first.len()) } else { listed }
+}
+
+/// The types of an object's conditions that are true.
+pub fn true_conditions(object: &Value) -> BTreeSet<&str> {
+    let conditions = object.at("status.conditions").items().iter();
+    conditions.filter(|condition| condition["status"] == "True").map(|condition| condition["type"].text()).collect()
 }
 
 /// `a=b,c=d`, or `<none>`.

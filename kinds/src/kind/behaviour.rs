@@ -4,6 +4,7 @@ use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use serde_json::Value;
+use trireme_api::quantity::Quantity;
 use trireme_schema::{
     json::Json,
     normalize::{TypeError, normalize, zero},
@@ -68,6 +69,12 @@ impl Rules {
             if let Some(default) = field.default.as_ref().filter(|default| field.is_pointer() || !default.is_zero()) {
                 value.set_default(&field.name, default.clone());
             }
+            if matches!(field.value_type, Type::Map(_))
+                && let Some(Value::Object(amounts)) = value.get_mut(field.name.as_ref())
+                && field.words.0.contains("ResourceName,Quantity>")
+            {
+                amounts.values_mut().for_each(round_up_to_millis);
+            }
         }
         if let StructRef::BuiltIn(index) = definition
             && let Some(defaults) = self.struct_defaults.get(index)
@@ -118,6 +125,16 @@ impl Rules {
         if counted.iter().any(|path| new.at(path) != old.at(path)) {
             new.set("metadata.generation", old.at("metadata.generation").int().saturating_add(1));
         }
+    }
+}
+
+/// The amounts in a `ResourceList` have at most three decimals.
+fn round_up_to_millis(text: &mut Value) {
+    let Ok(amount) = Quantity::parse(text.text()) else { return };
+    let rounded = Quantity::from_millis(amount.millis(), amount.format());
+    // The other case is an amount too large to count in thousandths.
+    if rounded != amount && rounded.value() == amount.value() {
+        *text = rounded.to_string().into();
     }
 }
 

@@ -74,6 +74,10 @@ impl Field<'_> {
         }
     }
 
+    pub fn all_non_negative(&self, paths: &[&str]) {
+        self.each_given(paths).for_each(|number| number.non_negative());
+    }
+
     /// Zero if there is none.
     pub fn quantity(&self) -> Quantity {
         Quantity::parse(self.text()).unwrap_or(Quantity::ZERO)

@@ -2,6 +2,7 @@
 
 use std::{
     cell::{Cell, RefCell},
+    collections::HashSet,
     ops::Deref,
     rc::Rc,
 };
@@ -79,6 +80,12 @@ impl<'a> Field<'a> {
     /// The same, unless it is missing or null.
     pub fn given(&self, path: &'a str) -> Option<Self> {
         Some(self.value.at(path)).filter(|value| !value.is_null()).map(|value| self.step(Step::Name(path), value))
+    }
+
+    /// Those of the paths that have a value.
+    pub fn each_given(&self, paths: &'a [&'a str]) -> impl Iterator<Item = Field<'a>> + use<'a> {
+        let owner = self.clone();
+        paths.iter().filter_map(move |path| owner.given(path))
     }
 
     /// The entry of a map: `data[key]`.
@@ -172,6 +179,13 @@ impl<'a> Field<'a> {
 
     pub fn duplicate(&self) {
         self.report(|path| FieldError::duplicate(path, self.value.clone()));
+    }
+
+    /// Reports a string that was seen before.
+    pub fn unique_in(&self, seen: &mut HashSet<&'a str>) {
+        if !seen.insert(self.text()) {
+            self.duplicate();
+        }
     }
 
     pub fn not_found(&self) {

@@ -6,6 +6,7 @@ mod field;
 pub mod files;
 pub mod ip;
 pub mod node_selector;
+mod percent;
 pub mod resources;
 pub mod tolerations;
 mod webhook;

@@ -61,7 +61,7 @@ pub fn is_container_resource_name(name: &str) -> Vec<String> {
     reasons
 }
 
-pub fn is_whole(amount: Quantity) -> bool {
+fn is_whole(amount: Quantity) -> bool {
     Quantity::from_units(amount.value(), amount.format()) == amount
 }
 
@@ -109,6 +109,12 @@ impl Field<'_> {
     /// The overhead of a pod, which Kubernetes reports as if it were the limits of a container.
     pub fn overhead(&self) {
         self.with(&Value::from_iter([("limits", self.value().clone())])).container_requirements();
+    }
+
+    pub fn warn_of_fractional_bytes(&self) {
+        if !is_whole(self.quantity()) {
+            self.warn(format!("fractional byte value {:?} is invalid, must be an integer", self.text()));
+        }
     }
 
     fn whole_pages(&self, name: &str) {

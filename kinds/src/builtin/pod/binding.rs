@@ -1,8 +1,11 @@
 //! The `binding` subresource: binds a pod to a node.
 
 use jiff::Timestamp;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use trireme_api::field::FieldError;
+use trireme_schema::json::{Json, time_text};
+
+use crate::validation::Findings;
 
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum BindError {
@@ -21,60 +24,37 @@ pub enum BindError {
 /// [`BindError::Invalid`] for a binding without a node. [`BindError::Conflict`] for a pod that already has a node, is being
 /// deleted, or has scheduling gates.
 pub fn bind(pod: &mut Value, binding: &Value, now: Timestamp) -> Result<(), BindError> {
-    let target = |field: &str| binding.pointer(&format!("/target/{field}")).and_then(Value::as_str).unwrap_or_default();
-    let mut errors = Vec::new();
-    let kind = target("kind");
-    if !kind.is_empty() && kind != "Node" {
-        errors.push(FieldError::not_supported("target.kind", kind, &["Node", "<empty>"]));
+    let findings = Findings::default();
+    let target = findings.root(binding).at("target");
+    if !matches!(target["kind"].text(), "" | "Node") {
+        target.at("kind").unsupported(&["Node", "<empty>"]);
     }
-    let node = target("name").to_owned();
-    if node.is_empty() {
-        errors.push(FieldError::required("target.name", ""));
+    target.at("name").require();
+    findings.into_result().map_err(BindError::Invalid)?;
+    if let Some(obstacle) = obstacle(pod) {
+        return Err(BindError::Conflict(format!("pod {} {obstacle}", pod.at("metadata.name").text())));
     }
-    if !errors.is_empty() {
-        return Err(BindError::Invalid(errors));
+    pod.set("spec.nodeName", binding.at("target.name").clone());
+    pod.remove_at("status.nominatedNodeName");
+    for path in ["metadata.annotations", "metadata.labels"] {
+        binding.at(path).entries().for_each(|(key, value)| pod.set_entry(path, key, value.clone()));
     }
-    let name = pod.pointer("/metadata/name").and_then(Value::as_str).unwrap_or_default().to_owned();
-    if pod.pointer("/metadata/deletionTimestamp").is_some_and(|time| !time.is_null()) {
-        return Err(BindError::Conflict(format!("pod {name} is being deleted, cannot be assigned to a host")));
+    let scheduled =
+        json!({ "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": time_text(now) });
+    match pod.items_mut("status.conditions").iter_mut().find(|condition| condition["type"] == "PodScheduled") {
+        Some(old) => *old = scheduled,
+        None => pod.push("status.conditions", scheduled),
     }
-    if let Some(assigned) = pod.pointer("/spec/nodeName").and_then(Value::as_str).filter(|node| !node.is_empty()) {
-        return Err(BindError::Conflict(format!("pod {name} is already assigned to node \"{assigned}\"")));
-    }
-    let gates = pod.pointer("/spec/schedulingGates").and_then(Value::as_array);
-    if gates.is_some_and(|gates| !gates.is_empty()) {
-        return Err(BindError::Conflict(format!("pod {name} has non-empty .spec.schedulingGates")));
-    }
-    pod["spec"]["nodeName"] = json!(node);
-    for field in ["annotations", "labels"] {
-        let Some(added) = binding.pointer(&format!("/metadata/{field}")).and_then(Value::as_object) else { continue };
-        if let Some(entries) = child_map(&mut pod["metadata"], field) {
-            entries.extend(added.iter().map(|(key, value)| (key.clone(), value.clone())));
-        }
-    }
-    set_scheduled(pod, now);
     Ok(())
 }
 
-fn child_map<'a>(parent: &'a mut Value, field: &str) -> Option<&'a mut Map<String, Value>> {
-    let child = &mut parent[field];
-    if !child.is_object() {
-        *child = json!({});
-    }
-    child.as_object_mut()
-}
-
-fn set_scheduled(pod: &mut Value, now: Timestamp) {
-    let time = now.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
-    let condition = json!({ "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": time });
-    let conditions = &mut pod["status"]["conditions"];
-    if !conditions.is_array() {
-        *conditions = json!([]);
-    }
-    let Some(conditions) = conditions.as_array_mut() else { return };
-    match conditions.iter_mut().find(|condition| condition["type"] == "PodScheduled") {
-        Some(old) => *old = condition,
-        None => conditions.push(condition),
+fn obstacle(pod: &Value) -> Option<String> {
+    if pod.has("metadata.deletionTimestamp") {
+        Some("is being deleted, cannot be assigned to a host".to_owned())
+    } else if !pod.at("spec.nodeName").is_zero() {
+        Some(format!("is already assigned to node {}", pod.at("spec.nodeName")))
+    } else {
+        (!pod.at("spec.schedulingGates").is_zero()).then(|| "has non-empty .spec.schedulingGates".to_owned())
     }
 }
 

@@ -30,9 +30,7 @@ pub fn validate(spec: &Field) {
 
 pub fn warn(spec: &Field) {
     for size in ["resources.requests", "resources.limits"].map(|path| spec.at(path).key("storage")) {
-        if size.quantity().millis() % 1000 != 0 {
-            size.warn(format!("fractional byte value {:?} is invalid, must be an integer", size.text()));
-        }
+        size.warn_of_fractional_bytes();
     }
 }
 

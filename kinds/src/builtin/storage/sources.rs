@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use regex::Regex;
+use serde_json::Value;
 use trireme_api::names;
 use trireme_schema::json::Json;
 
@@ -142,7 +143,7 @@ fn flocker(source: &Field) {
     }
 }
 
-pub fn iscsi_name_is_too_long(source: &Field, volume_name: &str) -> bool {
+pub fn iscsi_name_is_too_long(source: &Value, volume_name: &str) -> bool {
     source.has("initiatorName") && volume_name.len() + source["targetPortal"].text().len() >= 64
 }
 

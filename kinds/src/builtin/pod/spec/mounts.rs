@@ -1,0 +1,91 @@
+//! The volumes that a container uses, as directories or as block devices.
+
+use std::collections::HashSet;
+
+use serde_json::Value;
+use trireme_schema::json::Json;
+
+use super::scope::Scope;
+use crate::validation::{Field, files::has_backstep};
+
+pub fn validate(container: &Field, scope: &Scope) {
+    container.given("volumeMounts").iter().for_each(|list| mounts(list, container, scope));
+    container.given("volumeDevices").iter().for_each(|list| devices(list, container, scope));
+}
+
+/// Returns a check that a name and a path are not used in the container's other list.
+fn not_in(container: &Value, list: &str, path_field: &str) -> impl Fn(&Field, &Field) {
+    let [names, paths]: [HashSet<&str>; 2] =
+        ["name", path_field].map(|field| container[list].items().iter().map(|item| item[field].text()).collect());
+    move |name, path| {
+        if names.contains(name.text()) {
+            name.invalid(format!("must not already exist in {list}"));
+        }
+        if paths.contains(path.text()) {
+            path.invalid(format!("must not already exist as a path in {list}"));
+        }
+    }
+}
+
+fn required_once<'a>(field: &Field<'a>, seen: &mut HashSet<&'a str>) {
+    field.require();
+    if !seen.insert(field.text()) {
+        field.invalid("must be unique");
+    }
+}
+
+fn mounts(list: &Field, container: &Value, scope: &Scope) {
+    let (not_a_device, mut paths) = (not_in(container, "volumeDevices", "devicePath"), HashSet::new());
+    for mount in list.each() {
+        let (name, path) = (mount.at("name"), mount.at("mountPath"));
+        name.require();
+        if !scope.volumes.contains_key(name.text()) {
+            name.not_found();
+        }
+        required_once(&path, &mut paths);
+        not_a_device(&name, &path);
+        let without_index = list.with(mount.value());
+        without_index.given("subPath").iter().for_each(Field::descending_path);
+        if mount.has("subPath") && mount.has("subPathExpr") {
+            mount.at("subPathExpr").invalid("subPathExpr and subPath are mutually exclusive");
+        }
+        without_index.given("subPathExpr").iter().for_each(Field::descending_path);
+        mount_modes(&without_index, container);
+    }
+}
+
+fn mount_modes(mount: &Field, container: &Value) {
+    let (propagation, recursive) = (mount.at("mountPropagation"), mount.at("recursiveReadOnly"));
+    propagation.optional_one_of(&["Bidirectional", "HostToContainer", "None"]);
+    if propagation.text() == "Bidirectional" && !container.at("securityContext.privileged").flag() {
+        propagation.forbidden("Bidirectional mount propagation is available only to privileged containers");
+    }
+    recursive.optional_one_of(&["Disabled", "Enabled", "IfPossible"]);
+    if matches!(recursive.text(), "Enabled" | "IfPossible") {
+        if !mount["readOnly"].flag() {
+            recursive.forbidden("may only be specified when readOnly is true");
+        }
+        if propagation.as_str().is_some_and(|mode| mode != "None") {
+            recursive.forbidden("may only be specified when mountPropagation is None or not specified");
+        }
+    }
+}
+
+fn devices(list: &Field, container: &Value, scope: &Scope) {
+    let (not_a_mount, mut names, mut paths) = (not_in(container, "volumeMounts", "mountPath"), HashSet::new(), HashSet::new());
+    for device in list.each() {
+        let (name, path) = (device.at("name"), device.at("devicePath"));
+        required_once(&name, &mut names);
+        match scope.volumes.get(name.text()) {
+            None => name.not_found(),
+            Some(volume) if volume.has("persistentVolumeClaim") || volume.has("ephemeral") => {}
+            Some(_) => name.invalid("can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode"),
+        }
+        if has_backstep(path.text()) {
+            path.invalid("can not contain backsteps ('..')")
+        } else {
+            required_once(&path, &mut paths)
+        }
+        not_a_mount(&name, &path);
+    }
+}
