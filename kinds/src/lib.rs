@@ -10,6 +10,7 @@ pub mod custom;
 pub mod features;
 mod kind;
 pub mod metadata;
+pub mod openapi;
 pub mod registry;
 pub mod runtime_config;
 pub mod status;

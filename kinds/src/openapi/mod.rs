@@ -1,149 +1,111 @@
-//! OpenAPI documents, from which clients get the kinds, their fields, and the merge keys of patches. Version 3 has an index and
-//! one document for each group version. Version 2 has one document, as JSON and as protobuf.
+//! OpenAPI documents, from which clients get the kinds, their fields, and the merge keys of patches. Version 3 has one document
+//! for each [`Section`]. Version 2 has one for all of them, as JSON and as protobuf.
 //!
-//! [`operations`] describes the paths and verbs. [`v2()`] and [`v3`] convert them to the two versions.
+//! Each path and each schema is encoded as soon as it is made: as one tree of values, a document is twenty times larger.
 
-mod connect;
-mod operation;
+mod custom;
+mod descriptions;
+mod dialect;
 mod operations;
+mod parameters;
+mod paths;
 mod protobuf;
-mod v2;
-mod v3;
+mod schemas;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeMap, sync::Arc};
 
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use sha2::{Digest, Sha512};
 
-pub use protobuf::v2_protobuf;
-pub use v2::v2;
-pub use v3::{v3_group, v3_index};
+use self::{dialect::Dialect, schemas::Schemas};
+use crate::registry::{Registry, Resource};
 
-use crate::{
-    registry::{Registry, Resource},
-    schema::{REFERENCE_PREFIX, Schemas},
-};
+const INFO: &str = r#"{"title":"Kubernetes","version":"1.36"}"#;
+const SECURITY: &str = r#"{"BearerToken":{"type":"apiKey","name":"authorization","in":"header"}}"#;
 
-const GVK: &str = "x-kubernetes-group-version-kind";
-const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
-const INT_OR_STRING: &str = "io.k8s.apimachinery.pkg.util.intstr.IntOrString";
-const QUANTITY: &str = "io.k8s.apimachinery.pkg.api.resource.Quantity";
-
-/// `/api/v1` or `/apis/apps/v1`.
-fn group_path(group: &str, version: &str) -> String {
-    if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Format {
+    V2Json,
+    V2Protobuf,
+    V3Json,
 }
 
-/// The hash of a document for `?hash=` and entity tags: SHA-512 in upper-case hexadecimal, as in Kubernetes.
-pub fn document_hash(bytes: &[u8]) -> String {
-    Sha512::digest(bytes).iter().map(|byte| format!("{byte:02X}")).collect()
+/// A path of discovery and its resources. Only a group version has any.
+pub struct Section {
+    /// `api/v1`, `apis/apps`, `version`.
+    pub path: String,
+    pub resources: Vec<Arc<Resource>>,
 }
 
-fn list_schema_name(resource: &Resource) -> String {
-    format!("{}List", resource.schema_name)
-}
-
-/// The name of the schema of a kind, if there is one. The kind may be that of a subresource.
-fn schema_of_kind(registry: &Registry, schemas: &Schemas, group: &str, version: &str, kind: &str) -> Option<String> {
-    if let Some(resource) = registry.by_kind(group, version, kind) {
-        return Some(resource.schema_name.to_string());
+impl Section {
+    fn is_custom(&self) -> bool {
+        !self.resources.is_empty() && self.resources.iter().all(|resource| resource.is_custom())
     }
-    let first = if group.is_empty() { "core" } else { group.split('.').next().unwrap_or(group) };
-    Some(format!("io.k8s.api.{first}.{version}.{kind}")).filter(|name| schemas.get(name).is_some())
+
+    /// A hash of everything that the section's document depends on in one build of the server.
+    pub fn fingerprint(&self) -> [u8; 64] {
+        let mut hash = Sha512::new_with_prefix(&self.path);
+        for resource in &self.resources {
+            let Resource { kind, list_kind, plural, scope, verbs, subresources, selectable, custom_schema, .. } = &**resource;
+            hash.update(format!("{:?}", (kind, list_kind, plural, scope, verbs, subresources, selectable)));
+            hash.update(custom_schema.as_deref().unwrap_or_default());
+        }
+        hash.finalize().into()
+    }
 }
 
-fn gvk(group: &str, version: &str, kind: &str) -> Value {
-    json!({ "group": group, "kind": kind, "version": version })
-}
-
-/// All definitions: the schemas of all types, extended by their group, version and kind, and the schemas of lists.
-fn definitions(registry: &Registry, schemas: &Schemas) -> BTreeMap<String, Value> {
-    let mut definitions: BTreeMap<String, Value> =
-        schemas.iter().map(|(name, schema)| (name.to_owned(), schema.clone())).collect();
-    let mut kinds: BTreeMap<String, BTreeSet<(String, String, String)>> = BTreeMap::new();
-    let mut add = |name: String, group: &str, version: &str, kind: &str| {
-        kinds.entry(name).or_default().insert((group.to_owned(), kind.to_owned(), version.to_owned()));
-    };
-    add(format!("{META}.Status"), "", "v1", "Status");
+/// The built-in sections come first, so that a custom kind cannot take the name of a built-in schema.
+pub fn sections(registry: &Registry) -> Vec<Section> {
+    let mut by_path: BTreeMap<String, Vec<_>> = ["api", "apis", "version"].map(|path| (path.to_owned(), Vec::new())).into();
     for resource in registry.iter() {
-        let (group, version) = (resource.group.as_ref(), resource.version.as_ref());
-        add(resource.schema_name.to_string(), group, version, &resource.kind);
-        let list = list_schema_name(resource);
-        add(list.clone(), group, version, &format!("{}List", resource.kind));
-        definitions.insert(list, list_schema(resource));
-        add(format!("{META}.DeleteOptions"), group, version, "DeleteOptions");
-        add(format!("{META}.WatchEvent"), group, version, "WatchEvent");
-        for subresource in &resource.subresources {
-            let (group, version, kind) = (&subresource.group, &subresource.version, &subresource.kind);
-            if let Some(name) = schema_of_kind(registry, schemas, group, version, kind) {
-                add(name, group, version, kind);
-            }
+        let group = if resource.group.is_empty() { "api".to_owned() } else { format!("apis/{}", resource.group) };
+        by_path.entry(format!("{group}/{}", resource.version)).or_default().push(resource.clone());
+        if !resource.is_custom() {
+            by_path.entry(group).or_default();
         }
     }
-    for (name, listed) in kinds {
-        if let Some(definition) = definitions.get_mut(&name).and_then(Value::as_object_mut) {
-            let listed = listed.iter().map(|(group, kind, version)| gvk(group, version, kind));
-            definition.insert(GVK.to_owned(), listed.collect());
-        }
-    }
-    definitions
+    let mut sections: Vec<Section> = by_path.into_iter().map(|(path, resources)| Section { path, resources }).collect();
+    sections.sort_by_key(Section::is_custom);
+    sections
 }
 
-fn list_schema(resource: &Resource) -> Value {
-    let reference = |name: &str| format!("{REFERENCE_PREFIX}{name}");
-    json!({
-        "description": format!("{}List is a list of {} objects.", resource.kind, resource.kind),
-        "type": "object",
-        "required": ["items"],
-        "properties": {
-            "apiVersion": { "type": "string", "description": "APIVersion defines the versioned schema of this representation of an object." },
-            "items": {
-                "type": "array",
-                "description": format!("Items is the list of {} objects.", resource.kind),
-                "items": { "$ref": reference(&resource.schema_name) },
-            },
-            "kind": { "type": "string", "description": "Kind is a string value representing the REST resource this object represents." },
-            "metadata": { "$ref": reference(&format!("{META}.ListMeta")), "description": "Standard list metadata." },
-        },
-    })
-}
-
-/// Calls `change` for a schema and all schemas inside it, the innermost first.
-fn rewrite(schema: &mut Value, change: &impl Fn(&mut Map<String, Value>)) {
-    let Some(object) = schema.as_object_mut() else { return };
-    if let Some(properties) = object.get_mut("properties").and_then(Value::as_object_mut) {
-        properties.values_mut().for_each(|inner| rewrite(inner, change));
-    }
-    for keyword in ["items", "additionalProperties", "not"] {
-        if let Some(inner) = object.get_mut(keyword) {
-            rewrite(inner, change);
+/// The document that describes these sections.
+pub fn document(sections: &[Section], format: Format) -> Vec<u8> {
+    type Put = fn(&mut Vec<u8>, &str, &Value);
+    let (dialect, put_path, put_definition): (_, Put, Put) = match format {
+        Format::V2Json => (Dialect::V2, put_json_entry, put_json_entry),
+        Format::V2Protobuf => (Dialect::V2, protobuf::put_path, protobuf::put_definition),
+        Format::V3Json => (Dialect::V3, put_json_entry, put_json_entry),
+    };
+    let mut schemas = Schemas::new(dialect, sections.iter().flat_map(|section| &section.resources));
+    let (mut paths, mut definitions) = (Vec::new(), Vec::new());
+    for section in sections {
+        let discovery = (!section.is_custom()).then(|| vec![operations::of_discovery(&section.path)]);
+        let resources = section.resources.iter().map(|resource| operations::of_resource(&section.path, resource));
+        for operations in discovery.into_iter().chain(resources) {
+            paths::render(&operations, &mut schemas).iter().for_each(|(path, item)| put_path(&mut paths, path, item));
+        }
+        while let Some((name, definition)) = schemas.next_definition() {
+            put_definition(&mut definitions, &name, &definition);
         }
     }
-    for keyword in ["allOf", "anyOf", "oneOf"] {
-        for inner in object.get_mut(keyword).and_then(Value::as_array_mut).into_iter().flatten() {
-            rewrite(inner, change);
-        }
-    }
-    change(object);
+    let [head, middle, tail] = match format {
+        Format::V2Protobuf => return protobuf::document(&serde_json::from_str(INFO).unwrap_or_default(), &paths, &definitions),
+        Format::V2Json => [
+            format!(r#"{{"swagger":"2.0","info":{INFO},"paths":{{"#),
+            r#"},"definitions":{"#.to_owned(),
+            format!(r#"}},"securityDefinitions":{SECURITY},"security":[{{"BearerToken":[]}}]}}"#),
+        ],
+        Format::V3Json => [
+            format!(r#"{{"openapi":"3.0.0","info":{INFO},"paths":{{"#),
+            r#"},"components":{"schemas":{"#.to_owned(),
+            format!(r#"}},"securitySchemes":{SECURITY}}}}}"#),
+        ],
+    };
+    [head.as_bytes(), &paths, middle.as_bytes(), &definitions, tail.as_bytes()].concat()
 }
 
-/// Adds to `found` the names of all schemas that `value` refers to.
-fn references(value: &Value, found: &mut BTreeSet<String>) {
-    match value {
-        Value::Object(object) => {
-            for (key, inner) in object {
-                match inner.as_str().and_then(|text| text.strip_prefix(REFERENCE_PREFIX)) {
-                    Some(name) if key == "$ref" => {
-                        found.insert(name.to_owned());
-                    }
-                    _ => references(inner, found),
-                }
-            }
-        }
-        Value::Array(list) => list.iter().for_each(|inner| references(inner, found)),
-        _ => {}
-    }
+fn put_json_entry(out: &mut Vec<u8>, name: &str, value: &Value) {
+    let separator = if out.is_empty() { "" } else { "," };
+    out.extend_from_slice(format!("{separator}{}:{value}", Value::from(name)).as_bytes());
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,352 +1,165 @@
 //! The paths, methods, parameters and bodies of the API, independent of the version of the document.
 
-use std::collections::BTreeMap;
-
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{
-    META, connect, group_path, gvk, list_schema_name,
-    operation::{Body, Operation, capitalized},
-    schema_of_kind,
+    dialect::{capitalized, group_version_kind},
+    parameters::{CONNECT, DELETE, DELETE_COLLECTION, LIST, LOG, PATCH, READ, WRITE},
+    schemas::Model,
 };
-use crate::{
-    registry::{Registry, Resource, Scope, Subresource},
-    schema::Schemas,
-};
+use crate::registry::{Resource, Scope, Subresource};
 
-pub(super) const JSON_PATCH: &str = "application/json-patch+json";
-pub(super) const MERGE_PATCH: &str = "application/merge-patch+json";
-pub(super) const STRATEGIC_MERGE_PATCH: &str = "application/strategic-merge-patch+json";
+/// One method of one path.
+#[derive(Clone, Default)]
+pub struct Operation<'a> {
+    pub path: String,
+    pub method: &'static str,
+    pub id: String,
+    pub tag: String,
+    pub description: String,
+    /// Empty for discovery.
+    pub action: &'static str,
+    pub kind: Value,
+    pub is_custom: bool,
+    pub query: &'static str,
+    pub body: Option<Model<'a>>,
+    /// `None` for text.
+    pub answer: Option<Model<'a>>,
+}
 
-const LIST_PARAMETERS: &[&str] = &[
-    "allowWatchBookmarks",
-    "continue",
-    "fieldSelector",
-    "labelSelector",
-    "limit",
-    "resourceVersion",
-    "resourceVersionMatch",
-    "sendInitialEvents",
-    "timeoutSeconds",
-    "watch",
-];
-const WRITE_PARAMETERS: &[&str] = &["dryRun", "fieldManager", "fieldValidation"];
-const PATCH_PARAMETERS: &[&str] = &["dryRun", "fieldManager", "fieldValidation", "force"];
-const DELETE_PARAMETERS: &[&str] = &["dryRun", "gracePeriodSeconds", "orphanDependents", "propagationPolicy"];
-const DELETE_COLLECTION_PARAMETERS: &[&str] = &[
-    "continue",
-    "dryRun",
-    "fieldSelector",
-    "gracePeriodSeconds",
-    "labelSelector",
-    "limit",
-    "orphanDependents",
-    "propagationPolicy",
-    "resourceVersion",
-    "resourceVersionMatch",
-    "sendInitialEvents",
-    "timeoutSeconds",
-];
-const LOG_PARAMETERS: &[&str] =
-    &["container", "follow", "insecureSkipTLSVerifyBackend", "limitBytes", "previous", "sinceSeconds", "tailLines", "timestamps"];
+/// The verb in discovery, the action, the method, the first word of the operation's ID, and the query.
+type Action = (&'static str, &'static str, &'static str, &'static str, &'static str);
 
-/// Name, type and description of a query parameter.
-const PARAMETERS: &[(&str, &str, &str)] = &[
-    ("allowWatchBookmarks", "boolean", "Whether a watch also sends events of type BOOKMARK."),
-    ("command", "string", "The command to run, one parameter for each argument. It does not run in a shell."),
-    ("container", "string", "The container that is meant. Defaults to the only container if there is one container in the pod."),
-    ("continue", "string", "Where to go on with a list that was cut by a limit, as the server gave it."),
-    ("dryRun", "string", "When present, nothing is persisted. The only valid value is All."),
-    ("fieldManager", "string", "The name of the actor or entity that makes these changes: at most 128 printable characters."),
-    ("fieldSelector", "string", "Restricts the objects by their fields. Defaults to everything."),
-    ("fieldValidation", "string", "What to do with unknown or duplicate fields: Ignore, Warn or Strict."),
-    ("follow", "boolean", "Follow the log stream of the pod."),
-    ("force", "boolean", "Whether an apply takes over fields that others own."),
-    ("gracePeriodSeconds", "integer", "The duration in seconds before the object should be deleted. Zero means at once."),
-    ("insecureSkipTLSVerifyBackend", "boolean", "Whether the certificate of the node is not verified."),
-    ("labelSelector", "string", "Restricts the objects by their labels. Defaults to everything."),
-    ("limit", "integer", "The most items that a list call answers with."),
-    ("limitBytes", "integer", "The most bytes of the log to answer with."),
-    ("orphanDependents", "boolean", "Deprecated: use propagationPolicy. Whether dependents are left alone."),
-    ("path", "string", "The path there for the request."),
-    ("ports", "integer", "The ports to forward. Required over WebSocket."),
-    ("pretty", "string", "If 'true', then the output is pretty printed."),
-    ("previous", "boolean", "Return the logs of the previous, terminated container."),
-    ("propagationPolicy", "string", "Whether and how dependents are collected: Orphan, Background or Foreground."),
-    ("resourceVersion", "string", "How fresh or how old the answer has to be."),
-    ("resourceVersionMatch", "string", "How resourceVersion is applied to a list: NotOlderThan or Exact."),
-    ("sendInitialEvents", "boolean", "Whether a watch begins with the objects there are."),
-    ("sinceSeconds", "integer", "Only logs newer than this many seconds."),
-    ("stderr", "boolean", "Whether the client gets the standard error stream."),
-    ("stdin", "boolean", "Whether the client sends the standard input."),
-    ("stdout", "boolean", "Whether the client gets the standard output."),
-    ("tailLines", "integer", "How many lines from the end of the logs to show."),
-    ("timeoutSeconds", "integer", "The timeout of the call in seconds, however active it is."),
-    ("timestamps", "boolean", "Whether each line begins with its time."),
-    ("tty", "boolean", "Whether the process gets a terminal."),
-    ("watch", "boolean", "Watch for changes and answer with a stream of them."),
+const ACTIONS: &[Action] = &[
+    ("create", "post", "post", "create", WRITE),
+    ("delete", "delete", "delete", "delete", DELETE),
+    ("deletecollection", "deletecollection", "delete", "delete", DELETE_COLLECTION),
+    ("get", "get", "get", "read", READ),
+    ("list", "list", "get", "list", LIST),
+    ("patch", "patch", "patch", "patch", PATCH),
+    ("update", "put", "put", "replace", WRITE),
+    ("watch", "watch", "get", "watch", LIST),
+    ("watch", "watchlist", "get", "watch", LIST),
 ];
 
-/// One path with its operations.
-pub(super) struct Path {
-    /// The names of the parameters in the path.
-    pub parameters: Vec<&'static str>,
-    pub operations: Vec<Operation>,
+pub fn of_discovery(path: &str) -> Operation<'static> {
+    let (id, tag, answer) = match path.split('/').collect::<Vec<_>>()[..] {
+        ["api"] => ("CoreAPIVersions".to_owned(), "core".to_owned(), Model::meta("APIVersions")),
+        ["apis"] => ("APIVersions".to_owned(), "apis".to_owned(), Model::meta("APIGroupList")),
+        ["apis", group] => (capitalized(&group_word(group)) + "APIGroup", group_word(group), Model::meta("APIGroup")),
+        [_, ref group @ .., version] => {
+            let (prefix, tag) = prefix_and_tag(&group.concat(), version);
+            (prefix + "APIResources", tag, Model::meta("APIResourceList"))
+        }
+        _ => ("CodeVersion".to_owned(), "version".to_owned(), Some(Model::VersionInfo)),
+    };
+    let (path, description) = (format!("/{path}/"), format!("get the description of /{path}"));
+    Operation { path, method: "get", id: format!("get{id}"), tag, description, answer, ..Operation::default() }
 }
 
-/// The type and the description of a query parameter.
-pub(super) fn query_parameter(name: &str) -> (&'static str, &'static str) {
-    PARAMETERS.iter().find(|(known, _, _)| *known == name).map_or(("string", ""), |(_, kind, text)| (*kind, *text))
+/// `rbacAuthorization` for `rbac.authorization.k8s.io`.
+fn group_word(group: &str) -> String {
+    let mut words = group.trim_end_matches(".k8s.io").split(['.', '-']).filter(|word| !word.is_empty());
+    let first = words.next().unwrap_or("core").to_owned();
+    words.fold(first, |text, word| text + &capitalized(word))
 }
 
-/// The description of a parameter in the path.
-pub(super) fn path_parameter(name: &str, kind: &str) -> String {
-    match name {
-        "namespace" => "object name and auth scope, such as for teams and projects".to_owned(),
-        "path" => "path to the resource".to_owned(),
-        _ => format!("name of the {kind}"),
-    }
+/// `AppsV1` and `apps_v1`.
+fn prefix_and_tag(group: &str, version: &str) -> (String, String) {
+    let group = group_word(group);
+    (capitalized(&group) + &capitalized(version), format!("{group}_{version}"))
 }
 
-/// `core_v1`.
-pub(super) fn tag(group: &str, version: &str) -> String {
-    format!("{}_{version}", if group.is_empty() { "core" } else { group.split('.').next().unwrap_or(group) })
+/// `base` is the path of the group version: `apis/apps/v1`.
+pub fn of_resource<'a>(base: &str, resource: &'a Resource) -> Vec<Operation<'a>> {
+    let (prefix, tag) = prefix_and_tag(&resource.group, &resource.version);
+    let (namespace, scope) =
+        if resource.scope == Scope::Namespaced { ("/namespaces/{namespace}", "Namespaced") } else { ("", "") };
+    let builder = Builder { resource, base: base.to_owned(), prefix, tag, namespace, scope };
+    // Kubernetes does not publish the deprecated watch paths of custom kinds.
+    let is_published = |(verb, ..): &&Action| resource.verbs.contains(verb) && !(resource.is_custom() && *verb == "watch");
+    let main = ACTIONS.iter().filter(is_published).flat_map(|action| builder.main(action));
+    main.chain(resource.subresources.iter().flat_map(|subresource| builder.subresource(subresource))).collect()
 }
 
-struct PathBuilder<'a> {
-    registry: &'a Registry,
-    schemas: &'a Schemas,
+struct Builder<'a> {
     resource: &'a Resource,
+    base: String,
+    prefix: String,
+    tag: String,
+    /// The scope in paths and in IDs.
+    namespace: &'static str,
+    scope: &'static str,
 }
 
-/// The paths of one resource.
-pub(super) fn paths(registry: &Registry, schemas: &Schemas, resource: &Resource) -> BTreeMap<String, Path> {
-    PathBuilder { registry, schemas, resource }.paths()
-}
-
-impl PathBuilder<'_> {
-    fn paths(&self) -> BTreeMap<String, Path> {
+impl<'a> Builder<'a> {
+    /// An operation without its path and ID.
+    fn operation(&self, (_, action, method, word, query): &Action, object: Option<Model<'a>>) -> Operation<'a> {
         let resource = self.resource;
-        let base = group_path(&resource.group, &resource.version);
-        let mut paths = BTreeMap::new();
-        let (collection, collection_parameters) = match resource.scope {
-            Scope::Namespaced => (format!("{base}/namespaces/{{namespace}}/{}", resource.plural), vec!["namespace"]),
-            Scope::Cluster => (format!("{base}/{}", resource.plural), Vec::new()),
+        let (body, answer) = match *action {
+            "post" | "put" => (object.clone(), object),
+            "patch" => (Model::meta("Patch"), object),
+            "delete" if resource.policy.delete_returns_object => (Model::meta("DeleteOptions"), object),
+            "delete" | "deletecollection" => (Model::meta("DeleteOptions"), Model::meta("Status")),
+            "list" => (None, Some(Model::List(resource))),
+            "watch" | "watchlist" => (None, Model::meta("WatchEvent")),
+            _ => (None, object),
         };
-        let mut item_parameters = vec!["name"];
-        item_parameters.extend(&collection_parameters);
-        paths.insert(collection.clone(), Path { parameters: collection_parameters, operations: self.collection() });
-        paths.insert(format!("{collection}/{{name}}"), Path { parameters: item_parameters.clone(), operations: self.item() });
-        for subresource in &resource.subresources {
-            let path = format!("{collection}/{{name}}/{}", subresource.name);
-            let gvk = gvk(&subresource.group, &subresource.version, &subresource.kind);
-            for (rest, operations) in connect::operations(subresource, &self.prefix(), resource.scope, &resource.kind, &gvk) {
-                let more = (!rest.is_empty()).then_some("path");
-                let parameters = item_parameters.iter().copied().chain(more).collect();
-                paths.insert(format!("{path}{rest}"), Path { parameters, operations });
-            }
-            let operations = self.subresource(subresource);
-            if !operations.is_empty() {
-                paths.insert(path, Path { parameters: item_parameters.clone(), operations });
-            }
-        }
-        if resource.scope == Scope::Namespaced {
-            let id = format!("list{}{}ForAllNamespaces", self.prefix(), resource.kind);
-            let operations = vec![self.list(id)];
-            paths.insert(format!("{base}/{}", resource.plural), Path { parameters: Vec::new(), operations });
-        }
-        paths
-    }
-
-    /// `CoreV1`, `AppsV1`.
-    fn prefix(&self) -> String {
-        let group = if self.resource.group.is_empty() { "core" } else { &self.resource.group };
-        let first = group.split('.').next().unwrap_or(group);
-        format!("{}{}", capitalized(first), capitalized(&self.resource.version))
-    }
-
-    fn id(&self, verb: &str, suffix: &str) -> String {
-        let scope = if self.resource.scope == Scope::Namespaced { "Namespaced" } else { "" };
-        format!("{verb}{}{scope}{}{suffix}", self.prefix(), self.resource.kind)
-    }
-
-    fn gvk(&self) -> Value {
-        gvk(&self.resource.group, &self.resource.version, &self.resource.kind)
-    }
-
-    fn list(&self, id: String) -> Operation {
-        Operation {
-            method: "get",
-            id,
-            description: format!("list or watch objects of kind {}", self.resource.kind),
-            action: "list",
-            query: LIST_PARAMETERS,
-            body: None,
-            responses: vec![(200, Some(list_schema_name(self.resource)))],
-            gvk: self.gvk(),
-        }
-    }
-
-    fn collection(&self) -> Vec<Operation> {
-        let kind = &self.resource.kind;
-        let scope = if self.resource.scope == Scope::Namespaced { "CollectionNamespaced" } else { "Collection" };
-        let delete_options = Body { schema: format!("{META}.DeleteOptions"), content_types: &["*/*"], required: false };
-        vec![
-            self.list(self.id("list", "")),
-            self.write("post", "create", "post", format!("create a {kind}"), &[200, 201, 202], ""),
-            Operation {
-                method: "delete",
-                id: format!("delete{}{scope}{kind}", self.prefix()),
-                description: format!("delete collection of {kind}"),
-                action: "deletecollection",
-                query: DELETE_COLLECTION_PARAMETERS,
-                body: Some(delete_options),
-                responses: vec![(200, Some(format!("{META}.Status")))],
-                gvk: self.gvk(),
-            },
-        ]
-    }
-
-    /// An operation that creates or replaces an object.
-    fn write(
-        &self,
-        method: &'static str,
-        verb: &str,
-        action: &'static str,
-        description: String,
-        codes: &[u16],
-        suffix: &str,
-    ) -> Operation {
-        let schema = self.resource.schema_name.to_string();
         Operation {
             method,
-            id: self.id(verb, suffix),
-            description,
+            tag: self.tag.clone(),
+            description: format!("{word} {}", resource.plural),
             action,
-            query: WRITE_PARAMETERS,
-            responses: codes.iter().map(|code| (*code, Some(schema.clone()))).collect(),
-            body: Some(Body { schema, content_types: &["*/*"], required: true }),
-            gvk: self.gvk(),
+            kind: group_version_kind(&resource.group, &resource.version, &resource.kind),
+            is_custom: resource.is_custom(),
+            query,
+            body,
+            answer,
+            ..Operation::default()
         }
     }
 
-    fn item(&self) -> Vec<Operation> {
-        let kind = &self.resource.kind;
-        let schema = self.resource.schema_name.to_string();
-        let deleted = if kind == "Pod" { schema.clone() } else { format!("{META}.Status") };
-        vec![
-            self.read(self.id("read", ""), format!("read the specified {kind}"), schema.clone(), self.gvk()),
-            self.write("put", "replace", "put", format!("replace the specified {kind}"), &[200, 201], ""),
-            Operation {
-                method: "delete",
-                id: self.id("delete", ""),
-                description: format!("delete a {kind}"),
-                action: "delete",
-                query: DELETE_PARAMETERS,
-                body: Some(Body { schema: format!("{META}.DeleteOptions"), content_types: &["*/*"], required: false }),
-                responses: vec![(200, Some(deleted.clone())), (202, Some(deleted))],
-                gvk: self.gvk(),
-            },
-            self.patch(self.id("patch", ""), format!("partially update the specified {kind}"), schema, self.gvk()),
-        ]
-    }
-
-    fn read(&self, id: String, description: String, schema: String, gvk: Value) -> Operation {
-        let responses = vec![(200, Some(schema))];
-        Operation { method: "get", id, description, action: "get", query: &[], body: None, responses, gvk }
-    }
-
-    fn patch(&self, id: String, description: String, schema: String, gvk: Value) -> Operation {
-        // Only built-in kinds support strategic merge patches.
-        let content_types: &[&str] = if self.resource.schema_name.starts_with("io.k8s.") {
-            &[JSON_PATCH, MERGE_PATCH, STRATEGIC_MERGE_PATCH]
-        } else {
-            &[JSON_PATCH, MERGE_PATCH]
+    fn main(&self, action @ (verb, name, _, word, _): &Action) -> Vec<Operation<'a>> {
+        let Self { resource: Resource { plural, kind, .. }, base, prefix, namespace, scope, .. } = self;
+        let watch = if *verb == "watch" { "/watch" } else { "" };
+        let (item, before_kind, after_kind) = match *name {
+            "post" | "list" => ("", "", ""),
+            "deletecollection" => ("", "Collection", ""),
+            "watchlist" => ("", "", "List"),
+            _ => ("/{name}", "", ""),
         };
-        Operation {
-            method: "patch",
-            id,
-            description,
-            action: "patch",
-            query: PATCH_PARAMETERS,
-            body: Some(Body { schema: format!("{META}.Patch"), content_types, required: true }),
-            responses: vec![(200, Some(schema.clone())), (201, Some(schema))],
-            gvk,
+        let at = |path, id| Operation { path, id, ..self.operation(action, Model::object(self.resource)) };
+        let id = format!("{word}{prefix}{before_kind}{scope}{kind}{after_kind}");
+        let mut operations = vec![at(format!("/{base}{watch}{namespace}/{plural}{item}"), id)];
+        if !namespace.is_empty() && name.ends_with("list") {
+            operations.push(at(format!("/{base}{watch}/{plural}"), format!("{word}{prefix}{kind}{after_kind}ForAllNamespaces")));
         }
+        operations
     }
 
-    fn subresource(&self, subresource: &Subresource) -> Vec<Operation> {
-        let (kind, name) = (&self.resource.kind, &subresource.name);
-        let suffix = capitalized(name);
-        let gvk = gvk(&subresource.group, &subresource.version, &subresource.kind);
+    fn subresource(&self, subresource: &Subresource) -> Vec<Operation<'a>> {
+        let Self { resource: Resource { plural, kind, .. }, base, prefix, namespace, scope, .. } = self;
+        let name = subresource.name;
+        let make = |action @ (_, _, _, word, _): &Action, object, [id_method, path_end, id_end]: [&str; 3]| Operation {
+            path: format!("/{base}{namespace}/{plural}/{{name}}/{name}{path_end}"),
+            id: format!("{word}{prefix}{}{scope}{kind}{}{id_end}", capitalized(id_method), capitalized(name)),
+            description: format!("{word} {plural}/{name}"),
+            kind: group_version_kind(&subresource.group, &subresource.version, &subresource.kind),
+            ..self.operation(action, object)
+        };
         if name == "log" {
-            return vec![Operation {
-                method: "get",
-                id: self.id("read", &suffix),
-                description: format!("read log of the specified {kind}"),
-                action: "get",
-                query: LOG_PARAMETERS,
-                body: None,
-                responses: vec![(200, None)],
-                gvk: self.gvk(),
-            }];
+            return vec![make(&("get", "get", "get", "read", LOG), None, [""; 3])];
         }
-        let found = schema_of_kind(self.registry, self.schemas, &subresource.group, &subresource.version, &subresource.kind);
-        let Some(schema) = found else { return Vec::new() };
-        let body = || Some(Body { schema: schema.clone(), content_types: &["*/*"], required: true });
-        let answers = |codes: &[u16]| codes.iter().map(|code| (*code, Some(schema.clone()))).collect();
-        let verbs = subresource.verbs.iter().filter_map(|verb| match verb.as_ref() {
-            "get" => {
-                let description = format!("read {name} of the specified {kind}");
-                Some(self.read(self.id("read", &suffix), description, schema.clone(), gvk.clone()))
-            }
-            "update" => Some(Operation {
-                method: "put",
-                id: self.id("replace", &suffix),
-                description: format!("replace {name} of the specified {kind}"),
-                action: "put",
-                query: WRITE_PARAMETERS,
-                body: body(),
-                responses: answers(&[200, 201]),
-                gvk: gvk.clone(),
-            }),
-            "patch" => {
-                let description = format!("partially update {name} of the specified {kind}");
-                Some(self.patch(self.id("patch", &suffix), description, schema.clone(), gvk.clone()))
-            }
-            "create" => Some(Operation {
-                method: "post",
-                id: self.id("create", &suffix),
-                description: format!("create {name} of a {kind}"),
-                action: "post",
-                query: WRITE_PARAMETERS,
-                body: body(),
-                responses: answers(&[200, 201, 202]),
-                gvk: gvk.clone(),
-            }),
-            _ => None,
-        });
-        verbs.collect()
-    }
-}
-
-/// The fields of an operation that are the same in both versions.
-pub(super) fn common(operation: &Operation, resource: &Resource) -> serde_json::Map<String, Value> {
-    let fields = json!({
-        "description": operation.description,
-        "operationId": operation.id,
-        "tags": [tag(&resource.group, &resource.version)],
-        "x-kubernetes-action": operation.action,
-        super::GVK: operation.gvk,
-    });
-    fields.as_object().cloned().unwrap_or_default()
-}
-
-/// The description of an HTTP status code.
-pub(super) fn code_text(code: u16) -> &'static str {
-    match code {
-        201 => "Created",
-        202 => "Accepted",
-        _ => "OK",
+        let Some((_, query)) = CONNECT.iter().find(|(known, _)| *known == name) else {
+            let actions = ACTIONS.iter().filter(|(verb, ..)| subresource.verbs.contains(verb));
+            return actions.map(|action| make(action, Model::subresource(self.resource, subresource), [""; 3])).collect();
+        };
+        let connect =
+            |method, path_end, id_end| make(&("", "connect", method, "connect", query), None, [method, path_end, id_end]);
+        if name != "proxy" {
+            return vec![connect("get", "", ""), connect("post", "", "")];
+        }
+        let methods = ["delete", "get", "head", "options", "patch", "post", "put"];
+        methods.into_iter().flat_map(|method| [connect(method, "", ""), connect(method, "/{path}", "WithPath")]).collect()
     }
 }

@@ -1,246 +1,161 @@
 //! Encodes the version 2 document as protobuf: gnostic's `openapi.v2.Document`, which kubectl requests. The field numbers are
-//! those in gnostic's `OpenAPIv2.proto`. Fields that our documents never have are left out.
+//! those in gnostic's `OpenAPIv2.proto`. Fields that our paths and schemas never have are left out.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
+use trireme_schema::{
+    json::Json,
+    protobuf::{put_bytes, put_double, put_integer, put_message},
+};
 
-/// Encodes the document of [`super::v2()`].
-pub fn v2_protobuf(document: &Value) -> Vec<u8> {
-    let mut message = Message::default();
-    message.text(1, document.get("swagger"));
-    if let Some(info) = document.get("info") {
-        let mut inner = Message::default();
-        inner.text(1, info.get("title"));
-        inner.text(2, info.get("version"));
-        message.message(2, &inner);
-    }
-    let mut paths = Message::default();
-    for (path, item) in entries(document.get("paths")) {
-        paths.named(2, path, &path_item(item));
-    }
-    message.message(8, &paths);
-    let mut definitions = Message::default();
-    for (name, definition) in entries(document.get("definitions")) {
-        definitions.named(1, name, &schema(definition));
-    }
-    message.message(9, &definitions);
-    message.bytes
+/// Writes a JSON value as the field with a number.
+type Put = fn(&mut Vec<u8>, u32, &Value);
+/// The fields of a message by their names in JSON. `x-` stands for all extensions.
+type Message = &'static [(&'static str, u32, Put)];
+
+const PATH_ITEM: Message = &[
+    ("get", 2, operation),
+    ("put", 3, operation),
+    ("post", 4, operation),
+    ("delete", 5, operation),
+    ("options", 6, operation),
+    ("head", 7, operation),
+    ("patch", 8, operation),
+    ("parameters", 9, parameters),
+];
+const OPERATION: Message = &[
+    ("tags", 1, plain),
+    ("description", 3, plain),
+    ("operationId", 5, plain),
+    ("produces", 6, plain),
+    ("consumes", 7, plain),
+    ("parameters", 8, parameters),
+    ("responses", 9, |out, number, responses| map(out, number, responses, response)),
+    ("schemes", 10, plain),
+    ("x-", 13, any),
+];
+const BODY_PARAMETER: Message = &[("name", 2, plain), ("in", 3, plain), ("required", 4, plain), ("schema", 5, schema)];
+const QUERY_PARAMETER: Message =
+    &[("in", 2, plain), ("description", 3, plain), ("name", 4, plain), ("type", 6, plain), ("uniqueItems", 20, plain)];
+const PATH_PARAMETER: Message = &[
+    ("required", 1, plain),
+    ("in", 2, plain),
+    ("description", 3, plain),
+    ("name", 4, plain),
+    ("type", 5, plain),
+    ("uniqueItems", 19, plain),
+];
+const SCHEMA: Message = &[
+    ("$ref", 1, plain),
+    ("format", 2, plain),
+    ("title", 3, plain),
+    ("description", 4, plain),
+    ("multipleOf", 6, double),
+    ("maximum", 7, double),
+    ("exclusiveMaximum", 8, plain),
+    ("minimum", 9, double),
+    ("exclusiveMinimum", 10, plain),
+    ("maxLength", 11, plain),
+    ("minLength", 12, plain),
+    ("pattern", 13, plain),
+    ("maxItems", 14, plain),
+    ("minItems", 15, plain),
+    ("uniqueItems", 16, plain),
+    ("maxProperties", 17, plain),
+    ("minProperties", 18, plain),
+    ("required", 19, plain),
+    ("enum", 20, |out, number, values| values.items().iter().for_each(|value| any(out, number, value))),
+    ("additionalProperties", 21, schema_or_flag),
+    ("type", 22, |out, number, name| put_message(out, number, |out| plain(out, 1, name))),
+    ("items", 23, schema_or_flag),
+    ("properties", 25, |out, number, properties| map(out, number, properties, schema)),
+    ("externalDocs", 29, |out, number, link| message(out, &[number], link, &[("description", 1, plain), ("url", 2, plain)])),
+    ("example", 30, any),
+    ("x-", 31, any),
+];
+
+pub fn put_path(paths: &mut Vec<u8>, path: &str, item: &Value) {
+    entry(paths, 2, path, item, |out, number, item| message(out, &[number], item, PATH_ITEM));
 }
 
-/// Encodes one protobuf message.
-#[derive(Default)]
-struct Message {
-    bytes: Vec<u8>,
+pub fn put_definition(definitions: &mut Vec<u8>, name: &str, definition: &Value) {
+    entry(definitions, 1, name, definition, schema);
 }
 
-impl Message {
-    fn varint(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.bytes.push(number as u8 | 0x80);
-            number >>= 7;
-        }
-        self.bytes.push(number as u8);
-    }
+pub fn document(info: &Value, paths: &[u8], definitions: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    put_bytes(&mut out, 1, b"2.0");
+    message(&mut out, &[2], info, &[("title", 1, plain), ("version", 2, plain)]);
+    put_bytes(&mut out, 8, paths);
+    put_bytes(&mut out, 9, definitions);
+    out
+}
 
-    fn delimited(&mut self, field: u64, content: &[u8]) {
-        self.varint(field << 3 | 2);
-        self.varint(content.len() as u64);
-        self.bytes.extend_from_slice(content);
+/// `numbers` are those of the messages around the fields, the outermost first. gnostic wraps each choice in a message.
+fn message(out: &mut Vec<u8>, numbers: &[u32], object: &Value, fields: Message) {
+    if let [outer, inner @ ..] = numbers {
+        return put_message(out, *outer, |out| message(out, inner, object, fields));
     }
-
-    fn message(&mut self, field: u64, inner: &Message) {
-        self.delimited(field, &inner.bytes);
-    }
-
-    /// A string, unless it is missing or empty.
-    fn text(&mut self, field: u64, value: Option<&Value>) {
-        if let Some(text) = value.and_then(Value::as_str).filter(|text| !text.is_empty()) {
-            self.delimited(field, text.as_bytes());
-        }
-    }
-
-    fn texts(&mut self, field: u64, value: Option<&Value>) {
-        for text in items(value).filter_map(Value::as_str) {
-            self.delimited(field, text.as_bytes());
-        }
-    }
-
-    fn flag(&mut self, field: u64, value: Option<&Value>) {
-        if value.and_then(Value::as_bool) == Some(true) {
-            self.varint(field << 3);
-            self.varint(1);
-        }
-    }
-
-    fn integer(&mut self, field: u64, value: Option<&Value>) {
-        if let Some(number) = value.and_then(Value::as_i64) {
-            self.varint(field << 3);
-            self.varint(number as u64);
-        }
-    }
-
-    fn double(&mut self, field: u64, value: Option<&Value>) {
-        if let Some(number) = value.and_then(Value::as_f64) {
-            self.varint(field << 3 | 1);
-            self.bytes.extend_from_slice(&number.to_le_bytes());
-        }
-    }
-
-    /// An entry of a JSON object: (1: name, 2: value).
-    fn named(&mut self, field: u64, name: &str, value: &Message) {
-        let mut entry = Message::default();
-        entry.delimited(1, name.as_bytes());
-        entry.message(2, value);
-        self.message(field, &entry);
-    }
-
-    /// All `x-` fields. Their values are YAML, so JSON is valid, too.
-    fn extensions(&mut self, field: u64, object: &Value) {
-        for (name, value) in entries(Some(object)).filter(|(name, _)| name.starts_with("x-")) {
-            self.named(field, name, &any(value));
+    for (name, value) in object.entries() {
+        let key = if name.starts_with("x-") { "x-" } else { name };
+        match fields.iter().find(|(known, ..)| *known == key) {
+            Some(("x-", number, put)) => entry(out, *number, name, value, *put),
+            Some((_, number, put)) => put(out, *number, value),
+            None => {}
         }
     }
 }
 
-fn entries(value: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
-    value.and_then(Value::as_object).into_iter().flat_map(Map::iter)
+fn map(out: &mut Vec<u8>, number: u32, object: &Value, put: Put) {
+    put_message(out, number, |out| object.entries().for_each(|(name, value)| entry(out, 1, name, value, put)));
 }
 
-fn items(value: Option<&Value>) -> impl Iterator<Item = &Value> {
-    value.and_then(Value::as_array).into_iter().flatten()
+fn entry(out: &mut Vec<u8>, number: u32, name: &str, value: &Value, put: Put) {
+    put_message(out, number, |out| {
+        put_bytes(out, 1, name.as_bytes());
+        put(out, 2, value);
+    });
 }
 
-fn any(value: &Value) -> Message {
-    let mut message = Message::default();
-    message.delimited(2, value.to_string().as_bytes());
-    message
+fn plain(out: &mut Vec<u8>, number: u32, value: &Value) {
+    match value {
+        Value::String(text) => put_bytes(out, number, text.as_bytes()),
+        Value::Bool(flag) => put_integer(out, number, i64::from(*flag)),
+        Value::Number(_) => put_integer(out, number, value.int()),
+        _ => value.items().iter().for_each(|item| plain(out, number, item)),
+    }
 }
 
-fn path_item(item: &Value) -> Message {
-    let mut message = Message::default();
-    for (field, method) in [(2, "get"), (3, "put"), (4, "post"), (5, "delete"), (6, "options"), (7, "head"), (8, "patch")] {
-        if let Some(found) = item.get(method) {
-            message.message(field, &operation(found));
+fn double(out: &mut Vec<u8>, number: u32, value: &Value) {
+    put_double(out, number, value.as_f64().unwrap_or_default());
+}
+
+/// The field holds YAML, so JSON is valid, too.
+fn any(out: &mut Vec<u8>, number: u32, value: &Value) {
+    put_message(out, number, |out| put_bytes(out, 2, value.to_string().as_bytes()));
+}
+
+fn operation(out: &mut Vec<u8>, number: u32, operation: &Value) {
+    message(out, &[number], operation, OPERATION);
+}
+
+fn response(out: &mut Vec<u8>, number: u32, response: &Value) {
+    message(out, &[number, 1], response, &[("description", 1, plain), ("schema", 2, schema_or_flag)]);
+}
+
+fn parameters(out: &mut Vec<u8>, number: u32, parameters: &Value) {
+    for parameter in parameters.items() {
+        match parameter["in"].text() {
+            "body" => message(out, &[number, 1, 1], parameter, BODY_PARAMETER),
+            "query" => message(out, &[number, 1, 2, 3], parameter, QUERY_PARAMETER),
+            _ => message(out, &[number, 1, 2, 4], parameter, PATH_PARAMETER),
         }
     }
-    for found in items(item.get("parameters")) {
-        message.message(9, &parameters_item(found));
-    }
-    message.extensions(10, item);
-    message
 }
 
-fn operation(operation: &Value) -> Message {
-    let mut message = Message::default();
-    message.texts(1, operation.get("tags"));
-    message.text(3, operation.get("description"));
-    message.text(5, operation.get("operationId"));
-    message.texts(6, operation.get("produces"));
-    message.texts(7, operation.get("consumes"));
-    for found in items(operation.get("parameters")) {
-        message.message(8, &parameters_item(found));
-    }
-    let mut responses = Message::default();
-    for (code, found) in entries(operation.get("responses")) {
-        let mut response = Message::default();
-        response.text(1, found.get("description"));
-        if let Some(found) = found.get("schema") {
-            let mut item = Message::default();
-            item.message(1, &schema(found));
-            response.message(2, &item);
-        }
-        let mut value = Message::default();
-        value.message(1, &response);
-        responses.named(1, code, &value);
-    }
-    message.message(9, &responses);
-    message.texts(10, operation.get("schemes"));
-    message.extensions(13, operation);
-    message
+fn schema(out: &mut Vec<u8>, number: u32, schema: &Value) {
+    message(out, &[number], schema, SCHEMA);
 }
 
-/// `ParametersItem { Parameter { BodyParameter | NonBodyParameter { query | path } } }`.
-fn parameters_item(parameter: &Value) -> Message {
-    let location = parameter.get("in").and_then(Value::as_str).unwrap_or_default();
-    let mut wrapped = Message::default();
-    let mut inner = Message::default();
-    if location == "body" {
-        inner.text(1, parameter.get("description"));
-        inner.text(2, parameter.get("name"));
-        inner.text(3, parameter.get("in"));
-        inner.flag(4, parameter.get("required"));
-        if let Some(found) = parameter.get("schema") {
-            inner.message(5, &schema(found));
-        }
-        wrapped.message(1, &inner);
-    } else {
-        inner.flag(1, parameter.get("required"));
-        inner.text(2, parameter.get("in"));
-        inner.text(3, parameter.get("description"));
-        inner.text(4, parameter.get("name"));
-        // The message of a query parameter has one more field (allow_empty_value) before the type.
-        let (kind, shift) = if location == "query" { (3, 1) } else { (4, 0) };
-        inner.text(5 + shift, parameter.get("type"));
-        inner.text(6 + shift, parameter.get("format"));
-        inner.flag(19 + shift, parameter.get("uniqueItems"));
-        let mut other = Message::default();
-        other.message(kind, &inner);
-        wrapped.message(2, &other);
-    }
-    let mut item = Message::default();
-    item.message(1, &wrapped);
-    item
-}
-
-fn schema(schema_value: &Value) -> Message {
-    let get = |name: &str| schema_value.get(name);
-    let mut message = Message::default();
-    message.text(1, get("$ref"));
-    message.text(2, get("format"));
-    message.text(3, get("title"));
-    message.text(4, get("description"));
-    if let Some(default) = get("default") {
-        message.message(5, &any(default));
-    }
-    message.double(7, get("maximum"));
-    message.double(9, get("minimum"));
-    message.integer(11, get("maxLength"));
-    message.integer(12, get("minLength"));
-    message.text(13, get("pattern"));
-    message.integer(14, get("maxItems"));
-    message.integer(15, get("minItems"));
-    message.flag(16, get("uniqueItems"));
-    message.texts(19, get("required"));
-    for value in items(get("enum")) {
-        message.message(20, &any(value));
-    }
-    if let Some(found) = get("additionalProperties") {
-        let mut item = Message::default();
-        match found {
-            Value::Bool(_) => item.flag(2, Some(found)),
-            _ => item.message(1, &schema(found)),
-        }
-        message.message(21, &item);
-    }
-    if let Some(kind) = get("type") {
-        let mut item = Message::default();
-        item.text(1, Some(kind));
-        message.message(22, &item);
-    }
-    if let Some(found) = get("items") {
-        let mut item = Message::default();
-        item.message(1, &schema(found));
-        message.message(23, &item);
-    }
-    for found in items(get("allOf")) {
-        message.message(24, &schema(found));
-    }
-    if get("properties").is_some() {
-        let mut properties = Message::default();
-        for (name, found) in entries(get("properties")) {
-            properties.named(1, name, &schema(found));
-        }
-        message.message(25, &properties);
-    }
-    message.extensions(31, schema_value);
-    message
+fn schema_or_flag(out: &mut Vec<u8>, number: u32, value: &Value) {
+    put_message(out, number, |out| if value.is_boolean() { plain(out, 2, value) } else { schema(out, 1, value) });
 }

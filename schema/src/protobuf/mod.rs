@@ -8,10 +8,10 @@ mod wire;
 
 use serde_json::Value;
 
-use self::wire::{Reader, put_bytes, put_message};
+use self::wire::Reader;
 pub use self::{
     encode::message,
-    wire::{ProtobufError, put_header},
+    wire::{ProtobufError, put_bytes, put_double, put_header, put_integer, put_message},
 };
 use crate::{json::Json, normalize::normalize, types};
 
