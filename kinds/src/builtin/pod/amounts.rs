@@ -60,7 +60,7 @@ fn peak(spec: &Value, amounts_of: impl Fn(&Value) -> Amounts) -> Amounts {
     running
 }
 
-fn merge(total: &mut Amounts, more: Amounts, combine: fn(Quantity, Quantity) -> Quantity) {
+pub(crate) fn merge(total: &mut Amounts, more: Amounts, combine: fn(Quantity, Quantity) -> Quantity) {
     for (name, amount) in more {
         total.entry(name).and_modify(|known| *known = combine(*known, amount)).or_insert(amount);
     }

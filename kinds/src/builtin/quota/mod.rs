@@ -1,7 +1,14 @@
-//! LimitRange and ResourceQuota.
+//! LimitRange and ResourceQuota: the two kinds, and the arithmetic with which admission enforces them.
+
+pub mod accounting;
+mod limit_range;
+pub mod limits;
+mod resource_quota;
+mod scopes;
+pub mod usage;
 
 use crate::kind::Kind;
 
 pub(super) fn kinds() -> Vec<Kind> {
-    vec![]
+    vec![limit_range::kind(), resource_quota::kind()]
 }

@@ -5,6 +5,7 @@ mod claim;
 pub mod claim_spec;
 mod columns;
 mod csi;
+pub mod classes;
 pub mod driver_name;
 pub mod sources;
 mod storage_class;
