@@ -203,7 +203,7 @@ pub fn accepts_gzip(accept_encoding: Option<&HeaderValue>) -> bool {
     accepted.split(',').any(|name| name.trim().starts_with("gzip"))
 }
 
-fn set_gzip(headers: &mut HeaderMap) {
+pub fn set_gzip(headers: &mut HeaderMap) {
     headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     headers.insert(header::VARY, HeaderValue::from_static("Accept-Encoding"));
 }

@@ -1,69 +1,64 @@
-//! The OpenAPI documents of a server. Each is made when a client first asks for it, and then kept in memory.
+//! The OpenAPI documents of a server. Each is made when a client first asks for it, and then kept compressed.
+//!
+//! A document's hash is that of its input. The index and the answer to a client with a current copy thus need no document.
 
-use std::{collections::BTreeMap, sync::OnceLock};
+use std::{
+    collections::{BTreeMap, HashMap},
+    io::{self, Write},
+    sync::{Arc, Weak},
+};
 
 use bytes::Bytes;
-use serde_json::Value;
-use trireme_kinds::{openapi, registry::Registry};
+use flate2::{Compression, write::GzEncoder};
+use sha2::{Digest, Sha512};
+use trireme_kinds::openapi::{self, Format};
 
-const JSON: &str = "application/json";
-/// The content type of the version 2 document as protobuf. Old clients ask for `…spec.v2@v1.0+protobuf`. That is no valid media
-/// type (RFC 9110 allows no `@` in a token), and kubectl 1.20 fails to parse it. Kubernetes answers with this type in both cases.
-const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
+use crate::{cache::Catalogue, config::VersionInfo};
 
-/// A document and the hash of its content.
-pub struct Document {
-    pub bytes: Bytes,
-    pub hash: String,
-    pub content_type: &'static str,
-}
-
-impl Document {
-    pub fn new(bytes: Vec<u8>, content_type: &'static str) -> Self {
-        Self { hash: openapi::document_hash(&bytes), bytes: bytes.into(), content_type }
-    }
-
-    fn json(value: &Value) -> Self {
-        Self::new(value.to_string().into_bytes(), JSON)
-    }
-}
+/// In place of a section's path: all sections.
+pub const ALL_SECTIONS: &str = "";
 
 #[derive(Default)]
 pub struct Documents {
-    v2_json: OnceLock<Document>,
-    v2_protobuf: OnceLock<Document>,
-    /// The index, and the documents by their path below `/openapi/v3/`.
-    v3: OnceLock<(Document, BTreeMap<String, Document>)>,
+    /// The one that the hashes belong to.
+    catalogue: Weak<Catalogue>,
+    /// By the path of the section.
+    hashes: BTreeMap<String, String>,
+    compressed: HashMap<(String, Format), Bytes>,
 }
 
 impl Documents {
-    pub fn v2_json(&self, registry: &Registry, schemas: &Schemas) -> &Document {
-        self.v2_json.get_or_init(|| Document::json(&openapi::v2(registry, schemas)))
+    /// Drops the documents that differ in this catalogue.
+    pub fn update(&mut self, catalogue: &Arc<Catalogue>, version: &VersionInfo) {
+        if self.catalogue.as_ptr() == Arc::as_ptr(catalogue) {
+            return;
+        }
+        let build = Sha512::new_with_prefix(format!("{version:?}"));
+        let (mut hashes, mut of_all) = (BTreeMap::new(), Sha512::new());
+        for section in openapi::sections(&catalogue.registry) {
+            let hash = build.clone().chain_update(section.fingerprint()).finalize();
+            of_all.update(hash);
+            hashes.insert(section.path, format!("{hash:X}"));
+        }
+        hashes.insert(ALL_SECTIONS.to_owned(), format!("{:X}", of_all.finalize()));
+        self.compressed.retain(|(path, _), _| hashes.get(path) == self.hashes.get(path));
+        (self.catalogue, self.hashes) = (Arc::downgrade(catalogue), hashes);
     }
 
-    pub fn v2_protobuf(&self, registry: &Registry, schemas: &Schemas) -> &Document {
-        let make = || Document::new(openapi::v2_protobuf(&openapi::v2(registry, schemas)), V2_PROTOBUF);
-        self.v2_protobuf.get_or_init(make)
+    pub fn hashes(&self) -> &BTreeMap<String, String> {
+        &self.hashes
     }
 
-    /// The index of version 3, and the documents by their path below `/openapi/v3/`.
-    pub fn v3(&self, registry: &Registry, schemas: &Schemas) -> &(Document, BTreeMap<String, Document>) {
-        self.v3.get_or_init(|| {
-            let mut documents = BTreeMap::new();
-            for resource in registry.iter() {
-                let path = if resource.group.is_empty() {
-                    format!("api/{}", resource.version)
-                } else {
-                    format!("apis/{}/{}", resource.group, resource.version)
-                };
-                if documents.contains_key(&path) {
-                    continue;
-                }
-                if let Some(document) = openapi::v3_group(registry, schemas, &resource.group, &resource.version) {
-                    documents.insert(path, Document::json(&document));
-                }
-            }
-            (Document::json(&openapi::v3_index(registry, schemas)), documents)
-        })
+    /// `catalogue` must be that of the last update.
+    pub fn compressed(&mut self, catalogue: &Catalogue, path: &str, format: Format) -> io::Result<Bytes> {
+        let key = (path.to_owned(), format);
+        if let Some(known) = self.compressed.get(&key) {
+            return Ok(known.clone());
+        }
+        let mut sections = openapi::sections(&catalogue.registry);
+        sections.retain(|section| path == ALL_SECTIONS || section.path == path);
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+        encoder.write_all(&openapi::document(&sections, format))?;
+        Ok(self.compressed.entry(key).or_insert(encoder.finish()?.into_boxed_slice().into()).clone())
     }
 }

@@ -1,80 +1,89 @@
-//! The paths below `/openapi`.
+//! The paths below `/openapi`. Making a document takes long, so all of this runs in the work pool.
 
 pub mod documents;
 
-use http::{HeaderValue, Response, StatusCode, header, request::Parts};
-use serde_json::Value;
-use trireme_kinds::{status::Status};
+use std::io::{self, Read};
 
-use self::documents::Document;
+use bytes::Bytes;
+use flate2::bufread::GzDecoder;
+use http::{HeaderValue, Response, StatusCode, header, request::Parts};
+use serde_json::{Value, json};
+use trireme_kinds::{openapi::Format, status::Status};
+
+use self::documents::ALL_SECTIONS;
 use crate::{
     ApiServer,
-    answer::Answer,
     body::{self, ResponseBody},
-    respond,
-    router::Query,
+    entity_tag, respond,
+    router::{Query, Route},
 };
 
+const JSON: &str = "application/json";
+/// Old clients ask for `…spec.v2@v1.0+protobuf`. That is no valid media type (RFC 9110 allows no `@` in a token), and kubectl 1.20
+/// fails to parse it. Kubernetes answers with this type in both cases.
+const V2_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 /// A year. A document that is requested by its hash never changes.
 const IMMUTABLE: &str = "public, max-age=31536000, immutable";
+const PIECE_BYTES: u64 = 64 * 1024;
 
-/// `/openapi/v2`, as protobuf for clients that ask for it, otherwise as JSON.
-pub fn v2(server: &ApiServer, parts: &Parts) -> Answer {
-    let accept = parts.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let document = if accept.contains("proto-openapi.spec.v2") {
-        server.openapi.v2_protobuf(&server.registry, &server.schemas)
-    } else {
-        server.openapi.v2_json(&server.registry, &server.schemas)
-    };
-    Answer::Response(serve(document, parts, None))
-}
-
-/// `/openapi/v3`
-pub fn v3_index(server: &ApiServer, parts: &Parts) -> Answer {
-    let (index, _) = server.openapi.v3(&server.registry, &server.schemas);
-    Answer::Response(serve(index, parts, None))
-}
-
-/// `/openapi/v3/apis/<group>/<version>`. A client may cache the answer to the current `?hash=` without a limit.
-///
 /// # Errors
-/// 404 for an unknown version.
-pub fn v3(server: &ApiServer, path: &str, parts: &Parts, query: &Query) -> Result<Answer, Status> {
-    let (_, documents) = server.openapi.v3(&server.registry, &server.schemas);
-    let document = documents.get(path).ok_or_else(Status::unknown_path)?;
-    let hash = query.non_empty("hash");
-    if hash.is_some_and(|hash| hash != document.hash) {
-        let mut response = Response::new(body::full(""));
-        *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
-        if let Ok(location) = HeaderValue::from_str(&format!("/openapi/v3/{path}?hash={}", document.hash)) {
-            response.headers_mut().insert(header::LOCATION, location);
-        }
-        return Ok(Answer::Response(response));
+/// 404 for an unknown group or version.
+pub fn answer(server: &ApiServer, route: &Route, parts: &Parts, query: &Query) -> Result<Response<ResponseBody>, Status> {
+    let mut documents = server.openapi.lock();
+    let catalogue = server.caches.catalogue();
+    documents.update(&catalogue, &server.version);
+    let accept = parts.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let (path, format, content_type) = match route {
+        Route::OpenApiV3(path) => (path.as_str(), Format::V3Json, JSON),
+        _ if accept.contains("proto-openapi.spec.v2") => (ALL_SECTIONS, Format::V2Protobuf, V2_PROTOBUF),
+        _ => (ALL_SECTIONS, Format::V2Json, JSON),
+    };
+    let hash = documents.hashes().get(path).ok_or_else(Status::unknown_path)?.clone();
+    let requested_hash = query.non_empty("hash").filter(|_| format == Format::V3Json);
+    if requested_hash.is_some_and(|requested| requested != hash) {
+        let moved = Response::builder().status(StatusCode::MOVED_PERMANENTLY).header(header::LOCATION, url(path, &hash));
+        // The old hash may become current again, so clients must not remember this answer.
+        return moved
+            .header(header::CACHE_CONTROL, "no-store")
+            .body(body::empty())
+            .map_err(|error| Status::internal(error.to_string()));
     }
-    Ok(Answer::Response(serve(document, parts, hash)))
+    let mut response = entity_tag::unless_known(parts, &hash, || {
+        if *route == Route::OpenApiV3Index {
+            let sections = documents.hashes().iter().filter(|(path, _)| *path != ALL_SECTIONS);
+            let paths: Value = sections.map(|(path, hash)| (path, json!({ "serverRelativeURL": url(path, hash) }))).collect();
+            return Ok(respond::bytes(json!({ "paths": paths }).to_string().into(), JSON));
+        }
+        let compressed = documents.compressed(&catalogue, path, format).map_err(|error| Status::internal(error.to_string()))?;
+        Ok(send(compressed, content_type, parts))
+    })?;
+    if requested_hash.is_some() {
+        response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static(IMMUTABLE));
+    }
+    Ok(response)
 }
 
-/// A document with an entity tag, so that clients can keep it and ask only whether it has changed.
-pub fn tagged(value: &Value, content_type: &'static str, parts: &Parts) -> Answer {
-    Answer::Response(serve(&Document::new(value.to_string().into_bytes(), content_type), parts, None))
+fn url(path: &str, hash: &str) -> String {
+    format!("/openapi/v3/{path}?hash={hash}")
 }
 
-fn serve(document: &Document, parts: &Parts, hash: Option<&str>) -> Response<ResponseBody> {
-    let tag = format!("\"{}\"", document.hash);
-    let is_unchanged = parts.headers.get_all(header::IF_NONE_MATCH).iter().any(|value| value.as_bytes() == tag.as_bytes());
-    let mut response = if is_unchanged {
-        let mut response = Response::new(body::full(""));
-        *response.status_mut() = StatusCode::NOT_MODIFIED;
+fn send(compressed: Bytes, content_type: &'static str, parts: &Parts) -> Response<ResponseBody> {
+    let mut response = if respond::accepts_gzip(parts.headers.get(header::ACCEPT_ENCODING)) {
+        let mut response = Response::new(body::full(compressed));
+        respond::set_gzip(response.headers_mut());
         response
     } else {
-        respond::bytes(document.bytes.clone(), document.content_type)
+        Response::new(decompressed(compressed))
     };
-    let headers = response.headers_mut();
-    if let Ok(value) = HeaderValue::from_str(&tag) {
-        headers.insert(header::ETAG, value);
-    }
-    let caching = if hash.is_some() { IMMUTABLE } else { "no-cache, private" };
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(caching));
-    headers.insert(header::VARY, HeaderValue::from_static("Accept"));
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
+}
+
+/// In pieces, so that a slow client does not hold a copy of the document.
+fn decompressed(compressed: Bytes) -> ResponseBody {
+    let mut decoder = GzDecoder::new(io::Cursor::new(compressed));
+    body::stream(futures::stream::iter(std::iter::from_fn(move || {
+        let mut piece = Vec::new();
+        decoder.by_ref().take(PIECE_BYTES).read_to_end(&mut piece).ok().filter(|length| *length > 0).map(|_| piece.into())
+    })))
 }

@@ -3,6 +3,7 @@
 mod bootstrap;
 mod callers;
 mod connections;
+mod discovery;
 mod dry_run;
 mod hostile_clients;
 mod kubectl;

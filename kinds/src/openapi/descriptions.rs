@@ -22,13 +22,14 @@ macro_rules! roots {
 }
 
 const ROOTS: &[&[Root]] = roots! {
-    api::admissionregistration::v1 => MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding, MutatingWebhookConfiguration,
-        ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, ValidatingWebhookConfiguration;
+    api::admissionregistration::v1 => MatchCondition, MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding,
+        MutatingWebhookConfiguration, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding,
+        ValidatingWebhookConfiguration;
     api::admissionregistration::v1alpha1 => MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding;
     api::admissionregistration::v1beta1 => MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding;
     api::apiserverinternal::v1alpha1 => StorageVersion;
     api::apps::v1 => ControllerRevision, DaemonSet, Deployment, ReplicaSet, StatefulSet;
-    api::authentication::v1 => SelfSubjectReview, TokenReview, TokenRequest;
+    api::authentication::v1 => SelfSubjectReview, TokenReview;
     api::authorization::v1 => LocalSubjectAccessReview, SelfSubjectAccessReview, SelfSubjectRulesReview, SubjectAccessReview;
     api::autoscaling::v1 => HorizontalPodAutoscaler, Scale;
     api::autoscaling::v2 => HorizontalPodAutoscaler;

@@ -1,0 +1,92 @@
+//! Discovery: the API groups, versions and resources of the server, and the other paths at which it describes itself.
+
+pub mod aggregated;
+mod groups;
+mod legacy;
+
+use http::{HeaderValue, header, request::Parts};
+use serde_json::{Value, json};
+use trireme_kinds::status::Status;
+
+use self::groups::Group;
+use crate::{
+    ApiServer,
+    answer::Answer,
+    body, entity_tag, openapi, respond,
+    router::{Query, Route},
+};
+
+const FIXED_PATHS: [&str; 8] = ["/apis", "/healthz", "/livez", "/metrics", "/openapi/v2", "/openapi/v3", "/readyz", "/version"];
+
+/// Answers a request for a path that is neither a resource nor a health check.
+///
+/// # Errors
+/// 404 for an unknown group or version.
+pub fn answer(server: &ApiServer, route: &Route, parts: &Parts, query: &Query) -> Result<Answer, Status> {
+    let catalogue = server.caches.catalogue();
+    if let (Route::CoreVersions | Route::Groups, Some((version, content_type))) = (route, aggregated::negotiate(parts)) {
+        let (document, hash) = server.discovery.lock().get(&catalogue, route, version);
+        return entity_tag::unless_known(parts, &hash, || Ok(respond::bytes(document, content_type))).map(Answer::Response);
+    }
+    let groups = || groups::of(&catalogue.registry);
+    let find = |name: &str| groups().into_iter().find(|group| group.name == name).ok_or_else(Status::unknown_path);
+    let value = match route {
+        Route::Root => json!({ "paths": paths(&groups()) }),
+        Route::Version => version(server),
+        Route::Metrics => return Ok(metrics(server)),
+        Route::OpenApiV2 | Route::OpenApiV3Index | Route::OpenApiV3(_) => {
+            return openapi::answer(server, route, parts, query).map(Answer::Response);
+        }
+        Route::CoreVersions => core_versions(parts),
+        Route::Groups => legacy::group_list(&groups()),
+        Route::Group(group) => legacy::group(&find(group)?),
+        Route::GroupVersion { group, version } => {
+            legacy::resource_list(&find(group)?, version).ok_or_else(Status::unknown_path)?
+        }
+        Route::Health(_) | Route::Resource(_) | Route::Other => return Err(Status::unknown_path()),
+    };
+    Ok(Answer::Value { code: 200, value })
+}
+
+fn paths(groups: &[Group]) -> Vec<String> {
+    let mut paths = FIXED_PATHS.map(str::to_owned).to_vec();
+    for group in groups {
+        let path = if group.name.is_empty() { "/api".to_owned() } else { format!("/apis/{}", group.name) };
+        paths.extend(group.versions.iter().map(|version| format!("{path}/{}", version.name)));
+        paths.push(path);
+    }
+    paths.sort_unstable();
+    paths
+}
+
+fn core_versions(parts: &Parts) -> Value {
+    let address = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    let address = address.or_else(|| parts.uri.authority().map(|authority| authority.as_str())).unwrap_or_default();
+    json!({
+        "kind": "APIVersions",
+        "versions": ["v1"],
+        "serverAddressByClientCIDRs": [{ "clientCIDR": "0.0.0.0/0", "serverAddress": address }],
+    })
+}
+
+fn version(server: &ApiServer) -> Value {
+    json!({
+        "major": "1",
+        "minor": server.version.minor.to_string(),
+        "gitVersion": server.version.git_version(),
+        "gitCommit": server.version.git_commit,
+        "gitTreeState": "clean",
+        "buildDate": server.version.build_date,
+        "goVersion": "none",
+        "compiler": "rustc",
+        "platform": format!("linux/{}", if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" }),
+    })
+}
+
+fn metrics(server: &ApiServer) -> Answer {
+    let text = server.metrics_text();
+    let mut response = http::Response::new(body::full(text));
+    let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    Answer::Response(response)
+}
