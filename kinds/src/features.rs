@@ -1,6 +1,6 @@
 //! Feature gates (`--feature-gates`). They switch kinds and fields of the API on and off.
 
-use std::{collections::BTreeMap, fmt, str::FromStr, sync::LazyLock};
+use std::{collections::BTreeMap, str::FromStr, sync::LazyLock};
 
 struct Gate {
     is_on: bool,
@@ -35,12 +35,6 @@ impl FromStr for Switches {
     }
 }
 
-impl fmt::Display for Switches {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(","))
-    }
-}
-
 /// The feature gates of Kubernetes, with the changes of the user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeatureGates(Switches);
@@ -64,12 +58,6 @@ impl FromStr for FeatureGates {
             }
         }
         Ok(Self(switches))
-    }
-}
-
-impl fmt::Display for FeatureGates {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

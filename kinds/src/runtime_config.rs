@@ -1,6 +1,6 @@
 //! The table of built-in resources, and which of them are served (`--runtime-config`).
 
-use std::{fmt, str::FromStr};
+use std::str::FromStr;
 
 use trireme_schema::types::{self, Words};
 
@@ -80,12 +80,6 @@ impl FromStr for RuntimeConfig {
             Some(row) => Err(format!("the cluster needs the API version {}; do not switch off its resources", row.api_version)),
             None => Ok(config),
         }
-    }
-}
-
-impl fmt::Display for RuntimeConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

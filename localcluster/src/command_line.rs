@@ -8,6 +8,7 @@ use trireme_api::member::MemberId;
 use trireme_containers::choice::RuntimeChoice;
 
 use crate::{
+    api_switches::ApiSwitches,
     layout::Layout,
     spec::{ClusterSpec, MasterSpec, NetworkMode, NodeSpec},
 };
@@ -39,6 +40,7 @@ pub struct MasterCommandLine {
     pub node_grace_seconds: Option<u64>,
     /// The built-in parts that do not run.
     pub disabled: Vec<String>,
+    pub api_switches: ApiSwitches,
 }
 
 /// The settings of one `trireme node`.
@@ -91,6 +93,8 @@ impl MasterCommandLine {
                 ("--advertise-api", Some(self.advertise_api.to_string().into())),
                 ("--listen-peer", Some(self.listen_peer.to_string().into())),
                 ("--listen-client", Some(self.listen_client.to_string().into())),
+                ("--feature-gates", self.api_switches.feature_gates.as_ref().map(Into::into)),
+                ("--runtime-config", self.api_switches.runtime_config.as_ref().map(Into::into)),
                 ("--node-grace-seconds", self.node_grace_seconds.map(|seconds| seconds.to_string().into())),
                 ("--disable", (!self.disabled.is_empty()).then(|| self.disabled.join(",").into())),
             ],
@@ -142,6 +146,7 @@ fn master(layout: &Layout, spec: &ClusterSpec, master: &MasterSpec) -> MasterCom
         listen_peer: master.peer,
         listen_client: spec.etcd_address(master),
         node_grace_seconds: spec.node_grace_seconds,
+        api_switches: spec.api_switches.clone(),
         disabled: spec.disabled.clone(),
     }
 }

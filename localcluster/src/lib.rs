@@ -6,6 +6,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod api_switches;
 pub mod args;
 pub mod balancer;
 pub mod command_line;

@@ -131,6 +131,7 @@ mod tests {
             node_grace_seconds: None,
             certificate_lifetime: None,
             disabled: Vec::new(),
+            api_switches: Default::default(),
             encrypt_pods: false,
         };
         let mut spec = ClusterSpec::new(&options, "0123456789".into(), 0);

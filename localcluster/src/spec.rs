@@ -11,7 +11,7 @@ use trireme_api::member::MemberId;
 use trireme_containers::choice::RuntimeChoice;
 use trireme_transport::certificates::{Lifetime, write_private};
 
-use crate::layout::Layout;
+use crate::{api_switches::ApiSwitches, layout::Layout};
 
 /// The version of `cluster.yaml` that this binary writes, and the newest that it reads.
 const FORMAT: u32 = 1;
@@ -36,6 +36,8 @@ pub struct ClusterSpec {
     /// The built-in parts that do not run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disabled: Vec<String>,
+    #[serde(default)]
+    pub api_switches: ApiSwitches,
     /// Whether the traffic of pods between nodes is encrypted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub encrypt_pods: bool,
@@ -90,6 +92,7 @@ pub struct ClusterOptions {
     pub node_grace_seconds: Option<u64>,
     pub certificate_lifetime: Option<Lifetime>,
     pub disabled: Vec<String>,
+    pub api_switches: ApiSwitches,
     pub encrypt_pods: bool,
 }
 
@@ -134,6 +137,7 @@ impl ClusterSpec {
             node_grace_seconds: options.node_grace_seconds,
             certificate_lifetime: options.certificate_lifetime,
             disabled: options.disabled.clone(),
+            api_switches: options.api_switches.clone(),
             encrypt_pods: options.encrypt_pods,
             masters: masters.collect(),
             nodes: nodes.collect(),
@@ -352,6 +356,7 @@ mod tests {
             node_grace_seconds: Some(8),
             certificate_lifetime: None,
             disabled: Vec::new(),
+            api_switches: Default::default(),
             encrypt_pods: false,
         }
     }

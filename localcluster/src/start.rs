@@ -9,6 +9,7 @@ use trireme_containers::choice::RuntimeChoice;
 use trireme_terminal::MAX_DURATION_SECONDS;
 
 use crate::{
+    api_switches::ApiSwitches,
     args::{DataDirArgs, LifetimeArgs},
     layout::Layout,
     network, pki,
@@ -46,6 +47,8 @@ pub struct UpArgs {
     /// controllers by name.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     pub disable: Option<Vec<String>>,
+    #[command(flatten)]
+    pub api_switches: ApiSwitches,
     /// Encrypt the traffic of pods between nodes, with WireGuard.
     #[arg(long)]
     pub encrypt_pods: bool,
@@ -104,6 +107,7 @@ pub fn options(args: &UpArgs) -> Result<ClusterOptions> {
         node_grace_seconds: args.node_grace_seconds,
         certificate_lifetime: args.certificates.lifetime(),
         disabled: args.disable.clone().unwrap_or_default(),
+        api_switches: args.api_switches.clone(),
         encrypt_pods: args.encrypt_pods,
     };
     ensure!((1..=MAX_MASTERS).contains(&options.masters), "--masters must be between 1 and {MAX_MASTERS}");
@@ -171,6 +175,14 @@ pub fn check_unchanged(layout: &Layout, spec: &ClusterSpec, args: &UpArgs) -> Re
         ("--port-base", args.port_base.is_some_and(|port| port != spec.port_base)),
         ("--node-grace-seconds", args.node_grace_seconds.is_some_and(|grace| Some(grace) != spec.node_grace_seconds)),
         ("--disable", args.disable.as_ref().is_some_and(|parts| *parts != spec.disabled)),
+        (
+            "--feature-gates",
+            args.api_switches.feature_gates.is_some() && args.api_switches.feature_gates != spec.api_switches.feature_gates,
+        ),
+        (
+            "--runtime-config",
+            args.api_switches.runtime_config.is_some() && args.api_switches.runtime_config != spec.api_switches.runtime_config,
+        ),
         ("--encrypt-pods", args.encrypt_pods && !spec.encrypt_pods),
         ("--certificate-days", args.certificates.lifetime().is_some_and(|lifetime| Some(lifetime) != spec.certificate_lifetime)),
         ("--netns", args.netns.is_some_and(|netns| netns.mode() != spec.network)),

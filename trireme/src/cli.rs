@@ -202,6 +202,7 @@ mod tests {
             node_grace_seconds: Some(8),
             certificate_lifetime: None,
             disabled: Vec::new(),
+            api_switches: Default::default(),
             encrypt_pods: true,
         };
         let mut spec = ClusterSpec::new(&options, "0123456789".into(), 0);

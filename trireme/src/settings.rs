@@ -7,12 +7,14 @@ use std::{
     path::PathBuf,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Error, Result, bail};
 use clap::{Args, Command};
 use serde::Serialize;
 use trireme_api::member::{InitialMember, MemberId, cluster_id};
 use trireme_containers::choice::{CONTAINERD_SOCKET, RuntimeChoice};
 use trireme_controllers::load_balancer::pool::AddressRange;
+use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
+use trireme_localcluster::api_switches::ApiSwitches;
 use trireme_nodeagent::{node::eviction::EvictionThresholds, pod::sysctl::SysctlPattern};
 use trireme_terminal::MAX_DURATION_SECONDS;
 
@@ -83,6 +85,9 @@ pub struct MasterSettings {
     /// every master and node.
     #[arg(long, env = "TRIREME_DISABLE", value_name = "PARTS", value_delimiter = ',')]
     pub disable: Vec<Part>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub api_switches: ApiSwitches,
     /// After how many log entries to take a snapshot and purge the log before it. For tests.
     #[arg(long, env = "TRIREME_SNAPSHOT_ENTRIES", value_name = "COUNT", hide = true,
           value_parser = clap::value_parser!(u64).range(1..))]
@@ -92,6 +97,14 @@ pub struct MasterSettings {
     #[arg(long, env = "TRIREME_KEPT_ENTRIES", value_name = "COUNT", hide = true)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kept_entries: Option<u64>,
+}
+
+pub fn parse_api_switches(switches: &ApiSwitches) -> Result<(RuntimeConfig, FeatureGates)> {
+    let [versions, gates] = [&switches.runtime_config, &switches.feature_gates].map(|text| text.as_deref().unwrap_or_default());
+    Ok((
+        versions.parse().map_err(Error::msg).context("--runtime-config")?,
+        gates.parse().map_err(Error::msg).context("--feature-gates")?,
+    ))
 }
 
 impl MasterSettings {

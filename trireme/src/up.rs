@@ -32,6 +32,7 @@ use crate::{
     logging::{self, LogArgs},
     parts::Part,
     progress::Progress,
+    settings::parse_api_switches,
     shutdown,
 };
 
@@ -44,6 +45,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub async fn run(args: UpArgs, now: Timestamp) -> Result<()> {
     let layout = Layout::find(args.folder.data_dir.as_deref())?;
     layout.check_socket_path()?;
+    parse_api_switches(&args.api_switches)?;
     for part in args.disable.iter().flatten() {
         part.parse::<Part>().map_err(Error::msg).context("--disable")?;
     }

@@ -5,6 +5,8 @@ mod callers;
 mod connections;
 mod discovery;
 mod dry_run;
+mod every_kind;
+mod fuzz;
 mod hostile_clients;
 mod kubectl;
 mod lists_and_watches;

@@ -54,6 +54,7 @@ pub fn member(shape: &Shape, layout: &Layout, members: &[Member], member: &Membe
             listen_client: client,
             node_grace_seconds: Some(NODE_GRACE_SECONDS),
             disabled: Vec::new(),
+            api_switches: Default::default(),
         };
         let log = flags([
             ("--snapshot-entries", shape.snapshot_entries.to_string()),

@@ -1,12 +1,12 @@
 //! Runs pods. `plan` and `status` decide without I/O what to do with a pod and what its status is. `worker` does it.
 
-mod ephemeral;
 pub mod backoff;
 pub mod deadline;
 pub mod desired;
 pub mod dns;
 pub mod downward_api;
 pub mod environment;
+mod ephemeral;
 pub mod expansion;
 #[cfg(test)]
 pub mod fixture;

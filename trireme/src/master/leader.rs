@@ -161,6 +161,9 @@ impl Leader {
         let mut loops = JoinSet::new();
         loops.spawn(keep_first_objects(self.api_server.clone(), self.consensus.clone(), term, self.advertise, stop.clone()));
         loops.spawn(controlling);
+        let reconciling = self.api_server.clone().reconcile(RequestContext::master("system:trireme").fenced(term));
+        let reconciling = stop.clone().run_until_cancelled_owned(reconciling);
+        loops.spawn(async move { reconciling.await.unwrap_or_default() });
         if is_enabled(&self.disabled, SCHEDULER) {
             let config = SchedulerConfig { seed: term.0, ..SchedulerConfig::default() };
             let client = client("system:kube-scheduler");

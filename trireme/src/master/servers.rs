@@ -13,13 +13,19 @@ use trireme_api::clock::SystemClock;
 use trireme_apiserver::{ApiServer, ApiServerConfig, NodeClientConfig, NodeReach, ServiceCidrs, VersionInfo};
 use trireme_consensus::{Consensus, MemberStatus};
 use trireme_etcd::{EtcdServer, EtcdServerConfig};
+use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_transport::{
     certificates::renew,
     tls::{ClientCertificates, reload_changed},
 };
 
 use super::{certificates::MasterCertificates, etcd_group::EtcdGroup};
-use crate::{process_metrics::ProcessCollector, random_seed::random_seed, settings::MasterSettings, version::KUBERNETES_MINOR};
+use crate::{
+    process_metrics::ProcessCollector,
+    random_seed::random_seed,
+    settings::{MasterSettings, parse_api_switches},
+    version::KUBERNETES_MINOR,
+};
 
 /// How many events of each resource are kept for watches that resume.
 const WATCH_HISTORY_EVENTS: usize = 10_000;
@@ -34,6 +40,7 @@ pub struct ServersConfig {
     advertise_api: SocketAddr,
     cluster_id: String,
     service_cidrs: ServiceCidrs,
+    served: (RuntimeConfig, FeatureGates),
     node_client: NodeClientConfig,
     api_tls: Arc<ServerConfig>,
     etcd_tls: Arc<ServerConfig>,
@@ -47,6 +54,7 @@ impl ServersConfig {
             advertise_api: settings.advertise_api,
             cluster_id: settings.cluster_id.clone(),
             service_cidrs: settings.service_cidr.parse().context("--service-cidr")?,
+            served: parse_api_switches(&settings.api_switches)?,
             node_client: NodeClientConfig { tls: certificates.node_client_tls()?, reach },
             api_tls: certificates.server_tls(ClientCertificates::Optional)?,
             etcd_tls: certificates.server_tls(ClientCertificates::Required)?,
@@ -64,8 +72,8 @@ pub struct Servers {
 impl Servers {
     /// Serves both APIs over the store of `consensus`.
     pub fn start(config: ServersConfig, api: Vec<TcpListener>, etcd: TcpListener, consensus: &Arc<Consensus>) -> Self {
-        let ServersConfig { advertise_api, cluster_id, service_cidrs, node_client, api_tls, etcd_tls } = config;
-        let api_server = create_api_server(consensus, advertise_api, service_cidrs, node_client);
+        let ServersConfig { advertise_api, cluster_id, service_cidrs, served, node_client, api_tls, etcd_tls } = config;
+        let api_server = create_api_server(consensus, advertise_api, service_cidrs, served, node_client);
         let servers = Self { api_server, tasks: TaskTracker::new(), shutdown: CancellationToken::new() };
         servers.serve_kubernetes_api(api, &api_tls);
         servers.serve_etcd_api(etcd, etcd_tls, consensus, &cluster_id);
@@ -124,11 +132,13 @@ fn create_api_server(
     consensus: &Arc<Consensus>,
     advertise_api: SocketAddr,
     service_cidrs: ServiceCidrs,
+    (runtime_config, feature_gates): (RuntimeConfig, FeatureGates),
     node_client: NodeClientConfig,
 ) -> Arc<ApiServer> {
     let api_server = ApiServer::new(ApiServerConfig {
         store: consensus.clone(),
-        registry: kinds::registry(),
+        runtime_config,
+        feature_gates,
         clock: Arc::new(SystemClock),
         service_cidrs,
         node_client: Some(node_client),

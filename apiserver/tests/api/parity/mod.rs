@@ -21,6 +21,8 @@ macro_rules! case_files {
     )*};
 }
 
+mod generated;
+
 case_files!(requests);
 
 async fn check_file(name: &str) {

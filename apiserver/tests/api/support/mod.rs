@@ -1,5 +1,6 @@
 //! An API server with a store in memory, and clients for it.
 
+pub mod examples;
 pub mod http;
 pub mod store;
 
@@ -23,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 use trireme_api::clock::{Clock, SystemClock};
 use trireme_apiserver::{ApiServer, ApiServerConfig, NodeClientConfig, NodeReach, RequestContext, ServiceCidrs, VersionInfo};
+use trireme_schema::protobuf;
 use trireme_storage::{local::LocalStore, store::Store};
 
 /// The maximum age of connections.
@@ -236,9 +238,30 @@ impl WatchStream {
                 let line: Vec<u8> = self.rest.drain(..=end).collect();
                 return Some(serde_json::from_slice(&line).expect("an event"));
             }
-            let frame = tokio::time::timeout(Duration::from_secs(10), self.body.frame()).await.expect("an event in time")?;
-            self.rest.extend_from_slice(frame.expect("a frame").data_ref().expect("data"));
+            self.receive().await?;
         }
+    }
+
+    /// The same for a watch in protobuf.
+    pub async fn next_protobuf(&mut self) -> Option<Value> {
+        loop {
+            if let Some((length, rest)) = self.rest.split_first_chunk()
+                && let Some((event, rest)) = rest.split_at_checked(u32::from_be_bytes(*length) as usize)
+            {
+                let (event_type, body) = protobuf::split_watch_event(event).expect("an event");
+                let object = protobuf::decode(body, ("", "")).expect("an object");
+                let event = json!({ "type": String::from_utf8_lossy(event_type), "object": object });
+                self.rest = rest.to_vec();
+                return Some(event);
+            }
+            self.receive().await?;
+        }
+    }
+
+    async fn receive(&mut self) -> Option<()> {
+        let frame = tokio::time::timeout(Duration::from_secs(10), self.body.frame()).await.expect("an event in time")?;
+        self.rest.extend_from_slice(frame.expect("a frame").data_ref().expect("data"));
+        Some(())
     }
 
     /// The type and the name of the next event.
