@@ -12,6 +12,7 @@ use trireme_schema::json::Json;
 
 use crate::{
     ApiServer,
+    admission::service::ip_addresses,
     context::RequestContext,
     keys,
     verbs::delete::{DeleteOptions, delete_object},
@@ -29,7 +30,7 @@ pub struct BootstrapError {
 
 impl ApiServer {
     /// Creates the initial namespaces, the system's priority classes, the Service of the cluster's DNS, and the `kubernetes` Service
-    /// with its endpoints: `masters`, the addresses of the API servers.
+    /// with its endpoints: `masters`, the addresses of the API servers. Also creates the default ServiceCIDR and missing IPAddresses.
     ///
     /// # Errors
     /// When a write fails. The call can be repeated.
@@ -57,7 +58,27 @@ impl ApiServer {
             self.create_if_missing(context, ("scheduling.k8s.io", "priorityclasses"), None, class).await?;
         }
         self.create_dns_service(context).await?;
-        self.update_kubernetes_service(context, masters).await
+        self.update_kubernetes_service(context, masters).await?;
+        self.publish_service_ranges(context)
+            .await
+            .map_err(|status| BootstrapError { what: "servicecidrs/kubernetes".into(), status })?;
+        ip_addresses::repair(self, context).await.map_err(|status| BootstrapError { what: "ipaddresses".into(), status })
+    }
+
+    /// The ServiceCIDR `kubernetes` shows the configured ranges. The only change that it allows is a second family.
+    async fn publish_service_ranges(&self, context: &RequestContext) -> Result<(), Status> {
+        let Some(resource) = self.builtin.get("networking.k8s.io", "v1", "servicecidrs").cloned() else { return Ok(()) };
+        let write = Write::own(self, context, Target { resource, namespace: None, name: "kubernetes".to_owned() });
+        let ranges: Vec<String> = self.service_cidrs.all().map(|range| range.to_string()).collect();
+        let object = json!({ "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "spec": { "cidrs": ranges } });
+        match write.edit(Part::Main, &|stored| stored.copy_from(&object, "spec")).await {
+            Err(status) if status.reason == "NotFound" => write.create_if_missing(object).await,
+            Err(status) if status.reason == "Invalid" => {
+                tracing::warn!(%status, "the ServiceCIDR kubernetes differs from --service-cidr; delete it to have it replaced");
+                Ok(())
+            }
+            edited => edited,
+        }
     }
 
     /// The Service that Kubernetes' own manifest of CoreDNS has, without the port for metrics. Nodes answer at its address themselves.

@@ -21,6 +21,15 @@ pub enum ConfigError {
 pub struct ServiceCidr(IpCidr);
 
 impl ServiceCidr {
+    /// A range of a ServiceCIDR object. `None` if it has no address that can be allocated.
+    pub fn of_any_size(text: &str) -> Option<Self> {
+        text.parse().ok().filter(|range: &IpCidr| range.last_index() > 1).map(Self)
+    }
+
+    pub fn family(self) -> IpFamily {
+        self.0.family()
+    }
+
     /// How many addresses can be allocated. The first and the last address of the range cannot.
     pub fn size(self) -> u128 {
         self.0.last_index() - 1
@@ -84,11 +93,7 @@ impl ServiceCidrs {
     }
 
     pub fn families(&self) -> Vec<IpFamily> {
-        self.all().map(|range| range.0.family()).collect()
-    }
-
-    pub fn of(&self, family: IpFamily) -> Option<ServiceCidr> {
-        self.all().find(|range| range.0.family() == family)
+        self.all().map(ServiceCidr::family).collect()
     }
 
     /// The address of the `kubernetes` Service.
@@ -148,7 +153,7 @@ mod tests {
     fn a_cluster_has_one_range_for_each_family() {
         let both: ServiceCidrs = "10.96.0.0/12, fd00:10:96::/112".parse().unwrap();
         assert_eq!(both.families(), [IpFamily::V4, IpFamily::V6]);
-        assert_eq!(both.of(IpFamily::V6).unwrap().to_string(), "fd00:10:96::/112");
+        assert_eq!(both.all().last().unwrap().to_string(), "fd00:10:96::/112");
         assert_eq!(both.kubernetes_service().to_string(), "10.96.0.1");
         assert_eq!(both.dns(), Some("10.96.0.10".parse().unwrap()));
         assert_eq!("10.0.0.0/30".parse::<ServiceCidrs>().unwrap().dns(), None);

@@ -5,6 +5,7 @@ mod namespace;
 mod plugin;
 mod pod;
 mod priority_class;
+pub mod service;
 
 use serde_json::Value;
 use trireme_kinds::status::Status;
@@ -21,6 +22,7 @@ static PLUGINS: &[&dyn Plugin] = &[
     // The rules of single kinds.
     &pod::PodDefaults,
     &priority_class::SingleDefault,
+    &service::ServiceAllocator,
 ];
 
 fn plugins<'a>(write: &'a Write<'_>) -> impl Iterator<Item = &'static dyn Plugin> + Send + 'a {

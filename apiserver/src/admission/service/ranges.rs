@@ -1,43 +1,81 @@
 //! The allocations of all Services in the store, and the search for free addresses and ports.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{collections::BTreeSet, net::IpAddr, ops::RangeInclusive, str::FromStr};
 
 use rand::RngExt;
-use trireme_kinds::{status::Status};
-use trireme_storage::model::{KeyRange, RangeContent, RangeRequest};
+use trireme_api::ip_family::IpFamily;
+use trireme_kinds::status::Status;
+use trireme_schema::json::Json;
+use trireme_storage::model::{Compare, KeyRange, KeyValue, RangeContent, RangeRequest};
 
-use crate::{ApiServer, keys, service_cidr::ServiceCidr, store_error::status_of};
+use crate::{ApiServer, keys, metadata, service_cidr::ServiceCidr, store_error::status_of};
 
-pub const NODE_PORTS: std::ops::RangeInclusive<u16> = 30000..=32767;
+pub const NODE_PORTS: RangeInclusive<i64> = 30000..=32767;
 /// The node ports that others get only when the rest is in use, so that users can choose one of these (KEP-3668).
-const RESERVED_NODE_PORTS: u16 = 86;
+const RESERVED_NODE_PORTS: i64 = 86;
 /// How many random candidates are tried before the range is searched in order.
 const RANDOM_ATTEMPTS: usize = 16;
 
+const ADDRESSES: &str = "ranges/serviceips";
+const ADDRESS_OBJECTS: &str = "networking.k8s.io/ipaddresses";
+const PORTS: &str = "ranges/servicenodeports";
+
 pub fn address_key(address: IpAddr) -> String {
-    format!("{}ranges/serviceips/{address}", keys::ROOT)
+    format!("{}{ADDRESSES}/{address}", keys::ROOT)
 }
 
-pub fn port_key(port: u16) -> String {
-    format!("{}ranges/servicenodeports/{port}", keys::ROOT)
+pub fn address_object_key(address: IpAddr) -> String {
+    format!("{}{ADDRESS_OBJECTS}/{address}", keys::ROOT)
 }
 
-pub async fn free_address(server: &ApiServer, range: ServiceCidr) -> Result<IpAddr, Status> {
-    // The first address is that of the `kubernetes` Service.
-    for _ in 0..RANDOM_ATTEMPTS {
-        let position = server.random.lock().random_range(range.reserved().max(1)..range.size());
-        let candidate = range.address(position);
-        if !is_taken(server, address_key(candidate)).await? {
-            return Ok(candidate);
+pub fn port_key(port: i64) -> String {
+    format!("{}{PORTS}/{port}", keys::ROOT)
+}
+
+/// A range from which addresses may be allocated.
+pub struct OpenRange {
+    pub addresses: ServiceCidr,
+    /// Fails if the deletion of the range's ServiceCIDR has begun in the meantime. `None` for a configured range.
+    pub guard: Option<Compare>,
+}
+
+/// The configured ranges, and then those of the ServiceCIDRs that are not being deleted.
+pub fn open_ranges(server: &ApiServer) -> Vec<OpenRange> {
+    let mut ranges: Vec<OpenRange> = server.service_cidrs.all().map(|addresses| OpenRange { addresses, guard: None }).collect();
+    let resource = server.builtin.get("networking.k8s.io", "v1", "servicecidrs");
+    let Some(cache) = resource.and_then(|resource| server.caches.get(resource)) else { return ranges };
+    for cached in cache.snapshot(server.caches.applied()).iter(None, None) {
+        let object = cached.value();
+        if !metadata::is_being_deleted(&object) {
+            let guard = Compare::mod_revision(keys::object_key(cache.resource(), None, cached.name()), cached.revision);
+            let own = object.at("spec.cidrs").texts().filter_map(ServiceCidr::of_any_size);
+            ranges.extend(own.map(|addresses| OpenRange { addresses, guard: Some(guard.clone()) }));
         }
     }
-    let taken = allocated(server, "serviceips").await?;
-    let positions = (range.reserved()..range.size()).chain(0..range.reserved()).filter(|position| *position > 0);
-    let free = positions.map(|position| range.address(position)).find(|address| !taken.contains(&address.to_string()));
-    free.ok_or_else(|| Status::internal("Internal error occurred: failed to allocate a serviceIP: range is full"))
+    ranges
 }
 
-pub async fn free_port(server: &ApiServer, own: &BTreeSet<u16>) -> Result<u16, Status> {
+/// Prefers the earlier ranges. `None` if all ranges of the family are full.
+pub async fn free_address(server: &ApiServer, ranges: &[OpenRange], family: IpFamily) -> Result<Option<IpAddr>, Status> {
+    let ranges: Vec<ServiceCidr> = ranges.iter().map(|range| range.addresses).filter(|range| range.family() == family).collect();
+    let own_address = server.service_cidrs.kubernetes_service();
+    for range in &ranges {
+        for _ in 0..RANDOM_ATTEMPTS {
+            let candidate = range.address(server.random.lock().random_range(range.reserved()..range.size()));
+            if candidate != own_address && !is_address_taken(server, candidate).await? {
+                return Ok(Some(candidate));
+            }
+        }
+    }
+    let (allocated, objects) = (allocated_addresses(server).await?, list(server, ADDRESS_OBJECTS, RangeContent::KeysOnly).await?);
+    let taken: BTreeSet<IpAddr> = allocated.into_iter().chain(objects).map(|(address, _)| address).chain([own_address]).collect();
+    Ok(ranges.iter().find_map(|range| {
+        let positions = (range.reserved()..range.size()).chain(0..range.reserved());
+        positions.map(|position| range.address(position)).find(|address| !taken.contains(address))
+    }))
+}
+
+pub async fn free_port(server: &ApiServer, own: &BTreeSet<i64>) -> Result<i64, Status> {
     let first = NODE_PORTS.start() + RESERVED_NODE_PORTS;
     for _ in 0..RANDOM_ATTEMPTS {
         let candidate = server.random.lock().random_range(first..=*NODE_PORTS.end());
@@ -45,10 +83,14 @@ pub async fn free_port(server: &ApiServer, own: &BTreeSet<u16>) -> Result<u16, S
             return Ok(candidate);
         }
     }
-    let taken = allocated(server, "servicenodeports").await?;
+    let taken: BTreeSet<i64> = list(server, PORTS, RangeContent::KeysOnly).await?.into_iter().map(|(port, _)| port).collect();
     let mut ports = (first..=*NODE_PORTS.end()).chain(*NODE_PORTS.start()..first);
-    let free = ports.find(|port| !own.contains(port) && !taken.contains(&port.to_string()));
+    let free = ports.find(|port| !own.contains(port) && !taken.contains(port));
     free.ok_or_else(|| Status::internal("Internal error occurred: failed to allocate a nodePort: range is full"))
+}
+
+pub async fn is_address_taken(server: &ApiServer, address: IpAddr) -> Result<bool, Status> {
+    Ok(is_taken(server, address_key(address)).await? || is_taken(server, address_object_key(address)).await?)
 }
 
 pub async fn is_taken(server: &ApiServer, key: String) -> Result<bool, Status> {
@@ -57,12 +99,15 @@ pub async fn is_taken(server: &ApiServer, key: String) -> Result<bool, Status> {
     Ok(server.store.range(request).await.map_err(|error| status_of(&error))?.count > 0)
 }
 
-/// All allocations of a range, by the last part of their keys.
-async fn allocated(server: &ApiServer, range: &str) -> Result<BTreeSet<String>, Status> {
-    let prefix = format!("{}ranges/{range}/", keys::ROOT);
-    let mut request = RangeRequest::new(KeyRange::prefix(prefix.clone()));
-    request.content = RangeContent::KeysOnly;
-    let result = server.store.range(request).await.map_err(|error| status_of(&error))?;
-    let names = result.key_values.iter().filter_map(|key_value| std::str::from_utf8(&key_value.key).ok()?.strip_prefix(&prefix));
-    Ok(names.map(str::to_owned).collect())
+/// The addresses of all Services. Each value is the path of the Service.
+pub async fn allocated_addresses(server: &ApiServer) -> Result<Vec<(IpAddr, KeyValue)>, Status> {
+    list(server, ADDRESSES, RangeContent::Values).await
+}
+
+/// The entries of a segment, each with the last part of its key.
+async fn list<Name: FromStr>(server: &ApiServer, segment: &str, content: RangeContent) -> Result<Vec<(Name, KeyValue)>, Status> {
+    let mut request = RangeRequest::new(KeyRange::prefix(format!("{}{segment}/", keys::ROOT)));
+    request.content = content;
+    let entries = server.store.range(request).await.map_err(|error| status_of(&error))?.key_values;
+    Ok(entries.into_iter().filter_map(|entry| Some((keys::split(&entry.key)?.1.parse().ok()?, entry))).collect())
 }
