@@ -33,6 +33,11 @@ pub fn is_duration(text: &str) -> bool {
     time::parse_schema_duration(text).is_some()
 }
 
+/// Only Go's notation, such as `1h30m`.
+pub fn is_go_duration(text: &str) -> bool {
+    time::parse_duration(text).is_some()
+}
+
 /// An absolute URL or an absolute path.
 pub fn is_uri(text: &str) -> bool {
     url::check_request_uri(text).is_ok()

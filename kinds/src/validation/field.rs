@@ -168,6 +168,10 @@ impl<'a> Field<'a> {
         self.report(|path| FieldError::invalid(path, value, why));
     }
 
+    pub fn invalid_without_value(&self, why: impl Into<String>) {
+        self.report(|path| FieldError { kind: FieldErrorKind::Invalid, path, value: None, detail: why.into() });
+    }
+
     /// `Required value`
     pub fn missing(&self, why: impl Into<String>) {
         self.report(|path| FieldError::required(path, why));

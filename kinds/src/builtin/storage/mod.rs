@@ -3,9 +3,9 @@
 mod attachment;
 mod claim;
 pub mod claim_spec;
+pub mod classes;
 mod columns;
 mod csi;
-pub mod classes;
 pub mod driver_name;
 pub mod sources;
 mod storage_class;
