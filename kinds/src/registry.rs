@@ -1,7 +1,7 @@
 //! Everything that the verbs need to know about a kind, as data and a few functions. Built-in and custom kinds are the same to
 //! them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -284,4 +284,15 @@ impl Registry {
 /// The group and the version in `apps/v1` or `v1`.
 pub fn split_api_version(api_version: &str) -> (&str, &str) {
     api_version.split_once('/').unwrap_or(("", api_version))
+}
+
+/// The sort key of versions: stable before beta before alpha, each with the newest first, and then all other names.
+pub fn version_rank(version: &str) -> impl Ord + use<> {
+    let parse = |(stage, word): (usize, &str)| {
+        let numbers = version.strip_prefix('v')?;
+        let (major, minor) = if word.is_empty() { (numbers, "0") } else { numbers.split_once(word)? };
+        Some((stage, Reverse((major.parse::<u64>().ok()?, minor.parse::<u64>().ok()?))))
+    };
+    let rank = ["", "beta", "alpha"].into_iter().enumerate().find_map(parse);
+    (rank.is_none(), rank, version.to_owned())
 }

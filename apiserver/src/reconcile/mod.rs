@@ -1,5 +1,8 @@
 //! Control loops that belong to the API itself. The leader runs them. They read the watch caches, so they need no informers.
 
+mod changes;
+mod definitions;
+
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
@@ -8,8 +11,8 @@ use crate::{ApiServer, context::RequestContext};
 
 impl ApiServer {
     /// Runs the loops until the future is dropped.
-    pub async fn reconcile(self: Arc<Self>, _context: RequestContext) {
-        let loops: Vec<BoxFuture<'_, ()>> = vec![];
+    pub async fn reconcile(self: Arc<Self>, context: RequestContext) {
+        let loops: Vec<BoxFuture<'_, ()>> = vec![Box::pin(definitions::run(&self, &context))];
         join_all(loops).await;
     }
 }

@@ -1,10 +1,11 @@
-//! Custom resources.
+//! Custom resources: the kinds that CustomResourceDefinitions add. The definitions themselves are a built-in kind, in
+//! `builtin/extensions/`. Start with [`versions`].
 
-use serde_json::Value;
+mod behaviour;
+mod columns;
+mod json_path;
+mod object_type;
+mod resources;
+pub(crate) mod schema;
 
-use crate::registry::Versions;
-
-/// The resources that a stored CustomResourceDefinition defines; `None` until it is established.
-pub fn versions(_definition: &Value) -> Option<Versions> {
-    None
-}
+pub use self::resources::{is_established, versions};

@@ -148,6 +148,18 @@ impl<'a> Field<'a> {
         self.findings.errors.borrow().len()
     }
 
+    /// Runs a check, and returns whether it has reported no error.
+    pub fn passes(&self, check: impl FnOnce()) -> bool {
+        let errors_before = self.error_count();
+        check();
+        self.error_count() == errors_before && self.findings.error_bytes.get() < FINDINGS_LIMIT_BYTES
+    }
+
+    /// Whether the whole object has an error of one of these kinds so far.
+    pub fn has_error_of(&self, kinds: &[FieldErrorKind]) -> bool {
+        self.findings.errors.borrow().iter().any(|error| kinds.contains(&error.kind))
+    }
+
     /// Sends `path: text` to the client as a warning.
     pub fn warn(&self, text: impl AsRef<str>) {
         let size = &self.findings.warning_bytes;

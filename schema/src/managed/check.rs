@@ -138,9 +138,12 @@ fn expected(sort: &str, value: &Value) -> String {
     format!("expected {sort}, got &{{{}}}", go_text(value))
 }
 
-fn go_type(value: &Value) -> &'static str {
+/// Go's `%T`.
+pub fn go_type(value: &Value) -> &'static str {
     match value {
         Value::Bool(_) => "bool",
+        Value::Number(number) if number.is_i64() => "int64",
+        Value::Number(_) => "float64",
         Value::Array(_) => "[]interface {}",
         Value::Object(_) => "map[string]interface {}",
         _ => "string",
@@ -148,7 +151,7 @@ fn go_type(value: &Value) -> &'static str {
 }
 
 /// Go's `%v`.
-fn go_text(value: &Value) -> String {
+pub fn go_text(value: &Value) -> String {
     match value {
         Value::Null => "<nil>".to_owned(),
         Value::String(text) => text.clone(),

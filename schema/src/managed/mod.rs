@@ -19,6 +19,7 @@ mod shape;
 
 pub use self::{
     apply::{ApplyError, OnConflict},
+    check::{go_text, go_type},
     configuration::Configuration,
     conflict::{Conflict, Conflicts},
     entry::{MANAGED_FIELDS, restore_times_if_unchanged},

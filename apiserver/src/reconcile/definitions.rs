@@ -1,0 +1,174 @@
+//! Establishes CustomResourceDefinitions, and deletes their objects before they go.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use serde_json::Value;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use trireme_kinds::{
+    builtin::extensions::status,
+    registry::{Part, Resource, Versions},
+    status::Status,
+};
+use trireme_schema::json::Json;
+use trireme_storage::model::Revision;
+
+use super::changes::Changes;
+use crate::{
+    ApiServer,
+    cache::{CachedObject, Filter, ObjectMap},
+    context::RequestContext,
+    form::Format,
+    metadata,
+    store_error::status_of,
+    verbs::delete::{DeleteOptions, delete_object},
+    work_pool::run_blocking,
+    write::{Target, Write},
+};
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+const CONCURRENT_DELETIONS: usize = 64;
+
+/// The definitions without their schemas, by name.
+type Summaries = BTreeMap<Arc<str>, (Revision, Value)>;
+
+#[derive(Clone)]
+struct Definitions {
+    server: Arc<ApiServer>,
+    context: RequestContext,
+    resource: Arc<Resource>,
+}
+
+pub async fn run(server: &Arc<ApiServer>, context: &RequestContext) {
+    let Some(resource) = server.builtin.get("apiextensions.k8s.io", "v1", "customresourcedefinitions").cloned() else { return };
+    let Some(mut changes) = server.caches.get(&resource).map(Changes::of) else { return };
+    let definitions = Definitions { server: server.clone(), context: context.clone(), resource };
+    let (mut summaries, mut cleanups) = (Summaries::new(), HashMap::new());
+    loop {
+        changes.wait().await;
+        while let Err(error) = definitions.reconcile(&changes, &mut summaries, &mut cleanups).await {
+            tracing::warn!(error = error.message, "failed to update the status of a CustomResourceDefinition; retrying");
+            let _ = tokio::time::timeout(RETRY_DELAY, changes.wait()).await;
+        }
+    }
+}
+
+fn summarize(objects: &ObjectMap, mut known: Summaries) -> Summaries {
+    let summaries = objects.iter().map(|(name, object)| {
+        let current = known.remove(name).filter(|(revision, _)| *revision == object.revision);
+        (name.clone(), current.unwrap_or_else(|| (object.revision, status::summary(&object.json))))
+    });
+    summaries.collect()
+}
+
+impl Definitions {
+    /// `cleanups` has the running ones, by the UID of their definition.
+    async fn reconcile(
+        &self,
+        changes: &Changes,
+        summaries: &mut Summaries,
+        cleanups: &mut HashMap<String, DropGuard>,
+    ) -> Result<(), Status> {
+        // Which names are free depends on the last write of this loop, or of the previous leader.
+        self.server.caches.read_barrier(&*self.server.store).await.map_err(|error| status_of(&error))?;
+        let (objects, known) = (changes.objects(), std::mem::take(summaries));
+        *summaries = run_blocking(move || summarize(&objects, known)).await;
+
+        let (mut groups, mut running) = (BTreeMap::<_, Vec<_>>::new(), HashMap::new());
+        for (_, summary) in summaries.values() {
+            groups.entry(summary.at("spec.group").text()).or_default().push(summary);
+            if status::is_cleaning_up(summary) {
+                let uid = metadata::text(summary, "uid");
+                running
+                    .insert(uid.to_owned(), cleanups.remove(uid).unwrap_or_else(|| self.clone().start_cleanup(summary.clone())));
+            }
+        }
+        *cleanups = running;
+        join_all(groups.values().map(|group| self.update_first(group))).await.into_iter().collect()
+    }
+
+    /// Writes the first status in a group that is out of date. That change wakes the loop for the next one.
+    async fn update_first(&self, group: &[&Value]) -> Result<(), Status> {
+        let (now, mut outcome) = (self.server.clock.now(), Ok(()));
+        let update = |definition: &mut Value| status::update(definition, group, now);
+        for &summary in group {
+            let mut updated = summary.clone();
+            update(&mut updated);
+            if updated != *summary {
+                match self.edit(summary, &update).await {
+                    // A definition that is refused, for example as too large, must not block the others.
+                    Err(error) if error.code < 500 => outcome = Err(error),
+                    written => return written,
+                }
+            }
+        }
+        outcome
+    }
+
+    /// Does nothing if the definition is gone, or if a new one has its name.
+    async fn edit(&self, summary: &Value, change: &(dyn Fn(&mut Value) + Sync)) -> Result<(), Status> {
+        let target =
+            Target { resource: self.resource.clone(), namespace: None, name: metadata::text(summary, "name").to_owned() };
+        let change_if_same = |definition: &mut Value| {
+            if definition.at("metadata.uid") == summary.at("metadata.uid") {
+                change(definition);
+            }
+        };
+        ignore_missing(Write::own(&self.server, &self.context, target).edit(Part::Status, &change_if_same).await)
+    }
+
+    /// The cleanup ends when the guard is dropped.
+    fn start_cleanup(self, summary: Value) -> DropGuard {
+        let cancel = CancellationToken::new();
+        tokio::spawn(cancel.clone().run_until_cancelled_owned(async move {
+            let name = metadata::text(&summary, "name");
+            while let Err(error) = self.clean_up(name, &summary).await {
+                tracing::warn!(
+                    name,
+                    error = error.message,
+                    "failed to delete the objects of a CustomResourceDefinition; retrying"
+                );
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }));
+        cancel.drop_guard()
+    }
+
+    /// No object can be created after the deletion has begun, so the cache has them all.
+    async fn clean_up(&self, name: &str, summary: &Value) -> Result<(), Status> {
+        loop {
+            let catalogue = self.server.caches.catalogue();
+            let Some(definition) = catalogue.definition(name).filter(|definition| definition.is_terminating) else { break };
+            let Some(cache) = catalogue.cache(&definition.versions.stored).filter(|cache| cache.object_count() > 0) else {
+                break;
+            };
+            let objects: Vec<_> = cache.snapshot(Revision::default()).objects.values().cloned().collect();
+            for chunk in objects.chunks(CONCURRENT_DELETIONS) {
+                join_all(chunk.iter().map(|object| self.delete(&definition.versions, object)))
+                    .await
+                    .into_iter()
+                    .try_for_each(ignore_missing)?;
+            }
+            // Objects with finalizers remain. The subscription ends early if the definition changes.
+            let (_, mut subscription) = cache.snapshot_and_subscribe(Filter::default(), Revision::default());
+            while cache.object_count() > 0 && subscription.next().await.is_some() {}
+        }
+        self.edit(summary, &|definition| status::finish_cleanup(definition, self.server.clock.now())).await
+    }
+
+    async fn delete(&self, versions: &Versions, object: &CachedObject) -> Result<(), Status> {
+        // In its own version, an object needs no conversion.
+        let resource = versions.served.iter().find(|version| object.ready_form(version, Format::Json).is_some());
+        let (namespace, name) = (object.namespace().map(str::to_owned), object.name().to_owned());
+        let target = Target { resource: resource.unwrap_or(&versions.stored).clone(), namespace, name };
+        delete_object(Write::own(&self.server, &self.context, target), DeleteOptions::default()).await.map(drop)
+    }
+}
+
+fn ignore_missing(outcome: Result<(), Status>) -> Result<(), Status> {
+    outcome.or_else(|error| if error.code == 404 { Ok(()) } else { Err(error) })
+}

@@ -1,0 +1,134 @@
+//! A schema is structural if it declares each field and its type outside of `allOf`, `anyOf`, `oneOf` and `not` (KEP-2335).
+
+use std::collections::HashMap;
+
+use serde_json::{Value, json};
+use trireme_api::field::FieldError;
+use trireme_schema::json::Json;
+
+use super::keywords::{alternatives, expect};
+use crate::{
+    custom::schema::{EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE_UNKNOWN, RULES},
+    validation::Field,
+};
+
+/// What an alternative may not have, by the word in the message.
+const NOT_IN_ALTERNATIVES: [(&str, &[&str]); 3] = [
+    ("empty", &["type", "title", "description", LIST_KEYS, RULES]),
+    ("undefined", &["additionalProperties", "default", LIST_TYPE, MAP_TYPE]),
+    ("false", &["nullable", PRESERVE_UNKNOWN, EMBEDDED, INT_OR_STRING]),
+];
+
+#[derive(Default)]
+struct Walk<'a> {
+    /// The patterns that are checked already, with their errors.
+    patterns: HashMap<&'a str, Option<String>>,
+}
+
+pub fn validate(root: &Field) {
+    if let Some(others) = root.given("additionalProperties") {
+        others.forbidden("must not be used at the root");
+    }
+    if root.has("type") && root["type"] != "object" {
+        root.at("type").invalid("must be object at the root");
+    }
+    if !root[EMBEDDED].flag() {
+        validate_implicit_fields(root);
+    }
+    let metadata = root.at("properties").key("metadata");
+    let has_only = |object: &Value, names: &[&str]| object.entries().all(|(name, _)| names.contains(&name.as_str()));
+    if !has_only(&metadata, &["type", "default", "properties"]) || !has_only(&metadata["properties"], &["name", "generateName"]) {
+        metadata.forbidden("must not specify anything other than name and generateName, but metadata is implicitly specified");
+    }
+    Walk::default().declaration(root, "at the root");
+    // Kubernetes checks this only for the alternatives of the root.
+    alternatives(root).for_each(|alternative| validate_declared(&alternative, root));
+}
+
+fn validate_implicit_fields(resource: &Field) {
+    for (name, expected) in [("apiVersion", "string"), ("kind", "string"), ("metadata", "object")] {
+        let property = resource.at("properties").key(name);
+        if !property.is_null() && property["type"] != expected {
+            property.at("type").invalid_value(property["type"].text(), format!("must be {expected}"));
+        }
+    }
+}
+
+fn validate_embedded(schema: &Field) {
+    expect(&schema.at("type"), "object", "x-kubernetes-embedded-resource is true");
+    if let Some(others) = schema.given("additionalProperties") {
+        others.forbidden(format!("must not be used if {EMBEDDED} is set"));
+    }
+    if !schema.has(PRESERVE_UNKNOWN) && !schema.has("properties") {
+        schema.at("properties").missing(format!("must not be empty if {EMBEDDED} is true without {PRESERVE_UNKNOWN}"));
+    }
+    validate_implicit_fields(schema);
+}
+
+/// Everything that an alternative mentions must be declared outside of it.
+fn validate_declared(alternative: &Field, declared: &Field) {
+    if declared.is_null() {
+        return declared.report(|path| FieldError::required(path, format!("because it is defined in {}", alternative.path())));
+    }
+    alternatives(alternative).for_each(|inner| validate_declared(&inner, declared));
+    alternative.given("items").iter().for_each(|items| validate_declared(items, &declared.at("items")));
+    for (name, property) in alternative.at("properties").each_entry() {
+        validate_declared(&property, &declared.at("properties").key(name));
+    }
+}
+
+impl<'a> Walk<'a> {
+    fn declaration(&mut self, schema: &Field<'a>, place: &str) {
+        match schema.given("items") {
+            Some(items) => self.declaration(&items, "for specified array items"),
+            None if schema["type"] == "array" => schema.at("items").missing("must be specified"),
+            None => {}
+        }
+        let entries = schema.given("additionalProperties").filter(|entries| entries.is_object());
+        for field in schema.at("properties").each_entry().map(|(_, property)| property).chain(entries) {
+            self.declaration(&field, "for specified object fields");
+        }
+        for keyword in
+            [PRESERVE_UNKNOWN, EMBEDDED].into_iter().filter(|keyword| schema[keyword].flag() && schema.has(INT_OR_STRING))
+        {
+            schema.at(keyword).invalid(format!("must be false if {INT_OR_STRING} is true"));
+        }
+        if schema[EMBEDDED].flag() {
+            validate_embedded(schema);
+        } else if !["type", INT_OR_STRING, PRESERVE_UNKNOWN].iter().any(|keyword| schema.has(keyword)) {
+            schema.at("type").missing(format!("must not be empty {place}"));
+        }
+        // These are the two ways to say "integer or string" in plain OpenAPI.
+        let is_int_or_string = |list: &&Value| list.is_array() && **list == json!([{ "type": "integer" }, { "type": "string" }]);
+        let exempt = [&schema["anyOf"], &schema["allOf"][0]["anyOf"]].into_iter().filter(is_int_or_string);
+        self.restrictions(schema, &exempt.flat_map(Json::items).collect::<Vec<_>>());
+    }
+
+    fn restrictions(&mut self, schema: &Field<'a>, exempt: &[&Value]) {
+        for alternative in alternatives(schema).filter(|found| !exempt.iter().any(|known| std::ptr::eq(*known, found.value()))) {
+            self.alternative(&alternative, exempt);
+        }
+        if let Some(pattern) = schema.given("pattern")
+            && let Some(why) =
+                self.patterns.entry(pattern.text()).or_insert_with(|| trireme_cel::compile_regex(pattern.text()).err())
+        {
+            pattern.invalid(format!("must be a valid regular expression, but isn't: {why}"));
+        }
+    }
+
+    fn alternative(&mut self, schema: &Field<'a>, exempt: &[&Value]) {
+        self.restrictions(schema, exempt);
+        schema.given("items").iter().for_each(|items| self.alternative(items, &[]));
+        for (name, property) in schema.at("properties").each_entry() {
+            self.alternative(&property, &[]);
+            if name == "metadata" {
+                property.forbidden("must not be specified in a nested context");
+            }
+        }
+        for (keyword, _) in schema.entries().filter(|(keyword, value)| *keyword != "additionalProperties" || **value != false) {
+            if let Some((word, _)) = NOT_IN_ALTERNATIVES.iter().find(|(_, keywords)| keywords.contains(&keyword.as_str())) {
+                schema.at(keyword).forbidden(format!("must be {word} to be structural"));
+            }
+        }
+    }
+}
