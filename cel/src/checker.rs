@@ -157,7 +157,10 @@ impl Checker {
                 _ => self.report(at, format!("undefined field '{field}'")),
             },
             ty if ty.is_unknown() => Ty::Dyn,
-            ty => self.report(at, format!("type '{ty}' does not support field selection")),
+            ty => {
+                self.report(at, format!("type '{ty}' does not support field selection"));
+                Ty::Dyn
+            }
         };
         match (selection, operand) {
             (Selection::Presence, _) => Ty::Bool,

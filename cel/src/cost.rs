@@ -46,8 +46,9 @@ pub(crate) enum Cost {
     Range,
     /// A copy of a list for each level that the second argument names, or one.
     CopyList,
-    Distinct,
+    /// Each item against every other.
     Sort,
+    SortTexts,
 }
 
 /// In floating point, to round as Kubernetes does.
@@ -103,8 +104,8 @@ impl Cost {
             Cost::Slice => new_list(count(third, a).wrapping_sub(count(second.unwrap_or_default(), 0)), 1.0),
             Cost::Range => new_list(count(first, UNKNOWN_SIZE), 1.0),
             Cost::CopyList => new_list(a, second.map_or(1, |levels| count(levels, UNKNOWN_SIZE)) as f64),
-            Cost::Sort if first.text_item_size.is_some() => new_list(a.saturating_mul(a), 2.1),
-            Cost::Sort | Cost::Distinct => new_list(a.saturating_mul(a), 2.0),
+            Cost::SortTexts => new_list(a.saturating_mul(a), 2.1),
+            Cost::Sort => new_list(a.saturating_mul(a), 2.0),
         }
     }
 

@@ -207,8 +207,8 @@ fn comprehension<'t>(expr: &Expr, kind: Macro, operands: &[Estimate<'t>]) -> Est
         Macro::ToList => Estimate { entries: Some((1, body.max_size())), ..looping(NEW_LIST_COST + 1, Some(count)) },
         Macro::ToMap | Macro::ToEntries => looping(NEW_MAP_COST + 1, Some(count)),
         Macro::SortBy => {
-            let keys = Operand { size: count, text_item_size: is_text(&expr.operands[1].ty).then_some(0), ..Operand::default() };
-            let (sorting, size) = Cost::Sort.of(std::iter::once(keys));
+            let rule = if scalar_size(&expr.operands[1].ty).is_some() { Cost::Sort } else { Cost::SortTexts };
+            let (sorting, size) = rule.of(std::iter::once(Operand { size: count, ..Operand::default() }));
             looping(sorting.saturating_add(2 * NEW_LIST_COST + 3), size)
         }
         // cel-go evaluates the receiver twice.

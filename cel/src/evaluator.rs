@@ -118,10 +118,10 @@ fn entries_of<'i, 'a>(range: &'i Value<'a>, meter: &'i Meter) -> Evaluated<Entry
 
 /// cel-go names the arguments only where a function has separate code for each of its overloads.
 fn mismatch(name: &str, arguments: &[Value]) -> EvalError {
-    if name.contains(['_', '@']) {
+    if name.contains(['_', '@']) || matches!(name, "matches" | "contains" | "startsWith" | "endsWith") {
         return no_overload();
     }
-    if matches!(name, "size" | "matches") {
+    if name == "size" {
         return EvalError::NoSuchOverload(format!("no such overload: {name}"));
     }
     let types: Vec<&str> = arguments.iter().map(Value::type_name).collect();

@@ -14,7 +14,7 @@ pub(crate) type Implementation = for<'c, 'a> fn(&Call<'c, 'a>) -> Evaluated<Valu
 
 /// A row of a library. Its signature reads `string .split string int? -> list:string`:
 /// the receiver if it is a method, the name, the parameters and the result. A last parameter with `?` may be left out.
-/// `A` and `B` are type parameters. `{a,b}` repeats the row for each alternative, as in a shell, and so does `for T in a,b`.
+/// `A` and `B` are type parameters. `{a,b}` repeats the row for each alternative, as in a shell, and so does `for $ in a,b`.
 pub(crate) type Function = (&'static str, Cost, Implementation);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -75,10 +75,10 @@ fn substitute(ty: &Ty, bound: &[Ty; 2]) -> Ty {
 
 impl Overload {
     pub fn expand(&(signature, cost, implementation): &Function) -> Vec<Overload> {
-        let (template, variants) = signature.split_once(" for T in ").unwrap_or((signature, "T"));
+        let (template, variants) = signature.split_once(" for $ in ").unwrap_or((signature, ""));
         let variants = variants.replace("ordered", "int,uint,double,bool,duration,timestamp,string,bytes");
         let mut overloads = Vec::new();
-        for signature in variants.split(',').flat_map(|variant| expand_braces(template.replace('T', variant))) {
+        for signature in variants.split(',').flat_map(|variant| expand_braces(template.replace('$', variant))) {
             let mut words: Vec<&str> = signature.split(' ').filter(|word| *word != "->").collect();
             let (style, name) = if words[1].starts_with('.') {
                 (CallStyle::Method, &words.remove(1)[1..])

@@ -233,7 +233,7 @@ impl<'s> Parser<'s> {
                 break;
             }
         }
-        self.expect(closer)?;
+        self.eat(closer).ok_or_else(|| self.unexpected(&format!("{{'{closer}', ','}}")))?;
         Ok(Expr::new(at, node, operands))
     }
 

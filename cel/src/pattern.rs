@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
 use regex::{Regex, RegexBuilder};
+use regex_syntax::hir::{Class, Hir, HirKind};
 
 use crate::{
     error::{Evaluated, failed},
@@ -18,15 +19,14 @@ use crate::{
 const MAX_REPEAT: usize = 1000;
 const MAX_GROUP_DEPTH: usize = 32;
 /// A weight of 1 is about 50 bytes of a compiled pattern.
-const MAX_WEIGHT: usize = 200_000;
+const MAX_WEIGHT: usize = 400_000;
 const MAX_CACHED_WEIGHT: usize = 2_000_000;
 /// What every compiled pattern weighs, with the memory that it uses for matching.
 const BASE_WEIGHT: usize = 2000;
 const NON_ASCII_WEIGHT: usize = 20;
-const UNICODE_CLASS_WEIGHT: usize = 750;
 /// Ignoring the case of a range visits each of its characters.
 const WIDE_FOLD_WEIGHT: usize = 5000;
-const MAX_COMPILED_BYTES: usize = 16 << 20;
+const MAX_COMPILED_BYTES: usize = 32 << 20;
 const MAX_DFA_BYTES: usize = 128 << 10;
 
 /// Compiled patterns and their total weight. Programs do not own them, because a few bytes of a rule can compile to megabytes.
@@ -310,12 +310,14 @@ impl<'s> Pattern<'s> {
         let letter = if start.starts_with(r"\P") == (has_braces && self.eat("^")) { 'p' } else { 'P' };
         let name = self.take_while(if has_braces { 64 } else { 1 }, |b| b.is_ascii_alphabetic() || *b == b'_');
         let class = format!(r"\{letter}{{{name}}}");
-        if (has_braces && !self.eat("}")) || regex_syntax::parse(&class).is_err() {
-            return invalid("invalid character class range", self.since(start));
-        }
+        let ranges = match (!has_braces || self.eat("}"), regex_syntax::parse(&class).map(Hir::into_kind)) {
+            (true, Ok(HirKind::Class(Class::Unicode(members)))) => members.ranges().len(),
+            (true, Ok(_)) => 1,
+            _ => return invalid("invalid character class range", self.since(start)),
+        };
         self.rewritten += &class;
         self.fold_weight += if self.may_ignore_case { WIDE_FOLD_WEIGHT } else { 0 };
-        Ok(Some(UNICODE_CLASS_WEIGHT))
+        Ok(Some(NON_ASCII_WEIGHT + ranges))
     }
 
     fn literal(&mut self) -> Result<char, String> {

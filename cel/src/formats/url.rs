@@ -38,14 +38,18 @@ fn is_port(text: &str) -> bool {
     text.bytes().all(|b| b.is_ascii_digit())
 }
 
-fn parse_host(authority: &str) -> Result<String, String> {
+fn parse_host(scheme: &str, authority: &str) -> Result<String, String> {
     let (user, host) = authority.rsplit_once('@').unwrap_or(("", authority));
     let port = if let Some(inner) = host.strip_prefix('[') {
         let (address, port) = inner.rsplit_once(']').ok_or("missing ']' in host")?;
         address.split("%25").next().unwrap_or(address).parse::<Ipv6Addr>().map_err(|_| "invalid IP-literal")?;
         port
+    } else if host.contains('[') {
+        return Err("invalid IP-literal".into());
     } else {
-        host.rfind(':').map_or("", |colon| &host[colon..])
+        // Other schemes may list several hosts, each with a port.
+        let colon = if matches!(scheme, "http" | "https") { host.find(':') } else { host.rfind(':') };
+        colon.map_or("", |colon| &host[colon..])
     };
     if !port.is_empty() && !port.strip_prefix(':').is_some_and(is_port) {
         return Err(format!("invalid port {} after host", quote(port)));
@@ -82,7 +86,7 @@ fn parse_parts(text: &str, bare_authority: Option<&str>) -> Result<Url, String> 
     let marker = if scheme.is_empty() { bare_authority.filter(|_| !path.starts_with("///")) } else { Some("//") };
     if let Some(rest) = marker.and_then(|marker| path.strip_prefix(marker)) {
         let (authority, rest) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        (url.host, path) = (parse_host(authority)?, rest);
+        (url.host, path) = (parse_host(&url.scheme, authority)?, rest);
     }
     unescape(path).map(|_| Url { path: path.to_owned(), ..url })
 }

@@ -14,7 +14,7 @@ use crate::{
 pub(super) const FUNCTIONS: &[Function] = &[
     ("dyn A -> dyn", Lookup, |c| Ok(c[0].clone())),
     ("type A -> type:A", Lookup, |c| Ok(Value::Type(c[0].type_name()))),
-    ("T T -> T for T in ordered", Lookup, |c| Ok(c[0].clone())),
+    ("$ $ -> $ for $ in ordered", Lookup, |c| Ok(c[0].clone())),
     ("int {uint,double,string,duration,timestamp} -> int", Fixed(1), to_int),
     ("uint {int,double,string} -> uint", Fixed(1), to_uint),
     ("double {int,uint,string} -> double", Fixed(1), to_double),

@@ -121,7 +121,7 @@ impl Clause {
             Some((mantissa, exponent)) if self.verb == 'e' => {
                 let raise = |digit: char| "⁰¹²³⁴⁵⁶⁷⁸⁹".chars().nth(digit.to_digit(10)? as usize);
                 let digits: String = format!("{:02}", exponent.abs()).chars().filter_map(raise).collect();
-                format!("{:>precision$}", format!("{mantissa}\u{202f}×\u{202f}10{}{digits}", if exponent < 0 { "⁻" } else { "" }))
+                format!("{:>precision$}", format!("{mantissa}×10{}{digits}", if exponent < 0 { "⁻" } else { "" }))
             }
             Some(_) => {
                 let mut text = format!("{value:.precision$}");

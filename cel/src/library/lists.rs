@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use super::operators::calculate;
 use crate::{
     comparison::{order, position},
-    cost::Cost::{CopyList, Distinct, EachItem, Fixed, Pairs, Range, Slice, Sort},
+    cost::Cost::{CopyList, EachItem, Fixed, Pairs, Range, Slice, Sort, SortTexts},
     error::{Evaluated, failed},
     meter::{ITEM_WORK, Meter},
     overload::{Call, Function},
@@ -17,9 +17,9 @@ use crate::{
 };
 
 pub(super) const FUNCTIONS: &[Function] = &[
-    ("list:T .isSorted -> bool for T in ordered", EachItem, is_sorted),
-    ("list:T .min -> T for T in ordered", EachItem, |c| extreme(c, Ordering::Less)),
-    ("list:T .max -> T for T in ordered", EachItem, |c| extreme(c, Ordering::Greater)),
+    ("list:$ .isSorted -> bool for $ in ordered", EachItem, is_sorted),
+    ("list:$ .min -> $ for $ in ordered", EachItem, |c| extreme(c, Ordering::Less)),
+    ("list:$ .max -> $ for $ in ordered", EachItem, |c| extreme(c, Ordering::Greater)),
     ("list:int .sum -> int", EachItem, |c| sum(c, Int(0))),
     ("list:uint .sum -> uint", EachItem, |c| sum(c, Value::Uint(0))),
     ("list:double .sum -> double", EachItem, |c| sum(c, Value::Double(0.0))),
@@ -36,10 +36,9 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("list:A .reverse -> list:A", CopyList, |c| Value::list(c.items()?.rev(), c.meter)),
     ("list:list:A .flatten -> list:A", CopyList, flatten),
     ("list:dyn .flatten int -> list:dyn", CopyList, flatten),
-    ("list:A .distinct -> list:A", Distinct, distinct),
-    ("list:T .sort -> list:T for T in ordered", Sort, |c| {
-        sort_by_keys(c.list(0)?, &c.items()?.collect::<Evaluated<Vec<_>>>()?, c.meter)
-    }),
+    ("list:A .distinct -> list:A", Sort, distinct),
+    ("list:$ .sort -> list:$ for $ in int,uint,double,bool,duration,timestamp", Sort, sort),
+    ("list:$ .sort -> list:$ for $ in string,bytes", SortTexts, sort),
     ("lists.range int -> list:int", Range, |c| Value::list((0..c.int(0)?).map(|number| Ok(Int(number))), c.meter)),
     ("sets.contains list:A list:A -> bool", Pairs(1), |c| Ok(Bool(count_shared(c, 1, 0)? == c[1].size()))),
     ("sets.intersects list:A list:A -> bool", Pairs(1), |c| Ok(Bool(count_shared(c, 1, 0)? > 0))),
@@ -118,6 +117,10 @@ fn distinct<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
         }
     }
     Value::list(kept.into_iter().map(Ok), call.meter)
+}
+
+fn sort<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
+    sort_by_keys(call.list(0)?, &call.items()?.collect::<Evaluated<Vec<_>>>()?, call.meter)
 }
 
 /// An insertion sort, because comparisons can fail. The cost limits the length as it does for `distinct`.

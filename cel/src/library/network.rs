@@ -125,7 +125,7 @@ fn range(value: &Value) -> Evaluated<IpCidr> {
 }
 
 fn contains_address<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
-    Ok(Bool(range(&call[0])?.contains(address(&call[1])?)))
+    Ok(Bool(range(&call[0])?.contains(address(&call[1]).map_err(|_| no_overload())?)))
 }
 
 fn contains_range<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
