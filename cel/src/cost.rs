@@ -22,7 +22,7 @@ pub(crate) enum Cost {
     Fixed(u64),
     /// Costs 1, and reads strings no slower than memory is compared.
     Lookup,
-    /// So many passes over the first argument.
+    /// A number of passes over the first argument.
     Passes(u8),
     /// One pass. The result is at most this many times as long.
     Rewrite(u64),

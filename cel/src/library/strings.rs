@@ -117,7 +117,7 @@ fn find_all<'a>(call: &Call<'_, 'a>) -> Evaluated<Value<'a>> {
     let (text, compiled) = (call.text(0)?, pattern(call)?);
     let found = compiled.regex.find_iter(text).take(call.limit(2)).map(|found| {
         // Each search may read to the end of the text.
-        call.meter.scan((text.len() - found.end()).saturating_mul(compiled.states))?;
+        call.meter.work((text.len() - found.end()).saturating_mul(compiled.states) / 2)?;
         Ok(Value::string(found.as_str()))
     });
     Value::list(found, call.meter)

@@ -1,0 +1,7 @@
+//! Tests of the crate through its public interface.
+
+mod fixture;
+mod fuzz;
+mod hostile;
+mod programs;
+mod reference;
