@@ -1,15 +1,16 @@
 //! Threads for heavy work: large bodies, large tables, compression. The threads of the async runtime serve all clients, so none
 //! of them may be busy with one request for long.
 
-use std::{collections::HashMap, panic::resume_unwind, sync::Arc};
+use std::{collections::HashMap, panic::resume_unwind, sync::Arc, task::{Context, Poll, Wake, Waker}, time::Duration};
 
-use tokio::{runtime::Handle, sync::Semaphore, task};
-use tokio_util::sync::CancellationToken;
+use tokio::{sync::{Notify, OwnedSemaphorePermit, Semaphore}, task, time::Instant};
 
 use crate::flow_control::CallerClass;
 
 /// It takes about a millisecond to parse, merge or compress JSON of this size. Larger work counts as heavy.
 pub const HEAVY_BYTES: usize = 64 * 1024;
+/// Work that takes less time cannot have filled much memory.
+const LIGHT_WORK: Duration = Duration::from_millis(2);
 
 /// Runs work on a separate thread. A panic there also panics here.
 pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -23,9 +24,13 @@ pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + '
     }
 }
 
+type Permits = HashMap<CallerClass, Arc<Semaphore>>;
+
 /// A limited number of threads for each class of callers.
 pub struct WorkPool {
-    threads: HashMap<CallerClass, Arc<Semaphore>>,
+    threads: Permits,
+    /// A future needs one to start. It keeps it unless its work is light, so that only few large objects are in memory at a time.
+    starts: Permits,
 }
 
 impl Default for WorkPool {
@@ -33,7 +38,7 @@ impl Default for WorkPool {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         // One class gets at most half of the cores, so that the other classes and the store can always run.
         let threads = |class| (class, Arc::new(Semaphore::new(cores.div_ceil(2))));
-        Self { threads: CallerClass::ALL.into_iter().map(threads).collect() }
+        Self { threads: CallerClass::ALL.map(threads).into(), starts: CallerClass::ALL.map(threads).into() }
     }
 }
 
@@ -41,11 +46,7 @@ impl WorkPool {
     /// Runs work on a thread of the class. Do not call this from work that already runs on such a thread, because it could
     /// deadlock.
     pub async fn run<T: Send + 'static>(&self, class: CallerClass, work: impl FnOnce() -> T + Send + 'static) -> T {
-        // The semaphores are never closed.
-        let permit = match self.threads.get(&class) {
-            Some(threads) => threads.clone().acquire_owned().await.ok(),
-            None => None,
-        };
+        let permit = acquire(&self.threads, class).await;
         run_blocking(move || {
             let _permit = permit;
             work()
@@ -53,25 +54,47 @@ impl WorkPool {
         .await
     }
 
-    /// Runs a future on a thread of the class. Dropping the returned future drops it, too.
+    /// Polls a future on threads of the class. It has no thread while it waits, so its writes can share a round of Raft with those
+    /// of others. Dropping the returned future drops it, too.
     pub async fn run_future<F>(&self, class: CallerClass, future: F) -> F::Output
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        let (runtime, abandoned) = (Handle::current(), CancellationToken::new());
-        let _abandon = abandoned.clone().drop_guard();
-        let work = move || runtime.block_on(abandoned.run_until_cancelled_owned(future));
-        match self.run(class, work).await {
-            Some(output) => output,
-            None => unreachable!("the future is abandoned only when this function is dropped"),
+        let mut start = acquire(&self.starts, class).await;
+        let (mut future, woken) = (Box::pin(future), Arc::new(Woken::default()));
+        let mut worked = Duration::ZERO;
+        loop {
+            let waker = Waker::from(woken.clone());
+            let step = move || {
+                let began = Instant::now();
+                (future.as_mut().poll(&mut Context::from_waker(&waker)), began.elapsed(), future)
+            };
+            match self.run(class, step).await {
+                (Poll::Ready(output), ..) => return output,
+                (Poll::Pending, took, unfinished) => (future, worked) = (unfinished, worked + took),
+            }
+            start.take_if(|_| worked < LIGHT_WORK);
+            woken.0.notified().await;
         }
+    }
+}
+
+async fn acquire(permits: &Permits, class: CallerClass) -> Option<OwnedSemaphorePermit> {
+    // The semaphores are never closed.
+    permits.get(&class)?.clone().acquire_owned().await.ok()
+}
+
+#[derive(Default)]
+struct Woken(Notify);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[tokio::test]
@@ -98,5 +121,12 @@ mod tests {
         });
         assert!(tokio::time::timeout(Duration::from_millis(50), endless).await.is_err());
         assert!((&mut dropped).await.is_err(), "otherwise it would block its thread for ever");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn light_futures_wait_side_by_side() {
+        let (pool, all_started) = (WorkPool::default(), Arc::new(tokio::sync::Barrier::new(500)));
+        let waiting = (0..500).map(|_| all_started.clone()).map(|barrier| pool.run_future(CallerClass::Nodes, async move { barrier.wait().await }));
+        tokio::time::timeout(Duration::from_secs(60), futures::future::join_all(waiting)).await.expect("none blocks the others");
     }
 }

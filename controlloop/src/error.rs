@@ -50,9 +50,12 @@ pub fn is_already_exists(error: &kube::Error) -> bool {
     matches!(error, kube::Error::Api(status) if status.is_already_exists())
 }
 
-/// The object has changed since it was read, or a precondition does not hold (409 `Conflict`).
+/// The object has changed since it was read, or a precondition does not hold (409 `Conflict`). A patch with the UID of an
+/// object that has been replaced counts, too, although its answer is 422.
 pub fn is_conflict(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Api(status) if !status.is_already_exists() && status.is_conflict())
+    let kube::Error::Api(status) = error else { return false };
+    let is_replaced = status.details.iter().flat_map(|details| &details.causes).any(|cause| cause.field == "metadata.uid");
+    is_replaced || !status.is_already_exists() && status.is_conflict()
 }
 
 /// The object is invalid (422).

@@ -10,7 +10,7 @@ use kube::{
 };
 use serde_json::{Value, json};
 use trireme_api::clock::Clock;
-use trireme_controlloop::{EventDetails, EventKind, Recorder};
+use trireme_controlloop::{EventDetails, EventKind, Recorder, error::{is_conflict, is_not_found}};
 
 use crate::{config::SchedulerConfig, pod::PodInfo, preemption::PreemptionPlan, reports::UnschedulableReport};
 
@@ -145,7 +145,7 @@ impl ApiWriter {
         let patch = Patch::Strategic(json!({ "metadata": { "uid": &*pod.uid }, "status": status }));
         match self.pods(pod).patch_status(&pod.name, &PatchParams::default(), &patch).await {
             Ok(_) => {}
-            Err(kube::Error::Api(status)) if status.code == 404 || status.code == 409 => {}
+            Err(error) if is_not_found(&error) || is_conflict(&error) => {}
             Err(error) => tracing::warn!(pod = pod.full_name(), %error, "failed to write a pod's status"),
         }
     }

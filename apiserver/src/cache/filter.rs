@@ -92,6 +92,10 @@ fn check_fields(resource: &Resource, fields: &FieldSelector) -> Result<(), Statu
     };
     match fields.requirements().iter().find(|requirement| !is_known(&requirement.field)) {
         None => Ok(()),
+        Some(requirement) if resource.selectable.is_empty() && !resource.is_custom() => {
+            let known = r#"only "metadata.name", "metadata.namespace""#;
+            Err(Status::bad_request(format!("{:?} is not a known field selector: {known}", requirement.field)))
+        }
         // kubectl puts the request before this message.
         Some(requirement) => Err(Status::bad_request(format!("field label not supported: {}", requirement.field))),
     }

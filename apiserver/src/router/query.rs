@@ -61,7 +61,7 @@ impl Query {
         self.non_empty(name)
             .map(|value| {
                 value.parse::<i64>().map_err(|_| {
-                    Status::bad_request(format!("unable to decode query parameter \"{name}\": \"{value}\" is not an integer"))
+                    Status::bad_request(format!("strconv.ParseInt: parsing \"{value}\": invalid syntax"))
                 })
             })
             .transpose()

@@ -91,6 +91,9 @@ impl ListOptions {
                 "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
             )),
         }
+        if self.revision_match == Some(RevisionMatch::Exact) {
+            errors.push(FieldError::not_supported("resourceVersionMatch", "Exact", &["NotOlderThan"]));
+        }
         errors
     }
 
@@ -124,7 +127,7 @@ pub fn parse_revision(text: Option<&str>) -> Result<Option<Revision>, Status> {
         None | Some("") => Ok(None),
         Some(text) => text.parse().map(|number| Some(Revision(number))).map_err(|_| {
             Status::bad_request(format!(
-                "resourceVersion: Invalid value: \"{text}\": strconv.ParseUint: parsing \"{text}\": invalid syntax"
+                "invalid resource version: resourceVersion: Invalid value: \"{text}\": strconv.ParseUint: parsing \"{text}\": invalid syntax"
             ))
         }),
     }

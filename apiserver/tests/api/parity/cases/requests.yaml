@@ -16,13 +16,15 @@
 - { try: {}, query: fieldValidation=Sometimes }
 - { try: {}, query: dryRun=Half }
 - try: { kind: Secret }
+  wording: Kubernetes names its Go types
 - try: { apiVersion: apps/v1 }
+  wording: Kubernetes names a file of its source
 - try: { apiVersion: null, kind: null }
-- { request: POST /api/v1/namespaces/parity/configmaps, body: { metadata: { name: b, resourceVersion: "5" } } }
-- { request: POST /api/v1/namespaces/parity/configmaps, body: "{" }
-- { request: POST /api/v1/namespaces/parity/configmaps, body: "[]" }
+- { request: POST /api/v1/namespaces/parity/configmaps, body: { metadata: { name: b, resourceVersion: "5" } }, differs: Kubernetes answers 500 to this error of the client }
+- { request: POST /api/v1/namespaces/parity/configmaps, body: "{", wording: another JSON parser }
+- { request: POST /api/v1/namespaces/parity/configmaps, body: "[]", wording: another JSON parser }
 - { request: POST /api/v1/namespaces/parity/configmaps, body: "x", type: text/plain }
-- { request: POST /api/v1/namespaces/parity/configmaps, body: "nothing", type: application/vnd.kubernetes.protobuf }
+- { request: POST /api/v1/namespaces/parity/configmaps, body: "nothing", type: application/vnd.kubernetes.protobuf, wording: Kubernetes adds the first bytes of the body }
 - { request: POST /api/v1/namespaces/parity/configmaps, body: "metadata: {name: yaml}\ndata: {k: null}", type: application/yaml }
 - { request: "POST /api/v1/namespaces/parity/configmaps?fieldValidation=Strict", body: '{"metadata":{"name":"b","name":"c"}}' }
 - { request: POST /api/v1/namespaces/missing/configmaps, body: { metadata: { name: b } } }
@@ -37,7 +39,7 @@
 - request: GET /api/v1/namespaces/parity/bindings
 - request: DELETE /api/v1/namespaces
 - request: DELETE /api/v1/namespaces/default
-- { request: GET /api/v1/namespaces/parity/configmaps/a, accept: text/html }
+- { request: GET /api/v1/namespaces/parity/configmaps/a, accept: text/html, wording: the text of Kubernetes' router }
 - { request: GET /api/v1/namespaces/parity/configmaps/a, accept: application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1 }
 - { request: GET /api/v1/namespaces/parity/configmaps, accept: application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1 }
 - { request: GET /api/v1/namespaces/parity/configmaps, accept: application/json;as=Table;g=meta.k8s.io;v=v1 }
@@ -48,7 +50,7 @@
 - { list: {}, query: fieldSelector=data.k%3Dv }
 - { list: {}, query: fieldSelector=nothing }
 - { list: {}, query: limit=many }
-- { list: {}, query: continue=nonsense }
+- { list: {}, query: continue=nonsense, wording: another JSON parser }
 - { list: {}, query: resourceVersion=x }
 - { list: {}, query: resourceVersionMatch=Exact }
 - { list: {}, query: resourceVersionMatch=Exact&resourceVersion=0 }
@@ -63,6 +65,7 @@
 - put: { metadata: { resourceVersion: null, uid: null, creationTimestamp: null } }
 - put: { metadata: { name: other } }
 - put: { metadata: { uid: other } }
+  wording: Kubernetes adds the key in etcd
 - put: { metadata: { deletionTimestamp: "2020-01-01T00:00:00Z" } }
 - patch: { metadata: { uid: other } }
 - patch: { metadata: { namespace: other } }
@@ -73,6 +76,7 @@
 - json: [{ op: remove, path: /nothing }]
 - strategic: { metadata: { finalizers: [example.com/keep] } }
 - delete: { preconditions: { uid: other } }
+  wording: Kubernetes names the kind instead of the resource
 - delete: { propagationPolicy: Sideways }
 - delete: { propagationPolicy: Orphan, orphanDependents: true }
 - delete: { propagationPolicy: Foreground, dryRun: [All] }
