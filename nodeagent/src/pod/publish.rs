@@ -8,6 +8,7 @@ use kube::{
     api::{DeleteParams, Patch, PatchParams, Preconditions},
 };
 use serde_json::{Map, Value, json};
+use trireme_controlloop::error::is_conflict;
 use tokio::sync::watch;
 
 use crate::{context::AgentContext, pod::desired::DesiredPod};
@@ -86,6 +87,7 @@ async fn publish(agent: &AgentContext, known: &mut Arc<Pod>, publication: &Publi
                 *known = Arc::new(pod);
             }
             Err(kube::Error::Api(refusal)) if refusal.code == 404 => return Ok(PublishResult::PodIsGone),
+            Err(error) if is_conflict(&error) => return Err(error),
             Err(kube::Error::Api(refusal)) if matches!(refusal.code, 400 | 422) => {
                 // Do not send this status again, as the API would refuse it again. The next change is sent.
                 tracing::warn!(pod = name, %refusal, "the API refused the pod's status");
