@@ -130,6 +130,11 @@ pub fn human_duration(milliseconds: i64) -> String {
     }
 }
 
+/// The condition of this type in the status of an object, or null.
+pub fn condition<'a>(object: &'a Value, condition_type: &str) -> &'a Value {
+    object.at("status.conditions").items().iter().find(|condition| condition["type"] == condition_type).unwrap_or(&Value::Null)
+}
+
 /// The text, or `<none>` if it is empty.
 pub fn or_none(text: &str) -> String {
     if text.is_empty() { NONE } else { text }.to_owned()

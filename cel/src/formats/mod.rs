@@ -10,6 +10,8 @@ use base64::{
     engine::{GeneralPurpose, GeneralPurposeConfig},
 };
 
+pub use self::semver::Semver;
+
 const BASE64: GeneralPurpose =
     GeneralPurpose::new(&alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
 

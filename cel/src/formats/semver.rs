@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use super::quoting::quote;
 
 /// Without the build metadata, which no comparison looks at.
-pub(crate) struct Semver {
+pub struct Semver {
     pub numbers: [u64; 3],
     pub prerelease: String,
 }

@@ -147,6 +147,15 @@ impl Field<'_> {
         }
     }
 
+    /// The metadata in the template of a claim.
+    pub fn template_metadata(&self) {
+        self.at("annotations").annotations();
+        self.at("labels").labels();
+        for (name, _) in self.entries().filter(|(name, value)| !value.is_null() && *name != "annotations" && *name != "labels") {
+            self.at(name).forbidden("cannot be set");
+        }
+    }
+
     /// A `LabelSelector`, which may be missing or empty.
     pub fn label_selector(&self) {
         self.at("matchLabels").labels();
@@ -160,7 +169,7 @@ impl Field<'_> {
     }
 
     /// Checks that the operator of a requirement fits its values.
-    pub(super) fn selector_operator(&self) {
+    pub fn selector_operator(&self) {
         let (operator, values) = (self.at("operator"), self.at("values"));
         match (operator.text(), values.is_zero()) {
             ("In" | "NotIn", true) => values.missing("must be specified when `operator` is 'In' or 'NotIn'"),

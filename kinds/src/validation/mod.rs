@@ -1,10 +1,12 @@
 //! How validation is written: a [`Field`] is a value that knows its path and reports what is wrong with it.
 
 mod checks;
+mod declared;
 mod domains;
 mod field;
 pub mod files;
 pub mod ip;
+mod limits;
 pub mod node_selector;
 mod percent;
 pub mod resources;

@@ -1,7 +1,12 @@
-//! admissionregistration.k8s.io: webhooks and admission policies.
+//! Admission webhooks and admission policies.
+
+mod bindings;
+mod matching;
+mod policies;
+mod webhooks;
 
 use crate::kind::Kind;
 
 pub(super) fn kinds() -> Vec<Kind> {
-    vec![]
+    [webhooks::kinds(), policies::kinds(), bindings::kinds()].into_iter().flatten().collect()
 }

@@ -1,7 +1,15 @@
 //! Roles, certificates and reviews.
 
+mod pod_certificate;
+mod reviews;
+mod roles;
+mod signing_request;
+mod trust_bundle;
+mod x509;
+
 use crate::kind::Kind;
 
 pub(super) fn kinds() -> Vec<Kind> {
-    vec![]
+    let certificates = [signing_request::kind(), trust_bundle::kind(), pod_certificate::kind()];
+    certificates.into_iter().chain(roles::kinds()).chain(reviews::kinds()).collect()
 }

@@ -102,11 +102,6 @@ fn claim_template(template: &Field) {
     if !template.require() {
         return;
     }
-    let metadata = template.at("metadata");
-    metadata.at("annotations").annotations();
-    metadata.at("labels").labels();
-    for (name, _) in metadata.entries().filter(|(name, value)| !value.is_null() && *name != "annotations" && *name != "labels") {
-        metadata.at(name).forbidden("cannot be set");
-    }
+    template.at("metadata").template_metadata();
     claim_spec::validate(&template.at("spec"));
 }
