@@ -1,6 +1,7 @@
 //! Authorization: a static table of rules, until the server supports RBAC.
 
 use http::Method;
+use serde_json::{Value, json};
 use trireme_kinds::status::{Details, Status};
 use trireme_transport::identity::MASTERS;
 
@@ -57,8 +58,17 @@ const SCHEDULER_RULES: &[Rule] = &[
     Rule { groups: &["coordination.k8s.io"], resources: &["leases"], verbs: ALL },
 ];
 
-/// The garbage collector and the namespace controller need every kind.
-const CONTROLLER_RULES: &[Rule] = &[Rule { groups: ALL, resources: ALL, verbs: ALL }];
+/// Every authenticated caller may ask who it is, and what it may do.
+const SELF_REVIEW_RULES: &[Rule] = &[
+    Rule {
+        groups: &["authorization.k8s.io"],
+        resources: &["selfsubjectaccessreviews", "selfsubjectrulesreviews"],
+        verbs: &["create"],
+    },
+    Rule { groups: &["authentication.k8s.io"], resources: &["selfsubjectreviews"], verbs: &["create"] },
+];
+
+const EVERYTHING: &[Rule] = &[Rule { groups: ALL, resources: ALL, verbs: ALL }];
 
 /// Everyone may read these paths.
 const PUBLIC_PATHS: &[&str] = &["/version", "/healthz", "/livez", "/readyz"];
@@ -73,7 +83,7 @@ pub fn resource(context: &RequestContext, attributes: &Attributes<'_>) -> Result
     if context.is_in(MASTERS) {
         return Ok(());
     }
-    if !rules(context).iter().any(|rule| rule.allows(attributes)) {
+    if !rules(context).any(|rule| rule.allows(attributes)) {
         return Err(forbidden(context, attributes));
     }
     match node_restriction::refusal_of_path(context, attributes.path) {
@@ -82,13 +92,32 @@ pub fn resource(context: &RequestContext, attributes: &Attributes<'_>) -> Result
     }
 }
 
-fn rules(context: &RequestContext) -> &'static [Rule] {
-    match context.user.as_str() {
+fn rules(context: &RequestContext) -> impl Iterator<Item = &'static Rule> {
+    let own = match context.user.as_str() {
+        _ if context.is_in(MASTERS) => EVERYTHING,
         SCHEDULER => SCHEDULER_RULES,
-        CONTROLLER_MANAGER => CONTROLLER_RULES,
+        // The garbage collector and the namespace controller need every kind.
+        CONTROLLER_MANAGER => EVERYTHING,
         _ if context.node_name().is_some() => NODE_RULES,
         _ => &[],
-    }
+    };
+    own.iter().chain(if context.is_in(AUTHENTICATED) { SELF_REVIEW_RULES } else { &[] })
+}
+
+/// What an authenticated caller may do, as the status of a SelfSubjectRulesReview.
+pub fn describe_rules(context: &RequestContext) -> Value {
+    let describe = |rule: &Rule| json!({ "apiGroups": rule.groups, "resources": rule.resources, "verbs": rule.verbs });
+    // The rules of a node agent would promise too much: most of them hold only for the objects of its node.
+    let is_agent = context.node_name().is_some() && !context.is_in(MASTERS);
+    let resources: Value =
+        if is_agent { SELF_REVIEW_RULES.iter().map(describe).collect() } else { rules(context).map(describe).collect() };
+    let paths = if context.is_in(MASTERS) {
+        json!({ "verbs": ALL, "nonResourceURLs": ALL })
+    } else {
+        let readable = DISCOVERY_PATHS.iter().chain(PUBLIC_PATHS).flat_map(|root| [(*root).to_owned(), format!("{root}/*")]);
+        json!({ "verbs": ["get"], "nonResourceURLs": readable.collect::<Value>() })
+    };
+    json!({ "resourceRules": resources, "nonResourceRules": [paths], "incomplete": is_agent })
 }
 
 impl Rule {

@@ -17,6 +17,8 @@ pub struct ApiServerConfig {
     pub service_cidrs: ServiceCidrs,
     /// How to connect to node agents. Without it, `pods/log` fails.
     pub node_client: Option<NodeClientConfig>,
+    /// The names under which `componentstatuses` lists the store and what the leader runs.
+    pub components: Vec<&'static str>,
     pub version: VersionInfo,
     /// The seed for UIDs, generated names and allocations.
     pub random_seed: [u8; 32],

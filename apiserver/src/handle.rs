@@ -168,7 +168,9 @@ impl ApiServer {
             Ok(seat) => seat,
             Err(status) => return respond::error_response(&status),
         };
-        if let Err(status) = self.authorize_agent(&context, &Attributes { verb: action.verb(), path: &path }, &query).await {
+        if let Err(status) =
+            self.authorize_agent(&context, &Attributes { verb: action.verb(), path: &path }, query.get("fieldSelector")).await
+        {
             return respond::error_response(&status);
         }
         let options = self.response_options(&context, &parts, accepted, include);

@@ -52,17 +52,21 @@ async fn checks(server: &ApiServer, endpoint: &str) -> Vec<Check> {
     if endpoint == "livez" {
         return checks;
     }
-    let store = match tokio::time::timeout(STORE_TIMEOUT, server.store.read_barrier()).await {
-        Ok(Ok(_)) => None,
-        Ok(Err(error)) => Some(error.to_string()),
-        Err(_) => Some("the store did not confirm its leader in time".to_owned()),
-    };
-    checks.push(Check { name: "etcd", failure: store });
+    checks.push(Check { name: "etcd", failure: store_failure(server).await });
     let caches = (!server.is_ready()).then(|| "the watch caches are not filled yet".to_owned());
     checks.push(Check { name: "informer-sync", failure: caches });
     let stopping = server.metrics.is_stopping.load(Ordering::Relaxed);
     checks.push(Check { name: "shutdown", failure: stopping.then(|| "process is shutting down".to_owned()) });
     checks
+}
+
+/// Why the store cannot take writes now, if so.
+pub async fn store_failure(server: &ApiServer) -> Option<String> {
+    match tokio::time::timeout(STORE_TIMEOUT, server.store.read_barrier()).await {
+        Ok(Ok(_)) => None,
+        Ok(Err(error)) => Some(error.to_string()),
+        Err(_) => Some("the store did not confirm its leader in time".to_owned()),
+    }
 }
 
 fn text(code: StatusCode, text: String) -> Response<ResponseBody> {

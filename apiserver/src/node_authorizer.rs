@@ -11,7 +11,6 @@ use crate::{
     context::RequestContext,
     keys,
     pod_references::Reference,
-    router::Query,
     store_error::status_of,
 };
 
@@ -34,14 +33,14 @@ impl ApiServer {
         &self,
         context: &RequestContext,
         attributes: &Attributes<'_>,
-        query: &Query,
+        field_selector: Option<&str>,
     ) -> Result<(), Status> {
         let Some(node) = context.node_name().filter(|_| !context.is_in(MASTERS)) else { return Ok(()) };
         let refuse = |why: &str| Err(authorize::forbidden_because(context, attributes, why));
         let path = attributes.path;
         let is_read = matches!(attributes.verb, "get" | "list" | "watch");
         let is_token = path.subresource.as_deref() == Some("token");
-        let selector = query.get("fieldSelector").and_then(|text| FieldSelector::parse(text).ok()).unwrap_or_default();
+        let selector = field_selector.and_then(|text| FieldSelector::parse(text).ok()).unwrap_or_default();
         let name = path.name.as_deref().or_else(|| selector.required_value("metadata.name")).unwrap_or_default();
         let relation = match (path.group.as_str(), path.plural.as_str()) {
             ("", "secrets") => Relation::Referenced(Reference::Secret(name.to_owned())),

@@ -1,6 +1,7 @@
 //! Admission: defaults and checks that depend on other objects. Each plug-in is one file, and a line in [`PLUGINS`].
 
 mod definition;
+mod device_admin;
 mod namespace;
 mod plugin;
 mod pod;
@@ -21,6 +22,7 @@ static PLUGINS: &[&dyn Plugin] = &[
     &definition::DefinitionLifecycle,
     // The rules of single kinds.
     &pod::PodDefaults,
+    &device_admin::DeviceAdminAccess,
     &priority_class::SingleDefault,
     &service::ServiceAllocator,
 ];

@@ -111,6 +111,15 @@ impl ObjectReader {
 }
 
 impl CachedObject {
+    /// An object without a revision, a namespace or labels, for the list of a kind that is not stored.
+    pub fn unstored(object: &Value) -> Self {
+        let api_version: Arc<str> = object["apiVersion"].text().into();
+        let storage = Arc::new(Storage { segment: String::new(), api_version: api_version.clone(), selectable: Vec::new() });
+        let summary = Summary { api_version, storage, labels: [].into(), fields: [].into(), references: [].into() };
+        let (path, json) = (object.at("metadata.name").text().into(), form::to_json(object).into());
+        Self { path, revision: Revision::default(), json, digits: 0..0, summary, forms: Mutex::default() }
+    }
+
     pub fn namespace(&self) -> Option<&str> {
         self.path.split_once('/').map(|(namespace, _)| namespace)
     }

@@ -1,4 +1,4 @@
-//! `pods/binding`: a scheduler binds a pod to a node.
+//! `pods/binding` and `bindings`: a scheduler binds a pod to a node.
 
 use async_trait::async_trait;
 use serde_json::Value;
@@ -22,10 +22,13 @@ use crate::{
 /// # Errors
 /// 400, 404, 409 when the pod already has a node or is being deleted, 422, and errors of the store.
 pub async fn bind(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
-    let write = Write::of(server, request)?;
+    let mut write = Write::of(server, request)?;
     let binding = decode_body::document(request, "v1", "Binding")?;
     let given = metadata::name(&binding);
-    if !given.is_empty() && given != write.target.name {
+    if request.resource.is_core("bindings") {
+        write.target.resource = server.builtin.get("", "v1", "pods").ok_or_else(Status::unknown_path)?.clone();
+        write.target.name = given.to_owned();
+    } else if !given.is_empty() && given != write.target.name {
         return Err(Status::bad_request("name in URL does not match name in Binding object"));
     }
     write.run(&mut Binding { binding }).await?;

@@ -1,6 +1,6 @@
 //! The subresources of objects. [`table`] lists them with their handlers.
 
-mod binding;
+pub mod binding;
 mod eviction;
 pub mod handler;
 mod log;

@@ -1,11 +1,25 @@
 //! Kinds whose objects are not stored. The server answers each request itself.
 
+mod components;
+mod reviews;
+
+use futures::{FutureExt, future::ready};
 use trireme_kinds::registry::Resource;
 
-use crate::subresource::handler::DocumentHandler;
+use crate::subresource::{binding, handler::DocumentHandler};
 
 /// The plural, the verb, and its handler.
-static HANDLERS: &[(&str, &str, DocumentHandler)] = &[];
+static HANDLERS: &[(&str, &str, DocumentHandler)] = &[
+    ("bindings", "create", |server, request| binding::bind(server, request).boxed()),
+    ("componentstatuses", "get", |server, request| components::get(server, request).boxed()),
+    ("componentstatuses", "list", |server, request| components::list(server, request).boxed()),
+    ("localsubjectaccessreviews", "create", |server, request| reviews::access(server, request).boxed()),
+    ("selfsubjectaccessreviews", "create", |server, request| reviews::access(server, request).boxed()),
+    ("selfsubjectreviews", "create", |server, request| ready(reviews::identity(server, request)).boxed()),
+    ("selfsubjectrulesreviews", "create", |server, request| ready(reviews::rules(server, request)).boxed()),
+    ("subjectaccessreviews", "create", |server, request| reviews::access(server, request).boxed()),
+    ("tokenreviews", "create", |server, request| ready(reviews::token(server, request)).boxed()),
+];
 
 pub fn find(resource: &Resource, verb: &str) -> Option<DocumentHandler> {
     HANDLERS.iter().find(|(plural, known, _)| resource.plural == *plural && verb == *known).map(|(_, _, handler)| *handler)

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::support::TestServer;
-use serde_json::Value;
+use serde_json::{Value, json};
 use trireme_apiserver::RequestContext;
 
 /// `address:port` of all endpoints in the Endpoints and in the slices, and the names of the slices.
@@ -48,5 +48,22 @@ async fn endpoints_and_slices_contain_the_running_masters() {
         assert_eq!(in_endpoints, addresses);
         assert_eq!(in_slices, addresses);
         assert_eq!(names, slices);
+    }
+}
+
+#[tokio::test]
+async fn the_api_service_of_a_version_that_is_switched_off_is_removed() {
+    let (server, path) = (TestServer::start().await, "/apis/apiregistration.k8s.io/v1/apiservices");
+    for (version, labels) in [("v2", json!({})), ("v3", json!({ "kube-aggregator.kubernetes.io/automanaged": "onstart" }))] {
+        let spec = json!({ "group": "apps", "version": version, "groupPriorityMinimum": 1, "versionPriority": 1 });
+        let service = json!({ "metadata": { "name": format!("{version}.apps"), "labels": labels }, "spec": spec });
+        assert_eq!(server.post(path, &service).await.code, 201);
+    }
+    let mut events = server.watch(&format!("{path}?watch=true&fieldSelector=metadata.name=v3.apps")).await;
+    assert_eq!(events.summary().await.0, "ADDED");
+    let server = server.leading();
+    assert_eq!(events.summary().await.0, "DELETED");
+    for kept in ["v1.apps", "v2.apps"] {
+        assert_eq!(server.get(&format!("{path}/{kept}")).await.code, 200);
     }
 }

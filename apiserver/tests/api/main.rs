@@ -15,5 +15,6 @@ mod parity;
 mod pod_streams;
 mod proxy;
 mod refusals;
+mod reviews;
 mod services;
 mod support;

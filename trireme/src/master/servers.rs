@@ -21,6 +21,7 @@ use trireme_transport::{
 
 use super::{certificates::MasterCertificates, etcd_group::EtcdGroup};
 use crate::{
+    parts::{SCHEDULER, is_enabled},
     process_metrics::ProcessCollector,
     random_seed::random_seed,
     settings::{MasterSettings, parse_api_switches},
@@ -41,6 +42,7 @@ pub struct ServersConfig {
     cluster_id: String,
     service_cidrs: ServiceCidrs,
     served: (RuntimeConfig, FeatureGates),
+    components: Vec<&'static str>,
     node_client: NodeClientConfig,
     api_tls: Arc<ServerConfig>,
     etcd_tls: Arc<ServerConfig>,
@@ -50,11 +52,13 @@ impl ServersConfig {
     pub fn new(settings: &MasterSettings, certificates: &MasterCertificates) -> Result<Self> {
         // Nodes are on loopback only if the whole cluster shares this machine.
         let reach = if settings.advertise_api.ip().is_loopback() { NodeReach::Loopback } else { NodeReach::Network };
+        let scheduler = is_enabled(&settings.disable, SCHEDULER).then_some("scheduler");
         Ok(Self {
             advertise_api: settings.advertise_api,
             cluster_id: settings.cluster_id.clone(),
             service_cidrs: settings.service_cidr.parse().context("--service-cidr")?,
             served: parse_api_switches(&settings.api_switches)?,
+            components: ["controller-manager", "etcd-0"].into_iter().chain(scheduler).collect(),
             node_client: NodeClientConfig { tls: certificates.node_client_tls()?, reach },
             api_tls: certificates.server_tls(ClientCertificates::Optional)?,
             etcd_tls: certificates.server_tls(ClientCertificates::Required)?,
@@ -72,8 +76,9 @@ pub struct Servers {
 impl Servers {
     /// Serves both APIs over the store of `consensus`.
     pub fn start(config: ServersConfig, api: Vec<TcpListener>, etcd: TcpListener, consensus: &Arc<Consensus>) -> Self {
-        let ServersConfig { advertise_api, cluster_id, service_cidrs, served, node_client, api_tls, etcd_tls } = config;
-        let api_server = create_api_server(consensus, advertise_api, service_cidrs, served, node_client);
+        let ServersConfig { advertise_api, cluster_id, service_cidrs, served, components, node_client, api_tls, etcd_tls } =
+            config;
+        let api_server = create_api_server(consensus, advertise_api, service_cidrs, served, components, node_client);
         let servers = Self { api_server, tasks: TaskTracker::new(), shutdown: CancellationToken::new() };
         servers.serve_kubernetes_api(api, &api_tls);
         servers.serve_etcd_api(etcd, etcd_tls, consensus, &cluster_id);
@@ -133,6 +138,7 @@ fn create_api_server(
     advertise_api: SocketAddr,
     service_cidrs: ServiceCidrs,
     (runtime_config, feature_gates): (RuntimeConfig, FeatureGates),
+    components: Vec<&'static str>,
     node_client: NodeClientConfig,
 ) -> Arc<ApiServer> {
     let api_server = ApiServer::new(ApiServerConfig {
@@ -142,6 +148,7 @@ fn create_api_server(
         clock: Arc::new(SystemClock),
         service_cidrs,
         node_client: Some(node_client),
+        components,
         version: VersionInfo {
             minor: KUBERNETES_MINOR,
             trireme: env!("CARGO_PKG_VERSION").to_owned(),

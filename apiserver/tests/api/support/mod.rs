@@ -140,6 +140,7 @@ impl TestServer {
             clock: clock.clone(),
             service_cidrs: ServiceCidrs::default(),
             node_client: None,
+            components: vec!["etcd-0", "scheduler"],
             version: VersionInfo {
                 minor: 36,
                 trireme: "0.1.0".into(),
