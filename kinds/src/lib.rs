@@ -6,6 +6,7 @@
 
 pub mod builtin;
 pub mod cells;
+pub mod conditions;
 pub mod custom;
 pub mod features;
 mod kind;

@@ -16,5 +16,6 @@ mod pod_streams;
 mod proxy;
 mod refusals;
 mod reviews;
+mod service_addresses;
 mod services;
 mod support;

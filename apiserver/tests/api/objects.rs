@@ -316,7 +316,7 @@ async fn services_get_unique_addresses_and_ports() {
         server.post(path, &service("b", json!({ "type": "NodePort", "ports": [{ "port": 80, "nodePort": port }] }))).await;
     assert!(taken.message().contains("provided port is already allocated"), "{}", taken.message());
     let outside = server.post(path, &service("b", json!({ "clusterIP": "1.2.3.4", "ports": [{ "port": 80 }] }))).await;
-    assert!(outside.message().contains("The range of valid IPs is 10.96.0.0/12"), "{}", outside.message());
+    assert!(outside.message().contains("does not match the current range"), "{}", outside.message());
     let headless = server.post(path, &service("h", json!({ "clusterIP": "None", "ports": [{ "port": 80 }] }))).await.json();
     assert_eq!(headless["spec"]["clusterIP"], "None");
     // An update without the address keeps it.

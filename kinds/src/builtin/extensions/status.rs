@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde_json::Value;
 use trireme_schema::{
     json::{Json, time_text},
     projection::Projection,
@@ -13,6 +13,7 @@ use super::{
     approval::{self, Approval},
     conversion::has_invalid_bundle,
 };
+use crate::conditions::set_condition;
 use crate::custom::is_established;
 
 /// Keeps a definition until its objects are gone.
@@ -118,14 +119,4 @@ fn accept_names(definition: &mut Value, group: &[&Value]) -> Option<(&'static st
         }
     }
     conflict
-}
-
-fn set_condition(definition: &mut Value, name: &str, [status, reason, message]: [&str; 3], now: Timestamp) {
-    let new =
-        json!({ "type": name, "status": status, "reason": reason, "message": message, "lastTransitionTime": time_text(now) });
-    match definition.items_mut("status.conditions").iter_mut().find(|condition| condition["type"] == name) {
-        Some(old) if old["status"] == status => ["reason", "message"].iter().for_each(|field| old.copy_from(&new, field)),
-        Some(old) => *old = new,
-        None => definition.push("status.conditions", new),
-    }
 }
