@@ -149,7 +149,7 @@ pub fn is_qualified_name(value: &str) -> Vec<String> {
         _ => {
             let rule = QUALIFIED_NAME.error();
             return vec![format!(
-                "a qualified name {rule} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
+                "a valid label key {rule} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
             )];
         }
     };
@@ -318,7 +318,7 @@ mod tests {
         assert_eq!(is_qualified_name("/a"), ["prefix part must be non-empty"]);
         assert_eq!(
             is_qualified_name("a/b/c"),
-            [format!("a qualified name {part} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')")]
+            [format!("a valid label key {part} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')")]
         );
         assert!(is_qualified_name("X.com/a")[0].starts_with("prefix part a lowercase RFC 1123 subdomain"));
         assert_eq!(is_qualified_name(&"a".repeat(64)), ["name part must be no more than 63 bytes"]);

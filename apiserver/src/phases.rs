@@ -51,6 +51,7 @@ pub async fn plan_update(write: &Write<'_>, mut new: Value, current: &Current, p
 
 async fn prepare_and_validate(write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
     admission::mutate(write, draft).await?;
+    draft.warnings.extend(trireme_kinds::metadata::drop_repeated_owners(&mut draft.object));
     let (resource, context) = (&write.target.resource, context(write, draft.part));
     resource.behaviour.prepare(&mut draft.object, draft.old, &context);
     let findings = Findings::default();

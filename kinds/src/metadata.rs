@@ -1,6 +1,6 @@
 //! Validates the `metadata` of objects of all kinds (`k8s.io/apimachinery/pkg/api/validation`).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use serde_json::Value;
 use trireme_api::names;
@@ -94,6 +94,14 @@ pub fn validate_content(metadata: &Field) {
     if [ORPHAN, FOREGROUND].iter().all(|wanted| finalizers.texts().any(|name| name == *wanted)) {
         finalizers.invalid(format!("finalizer {ORPHAN} and {FOREGROUND} cannot be both set"));
     }
+}
+
+/// Keeps the first of equal owner references. Returns a warning if there were others.
+pub fn drop_repeated_owners(object: &mut Value) -> Option<String> {
+    let owners = object.at_mut("metadata.ownerReferences")?.as_array_mut().filter(|owners| owners.len() > 1)?;
+    let (count, mut seen) = (owners.len(), HashSet::new());
+    owners.retain(|owner| seen.insert(owner.to_string()));
+    (owners.len() < count).then(|| ".metadata.ownerReferences contains duplicate entries; they were removed".to_owned())
 }
 
 fn validate_owners(owners: &Field) {

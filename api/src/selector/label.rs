@@ -55,7 +55,7 @@ impl LabelSelector {
         let mut requirements = Vec::new();
         for (key, value) in selector.get("matchLabels").and_then(Value::as_object).into_iter().flatten() {
             let value = value.as_str().unwrap_or_default().to_owned();
-            requirements.push(Requirement::new(key, Operator::In, vec![value])?);
+            requirements.push(Requirement::new(key, Operator::Equals, vec![value])?);
         }
         for expression in selector.get("matchExpressions").and_then(Value::as_array).into_iter().flatten() {
             let text = |field: &str| expression.get(field).and_then(Value::as_str).unwrap_or_default();
@@ -117,7 +117,7 @@ mod tests {
             ],
         }))
         .unwrap();
-        assert_eq!(selector.to_string(), "app in (web),!old,tier notin (cache,db)");
+        assert_eq!(selector.to_string(), "app=web,!old,tier notin (cache,db)");
         assert!(selector.matches(&json!({ "app": "web" })));
         assert!(!selector.matches(&json!({ "app": "web", "tier": "db" })));
         assert!(!selector.matches(&json!({ "app": "web", "old": "" })));

@@ -19,6 +19,18 @@ impl Plugin for SingleDefault {
         resource.is("scheduling.k8s.io", "priorityclasses")
     }
 
+    /// Validation allows the prefix only for the classes that every cluster has.
+    fn check_delete(&self, Write { target, .. }: &Write<'_>) -> Result<(), Status> {
+        if target.name.starts_with("system-") {
+            return Err(Status::forbidden(
+                &target.resource,
+                &target.name,
+                "this is a system priority class and cannot be deleted",
+            ));
+        }
+        Ok(())
+    }
+
     async fn validate(&self, write: &Write<'_>, draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
         check_default(write.server, &write.target, &draft.object).await.map(|()| TransactionExtras::default())
     }

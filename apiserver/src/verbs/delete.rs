@@ -224,6 +224,9 @@ fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, n
         return Change::Put(object);
     }
     metadata::mark_deleted(&mut object, now, seconds);
+    if deletion == Deletion::Blocked {
+        object.remove_at("metadata.deletionGracePeriodSeconds");
+    }
     if let Some(generation) = object.at_mut("metadata.generation") {
         *generation = generation.int().saturating_add(1).into();
     }

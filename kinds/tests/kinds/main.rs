@@ -1,3 +1,6 @@
 //! Table tests of the kinds. The input is an object, and the result the stored object, the errors or the table row.
 
+mod metadata;
+mod services;
+mod small_kinds;
 mod support;

@@ -23,6 +23,7 @@ macro_rules! case_files {
 
 mod generated;
 
+case_files!(core_kinds networking storage);
 case_files!(requests);
 
 async fn check_file(name: &str) {

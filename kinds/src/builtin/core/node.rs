@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use trireme_api::{field::FieldError, names};
 use trireme_schema::json::Json;
 
@@ -22,10 +22,7 @@ pub fn kind() -> Kind {
         .validate(validate)
         .validate_part(Part::Status, |node, _, _| {
             validate_status(node);
-            let mut seen = HashSet::new();
-            let repeated = node.at("status.addresses").each().filter(|address| !seen.insert(address.value()));
-            repeated
-                .for_each(|address| address.with(&json!({ "Type": address["type"], "Address": address["address"] })).duplicate());
+            Field::distinct(node.at("status.addresses").each());
         })
         .selectable_as("spec.unschedulable", &["spec.unschedulable"], "false")
         .columns([

@@ -42,7 +42,7 @@ pub fn validate(service: &Field, old: Option<&Value>, context: &Context) {
     let old = old.unwrap_or(&Value::Null);
     validate_topology_annotations(service);
     validate_type(&spec);
-    validate_ports(&spec);
+    validate_ports(&spec, old);
     spec.at("selector").labels();
     let stored: HashSet<&str> = old.at("spec.externalIPs").texts().collect();
     for address in spec.at("externalIPs").each().filter(|address| !stored.contains(address.text())) {
@@ -134,7 +134,7 @@ fn validate_type(spec: &Field) {
     }
 }
 
-fn validate_ports(spec: &Field) {
+fn validate_ports(spec: &Field, old: &Value) {
     let all = spec.at("ports");
     ports::validate_numbered(&all);
     Field::distinct(all.each().filter_map(|port| port.given("name")));
@@ -143,14 +143,15 @@ fn validate_ports(spec: &Field) {
         let protocol = port.at("protocol").text();
         port.at("targetPort").port();
         if !numbers.insert((protocol, port["port"].int())) {
-            port.with(&json!({ "port": port["port"], "protocol": protocol })).duplicate();
+            port.with(&json!({ "port": port["port"], "protocol": protocol, "targetPort": 0 })).duplicate();
         }
         let Some(node_port) = port.given("nodePort") else { continue };
         if spec["type"] == "ClusterIP" {
             node_port.forbidden("may not be used when `type` is 'ClusterIP'");
         }
         if !node_ports.insert((protocol, node_port.int())) {
-            node_port.duplicate();
+            // Kubernetes' allocator finds this first in a new Service.
+            if old.is_null() { node_port.invalid("provided port is already allocated") } else { node_port.duplicate() }
         }
     }
 }
