@@ -52,6 +52,21 @@ async fn a_new_type_gives_and_takes_the_address_and_the_ports() {
 }
 
 #[tokio::test]
+async fn ignored_and_deprecated_fields_cause_warnings() {
+    let server = TestServer::start().await;
+    let cases = [
+        ("externalName", json!("a"), "spec.externalName is ignored when spec.type is not"),
+        ("externalIPs", json!(["192.0.2.1"]), "spec.externalIPs is deprecated"),
+        ("externalIPs", json!(["2001:DB8::1"]), "should be in RFC 5952 canonical format"),
+    ];
+    for (field, value, expected) in cases {
+        let object = service("a", json!({ field: value, "ports": [{ "port": 80 }] }));
+        let reply = server.post(&format!("{SERVICES}?dryRun=All"), &object).await;
+        assert!(reply.headers["warning"].to_str().is_ok_and(|warning| warning.contains(expected)), "{:?}", reply.headers);
+    }
+}
+
+#[tokio::test]
 async fn services_have_addresses_of_both_families() {
     let server = TestServer::with_service_cidrs("10.96.0.0/12,fd00:10:96::/112").await;
     let ports = json!([{ "port": 80 }]);
