@@ -4,10 +4,12 @@ use serde_json::{Value, json};
 use trireme_api::field_paths::PATHS_LIMIT;
 use trireme_kinds::{registry::Resource, status::Status};
 use trireme_schema::{
+    json::Json,
+    managed::MANAGED_FIELDS,
     normalize::normalize,
     parse::{self, DecodeError, Parsed},
     protobuf::{self, ProtobufError},
-    types,
+    types::{self, StructRef, Type},
 };
 
 use crate::{
@@ -79,7 +81,17 @@ pub fn object(request: &mut ApiRequest) -> Result<Value, Status> {
 /// 400
 pub fn decode(resource: &Resource, object: &mut Value) -> Result<Vec<String>, Status> {
     check_kind(object, resource)?;
+    keep_owner_reset(&resource.object_type, object);
     resource.behaviour.decode(object).map_err(|why| Status::bad_request(format!("{}: {why}", cannot_be_handled(resource))))
+}
+
+/// In a built-in kind, `managedFields: []` clears the owners just as `[{}]` does. Decoding would drop the empty list.
+pub fn keep_owner_reset(object_type: &Type, object: &mut Value) {
+    if matches!(object_type, Type::Struct(StructRef::BuiltIn(_)))
+        && object.at(MANAGED_FIELDS).as_array().is_some_and(Vec::is_empty)
+    {
+        object.push(MANAGED_FIELDS, json!({}));
+    }
 }
 
 /// Parses and normalizes the body of a subresource that has a kind of its own.

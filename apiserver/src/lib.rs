@@ -38,6 +38,7 @@ mod node_client;
 mod node_restriction;
 mod openapi;
 mod own_writes;
+mod ownership;
 mod phases;
 mod pieces;
 mod pod_dialer;

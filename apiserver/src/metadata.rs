@@ -53,7 +53,7 @@ pub fn deletion_grace_seconds(object: &Value) -> Option<i64> {
 /// Sets the server's fields in the metadata of a new object, and removes fields that a client may not set.
 pub fn fill_new(object: &mut Value, namespace: Option<&str>, name: &str, uid: Uuid, now: Timestamp) {
     let metadata = fields_mut(object);
-    for field in ["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink", "resourceVersion", "managedFields"] {
+    for field in ["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink", "resourceVersion"] {
         metadata.remove(field);
     }
     metadata.insert("name".to_owned(), json!(name));
@@ -70,9 +70,7 @@ pub fn carry_over(new: &mut Value, old: &Value) {
     let empty = Map::new();
     let old = old.get("metadata").and_then(Value::as_object).unwrap_or(&empty);
     let metadata = fields_mut(new);
-    for field in ["selfLink", "managedFields"] {
-        metadata.remove(field);
-    }
+    metadata.remove("selfLink");
     // An update can neither begin nor cancel a deletion.
     for field in
         ["deletionTimestamp", "deletionGracePeriodSeconds", "creationTimestamp", "generation", "resourceVersion", "generateName"]
@@ -109,7 +107,7 @@ mod tests {
         let old =
             json!({ "metadata": { "name": "a", "uid": "1", "creationTimestamp": "t", "generation": 3, "resourceVersion": "9" } });
         let mut new = json!({ "metadata": {
-            "labels": { "x": "y" }, "uid": "", "creationTimestamp": null, "generation": 99, "deletionTimestamp": "z", "managedFields": [],
+            "labels": { "x": "y" }, "uid": "", "creationTimestamp": null, "generation": 99, "deletionTimestamp": "z",
         } });
         carry_over(&mut new, &old);
         let expected = json!({ "metadata": {

@@ -40,7 +40,9 @@ pub fn check_object(context: &RequestContext, target: &Target, current: Option<&
             format!("node \"{node}\" is not allowed to modify node \"{}\"", target.name)
         }
         ("", "pods") if current.is_some_and(|pod| bound_to(&pod.value) != node) => match kind {
-            WriteKind::Write => format!("node \"{node}\" can only update pod status for pods with spec.nodeName set to itself"),
+            WriteKind::Write | WriteKind::Apply => {
+                format!("node \"{node}\" can only update pod status for pods with spec.nodeName set to itself")
+            }
             WriteKind::Delete => format!("node \"{node}\" can only delete pods with spec.nodeName set to itself"),
         },
         ("coordination.k8s.io", "leases") if target.name != node => {

@@ -9,6 +9,7 @@ use trireme_kinds::{
     status::Status,
     validation::Findings,
 };
+use trireme_schema::managed::restore_times_if_unchanged;
 
 use crate::{
     admission::{self, Draft},
@@ -21,6 +22,14 @@ use crate::{
 /// # Errors
 /// 403, 404 (no such namespace) or 422.
 pub async fn plan_create(write: &Write<'_>, mut object: Value) -> Result<Plan, Status> {
+    // The server drops these, so the client must not own them.
+    metadata::fields_mut(&mut object).retain(|name, _| name != "deletionTimestamp" && name != "deletionGracePeriodSeconds");
+    write.field_manager(Part::Main).update(None, &mut object);
+    plan_create_with_owners(write, object).await
+}
+
+/// [`plan_create`] for an object whose managed fields are up to date.
+pub async fn plan_create_with_owners(write: &Write<'_>, mut object: Value) -> Result<Plan, Status> {
     let Write { server, target, .. } = write;
     metadata::fill_new(&mut object, target.namespace.as_deref(), &target.name, server.new_uid(), server.clock.now());
     let mut draft = Draft::new(object, None, Part::Main);
@@ -35,6 +44,12 @@ pub async fn plan_create(write: &Write<'_>, mut object: Value) -> Result<Plan, S
 /// # Errors
 /// 400, 403, 409 or 422.
 pub async fn plan_update(write: &Write<'_>, mut new: Value, current: &Current, part: Part) -> Result<Plan, Status> {
+    write.field_manager(part).update(Some(&current.value), &mut new);
+    plan_update_with_owners(write, new, current, part).await
+}
+
+/// [`plan_update`] for an object whose managed fields are up to date.
+pub async fn plan_update_with_owners(write: &Write<'_>, mut new: Value, current: &Current, part: Part) -> Result<Plan, Status> {
     let old = &current.value;
     check_preconditions(&write.target, &new, current)?;
     metadata::carry_over(&mut new, old);
@@ -46,6 +61,7 @@ pub async fn plan_update(write: &Write<'_>, mut new: Value, current: &Current, p
         return Ok(Plan { change: Change::Remove(draft.object), extras, warnings: draft.warnings });
     }
     admission::finish(write, &mut draft).await?;
+    restore_times_if_unchanged(old, &mut draft.object);
     Ok(Plan { change: Change::Put(draft.object), extras: draft.extras, warnings: draft.warnings })
 }
 

@@ -3,10 +3,19 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trireme_api::field::FieldError;
-use trireme_kinds::{registry::Resource, status::Status};
+use serde_json::json;
+use trireme_api::{field::FieldError, field_paths::shortened};
+use trireme_kinds::{
+    registry::Resource,
+    status::Status,
+    validation::{Findings, managers},
+};
 
-use crate::{context::RequestContext, negotiate::Accepted, router::Query};
+use crate::{
+    context::{CONTROLLER_MANAGER, RequestContext, SCHEDULER},
+    negotiate::Accepted,
+    router::Query,
+};
 
 /// The API group of the options in a query.
 const OPTIONS_GROUP: &str = "meta.k8s.io";
@@ -52,6 +61,28 @@ impl ApiRequest {
     /// 400 when the path has no name.
     pub fn object_name(&self) -> Result<&str, Status> {
         self.name.as_deref().ok_or_else(|| Status::bad_request("name must be provided"))
+    }
+
+    /// The name under which the caller owns fields: `fieldManager`, or the start of its user agent.
+    ///
+    /// # Errors
+    /// 422 for an invalid `fieldManager`.
+    pub fn field_manager(&self) -> Result<&str, Status> {
+        let has_option = matches!(self.options_kind, "CreateOptions" | "UpdateOptions" | "PatchOptions");
+        if let Some(name) = self.query.non_empty("fieldManager").filter(|_| has_option) {
+            let findings = Findings::default();
+            findings.root(&json!({ "fieldManager": name })).at("fieldManager").manager_name();
+            return findings.into_result().map(|_| name).map_err(|errors| invalid_options(self.options_kind, &errors));
+        }
+        let product = self.user_agent.split(|letter| letter == '/' || !managers::is_printable(letter)).next().unwrap_or_default();
+        Ok(match (product, self.context.user.as_str()) {
+            // Trireme's own clients send no user agent. They get the names of the programs that they replace.
+            ("", SCHEDULER) => "kube-scheduler",
+            ("", CONTROLLER_MANAGER) => "kube-controller-manager",
+            ("", _) if self.context.node_name().is_some() => "kubelet",
+            ("", _) => "unknown",
+            _ => shortened(product, managers::NAME_LIMIT_BYTES),
+        })
     }
 
     /// Reads `dryRun` from the query.

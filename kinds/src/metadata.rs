@@ -88,6 +88,7 @@ pub fn validate_content(metadata: &Field) {
     metadata.at("generation").non_negative();
     metadata.at("labels").labels();
     metadata.at("annotations").annotations();
+    metadata.at("managedFields").managed_fields();
     validate_owners(&metadata.at("ownerReferences"));
     let finalizers = metadata.at("finalizers");
     finalizers.texts().for_each(|name| finalizers.syntax_of(name, names::is_qualified_name));

@@ -6,7 +6,8 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 use jiff::Timestamp;
 use serde_json::Value;
 use trireme_api::names;
-use trireme_schema::{json::Json, normalize::TypeError, types::Type};
+pub use trireme_schema::managed::Ownable;
+use trireme_schema::{json::Json, managed::OtherVersions, normalize::TypeError, types::Type};
 
 use crate::{features::FeatureGates, validation::Field};
 
@@ -179,14 +180,6 @@ pub struct Context<'a> {
     pub groups: &'a [String],
 }
 
-/// The fields that the writer of a part can own (`GetResetFields` in Kubernetes).
-#[derive(Clone, Copy, Debug)]
-pub enum Ownable {
-    AllBut(&'static [&'static str]),
-    /// A path goes through lists: `spec.containers.resources`.
-    Only(&'static [&'static str]),
-}
-
 /// The effect of a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deletion {
@@ -199,7 +192,7 @@ pub enum Deletion {
 }
 
 /// The rules of one kind at one version, in the order of a write's phases. They are pure: no clock, no storage, no I/O.
-pub trait Behaviour: Send + Sync + 'static {
+pub trait Behaviour: OtherVersions + Send + Sync + 'static {
     /// Checks the types, removes unknown fields and sets the defaults. Returns the paths of the unknown fields. All other methods
     /// but `convert` expect decoded objects of this version.
     fn decode(&self, object: &mut Value) -> Result<Vec<String>, TypeError>;
@@ -213,6 +206,7 @@ pub trait Behaviour: Send + Sync + 'static {
     /// Converts an object of any version of this kind, as its `apiVersion` says, to a decoded one of another or the same version.
     fn convert(&self, object: Value, api_version: &str) -> Result<Value, String>;
 
+    /// The fields that the writer of a part can own (`GetResetFields` in Kubernetes).
     fn ownable(&self, part: Part) -> Ownable;
 
     /// The cells of the object's table row, in the order of the columns.

@@ -177,9 +177,11 @@ impl Status {
             "metadata": self.continue_token.as_ref().map_or_else(|| json!({}), |token| json!({ "continue": token })),
             "status": "Failure",
             "message": self.message,
-            "reason": self.reason,
             "code": self.code,
         });
+        if !self.reason.is_empty() {
+            body["reason"] = self.reason.into();
+        }
         if let Some(details) = &self.details {
             body["details"] = details.to_json();
         }

@@ -8,19 +8,19 @@ use serde_json::{Value, json};
 use trireme_schema::{
     json::Json,
     managed::{
-        ApplyError, Configuration, FieldManager, MANAGED_FIELDS, OnConflict, Ownable, Versions, restore_times_if_unchanged,
+        ApplyError, Configuration, FieldManager, MANAGED_FIELDS, OnConflict, OtherVersions, Ownable, restore_times_if_unchanged,
     },
     types::{self, Field, MapType, Struct, StructRef, Type},
 };
 
 struct Kind(Type);
 
-impl Versions for Kind {
+impl OtherVersions for Kind {
     fn object_type(&self, _: &str) -> Option<&Type> {
         None
     }
 
-    fn convert(&self, _: &Value, _: &str, _: &str) -> Value {
+    fn translate(&self, _: &Value, _: &str, _: &str) -> Value {
         unreachable!("there is one version")
     }
 }

@@ -1,172 +1,177 @@
-//! `scale`: the replica count of a controller as an `autoscaling/v1` Scale.
+//! `scale`: the replica count of an object as an `autoscaling/v1` Scale.
+
+use std::sync::LazyLock;
 
 use async_trait::async_trait;
-use serde_json::{Map, Value, json};
-use trireme_api::field::FieldError;
-use trireme_kinds::{registry::Part, status::Status};
+use serde_json::{Value, json};
+use trireme_api::selector::LabelSelector;
+use trireme_kinds::{
+    registry::{Ownable, Part, Resource, ScalePaths, split_api_version},
+    status::Status,
+    validation::Findings,
+};
+use trireme_schema::{
+    json::Json,
+    managed::{FieldManager, ReplicaPaths},
+    normalize::normalize,
+    parse::DEPTH_LIMIT,
+    types::{self, Type},
+};
 
 use crate::{
     ApiServer,
     answer::Answer,
-    decode_body, metadata,
-    phases::plan_update,
+    decode_body, form,
+    phases::plan_update_with_owners,
     request::ApiRequest,
-    verbs::{
-        create::check_namespace,
-        patch::{PatchType, parse_body},
-    },
+    verbs::{create::check_namespace, patch::Patch, update::check_name},
     write::{Current, Modification, Plan, Target, Write},
 };
+
+const API_VERSION: &str = "autoscaling/v1";
+const KIND: &str = "Scale";
+const REPLICAS: &str = "spec.replicas";
+/// What a patch sees if a custom object has no replica count. In a Scale, a missing count means 0.
+const UNSET_REPLICAS: i32 = i32::MIN;
+static SCALE_TYPE: LazyLock<Type> = LazyLock::new(|| types::of_kind(API_VERSION, KIND).unwrap_or_default());
 
 /// Returns the Scale of an object.
 ///
 /// # Errors
-/// 404 when the object does not exist.
+/// 404 when the object does not exist, 500 when it has no replica count.
 pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
     let target = Write::of(server, request)?.target;
-    let current = server.read_newest(&target).await?.ok_or_else(|| Status::not_found(&target.resource, &target.name))?;
-    Ok(Answer::Value { code: 200, value: scale_of(&current.value) })
+    let current = server.read_newest(&target).await?.ok_or_else(|| target.not_found())?;
+    let paths = paths_of(&target.resource)?;
+    if !current.value.has(&paths.spec_replicas) {
+        let why = format!("the spec replicas field \".{}\" does not exist", paths.spec_replicas);
+        return Err(Status::internal(format!("Internal error occurred: {why}")));
+    }
+    Ok(Answer::Value { code: 200, value: scale_of(paths, &current.value) })
 }
 
 /// Sets the replica count from the Scale in the body.
 ///
 /// # Errors
 /// 400, 404, 409, 422, and errors of the store.
-pub async fn update(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
-    let scale = decode_body::document(request, "autoscaling/v1", "Scale")?;
-    write(server, request, Source::Scale(scale)).await
+pub async fn update(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+    write(server, Scaling::Replace(decode_body::document(request, API_VERSION, KIND)?), request).await
 }
 
 /// Patches the Scale.
 ///
 /// # Errors
 /// 400, 404, 409, 415, 422, and errors of the store.
-pub async fn patch(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
-    let patch_type = match PatchType::parse(request.content_type.as_deref())? {
-        // A Scale has no lists, so a strategic merge patch is the same as a merge patch.
-        PatchType::StrategicMerge => PatchType::Merge,
-        other => other,
-    };
-    let patch = parse_body(request)?.value;
-    write(server, request, Source::Patch { patch_type, patch }).await
+pub async fn patch(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+    write(server, Scaling::Patch(Patch::read(request, Part::Main)?), request).await
 }
 
-async fn write(server: &ApiServer, request: &ApiRequest, source: Source) -> Result<Answer, Status> {
-    let outcome = Write::of(server, request)?.run(&mut Scaling { source }).await?;
-    let object: Value = serde_json::from_slice(&outcome.json).unwrap_or_default();
-    Ok(Answer::Value { code: 200, value: scale_of(&object) })
+async fn write(server: &ApiServer, mut scaling: Scaling, request: &mut ApiRequest) -> Result<Answer, Status> {
+    let outcome = Write::of(server, request)?.run(&mut scaling).await?;
+    request.warnings.extend(outcome.warnings);
+    Ok(Answer::Value { code: 200, value: scale_of(paths_of(&request.resource)?, &form::parse(&outcome.json)?) })
 }
 
-enum Source {
-    Scale(Value),
-    Patch { patch_type: PatchType, patch: Value },
+enum Scaling {
+    Replace(Value),
+    Patch(Patch),
 }
 
-struct Scaling {
-    source: Source,
+impl Scaling {
+    /// The new Scale with its owners, and the warnings.
+    fn change(&self, write: &Write<'_>, old: &Value) -> Result<(Value, Vec<String>), Status> {
+        let manager = FieldManager {
+            subresource: "scale",
+            api_version: API_VERSION,
+            kind: KIND,
+            object_type: &SCALE_TYPE,
+            ownable: Ownable::AllBut(&[]),
+            ..write.field_manager(Part::Main)
+        };
+        let decode = |scale: &mut Value| normalize(&SCALE_TYPE, scale);
+        let (mut new, warnings) = match self {
+            Self::Replace(scale) => (scale.clone(), Vec::new()),
+            Self::Patch(Patch::Edit(edit)) => edit.patched(&SCALE_TYPE, old, decode)?,
+            Self::Patch(Patch::Apply(apply)) => return apply.merge(&manager, Some(old), decode),
+        };
+        manager.update(Some(old), &mut new);
+        Ok((new, warnings))
+    }
 }
 
 #[async_trait]
 impl Modification for Scaling {
     async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
-        let target = &write.target;
-        let current = current.ok_or_else(|| Status::not_found(&target.resource, &target.name))?;
-        let mut scale = match &self.source {
-            Source::Scale(scale) => scale.clone(),
-            Source::Patch { patch_type, patch } => {
-                patch_type.apply(&trireme_schema::types::Type::Any, &scale_of(&current.value), patch)?
-            }
-        };
+        let (target, catalogue) = (&write.target, write.server.caches.catalogue());
+        let (current, paths) = (current.ok_or_else(|| target.not_found())?, paths_of(&target.resource)?);
+        let replica_paths = ReplicaPaths(|api_version: &str| {
+            let (group, version) = split_api_version(api_version);
+            let resource = catalogue.registry.get(group, version, &target.resource.plural).unwrap_or(&target.resource);
+            paths_of(resource).ok().map(|paths| paths.spec_replicas.as_str())
+        });
+        let mut old = scale_of(paths, &current.value);
+        if !current.value.has(&paths.spec_replicas) {
+            old.set(REPLICAS, UNSET_REPLICAS);
+        }
+        replica_paths.copy_owners_to_scale(&current.value, &mut old);
+        let (mut scale, warnings) = self.change(write, &old)?;
+        check(&mut scale, target, paths)?;
+
         let mut new = current.value.clone();
-        check_identity(&mut scale, target, current)?;
-        let replicas = replicas(&scale, &target.name)?;
-        if !new["spec"].is_object() {
-            new["spec"] = json!({});
+        new.set(&paths.spec_replicas, scale.at(REPLICAS).int());
+        for precondition in ["metadata.uid", "metadata.resourceVersion"] {
+            new.copy_from(&scale, precondition);
         }
-        new["spec"]["replicas"] = json!(replicas);
-        plan_update(write, new, current, Part::Main).await
+        replica_paths.copy_owners_from_scale(&scale, &mut new);
+        let mut plan = plan_update_with_owners(write, new, current, Part::Main).await?;
+        plan.warnings.extend(warnings);
+        Ok(plan)
     }
 }
 
-/// Checks that the Scale belongs to this object, and to its current version.
-fn check_identity(scale: &mut Value, target: &Target, current: &Current) -> Result<(), Status> {
-    let name = metadata::name(scale);
-    if name != target.name {
-        return Err(Status::bad_request(if name.is_empty() {
-            "name must be provided".to_owned()
-        } else {
-            format!("the name of the object ({name}) does not match the name on the URL ({})", target.name)
-        }));
-    }
+fn check(scale: &mut Value, target: &Target, paths: &ScalePaths) -> Result<(), Status> {
     check_namespace(scale, target.namespace.as_deref())?;
-    let (given, actual) = (metadata::text(scale, "uid"), metadata::text(&current.value, "uid"));
-    if !given.is_empty() && given != actual {
-        let why = format!("Precondition failed: UID in precondition: {given}, UID in object meta: {actual}");
-        return Err(Status::conflict(&target.resource, &target.name, &why));
+    check_name(scale, &target.name)?;
+    let findings = Findings::default();
+    if !target.resource.is_custom() {
+        trireme_kinds::metadata::validate_content(&findings.root(scale).at("metadata"));
+        findings.root(scale).at(REPLICAS).non_negative();
+    } else if scale.at(REPLICAS) == UNSET_REPLICAS {
+        return Err(Status::bad_request(format!("the spec replicas field \".{}\" cannot be empty", paths.spec_replicas)));
     }
-    let given = metadata::text(scale, "resourceVersion");
-    if !given.is_empty() && given != "0" && given != current.revision.to_string() {
-        return Err(Status::stale(&target.resource, &target.name));
-    }
-    Ok(())
+    findings.into_result().map(drop).map_err(|errors| Status::invalid_kind("autoscaling", KIND, &target.name, &errors))
 }
 
-fn replicas(scale: &Value, name: &str) -> Result<i64, Status> {
-    let value = scale.pointer("/spec/replicas").unwrap_or(&Value::Null);
-    let replicas = match value {
-        Value::Null => 0,
-        value => value.as_i64().ok_or_else(|| {
-            Status::bad_request("Scale in version \"v1\" cannot be handled as a Scale: spec.replicas is not an integer")
-        })?,
-    };
-    if (0..=i64::from(i32::MAX)).contains(&replicas) {
-        return Ok(replicas);
-    }
-    let error = FieldError::invalid("spec.replicas", replicas, "must be greater than or equal to 0");
-    Err(Status::invalid_kind("autoscaling", "Scale", name, &[error]))
+/// A definition can name a path of any depth, and a write would create it.
+fn paths_of(resource: &Resource) -> Result<&ScalePaths, Status> {
+    let fits = |paths: &&ScalePaths| paths.spec_replicas.split('.').count() < DEPTH_LIMIT;
+    resource.scale.as_ref().filter(fits).ok_or_else(Status::unknown_path)
 }
 
-/// The Scale of a ReplicationController, a ReplicaSet or a Deployment.
-pub fn scale_of(object: &Value) -> Value {
-    let mut scale_metadata = Map::new();
+fn scale_of(paths: &ScalePaths, object: &Value) -> Value {
+    let status = json!({ "replicas": object.at(&paths.status_replicas).int() });
+    let mut scale = json!({ "kind": KIND, "apiVersion": API_VERSION, "spec": {}, "status": status });
     for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
-        if let Some(value) = object.get("metadata").and_then(|metadata| metadata.get(field)) {
-            scale_metadata.insert(field.to_owned(), value.clone());
+        scale["metadata"].copy_from(&object["metadata"], field);
+    }
+    let selector = paths.selector.as_ref().map(|path| selector_text(object.at(path)));
+    for (path, value) in [(REPLICAS, json!(object.at(&paths.spec_replicas).int())), ("status.selector", json!(selector))] {
+        if !value.is_zero() {
+            scale.set(path, value);
         }
     }
-    let count = |pointer: &str| object.pointer(pointer).and_then(Value::as_i64).unwrap_or(0);
-    json!({
-        "kind": "Scale",
-        "apiVersion": "autoscaling/v1",
-        "metadata": scale_metadata,
-        "spec": { "replicas": count("/spec/replicas") },
-        "status": { "replicas": count("/status/replicas"), "selector": selector_text(object) },
-    })
+    scale
 }
 
-/// The selector as a string: `app=web,tier in (a,b)`. The selector of a ReplicationController is a plain map.
-fn selector_text(object: &Value) -> String {
-    let Some(selector) = object.pointer("/spec/selector").and_then(Value::as_object) else { return String::new() };
-    let is_structured = selector.keys().any(|key| key == "matchLabels" || key == "matchExpressions");
-    let labels = if is_structured { selector.get("matchLabels").and_then(Value::as_object) } else { Some(selector) };
-    let mut terms: Vec<String> =
-        labels.into_iter().flatten().filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?))).collect();
-    let expressions = selector.get("matchExpressions").and_then(Value::as_array);
-    terms.extend(expressions.into_iter().flatten().filter_map(expression_text));
-    terms.join(",")
-}
-
-fn expression_text(expression: &Value) -> Option<String> {
-    let key = expression.get("key")?.as_str()?;
-    let values = expression.get("values").and_then(Value::as_array);
-    let values = values.map(|values| values.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(",")).unwrap_or_default();
-    Some(match expression.get("operator")?.as_str()? {
-        "In" => format!("{key} in ({values})"),
-        "NotIn" => format!("{key} notin ({values})"),
-        "Exists" => key.to_owned(),
-        "DoesNotExist" => format!("!{key}"),
-        _ => return None,
-    })
+/// `app=web,tier in (a,b)`. A custom object has this text, and a ReplicationController has a plain map.
+fn selector_text(selector: &Value) -> String {
+    match selector {
+        Value::Object(labels) if labels.values().all(Value::is_string) => {
+            LabelSelector::from_labels(labels.iter().map(|(key, value)| (key.as_str(), value.text()))).to_string()
+        }
+        Value::Object(_) => LabelSelector::from_json(selector).map(|selector| selector.to_string()).unwrap_or_default(),
+        text => text.text().to_owned(),
+    }
 }
 
 #[cfg(test)]
@@ -175,14 +180,11 @@ mod tests {
 
     #[test]
     fn selectors_are_formatted() {
-        let deployment = json!({ "spec": { "replicas": 3, "selector": {
+        let structured = json!({
             "matchLabels": { "app": "web", "a": "b" },
             "matchExpressions": [{ "key": "tier", "operator": "In", "values": ["x", "y"] }, { "key": "z", "operator": "DoesNotExist" }],
-        } } });
-        assert_eq!(scale_of(&deployment)["status"]["selector"], "a=b,app=web,tier in (x,y),!z");
-        let controller = json!({ "spec": { "replicas": 2, "selector": { "app": "web" } }, "status": { "replicas": 1 } });
-        let scale = scale_of(&controller);
-        assert_eq!(scale["status"], json!({ "replicas": 1, "selector": "app=web" }));
-        assert_eq!(scale["spec"]["replicas"], 2);
+        });
+        assert_eq!(selector_text(&structured), "a=b,app=web,tier in (x,y),!z");
+        assert_eq!(selector_text(&json!({ "app": "web" })), "app=web");
     }
 }

@@ -1,5 +1,6 @@
 //! The verbs. Each works for all kinds in the registry.
 
+pub mod apply;
 pub mod create;
 pub mod delete;
 pub mod delete_collection;

@@ -1,76 +1,138 @@
-//! `PATCH`: changes an object by a JSON patch, a merge patch or a strategic merge patch.
+//! `PATCH`: changes an object by a JSON patch, a merge patch, a strategic merge patch or server-side apply.
 
 use async_trait::async_trait;
-use serde_json::{Value, json};
+use serde_json::Value;
 use trireme_api::field::FieldError;
 use trireme_kinds::{
     registry::Part,
     status::{Cause, Details, Status},
 };
 use trireme_schema::{
-    parse,
+    json::Json,
+    normalize::TypeError,
+    parse::{self, Parsed},
     patch::{self, PatchError},
     types::Type,
 };
 
+use super::{apply::Apply, create::check_namespace, update::check_name};
 use crate::{
     ApiServer,
     answer::Answer,
-    decode_body, metadata,
+    decode_body,
     negotiate::MediaType,
     phases::plan_update,
-    request::{ApiRequest, FieldValidation},
+    request::{ApiRequest, FieldValidation, invalid_options},
     write::{Current, Modification, Plan, Write},
 };
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PatchType {
-    Json,
-    Merge,
-    StrategicMerge,
-}
+const JSON: &str = "application/json-patch+json";
+const MERGE: &str = "application/merge-patch+json";
+const STRATEGIC: &str = "application/strategic-merge-patch+json";
+const APPLY: &str = "application/apply-patch+yaml";
 
-impl PatchType {
-    /// Parses the content type of a patch.
-    ///
-    /// # Errors
-    /// 415 for any other type, including server-side apply.
-    pub fn parse(content_type: Option<&str>) -> Result<Self, Status> {
-        match MediaType::parse(content_type.unwrap_or_default()).essence.as_str() {
-            "application/json-patch+json" => Ok(Self::Json),
-            "application/merge-patch+json" => Ok(Self::Merge),
-            "application/strategic-merge-patch+json" => Ok(Self::StrategicMerge),
-            "application/apply-patch+yaml" | "application/apply-patch+cbor" => Err(Status::unsupported_media_type(
-                "server-side apply (application/apply-patch+yaml) is not supported by this server; accepted media types \
-                 include: application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json",
-            )),
-            _ => Err(Status::unsupported_media_type(
-                "the body of the request was in an unknown format - accepted media types include: \
-                 application/json-patch+json, application/merge-patch+json, application/strategic-merge-patch+json",
-            )),
-        }
-    }
-
-    /// Applies a patch to a value.
-    ///
-    /// # Errors
-    /// 400 for a malformed patch, 422 for one that cannot be applied to the value.
-    pub fn apply(self, object_type: &Type, current: &Value, patch: &Value) -> Result<Value, Status> {
-        match self {
-            Self::Json => patch::json_patch(current, patch),
-            Self::Merge => patch::merge_patch(current, patch),
-            Self::StrategicMerge => patch::strategic_merge_patch(object_type, current, patch),
-        }
-        .map_err(|error| patch_error(&error))
-    }
-}
-
-/// Parses the patch in a body, and finds its duplicate fields.
+/// Changes an object by the patch in the body.
 ///
 /// # Errors
-/// 400 when it is not JSON.
-pub fn parse_body(request: &ApiRequest) -> Result<parse::Parsed, Status> {
-    parse::parse_json(&request.body).map_err(|error| decode_body::decode_error(&error))
+/// 400, 403, 404, 409, 415, 422, and errors of the store.
+pub async fn patch(server: &ApiServer, request: &mut ApiRequest, part: Part) -> Result<Answer, Status> {
+    let mut patch = Patch::read(request, part)?;
+    let modification: &mut dyn Modification = match &mut patch {
+        Patch::Apply(apply) => apply,
+        Patch::Edit(edit) => edit,
+    };
+    let outcome = Write::of(server, request)?.run(modification).await?;
+    Ok(outcome.into_answer(request))
+}
+
+pub enum Patch {
+    Apply(Apply),
+    Edit(Edit),
+}
+
+impl Patch {
+    /// Reads the options and the body.
+    ///
+    /// # Errors
+    /// 400, 413, 415 or 422.
+    pub fn read(request: &ApiRequest, part: Part) -> Result<Self, Status> {
+        let accepted: &[&str] =
+            if request.resource.is_custom() { &[JSON, MERGE, APPLY] } else { &[JSON, MERGE, STRATEGIC, APPLY] };
+        let algorithm: Algorithm = match MediaType::parse(request.content_type.as_deref().unwrap_or_default()).essence.as_str() {
+            APPLY => return Apply::read(request, part).map(Self::Apply),
+            JSON => |_, current, patch| patch::json_patch(current, patch),
+            MERGE => |_, current, patch| patch::merge_patch(current, patch),
+            STRATEGIC if accepted.contains(&STRATEGIC) => patch::strategic_merge_patch,
+            _ => {
+                let why = "the body of the request was in an unknown format - accepted media types include";
+                return Err(Status::unsupported_media_type(format!("{why}: {}", accepted.join(", "))));
+            }
+        };
+        if request.query.get("force").is_some() {
+            return Err(invalid_options(
+                request.options_kind,
+                &[FieldError::forbidden("force", "may not be specified for non-apply patch")],
+            ));
+        }
+        let validation = request.field_validation()?;
+        let body = parse::parse_json(&request.body).map_err(|error| decode_body::decode_error(&error))?;
+        Ok(Self::Edit(Edit { algorithm, body, validation, part }))
+    }
+}
+
+type Algorithm = fn(&Type, &Value, &Value) -> Result<Value, PatchError>;
+
+/// Any patch but an apply.
+pub struct Edit {
+    algorithm: Algorithm,
+    body: Parsed,
+    validation: FieldValidation,
+    part: Part,
+}
+
+impl Edit {
+    /// Returns the decoded result of the patch, and the warnings.
+    ///
+    /// # Errors
+    /// 400 for a malformed patch, 413, and 422 for one that cannot be applied to the object.
+    pub fn patched(
+        &self,
+        object_type: &Type,
+        current: &Value,
+        decode: impl Fn(&mut Value) -> Result<Vec<String>, TypeError>,
+    ) -> Result<(Value, Vec<String>), Status> {
+        let run = || (self.algorithm)(object_type, current, &self.body.value).map_err(|error| patch_error(&error));
+        let mut patched = run()?;
+        decode_body::check_size(&patched)?;
+        if !patched.is_object() {
+            return Err(Status::bad_request("the patched object is not an object"));
+        }
+        patched.copy_from(current, "kind");
+        patched.copy_from(current, "apiVersion");
+        decode_body::keep_owner_reset(object_type, &mut patched);
+        // The error contains the result of the patch, which decoding has changed.
+        let refuse = |why| run().map_or_else(|status| status, |patched| invalid_patch(&patched, why));
+        let unknown = decode(&mut patched).map_err(|error| refuse(error.0))?;
+        let mut warnings = Vec::new();
+        decode_body::warn_or_refuse(decode_body::field_errors(&unknown, &self.body.duplicates), self.validation, &mut warnings)
+            .map_err(refuse)?;
+        Ok((patched, warnings))
+    }
+}
+
+#[async_trait]
+impl Modification for Edit {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+        let (target, resource) = (&write.target, &write.target.resource);
+        let current = current.ok_or_else(|| target.not_found())?;
+        let (mut patched, warnings) =
+            self.patched(&resource.object_type, &current.value, |object| resource.behaviour.decode(object))?;
+        check_namespace(&mut patched, target.namespace.as_deref())?;
+        check_name(&patched, &target.name)?;
+        let mut plan = plan_update(write, patched, current, self.part).await?;
+        plan.warnings.extend(warnings);
+        Ok(plan)
+    }
 }
 
 fn patch_error(error: &PatchError) -> Status {
@@ -94,64 +156,4 @@ fn invalid_patch(patched: &Value, why: String) -> Status {
     let cause = Cause { reason: error.kind.reason().to_owned(), message: error.message(), field: error.path };
     status.details = Some(Details { causes: vec![cause], ..Details::default() });
     status
-}
-
-/// Changes an object by the patch in the body.
-///
-/// # Errors
-/// 400, 403, 404, 409, 415, 422, and errors of the store.
-pub async fn patch(server: &ApiServer, request: &mut ApiRequest, part: Part) -> Result<Answer, Status> {
-    let patch_type = PatchType::parse(request.content_type.as_deref())?;
-    let validation = request.field_validation()?;
-    let parsed = parse_body(request)?;
-    let mut modification = ApplyPatch { patch_type, patch: parsed.value, duplicates: parsed.duplicates, validation, part };
-    let outcome = Write::of(server, request)?.run(&mut modification).await?;
-    Ok(outcome.into_answer(request))
-}
-
-struct ApplyPatch {
-    patch_type: PatchType,
-    patch: Value,
-    duplicates: Vec<String>,
-    validation: FieldValidation,
-    part: Part,
-}
-
-#[async_trait]
-impl Modification for ApplyPatch {
-    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
-        let target = &write.target;
-        let resource = &target.resource;
-        let current = current.ok_or_else(|| Status::not_found(resource, &target.name))?;
-        let apply = || self.patch_type.apply(&resource.object_type, &current.value, &self.patch);
-        let mut patched = apply()?;
-        decode_body::check_size(&patched)?;
-        if !patched.is_object() {
-            return Err(Status::bad_request(format!(
-                "{}: the patched object is not an object",
-                decode_body::cannot_be_handled(resource)
-            )));
-        }
-        if patched["kind"] != current.value["kind"] || patched["apiVersion"] != current.value["apiVersion"] {
-            patched["kind"] = json!(resource.kind);
-            patched["apiVersion"] = json!(resource.api_version);
-        }
-        if metadata::name(&patched) != target.name {
-            let why = format!(
-                "the name of the object ({}) does not match the name on the URL ({})",
-                metadata::name(&patched),
-                target.name
-            );
-            return Err(Status::bad_request(why));
-        }
-        // The error contains the result of the patch, which decoding has changed.
-        let refuse = |why| apply().map_or_else(|status| status, |patched| invalid_patch(&patched, why));
-        let unknown = resource.behaviour.decode(&mut patched).map_err(|error| refuse(error.0))?;
-        let mut warnings = Vec::new();
-        decode_body::warn_or_refuse(decode_body::field_errors(&unknown, &self.duplicates), self.validation, &mut warnings)
-            .map_err(refuse)?;
-        let mut plan = plan_update(write, patched, current, self.part).await?;
-        plan.warnings.extend(warnings);
-        Ok(plan)
-    }
 }

@@ -7,7 +7,11 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde_json::Value;
 use trireme_kinds::{registry::Resource, status::Status};
-use trireme_schema::json::Json;
+use trireme_schema::{
+    json::Json,
+    managed::MANAGED_FIELDS,
+    parse::{NESTED_LIMIT, has_too_many_nested},
+};
 use trireme_storage::{
     model::{Compare, KeyRange, KeyValue, Operation, OperationResult, RangeRequest, Revision, Transaction},
     planted_bug,
@@ -89,7 +93,7 @@ impl<'a> Write<'a> {
     pub fn of(server: &'a ApiServer, request: &'a ApiRequest) -> Result<Self, Status> {
         let name = request.name.clone().unwrap_or_default();
         let target = Target { resource: request.resource.clone(), namespace: request.namespace.clone(), name };
-        let manager = request.query.non_empty("fieldManager").or(request.user_agent.split('/').next()).unwrap_or_default();
+        let manager = request.field_manager()?;
         Ok(Self { server, context: &request.context, manager, target, persistence: request.persistence()? })
     }
 
@@ -145,7 +149,7 @@ impl<'a> Write<'a> {
         node_restriction::check_object(self.context, &self.target, current, modification.kind())?;
         let plan = modification.plan(self, current).await?;
         node_restriction::check_plan(self.context, &self.target, current, &plan)?;
-        EncodedPlan::new(&self.target.resource, plan, current)
+        EncodedPlan::new(&self.target.resource, plan, current, modification.kind())
     }
 }
 
@@ -176,12 +180,18 @@ struct EncodedPlan {
 }
 
 impl EncodedPlan {
-    fn new(resource: &Resource, Plan { change, extras, warnings }: Plan, current: Option<&Current>) -> Result<Self, Status> {
+    fn new(
+        resource: &Resource,
+        Plan { change, extras, warnings }: Plan,
+        current: Option<&Current>,
+        kind: WriteKind,
+    ) -> Result<Self, Status> {
         let (effect, object) = match change {
             Change::Remove(object) => (Effect::Removed, object),
             Change::Put(object) => (if current.is_some() { Effect::Updated } else { Effect::Created }, object),
         };
         let (stored, before) = (to_stored(resource, object)?, current.map_or(&[][..], |current| &current.stored));
+        let stored = if kind == WriteKind::Apply { stored } else { without_excess_owners(stored)? };
         // An object that is too large already may still be made smaller.
         if effect != Effect::Removed && stored.len() > OBJECT_LIMIT_BYTES.max(before.len()) {
             return Err(Status::too_large(format!("Request entity too large: limit of an object is {OBJECT_LIMIT_BYTES}")));
@@ -212,6 +222,20 @@ impl EncodedPlan {
         let json = if other_stored_version(resource).is_some() { form::encode(resource, &json, Format::Json)? } else { json };
         Ok(WriteOutcome { effect: self.effect, json, warnings: self.warnings })
     }
+}
+
+/// As in Kubernetes, an object that is too large with its managed fields is stored without them.
+fn without_excess_owners(stored: Bytes) -> Result<Bytes, Status> {
+    if stored.len() <= OBJECT_LIMIT_BYTES
+        && (stored.len() <= NESTED_LIMIT || stored.iter().filter(|byte| matches!(byte, b'{' | b'[')).count() <= NESTED_LIMIT)
+    {
+        return Ok(stored);
+    }
+    let mut object = form::parse(&stored)?;
+    if stored.len() > OBJECT_LIMIT_BYTES || has_too_many_nested(&object) {
+        object.remove_at(MANAGED_FIELDS);
+    }
+    Ok(form::to_json(&object).into())
 }
 
 /// The version in the store, unless it is the resource's own.

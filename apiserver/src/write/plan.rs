@@ -78,6 +78,8 @@ impl Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteKind {
     Write,
+    /// Server-side apply, which must not lose the owners of fields.
+    Apply,
     /// Deletes the object at once, or begins its deletion.
     Delete,
 }

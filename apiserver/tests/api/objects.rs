@@ -231,7 +231,7 @@ async fn invalid_requests_get_the_status_of_kubernetes() {
     assert_eq!(send(Method::POST, MAPS, "application/json", "[]".into()).await, 400);
     assert_eq!(send(Method::POST, MAPS, "application/json", "{\"kind\":\"Pod\",\"apiVersion\":\"v1\"}".into()).await, 400);
     assert_eq!(send(Method::POST, MAPS, "application/json", " ".repeat(3 * 1024 * 1024 + 1)).await, 413);
-    assert_eq!(send(Method::PATCH, "/api/v1/namespaces/default", "application/apply-patch+yaml", "{}".into()).await, 415);
+    assert_eq!(send(Method::PATCH, "/api/v1/namespaces/default", "application/apply-patch+cbor", "{}".into()).await, 415);
     assert_eq!(send(Method::PATCH, "/api/v1/namespaces/default", "application/json-patch+json", "{}".into()).await, 400);
     assert_eq!(send(Method::PUT, MAPS, "application/json", "{}".into()).await, 405);
     assert_eq!(send(Method::POST, "/api/v1/configmaps", "application/json", "{}".into()).await, 405);

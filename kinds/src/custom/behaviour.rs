@@ -10,6 +10,7 @@ use serde_json::Value;
 use trireme_api::field::FieldError;
 use trireme_schema::{
     json::Json,
+    managed::OtherVersions,
     managed::{go_text, go_type},
     normalize::TypeError,
     types::Type,
@@ -55,6 +56,18 @@ pub struct Custom {
     pub has_status: bool,
     pub scale: Option<ScalePaths>,
     pub columns: Vec<TableColumn>,
+}
+
+impl OtherVersions for Custom {
+    fn object_type(&self, api_version: &str) -> Option<&Type> {
+        self.schemas.by_api_version.get(api_version).map(|schema| &schema.object_type)
+    }
+
+    fn translate(&self, object: &Value, _: &str, to: &str) -> Value {
+        let mut object = object.clone();
+        object.set("apiVersion", to);
+        object
+    }
 }
 
 impl Behaviour for Custom {

@@ -7,6 +7,7 @@ use serde_json::Value;
 use trireme_api::quantity::Quantity;
 use trireme_schema::{
     json::Json,
+    managed::OtherVersions,
     normalize::{TypeError, normalize, zero},
     types::{StructRef, Type},
 };
@@ -43,13 +44,18 @@ impl Rules {
         self.types.get(api_version).ok_or_else(unknown)
     }
 
-    /// Converts a normalized object to the main version, and sets its defaults.
-    fn convert_to_main(&self, object: &mut Value, from: &str) -> Result<(), TypeError> {
+    fn translate_to_main(&self, object: &mut Value, from: &str) -> Result<(), TypeError> {
         if from != self.kind.api_version {
             self.kind.conversions.iter().filter(|other| other.api_version == from).for_each(|other| (other.to_main)(object));
             object.set("apiVersion", self.kind.api_version);
             normalize(&self.main_type, object)?;
         }
+        Ok(())
+    }
+
+    /// Converts a normalized object to the main version, and sets its defaults.
+    fn convert_to_main(&self, object: &mut Value, from: &str) -> Result<(), TypeError> {
+        self.translate_to_main(object, from)?;
         (self.kind.defaults)(object);
         self.main_type.for_each_struct(object, &mut |definition, value| self.set_defaults(definition, value));
         Ok(())
@@ -152,6 +158,20 @@ impl BuiltIn {
         // Decoding has made the same conversion without an error.
         let _ = self.rules.convert_to_main(&mut main, self.api_version);
         Cow::Owned(main)
+    }
+}
+
+impl OtherVersions for BuiltIn {
+    fn object_type(&self, api_version: &str) -> Option<&Type> {
+        self.rules.types.get(api_version)
+    }
+
+    fn translate(&self, object: &Value, from: &str, to: &str) -> Value {
+        let mut object = object.clone();
+        // An error shows again when the object is decoded.
+        let _ = self.rules.translate_to_main(&mut object, from);
+        let _ = self.rules.convert_from_main(&mut object, to);
+        object
     }
 }
 

@@ -7,6 +7,7 @@ mod field;
 pub mod files;
 pub mod ip;
 mod limits;
+pub mod managers;
 pub mod node_selector;
 mod percent;
 pub mod resources;

@@ -36,11 +36,11 @@ pub static NEVER_OWNED: LazyLock<Fields> = LazyLock::new(|| {
 });
 
 /// The other API versions of a kind. An entry names fields as they are in the version that its manager used.
-pub trait Versions {
+pub trait OtherVersions {
     /// `None` if the version does not exist. Its entries are dropped.
     fn object_type(&self, api_version: &str) -> Option<&Type>;
-    /// Converts between two versions that exist. The object can be incomplete.
-    fn convert(&self, object: &Value, from: &str, to: &str) -> Value;
+    /// Converts between two versions that exist. The object can be incomplete, and gets no defaults.
+    fn translate(&self, object: &Value, from: &str, to: &str) -> Value;
 }
 
 /// The writer of one request. All objects are in the version of the request, and normalized.
@@ -53,7 +53,7 @@ pub struct FieldManager<'a> {
     pub kind: &'a str,
     pub object_type: &'a Type,
     pub ownable: Ownable,
-    pub versions: &'a dyn Versions,
+    pub versions: &'a dyn OtherVersions,
     pub now: Timestamp,
 }
 
@@ -170,6 +170,6 @@ impl FieldManager<'_> {
     }
 
     pub(super) fn converted<'v>(&self, object: &'v Value, from: &str, to: &str) -> Cow<'v, Value> {
-        if from == to { Cow::Borrowed(object) } else { Cow::Owned(self.versions.convert(object, from, to)) }
+        if from == to { Cow::Borrowed(object) } else { Cow::Owned(self.versions.translate(object, from, to)) }
     }
 }

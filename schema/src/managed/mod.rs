@@ -23,7 +23,7 @@ pub use self::{
     configuration::Configuration,
     conflict::{Conflict, Conflicts},
     entry::{MANAGED_FIELDS, restore_times_if_unchanged},
-    manager::{FieldManager, Versions},
+    manager::{FieldManager, OtherVersions},
     scale::ReplicaPaths,
     set::Ownable,
 };
