@@ -39,6 +39,7 @@ const NODE_RULES: &[Rule] = &[
     Rule { groups: &["discovery.k8s.io"], resources: &["endpointslices"], verbs: READ },
     Rule { groups: &[""], resources: &["pods", "configmaps", "secrets"], verbs: READ },
     Rule { groups: &[""], resources: &["endpoints", "serviceaccounts"], verbs: &["get"] },
+    Rule { groups: &["node.k8s.io"], resources: &["runtimeclasses"], verbs: READ },
     Rule { groups: &[""], resources: &["serviceaccounts/token"], verbs: &["create"] },
     Rule { groups: &[""], resources: &["nodes"], verbs: &["create", "update", "patch"] },
     Rule { groups: &[""], resources: &["nodes/status", "pods/status"], verbs: &["update", "patch"] },

@@ -32,6 +32,7 @@ const RESOURCES: &[ResourceKind] = &[
     namespaced("Endpoints", "endpoints", "v1"),
     namespaced("EndpointSlice", "endpointslices", "discovery.k8s.io/v1"),
     namespaced("Lease", "leases", "coordination.k8s.io/v1"),
+    cluster_scoped("RuntimeClass", "runtimeclasses", "node.k8s.io/v1"),
 ];
 
 impl ResourceKind {

@@ -405,3 +405,16 @@ async fn a_pod_with_a_user_namespace_is_refused() {
     assert_eq!(node.runtime.calls(), Vec::<String>::new());
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_pod_only_starts_with_the_default_runtime_handler() {
+    let class = |handler| json!({ "apiVersion": "node.k8s.io/v1", "kind": "RuntimeClass", "metadata": { "name": "c" }, "handler": handler });
+    let mut pod = pod(json!({}));
+    pod["spec"]["runtimeClassName"] = json!("c");
+    let node = Node::start_with(runtime(), pod, |api| api.put(class("runsc")));
+    node.until_event("FailedCreatePodSandBox", "Failed to create pod sandbox: no runtime for \"runsc\" is configured").await;
+    assert_eq!(node.runtime.calls(), Vec::<String>::new());
+    node.api.put(class("runc"));
+    node.api.until_at(POD, "running", |pod| pod["status"]["phase"] == "Running").await;
+    node.stop().await;
+}

@@ -2,7 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::{core::v1::Pod, node::v1::RuntimeClass};
+use kube::Api;
 use trireme_controlloop::EventKind;
 
 use super::state::{Interrupted, Progress, Worker};
@@ -20,6 +21,9 @@ use crate::{
         tracked::{PodFailure, Waiting},
     },
 };
+
+/// The only handler of a RuntimeClass that nodes have.
+const DEFAULT_HANDLER: &str = "runc";
 
 impl Worker {
     /// Shows the containers that wait for their next start in the pod's status and in events.
@@ -141,7 +145,7 @@ impl Worker {
             let text = "Pod sandbox changed, it will be killed and re-created.";
             self.agent.recorder.pod(pod, EventKind::Normal, "SandboxChanged", text);
         }
-        if let Err(error) = self.check_names(pod).await {
+        if let Err(error) = self.check_runtime_class(pod).await.and(self.check_names(pod).await) {
             let text = format!("Failed to create pod sandbox: {error}");
             self.agent.recorder.pod(pod, EventKind::Warning, "FailedCreatePodSandBox", text);
             return Progress::None;
@@ -154,6 +158,16 @@ impl Worker {
                 self.agent.recorder.pod(pod, EventKind::Warning, "FailedCreatePodSandBox", text);
                 Progress::None
             }
+        }
+    }
+
+    /// Another handler usually stands for stronger isolation, so its pods must not run with the default one.
+    async fn check_runtime_class(&self, pod: &Pod) -> Result<(), String> {
+        let Some(name) = &model::spec(pod).runtime_class_name else { return Ok(()) };
+        match Api::<RuntimeClass>::all(self.agent.client.clone()).get(name).await {
+            Ok(class) if class.handler == DEFAULT_HANDLER => Ok(()),
+            Ok(class) => Err(format!("no runtime for {:?} is configured", class.handler)),
+            Err(error) => Err(format!("failed to get RuntimeClass {name:?}: {error}")),
         }
     }
 
