@@ -39,6 +39,8 @@ pub struct ApiServer {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) caches: Caches,
     pub(crate) write_queues: WriteQueues,
+    /// By namespace.
+    pub(crate) quota_queues: WriteQueues,
     pub(crate) metrics: Metrics,
     pub(crate) random: Mutex<StdRng>,
     pub(crate) service_cidrs: ServiceCidrs,
@@ -64,6 +66,7 @@ impl ApiServer {
             builtin: Registry::new(&kinds),
             caches: Caches::new(kinds, config.watch_history),
             write_queues: WriteQueues::default(),
+            quota_queues: WriteQueues::default(),
             metrics: Metrics::default(),
             random: Mutex::new(StdRng::from_seed(config.random_seed)),
             store: config.store,
@@ -119,6 +122,16 @@ impl ApiServer {
     pub(crate) fn new_uid(&self) -> Uuid {
         let bytes: [u8; 16] = self.random.lock().random();
         uuid::Builder::from_random_bytes(bytes).into_uuid()
+    }
+
+    /// The cached objects of a built-in kind with the version `v1`, in one namespace or in all.
+    pub(crate) fn all_cached(&self, group: &str, plural: &str, namespace: Option<&str>) -> Vec<Arc<CachedObject>> {
+        match self.builtin.get(group, "v1", plural).and_then(|resource| self.caches.get(resource)) {
+            Some(cache) if cache.object_count() > 0 => {
+                cache.snapshot(self.caches.applied()).iter(namespace, None).cloned().collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// An object of a built-in kind, if the caches have it.

@@ -1,12 +1,20 @@
 //! Admission: defaults and checks that depend on other objects. Each plug-in is one file, and a line in [`PLUGINS`].
 
+mod certificate_subject;
+mod claim_resize;
+mod default_class;
 mod definition;
 mod device_admin;
+mod limit_ranger;
+mod limits_fence;
 mod namespace;
 mod plugin;
 mod pod;
 mod priority_class;
+mod resource_quota;
+mod runtime_class;
 pub mod service;
+mod storage_protection;
 
 use serde_json::Value;
 use trireme_kinds::status::Status;
@@ -20,11 +28,21 @@ static PLUGINS: &[&dyn Plugin] = &[
     // Where an object may be created.
     &namespace::NamespaceLifecycle,
     &definition::DefinitionLifecycle,
+    &limits_fence::LimitsFence,
     // The rules of single kinds.
+    &limit_ranger::LimitRanger,
     &pod::PodDefaults,
     &device_admin::DeviceAdminAccess,
     &priority_class::SingleDefault,
     &service::ServiceAllocator,
+    &default_class::OF_CLAIMS,
+    &default_class::OF_INGRESSES,
+    &storage_protection::StorageProtection,
+    &claim_resize::ClaimResize,
+    &runtime_class::RuntimeClass,
+    &certificate_subject::SubjectRestriction,
+    // Last, so that any other reason to refuse a write comes first.
+    &resource_quota::ResourceQuota,
 ];
 
 fn plugins<'a>(write: &'a Write<'_>) -> impl Iterator<Item = &'static dyn Plugin> + Send + 'a {

@@ -51,7 +51,11 @@ impl Catalogue {
     }
 
     pub fn cache(&self, resource: &Resource) -> Option<&Arc<ResourceCache>> {
-        self.caches.get(&resource.storage.as_ref()?.segment)
+        self.cache_of_segment(&resource.storage.as_ref()?.segment)
+    }
+
+    pub fn cache_of_segment(&self, segment: &str) -> Option<&Arc<ResourceCache>> {
+        self.caches.get(segment)
     }
 
     /// One cache for each stored kind.

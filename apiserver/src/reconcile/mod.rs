@@ -3,7 +3,9 @@
 mod api_objects;
 mod changes;
 mod definitions;
+mod quota_status;
 mod service_cidrs;
+mod storage_protection;
 
 use std::sync::Arc;
 
@@ -14,11 +16,18 @@ use crate::{ApiServer, context::RequestContext};
 impl ApiServer {
     /// Runs the loops until the future is dropped.
     pub async fn reconcile(self: Arc<Self>, context: RequestContext) {
-        let loops: Vec<BoxFuture<'_, ()>> = vec![
-            Box::pin(api_objects::run(&self, &context)),
-            Box::pin(definitions::run(&self, &context)),
-            Box::pin(service_cidrs::run(&self, &context)),
-        ];
+        tokio::join!(
+            self.clone().reconcile_api(context.clone()),
+            quota_status::run(&self, &context),
+            service_cidrs::run(&self, &context),
+            storage_protection::run(&self, &context),
+        );
+    }
+
+    /// Only the loops that kube-apiserver runs itself. In Kubernetes, the others belong to the controller manager.
+    pub async fn reconcile_api(self: Arc<Self>, context: RequestContext) {
+        let loops: Vec<BoxFuture<'_, ()>> =
+            vec![Box::pin(api_objects::run(&self, &context)), Box::pin(definitions::run(&self, &context))];
         join_all(loops).await;
     }
 }

@@ -2,6 +2,7 @@
 
 mod plan;
 pub mod queues;
+mod quota_turn;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -18,6 +19,7 @@ use trireme_storage::{
 };
 
 pub use self::plan::{Change, Current, Plan, Target, TransactionExtras, WriteKind};
+use self::quota_turn::QuotaTurn;
 use crate::{
     ApiServer,
     answer::Answer,
@@ -110,7 +112,7 @@ impl<'a> Write<'a> {
         // dry run does not, so both need the newest object.
         let mut is_fresh = self.persistence == Persistence::DryRun;
         let mut current = if is_fresh { server.read_newest(target).await? } else { server.read_local(target).await? };
-        let (mut conflicts, mut turn) = (0, None);
+        let (mut conflicts, mut turn, mut quota_turn) = (0, None, None);
         loop {
             let planned = self.plan(current.as_ref(), modification).await;
             if !is_fresh && !matches!(planned, Ok(EncodedPlan { is_unchanged: false, .. })) {
@@ -123,9 +125,19 @@ impl<'a> Write<'a> {
             if planned.is_unchanged || self.persistence == Persistence::DryRun {
                 return planned.into_outcome(&target.resource, seen);
             }
+            if quota_turn.is_none() {
+                quota_turn = QuotaTurn::take(server, target, &planned.extras).await;
+                if quota_turn.as_ref().is_some_and(|turn| turn.has_waited) {
+                    current = server.read_local(target).await?;
+                    continue;
+                }
+            }
             let transaction = planned.transaction(&key, seen, self.context);
             let result = server.store.transact(transaction).await.map_err(|error| status_of(&error))?;
             if result.succeeded {
+                if let Some(turn) = quota_turn {
+                    turn.end(result.revision).await;
+                }
                 return planned.into_outcome(&target.resource, result.revision);
             }
             current = match result.responses.into_iter().next() {
@@ -136,7 +148,8 @@ impl<'a> Write<'a> {
             // The next plan may read the caches, so they must have the change that made the comparison fail.
             let _ = server.caches.wait_for(result.revision).await;
             conflicts += 1;
-            if conflicts >= CONFLICTS_BEFORE_QUEUE && turn.is_none() {
+            // The two turns are never taken in the opposite order, which could deadlock.
+            if conflicts >= CONFLICTS_BEFORE_QUEUE && turn.is_none() && quota_turn.is_none() {
                 turn = Some(server.write_queues.wait(&key).await);
                 current = server.read_local(target).await?;
                 is_fresh = false;

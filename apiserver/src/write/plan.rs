@@ -22,6 +22,10 @@ impl Target {
         keys::object_key(&self.resource, self.namespace.as_deref(), &self.name)
     }
 
+    pub fn forbidden(&self, why: &str) -> Status {
+        Status::forbidden(&self.resource, &self.name, why)
+    }
+
     pub fn not_found(&self) -> Status {
         Status::not_found(&self.resource, &self.name)
     }

@@ -21,9 +21,18 @@ impl Default for WriteQueues {
 impl WriteQueues {
     /// Waits until all earlier writers of the object with this key are done. Dropping the guard lets the next one write.
     pub async fn wait(&self, key: &str) -> MutexGuard<'_, ()> {
+        self.queue(key).lock().await
+    }
+
+    /// The same if there are no earlier writers.
+    pub fn try_take(&self, key: &str) -> Option<MutexGuard<'_, ()>> {
+        self.queue(key).try_lock().ok()
+    }
+
+    fn queue(&self, key: &str) -> &Mutex<()> {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
         let queue = usize::try_from(hasher.finish() % QUEUES).unwrap_or(0);
-        self.queues[queue].lock().await
+        &self.queues[queue]
     }
 }

@@ -24,6 +24,8 @@ macro_rules! case_files {
 mod generated;
 
 case_files!(core_kinds networking storage);
+case_files!(plugins);
+case_files!(quotas);
 case_files!(requests);
 
 async fn check_file(name: &str) {
@@ -40,7 +42,8 @@ pub async fn check(name: &str, steps: &[Value]) {
     }
     let recorded = fs::read_to_string(path).expect("recorded answers");
     assert_eq!(recorded.lines().count(), steps.len(), "the steps have changed; record the answers again");
-    let server = if name.starts_with("alpha") { TestServer::with_all_kinds().await } else { TestServer::start().await }.leading();
+    let server = if name.starts_with("alpha") { TestServer::with_all_kinds().await } else { TestServer::start().await };
+    let server = server.leading_without_controllers();
     let answers = Session::run(Peer(server.client()), steps).await;
     let mut report = String::new();
     for (number, ((step, expected), actual)) in steps.iter().zip(recorded.lines()).zip(answers).enumerate() {

@@ -131,6 +131,13 @@ impl TestServer {
         self
     }
 
+    /// Runs only the loops that a kube-apiserver without controllers has.
+    pub fn leading_without_controllers(self) -> Self {
+        let loops = self.api.clone().reconcile_api(RequestContext::master("leader"));
+        tokio::spawn(self.shutdown.clone().run_until_cancelled_owned(loops));
+        self
+    }
+
     pub async fn configured(store: Arc<LocalStore>, configure: impl FnOnce(&mut ApiServerConfig)) -> Self {
         let clock = Arc::new(MovedClock::default());
         let mut config = ApiServerConfig {
@@ -210,6 +217,28 @@ impl TestServer {
 
     pub async fn delete(&self, path: &str) -> Reply {
         self.send(Method::DELETE, path, &[], "").await
+    }
+
+    /// Reads a path until the answer meets a condition.
+    pub async fn until(&self, path: &str, condition: impl Fn(&Value) -> bool) {
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
+        while let Some(answer) = Some(self.get(path).await.json()).filter(|answer| !condition(answer)) {
+            assert!(tokio::time::Instant::now() < deadline, "{path} is still {answer}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Defines `widgets.example.com` on a leading server, and waits until it is served. Returns the path of the definition.
+    pub async fn define_widgets(&self, schema: Value, versions: &[&str]) -> String {
+        let version = |name: &&str| json!({ "name": name, "served": true, "storage": *name == versions[0], "schema": { "openAPIV3Schema": schema } });
+        let (names, versions) =
+            (json!({ "plural": "widgets", "kind": "Widget" }), Value::from_iter(versions.iter().map(version)));
+        let spec = json!({ "group": "example.com", "scope": "Namespaced", "names": names, "versions": versions });
+        let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
+        let created = self.post(path, &json!({ "metadata": { "name": "widgets.example.com" }, "spec": spec })).await;
+        assert_eq!(created.code, 201, "{}", created.message());
+        self.until("/apis/example.com", |group| group["kind"] == "APIGroup").await;
+        format!("{path}/widgets.example.com")
     }
 
     /// Starts a watch.

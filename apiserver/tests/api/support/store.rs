@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use trireme_storage::{
     content::Content,
     local::LocalStore,
-    model::{KeyRange, RangeRequest, RangeResult, Revision, Transaction, TransactionResult},
+    model::{EventBatch, KeyRange, RangeRequest, RangeResult, Revision, Transaction, TransactionResult},
     rows::{Row, RowVisitor},
     store::{Store, StoreError, Watch},
 };
@@ -25,19 +25,48 @@ pub struct MemberStore {
     pub stopped_at: Mutex<Option<Revision>>,
     /// The delay before a transaction is applied.
     pub write_delay: Duration,
+    /// The delay before the watch delivers each change.
+    pub watch_delay: Arc<Mutex<Duration>>,
+    /// How many transactions have been sent.
+    pub transactions: AtomicU64,
     /// How many rows have been read.
     pub rows_read: AtomicU64,
 }
 
 impl MemberStore {
     pub fn new(store: Arc<LocalStore>, write_delay: Duration) -> Arc<Self> {
-        Arc::new(Self { store, stopped_at: Mutex::new(None), write_delay, rows_read: AtomicU64::new(0) })
+        Arc::new(Self {
+            store,
+            stopped_at: Mutex::new(None),
+            write_delay,
+            watch_delay: Arc::default(),
+            transactions: AtomicU64::new(0),
+            rows_read: AtomicU64::new(0),
+        })
+    }
+}
+
+struct DelayedWatch {
+    watch: Box<dyn Watch>,
+    delay: Arc<Mutex<Duration>>,
+}
+
+#[async_trait]
+impl Watch for DelayedWatch {
+    async fn next(&mut self) -> Result<EventBatch, StoreError> {
+        let batch = self.watch.next().await;
+        let delay = *self.delay.lock();
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+        batch
     }
 }
 
 #[async_trait]
 impl Store for MemberStore {
     async fn transact(&self, transaction: Transaction) -> Result<TransactionResult, StoreError> {
+        self.transactions.fetch_add(1, Ordering::Relaxed);
         if !self.write_delay.is_zero() {
             tokio::time::sleep(self.write_delay).await;
         }
@@ -63,7 +92,7 @@ impl Store for MemberStore {
     }
 
     async fn watch(&self, from: Revision) -> Result<Box<dyn Watch>, StoreError> {
-        self.store.watch(from).await
+        Ok(Box::new(DelayedWatch { watch: self.store.watch(from).await?, delay: self.watch_delay.clone() }))
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), StoreError> {

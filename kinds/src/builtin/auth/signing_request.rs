@@ -145,6 +145,16 @@ fn check_request(field: &Field) -> Result<(), &'static str> {
     }
 }
 
+/// Whether the subject of a valid request has this organization.
+pub fn requests_organization(request: &Value, wanted: &str) -> bool {
+    let bytes = x509::bytes(request.at("spec.request"));
+    let der = x509::blocks(&String::from_utf8_lossy(&bytes)).next().map(|block| block.der).unwrap_or_default();
+    // Without its zeros, an ASCII name is the same in the string types with wide characters.
+    let is_wanted = |name: &[u8]| name.iter().filter(|byte| **byte != 0).eq(wanted.as_bytes());
+    x509::request(&der)
+        .is_some_and(|it| it.certification_request_info.subject.iter_organization().any(|name| is_wanted(name.as_slice())))
+}
+
 fn validate_status(request: &Field, old: &Value, context: &Context) {
     let (conditions, certificate) = (request.at(CONDITIONS), request.at("status.certificate"));
     validate_conditions(&conditions);

@@ -10,7 +10,7 @@ const ACCESS_MODES: &[&str] = &["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce"
 const ONE_POD: &str = "ReadWriteOncePod";
 pub(super) const VOLUME_MODES: &[&str] = &["Block", "Filesystem"];
 /// The predecessor of `storageClassName`, on claims and volumes. It wins if both are set.
-pub(super) const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
+pub const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 
 pub fn validate(spec: &Field) {
     if !spec.has("accessModes") {

@@ -3,11 +3,15 @@
 use serde_json::Value;
 use trireme_schema::json::Json;
 
-/// The annotation is older than the field, and wins. An empty name asks for a volume without a class.
+use super::claim_spec::class_annotation;
+
+/// Either one makes a StorageClass the default.
+pub const DEFAULT_ANNOTATIONS: &[&str] =
+    &["storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class"];
+
+/// An empty name asks for a volume without a class.
 pub fn storage_class(object: &Value) -> Option<&str> {
-    object.at("metadata.annotations")["volume.beta.kubernetes.io/storage-class"]
-        .as_str()
-        .or(object.at("spec.storageClassName").as_str())
+    class_annotation(object).or(object.at("spec.storageClassName").as_str())
 }
 
 /// A claim has several while its volume is being modified.

@@ -7,6 +7,7 @@ pub mod classes;
 mod columns;
 mod csi;
 pub mod driver_name;
+pub mod protection;
 pub mod sources;
 mod storage_class;
 mod volume;

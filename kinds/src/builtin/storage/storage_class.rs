@@ -6,6 +6,7 @@ use serde_json::Value;
 use trireme_api::names;
 use trireme_schema::json::Json;
 
+use super::classes::DEFAULT_ANNOTATIONS;
 use crate::{
     cells,
     kind::Kind,
@@ -25,10 +26,7 @@ pub fn kind() -> Kind {
         })
         .validate(validate)
         .columns([
-            cells::class_name(&[
-                "storageclass.kubernetes.io/is-default-class",
-                "storageclass.beta.kubernetes.io/is-default-class",
-            ]),
+            cells::class_name(DEFAULT_ANNOTATIONS),
             cells::text("Provisioner", "provisioner"),
             cells::text("ReclaimPolicy", "reclaimPolicy"),
             cells::text("VolumeBindingMode", "volumeBindingMode"),

@@ -1,0 +1,74 @@
+//! Charges a write to the quotas of its namespace (Kubernetes' ResourceQuota admission plugin). The leader releases usage, in
+//! `reconcile/quota_status.rs`.
+//!
+//! Invariant: `status.used` rises in the transaction that writes the object, and only if the quota has not changed since it was
+//! checked.
+
+use async_trait::async_trait;
+use serde_json::Value;
+use trireme_kinds::{
+    builtin::quota::{
+        accounting::{self, Charge},
+        usage::{self, Usage},
+    },
+    registry::{Resource, Scope},
+    status::Status,
+};
+use trireme_storage::model::{Compare, Operation};
+
+use super::{
+    limits_fence::can_raise_usage,
+    plugin::{Draft, Plugin},
+};
+use crate::{
+    form, keys,
+    write::{TransactionExtras, Write, to_stored},
+};
+
+pub struct ResourceQuota;
+
+#[async_trait]
+impl Plugin for ResourceQuota {
+    fn handles(&self, resource: &Resource) -> bool {
+        resource.scope == Scope::Namespaced
+    }
+
+    async fn validate(&self, write: &Write<'_>, draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
+        let (Write { server, target, .. }, mut extras) = (write, TransactionExtras::default());
+        if !can_raise_usage(&target.resource, draft) {
+            return Ok(extras);
+        }
+        let quotas = server.all_cached("", "resourcequotas", target.namespace.as_deref());
+        let Some(quota_resource) = quotas.first().and_then(|_| server.builtin.get("", "v1", "resourcequotas")) else {
+            return Ok(extras);
+        };
+        let resource = target.resource.qualified_plural();
+        let (new, old) = (usage_of(write, &draft.object)?, draft.old.map(|old| usage_of(write, old)).transpose()?);
+        if old.as_ref() == Some(&new) {
+            return Ok(extras);
+        }
+        let charge = Charge { resource: &resource, object: &draft.object, new, old };
+        // The caches may still have a deleted quota whose name is now used again.
+        for cached in quotas.iter().filter(|cached| resource != "resourcequotas" || cached.name() != target.name) {
+            let mut quota = cached.value();
+            let has_risen = charge.add_to(&mut quota).map_err(|why| target.forbidden(&why))?;
+            // A first count that is under way may miss this object. Writing the quota makes that count start again.
+            if has_risen || accounting::awaits_first_count(&quota, &resource) {
+                let key = keys::object_key(quota_resource, cached.namespace(), cached.name());
+                extras.compares.push(Compare::mod_revision(key.clone(), cached.revision));
+                extras.operations.push(Operation::put(key, to_stored(quota_resource, quota)?));
+            }
+            tokio::task::consume_budget().await;
+        }
+        Ok(extras)
+    }
+}
+
+fn usage_of(write: &Write<'_>, object: &Value) -> Result<Usage, Status> {
+    let (resource, now) = (&write.target.resource, write.server.clock.now());
+    let name = resource.qualified_plural();
+    if resource.version != "v1" && usage::depends_on_content(&name) && !resource.is_custom() {
+        return Ok(Usage::of(&name, &form::convert(resource, object.clone(), &format!("{}/v1", resource.group))?, now));
+    }
+    Ok(Usage::of(&name, object, now))
+}
