@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use trireme_kinds::registry::{Registry, Resource};
+use trireme_kinds::registry::{Registry, Resource, version_rank};
 
 pub struct Group<'a> {
     /// Empty for the core group.
@@ -24,14 +24,6 @@ pub fn of(registry: &Registry) -> Vec<Group<'_>> {
 
 fn versions<'a>(group: &[&'a Resource]) -> Vec<Version<'a>> {
     let mut versions: Vec<_> = group.chunk_by(|left, right| left.version == right.version).collect();
-    versions.sort_by_cached_key(|version| Reverse((version[0].priority.1, maturity(&version[0].version))));
+    versions.sort_by_cached_key(|version| (Reverse(version[0].priority.1), version_rank(&version[0].version)));
     versions.into_iter().map(|version| Version { name: &version[0].version, resources: version.to_vec() }).collect()
-}
-
-/// The stage and the two numbers of a name like `v2beta1`. Other names come last, in alphabetical order.
-fn maturity(version: &str) -> Option<(u8, u64, u64)> {
-    let numbers = version.strip_prefix('v')?;
-    let unstable = [(0, "alpha"), (1, "beta")].into_iter().find_map(|(stage, word)| Some((stage, numbers.split_once(word)?)));
-    let (stage, (major, minor)) = unstable.unwrap_or((2, (numbers, "0")));
-    Some((stage, major.parse().ok()?, minor.parse().ok()?))
 }

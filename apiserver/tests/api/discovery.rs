@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use trireme_schema::json::Json;
+use trireme_schema::{json::Json, parse::parse_yaml};
 
 use crate::support::TestServer;
 
@@ -73,4 +73,77 @@ async fn both_versions_of_openapi_are_complete() {
         }
     }
     assert!(operations(&v2).iter().eq(&of_v3));
+}
+
+#[tokio::test]
+async fn schemas_have_the_facts_of_the_table_of_types() {
+    let document = TestServer::start().await.get("/openapi/v3/api/v1").await.json();
+    for (name, path, expected) in [
+        ("Pod", KIND, json!([{ "group": "", "version": "v1", "kind": "Pod" }])),
+        ("Pod", "properties.spec.allOf", json!([{ "$ref": "#/components/schemas/io.k8s.api.core.v1.PodSpec" }])),
+        ("PodSpec", "required", json!(["containers"])),
+        ("PodSpec", "properties.containers.x-kubernetes-patch-merge-key", json!("name")),
+        ("PodSpec", "properties.volumes.x-kubernetes-patch-strategy", json!("merge,retainKeys")),
+        ("PodSpec", "properties.nodeSelector.x-kubernetes-map-type", json!("atomic")),
+        ("ServiceSpec", "properties.ports.x-kubernetes-list-map-keys", json!(["port", "protocol"])),
+        ("ServicePort", "properties.protocol.enum", json!(["SCTP", "TCP", "UDP"])),
+        ("ServicePort", "properties.protocol.default", json!("TCP")),
+    ] {
+        assert_eq!(*document.at("components.schemas")[format!("io.k8s.api.core.v1.{name}")].at(path), expected, "{name} {path}");
+    }
+    let int_or_string = &document.at("components.schemas")["io.k8s.apimachinery.pkg.util.intstr.IntOrString"];
+    assert_eq!(int_or_string["oneOf"], json!([{ "type": "integer" }, { "type": "string" }]));
+    let patch = &document["paths"]["/api/v1/namespaces/{namespace}/pods/{name}"]["patch"];
+    assert!(patch.has("requestBody.content.application/strategic-merge-patch+json"));
+}
+
+/// A schema of a custom kind, and what version 2 makes of it.
+const LOOSENED: [(&str, &str); 4] = [
+    ("{ type: string, default: a, enum: [a], not: { maxLength: 0 } }", "{ type: string, enum: [a] }"),
+    ("{ type: array, nullable: true, items: { type: string } }", "{}"),
+    (
+        "{ type: object, required: [a], properties: { a: { type: string, nullable: true } } }",
+        "{ type: object, properties: { a: {} } }",
+    ),
+    (
+        "{ type: object, x-kubernetes-preserve-unknown-fields: true, properties: { a: { type: string } } }",
+        "{ x-kubernetes-preserve-unknown-fields: true }",
+    ),
+];
+
+#[tokio::test]
+async fn a_custom_kind_is_published_while_it_is_defined() {
+    let server = TestServer::start().await.leading();
+    let index = async || server.get("/openapi/v3").await.json()["paths"].take();
+    let (index_before, v2_before) = (index().await, server.get("/openapi/v2").await);
+    let groups_before = server.send(Method::GET, "/apis", &[AGGREGATED], "").await.body;
+    let object = |schemas: [&str; 4]| {
+        let schemas = schemas.map(|text| parse_yaml(text.as_bytes()).expect("YAML").value);
+        json!({ "type": "object", "properties": Value::from_iter(["a", "b", "c", "d"].into_iter().zip(schemas)) })
+    };
+    let (given, loosened) = (object(LOOSENED.map(|case| case.0)), object(LOOSENED.map(|case| case.1)));
+    let versions = ["v10", "v2", "v11beta2", "v3beta1", "v12alpha1", "foo1", "foo10"];
+    let definition = server.define_widgets(json!({ "type": "object", "properties": { "spec": given } }), &versions).await;
+
+    let groups = server.send(Method::GET, "/apis", &[AGGREGATED], "").await.json();
+    let listed = groups["items"].items().last().expect("a group")["versions"].items().iter().map(|it| it["version"].text());
+    assert_eq!(listed.collect::<Vec<_>>(), versions);
+    let old_tag = [("if-none-match", v2_before.headers["etag"].to_str().expect("a tag"))];
+    let v2 = server.send(Method::GET, "/openapi/v2", &old_tag, "").await.json();
+    assert_eq!(*v2["definitions"]["com.example.v2.Widget"].at("properties.spec"), loosened);
+    let index_after = index().await;
+    assert!(index_before.entries().all(|(path, url)| index_after[path] == *url), "other documents stay the same");
+    let url = index_after["apis/example.com/v2"]["serverRelativeURL"].text();
+    let v3 = server.get(url).await.json();
+    assert_references_resolve(&v3);
+    assert_eq!(*v3.at("components.schemas")["com.example.v2.Widget"].at("properties.spec"), given);
+
+    let describe = json!([{ "op": "add", "path": "/spec/versions/1/schema/openAPIV3Schema/description", "value": "new" }]);
+    assert_eq!(server.patch(&definition, "json", &describe).await.code, 200);
+    let moved = server.get(server.get(url).await.headers["location"].to_str().expect("a path")).await.json();
+    assert_eq!(moved.at("components.schemas")["com.example.v2.Widget"]["description"], "new");
+
+    server.delete(&definition).await;
+    server.until("/openapi/v3", |index| index["paths"] == index_before).await;
+    assert_eq!(server.send(Method::GET, "/apis", &[AGGREGATED], "").await.body, groups_before);
 }

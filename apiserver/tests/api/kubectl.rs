@@ -114,6 +114,10 @@ async fn kubectl_shows_versions_resources_and_fields() {
     }
     assert!(kubectl.run("api-versions").await.contains("apps/v1\n"));
     assert!(kubectl.run("cluster-info").await.contains("Kubernetes control plane"));
+    for output in ["plaintext", "plaintext-openapiv2"] {
+        let ports = kubectl.run(&format!("explain pods.spec.containers.ports --output {output}")).await;
+        assert!(ports.contains("containerPort\t<integer> -required-") && ports.contains("Number of port to expose"), "{ports}");
+    }
     assert!(kubectl.run("explain pods.spec.containers").await.contains("imagePullPolicy"));
     assert!(kubectl.run("explain deployments.spec.strategy --recursive").await.contains("maxSurge"));
     let namespaces = kubectl.run("get namespaces -o name").await;

@@ -329,7 +329,7 @@ async fn discovery_has_two_forms() {
     // kubectl 1.20 evicts pods only if this group exists.
     let is_policy = |group: &Value| group["name"] == "policy" && group["preferredVersion"]["groupVersion"] == "policy/v1";
     assert!(legacy["groups"].as_array().is_some_and(|groups| groups.iter().any(is_policy)), "{legacy}");
-    assert_eq!(server.get("/apis/policy/v1").await.json()["resources"], json!([]));
+    assert_eq!(server.get("/apis/policy/v1").await.json()["resources"][0]["name"], "poddisruptionbudgets");
     let old = [("accept", "application/com.github.proto-openapi.spec.v2@v1.0+protobuf")];
     let described = server.send(http::Method::GET, "/openapi/v2", &old, "").await;
     // RFC 9110 allows this type, but not the requested one.

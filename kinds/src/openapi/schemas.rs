@@ -164,6 +164,9 @@ impl<'a> Schemas<'a> {
         let Resource { group, version, kind, list_kind, plural, .. } = resource;
         let items = Model::object(resource).map(|model| self.reference(&model));
         let mut properties = self.standard_fields("ListMeta", "Status");
+        if self.dialect == Dialect::V3 && !resource.is_custom() {
+            properties.set("metadata.default", json!({}));
+        }
         properties.set("items", json!({ "description": format!("The {plural}."), "type": "array", "items": items }));
         json!({
             "description": format!("{list_kind} is a list of {kind} objects."),
