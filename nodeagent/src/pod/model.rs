@@ -71,6 +71,11 @@ impl Slot<'_> {
             (None, _) => restart_policy(pod),
         }
     }
+
+    /// The policy by which the API decides whether a terminated container may be reported as running again.
+    pub fn declared_restart_policy(&self, pod: &Pod) -> RestartPolicy {
+        RestartPolicy::parse(self.container.restart_policy.as_deref()).unwrap_or_else(|| restart_policy(pod))
+    }
 }
 
 pub fn restart_policy(pod: &Pod) -> RestartPolicy {

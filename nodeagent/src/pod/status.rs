@@ -31,7 +31,7 @@ pub struct NodeFacts {
 /// from it.
 pub fn generate(view: PodView<'_>, node: &NodeFacts, previous: Option<&PodStatus>) -> PodStatus {
     let generator = Generator { view, node, previous };
-    let init: Vec<ApiContainerStatus> = init_slots(view.pod).iter().map(|slot| generator.container(slot)).collect();
+    let init: Vec<ApiContainerStatus> = init_slots(view.pod).iter().map(|slot| generator.init_container(slot)).collect();
     let regular: Vec<ApiContainerStatus> = regular_slots(view.pod).iter().map(|slot| generator.container(slot)).collect();
     let ephemeral: Vec<ApiContainerStatus> = ephemeral_slots(view.pod).iter().map(|slot| generator.container(slot)).collect();
     let phase = generator.phase(&init, &regular);
@@ -74,6 +74,17 @@ impl Generator<'_> {
                 let kept = self.previous.and_then(|previous| previous.pod_ips.as_ref());
                 kept.into_iter().flatten().filter_map(|ip| ip.ip.parse().ok()).collect()
             }
+        }
+    }
+
+    /// Init containers run again in a new sandbox. Unless their policy restarts them, they must stay terminated in the status:
+    /// the API would refuse it as a whole, and with it the pod's new address.
+    fn init_container(&self, slot: &Slot<'_>) -> ApiContainerStatus {
+        let status = self.container(slot);
+        let is_final = |code| !slot.declared_restart_policy(self.view.pod).restarts(code);
+        match self.previous_container(slot.name()).filter(|old| exit_code(old).is_some_and(is_final)) {
+            Some(old) if exit_code(&status).is_none() => ApiContainerStatus { state: old.state.clone(), ..status },
+            _ => status,
         }
     }
 

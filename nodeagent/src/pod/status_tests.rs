@@ -80,6 +80,16 @@ fn a_restarted_container_shows_its_last_exit() {
 }
 
 #[test]
+fn an_init_container_that_runs_again_shows_that_only_if_the_api_allows_it() {
+    for (policy, state) in [("Always", "running"), ("OnFailure", "terminated")] {
+        let spec = json!({ "restartPolicy": policy, "initContainers": [{ "name": "i" }], "containers": [{ "name": "a" }] });
+        let before = generated(spec.clone(), "sandbox 0 ready\n i 0 0 exited 0", &TrackedPod::default(), None);
+        let after = generated(spec, "sandbox 1 ready\n i 1 1 running", &TrackedPod::default(), Some(before));
+        assert!(after["initContainerStatuses"][0]["state"][state].is_object(), "{policy}: {after}");
+    }
+}
+
+#[test]
 fn the_phase_follows_the_containers_exit_codes() {
     let never = json!({ "restartPolicy": "Never", "containers": [{ "name": "a" }, { "name": "b" }] });
     for (state, phase) in [
