@@ -65,6 +65,7 @@ pub fn columns(resource: &Resource) -> Value {
 pub fn row(resource: &Resource, json: &[u8], include: IncludeObject, now: Timestamp, version: &str) -> Value {
     let mut object = form::parse(json).unwrap_or_default();
     let cells = resource.behaviour.row(&object, now).into();
+    let conditions = row_conditions(&object).map(|conditions| ("conditions", conditions));
     let included = match include {
         IncludeObject::None => Value::Null,
         IncludeObject::Object => object,
@@ -74,7 +75,18 @@ pub fn row(resource: &Resource, json: &[u8], include: IncludeObject, now: Timest
             partial
         }
     };
-    Value::from_iter([("cells", cells), ("object", included)])
+    Value::from_iter([("cells", cells), ("object", included)].into_iter().chain(conditions))
+}
+
+/// The row of a finished pod is marked, so that clients can hide it.
+fn row_conditions(object: &Value) -> Option<Value> {
+    let phase = object.at("status.phase").text();
+    let message = match (object["apiVersion"].text(), object["kind"].text(), phase) {
+        ("v1", "Pod", "Succeeded") => "The pod has completed successfully.",
+        ("v1", "Pod", "Failed") => "The pod failed.",
+        _ => return None,
+    };
+    Some(json!([{ "type": "Completed", "status": "True", "reason": phase, "message": message }]))
 }
 
 /// A table with one object.

@@ -185,7 +185,7 @@ pub struct Context<'a> {
 pub enum Deletion {
     /// The object is removed at once, unless it has finalizers.
     Now,
-    /// The object gets a deletion timestamp. Its node agent removes it later (a pod on a node).
+    /// The object gets a deletion timestamp. Its node agent removes it later, unless the period is zero (a pod).
     Graceful { seconds: i64 },
     /// The object stays until a controller has emptied it (a Namespace with finalizers in its spec).
     Blocked,

@@ -56,7 +56,10 @@ impl Modification for Binding {
             pod["spec"]["nodeName"] = Value::Null;
         }
         bind_pod(&mut pod, &self.binding, write.server.clock.now()).map_err(|error| match error {
-            BindError::Conflict(why) => Status::conflict(resource, &target.name, &why),
+            BindError::Conflict(why) => Status {
+                message: format!("Operation cannot be fulfilled on pods/binding {:?}: {why}", target.name),
+                ..Status::conflict(resource, &target.name, &why)
+            },
             BindError::Invalid(errors) => Status::invalid_kind("", "Binding", &target.name, &errors),
         })?;
         let findings = Findings::default();

@@ -213,7 +213,7 @@ fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, n
     let deletion = resource.behaviour.deletion(&object, options.grace_period_seconds);
     let seconds = if let Deletion::Graceful { seconds } = deletion { seconds.max(0) } else { 0 };
     let has_finalizers = !metadata::finalizers(&object).is_empty() && !planted_bug!("delete/finalizers");
-    if seconds == 0 && !has_finalizers && deletion != Deletion::Blocked {
+    if deletion == Deletion::Now && !has_finalizers {
         return Change::Remove(object);
     }
     if metadata::is_being_deleted(&object) {
@@ -221,16 +221,17 @@ fn plan_deletion(resource: &Resource, object: &Value, options: &DeleteOptions, n
         if seconds < running_seconds && options.grace_period_seconds.is_some() {
             shorten_grace_period(&mut object, running_seconds, seconds, now);
         }
-        return Change::Put(object);
+    } else {
+        metadata::mark_deleted(&mut object, now, seconds);
+        if deletion == Deletion::Blocked {
+            object.remove_at("metadata.deletionGracePeriodSeconds");
+        }
+        if let Some(generation) = object.at_mut("metadata.generation") {
+            *generation = generation.int().saturating_add(1).into();
+        }
     }
-    metadata::mark_deleted(&mut object, now, seconds);
-    if deletion == Deletion::Blocked {
-        object.remove_at("metadata.deletionGracePeriodSeconds");
-    }
-    if let Some(generation) = object.at_mut("metadata.generation") {
-        *generation = generation.int().saturating_add(1).into();
-    }
-    Change::Put(object)
+    // The answer shows a pod as marked even if its grace period is zero.
+    if deletion == (Deletion::Graceful { seconds: 0 }) && !has_finalizers { Change::Remove(object) } else { Change::Put(object) }
 }
 
 /// Sets a shorter grace period, counted from the beginning of the deletion.

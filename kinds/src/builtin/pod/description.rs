@@ -70,7 +70,7 @@ fn restore(pod: &mut Value, old: &Value) -> Value {
 fn deletion(pod: &Value, requested_seconds: Option<i64>) -> Deletion {
     let seconds = requested_seconds.unwrap_or(pod.at("spec.terminationGracePeriodSeconds").int());
     if seconds == 0 || pod.at("spec.nodeName").is_zero() || status::is_finished(pod) {
-        return Deletion::Now;
+        return Deletion::Graceful { seconds: 0 };
     }
     Deletion::Graceful { seconds: seconds.max(1) }
 }

@@ -18,7 +18,6 @@ pub fn kind() -> Kind {
         .defaults(|set| set.set_default("spec.replicas", 1))
         .validate(validate)
         .validate_part(Part::Status, replicas::validate_status)
-        .selectable_as("status.replicas", &["status.replicas"], "0")
         .columns(replicas::columns_with_selector(count_columns()))
 }
 

@@ -1,6 +1,6 @@
 //! The volumes that a container uses, as directories or as block devices.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 use trireme_schema::json::Json;
@@ -13,12 +13,14 @@ pub fn validate(container: &Field, scope: &Scope) {
     container.given("volumeDevices").iter().for_each(|list| devices(list, container, scope));
 }
 
-/// Returns a check that a name and a path are not used in the container's other list.
+/// Returns a check that a name and a path are not used in the container's other list. As in Kubernetes, only the last path
+/// of each volume counts.
 fn not_in(container: &Value, list: &str, path_field: &str) -> impl Fn(&Field, &Field) {
-    let [names, paths]: [HashSet<&str>; 2] =
-        ["name", path_field].map(|field| container[list].items().iter().map(|item| item[field].text()).collect());
+    let by_name: HashMap<&str, &str> =
+        container[list].items().iter().map(|item| (item["name"].text(), item[path_field].text())).collect();
+    let paths: HashSet<&str> = by_name.values().copied().collect();
     move |name, path| {
-        if names.contains(name.text()) {
+        if by_name.contains_key(name.text()) {
             name.invalid(format!("must not already exist in {list}"));
         }
         if paths.contains(path.text()) {
