@@ -4,31 +4,32 @@
 use std::{fmt::Write, sync::mpsc, thread, time::Duration};
 
 use serde_json::{Value, json};
-
-use crate::{
-    decode::{DecodeError, NESTED_LIMIT, SIZE_LIMIT_BYTES, has_too_many_nested, parse_json, parse_yaml},
-    kinds,
-    patch::{json_patch, strategic_merge_patch},
-    registry::{AdmissionError, Part},
-    schema::Schemas,
+use trireme_api::{
+    field::FieldError,
     selector::{FieldSelector, LabelSelector},
-    status::Status,
 };
+use trireme_kinds::{metadata, registry::Part, status::Status, validation::Findings};
+use trireme_schema::{
+    json::Json,
+    parse::{DecodeError, NESTED_LIMIT, SIZE_LIMIT_BYTES, has_too_many_nested, parse_json, parse_yaml},
+    patch::{json_patch, strategic_merge_patch},
+    types,
+};
+
+use super::support::{errors, now, resource, update, write};
 
 /// Far more than a busy machine needs, and far less than quadratic time.
 const TIMEOUT: Duration = Duration::from_secs(30);
-const NODE: &str = "io.k8s.api.core.v1.Node";
 
 /// Runs the work on a separate thread, so that the test fails after the timeout even if the work would take hours.
-fn in_time<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
+pub fn in_time<T: Send + 'static>(what: &str, work: impl FnOnce() -> T + Send + 'static) -> T {
     let (sender, done) = mpsc::channel();
     thread::spawn(move || sender.send(work()));
     done.recv_timeout(TIMEOUT).unwrap_or_else(|error| panic!("{what}: {error}"))
 }
 
-fn create(group: &str, plural: &str, object: Value) -> Result<Value, AdmissionError> {
-    let registry = kinds::registry();
-    registry.get(group, "v1", plural).unwrap().behaviour.create(object)
+fn create(group: &str, plural: &str, object: Value) -> Result<Value, String> {
+    write(resource(group, plural), object, None, Part::Main)
 }
 
 fn items(count: usize, item: impl Fn(usize) -> Value) -> Value {
@@ -54,9 +55,9 @@ fn repeated_keys() {
 
 #[test]
 fn unknown_fields() {
-    let schemas = Schemas::build(&kinds::registry());
     let fields: serde_json::Map<String, Value> = (0..200_000).map(|number| (format!("x{number}"), json!(0))).collect();
-    let unknown = in_time("unknown fields", move || schemas.unknown_fields(NODE, &json!({ "spec": fields })));
+    let unknown =
+        in_time("unknown fields", move || resource("", "nodes").behaviour.decode(&mut json!({ "spec": fields })).unwrap());
     assert_eq!((unknown.len(), unknown[0].as_str()), (100, "spec.x0"));
 }
 
@@ -96,9 +97,9 @@ fn strategic_merge_patches() {
     ];
     let mut node = json!({ "metadata": { "name": "n1", "finalizers": names("b") } });
     in_time("strategic merge patches", move || {
-        let schemas = Schemas::build(&kinds::registry());
+        let node_type = types::of_kind("v1", "Node").unwrap();
         for (patch, pointer, expected) in steps {
-            node = strategic_merge_patch(&schemas, NODE, &node, &patch).unwrap();
+            node = strategic_merge_patch(&node_type, &node, &patch).unwrap();
             assert_eq!(node.pointer(pointer), Some(&expected));
         }
     });
@@ -140,10 +141,35 @@ fn validation() {
     let owner = |number| json!({ "apiVersion": "v1", "kind": "A", "name": "a", "uid": format!("{number}"), "controller": true });
     let owned = json!({ "metadata": { "name": "a", "namespace": "b", "ownerReferences": items(COUNT, owner) } });
     let errors = in_time("owners", move || {
-        let registry = kinds::registry();
-        crate::metadata::validate_create(registry.get("", "v1", "configmaps").unwrap(), &owned)
+        let findings = Findings::default();
+        metadata::validate(resource("", "configmaps"), &findings.root(&owned), None);
+        findings.into_result().unwrap_err()
     });
     assert_eq!(errors.len(), 1);
+}
+
+#[test]
+fn lists_of_a_pod_that_refer_to_each_other() {
+    const COUNT: usize = 20_000;
+    let named = |prefix: &str| items(COUNT, |number| json!({ "name": format!("{prefix}{number}"), "resourceClaimName": "a" }));
+    let spread = |key: usize| json!({ "maxSkew": 1, "topologyKey": key.to_string(), "whenUnsatisfiable": "DoNotSchedule" });
+    let mut keyed = spread(0);
+    keyed.set("labelSelector", json!({}));
+    keyed.set("matchLabelKeys", vec!["a"; COUNT]);
+    let cases = [
+        (json!({}), json!({ "ports": items(COUNT, |_| json!({ "containerPort": 1 })) }), "none"),
+        (json!({ "topologySpreadConstraints": items(COUNT, spread) }), json!({}), "none"),
+        (json!({ "topologySpreadConstraints": [keyed] }), json!({}), "may not have more than 10000 matchLabelKeys"),
+        (json!({ "resourceClaims": named("a") }), json!({ "resources": { "claims": named("b") } }), "Not found"),
+    ];
+    for (mut spec, mut container, expected) in cases {
+        container.set("name", "c");
+        container.set("image", "i");
+        spec.push("containers", container);
+        let pod = json!({ "metadata": { "name": "a", "labels": { "a": "b" } }, "spec": spec });
+        let found = errors(in_time(expected, move || create("", "pods", pod)));
+        assert!(found.contains(expected) && found.len() < 1 << 20, "{found:.200}");
+    }
 }
 
 #[test]
@@ -159,11 +185,11 @@ fn pod_updates() {
     for part in [Part::Main, Part::Status] {
         let pod = pod.clone();
         let changed = in_time("a change of a pod", move || {
-            let registry = kinds::registry();
-            let behaviour = &registry.get("", "v1", "pods").unwrap().behaviour;
-            let stored = behaviour.create(pod.clone()).unwrap();
-            let stored = json!({ "metadata": stored["metadata"], "spec": stored["spec"], "status": pod["status"] });
-            behaviour.update(stored.clone(), &stored, part)
+            let mut stored = create("", "pods", pod.clone()).unwrap();
+            stored.copy_from(&pod, "status");
+            let mut new = stored.clone();
+            new.set("spec.activeDeadlineSeconds", 1);
+            update("", "pods", new, &stored, part)
         });
         assert!(changed.is_ok(), "{part:?}");
     }
@@ -175,11 +201,7 @@ fn rows_of_tables() {
     let addresses = items(COUNT, |_| json!({ "ip": "10.0.0.1" }));
     let ports = items(COUNT, |_| json!({ "port": 1 }));
     let endpoints = json!({ "subsets": [{ "addresses": addresses, "ports": ports }] });
-    let row = in_time("endpoints", move || {
-        let registry = kinds::registry();
-        let resource = registry.get("", "v1", "endpoints").unwrap();
-        resource.behaviour.row(&endpoints, jiff::Timestamp::UNIX_EPOCH)
-    });
+    let row = in_time("endpoints", move || resource("", "endpoints").behaviour.row(&endpoints, now()));
     assert_eq!(row[1], "10.0.0.1:1,10.0.0.1:1,10.0.0.1:1 + 899999997 more...");
 }
 
@@ -192,7 +214,7 @@ fn selectors() {
 
 #[test]
 fn a_status_contains_at_most_a_hundred_errors() {
-    let errors = vec![crate::field::FieldError::required("a", ""); 250];
+    let errors = vec![FieldError::required("a", ""); 250];
     let status = Status::invalid_kind("", "Pod", "a", &errors);
     assert_eq!(status.details.unwrap().causes.len(), 100);
     assert!(status.message.ends_with("a: Required value, and 150 more]"), "{}", status.message);

@@ -3,4 +3,8 @@
 mod metadata;
 mod services;
 mod small_kinds;
+mod hostile_input;
+mod pod_warnings;
+mod pods;
 mod support;
+mod workloads;

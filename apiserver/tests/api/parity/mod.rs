@@ -26,6 +26,7 @@ mod generated;
 case_files!(core_kinds networking storage);
 case_files!(plugins);
 case_files!(quotas);
+case_files!(pod_spec pods workloads jobs);
 case_files!(requests);
 
 async fn check_file(name: &str) {
