@@ -24,9 +24,7 @@ impl Field<'_> {
     /// A `NodeSelector`.
     pub fn node_selector(&self) {
         let terms = self.at("nodeSelectorTerms");
-        if terms.is_zero() {
-            terms.missing("must have at least one node selector term");
-        }
+        terms.require_because("must have at least one node selector term");
         terms.each().for_each(|term| term.node_selector_term(names::is_label_value));
     }
 

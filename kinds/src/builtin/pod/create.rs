@@ -74,9 +74,7 @@ pub fn validate(pod: &Field, context: &Context) {
     if spec.has("resourceClaims") && annotations::is_mirror(pod) {
         pod.key("").forbidden("static pods do not support resource claims");
     }
-    if let Some(containers) = spec.given("ephemeralContainers") {
-        containers.forbidden("cannot be set on create");
-    }
+    spec.at("ephemeralContainers").forbid_because("cannot be set on create");
     if spec.has("nodeName") && spec.has("schedulingGates") {
         spec.at("nodeName").forbidden("cannot be set until all schedulingGates have been cleared");
     }

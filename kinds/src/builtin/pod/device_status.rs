@@ -33,9 +33,7 @@ fn extended_resources(claim: &Field, spec: &Value) {
     let containers = spec["initContainers"].items().iter().chain(spec["containers"].items());
     let requests: HashMap<&str, &Value> = containers.map(|it| (it["name"].text(), it.at("resources.requests"))).collect();
     let (mappings, mut seen) = (claim.at("requestMappings"), HashSet::new());
-    if mappings.is_zero() {
-        mappings.missing("at least one request mapping is required");
-    }
+    mappings.require_because("at least one request mapping is required");
     for mapping in mappings.each() {
         let parts @ [container, resource, request] =
             &["containerName", "resourceName", "requestName"].map(|name| mapping.at(name));

@@ -131,9 +131,7 @@ fn user_and_mounts(status: &Field, spec: &Value) {
     }
     for mount in status.at("volumeMounts").each().filter(|mount| mount.has("volumeStatus.image")) {
         let image = mount.at("volumeStatus.imageVolumeStatus.imageRef").with(mount.value().at("volumeStatus.image.imageRef"));
-        if image.is_zero() {
-            image.missing("imageRef must not be empty");
-        }
+        image.require_because("imageRef must not be empty");
         image.max_bytes(256);
     }
 }

@@ -42,9 +42,7 @@ pub fn validate(template: &Field, context: &Context) {
     annotations::validate(&annotations, &spec, context.gates);
     spec::validate_template(&spec, context.gates);
     annotations::validate_profiles(template);
-    if let Some(containers) = spec.given("ephemeralContainers") {
-        containers.forbidden("ephemeral containers not allowed in pod template");
-    }
+    spec.at("ephemeralContainers").forbid_because("ephemeral containers not allowed in pod template");
 }
 
 /// The containers and images of the template at a path.

@@ -18,9 +18,7 @@ pub fn validate(container: &Field, spec: &Value) {
         let Some(probe) = container.given(name) else { continue };
         handler(&probe, spec);
         probe.all_non_negative(COUNTS);
-        if probe.has(GRACE) && probe[GRACE].int() <= 0 {
-            probe.at(GRACE).invalid("must be greater than 0");
-        }
+        probe.at(GRACE).not_below(1, "must be greater than 0");
         if name == "readinessProbe" {
             probe.given(GRACE).iter().for_each(|grace| grace.invalid("must not be set for readinessProbes"));
         } else if probe["successThreshold"] != 1 {

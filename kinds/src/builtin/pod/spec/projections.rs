@@ -68,11 +68,8 @@ pub fn projected(volume: &Field) {
 
 fn token(token: &Field, volume: &Field) {
     let seconds = token.at("expirationSeconds");
-    if seconds.int() < 600 {
-        seconds.invalid("may not specify a duration less than 10 minutes");
-    } else if seconds.int() > 1 << 32 {
-        seconds.invalid("may not specify a duration larger than 2^32 seconds");
-    }
+    seconds.not_below(600, "may not specify a duration less than 10 minutes");
+    seconds.not_above(1 << 32, "may not specify a duration larger than 2^32 seconds");
     volume.with(token).at("path").projected_path();
 }
 
@@ -99,11 +96,8 @@ fn certificate(source: &Field) {
     if let Some(seconds) = source.given("maxExpirationSeconds") {
         let domain = source["signerName"].text().split('/').next().unwrap_or_default();
         let limit = if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") { DAY_SECONDS } else { 91 * DAY_SECONDS };
-        if seconds.int() < 3600 {
-            seconds.invalid("if provided, maxExpirationSeconds must be >= 3600");
-        } else if seconds.int() > limit {
-            seconds.invalid(format!("if provided, maxExpirationSeconds must be <= {limit}"));
-        }
+        seconds.not_below(3600, "if provided, maxExpirationSeconds must be >= 3600");
+        seconds.not_above(limit, &format!("if provided, maxExpirationSeconds must be <= {limit}"));
     }
     source.each_given(CERTIFICATE_PATHS).for_each(|path| path.projected_path());
     if source.each_given(CERTIFICATE_PATHS).next().is_none() {

@@ -44,14 +44,8 @@ fn pod_term(term: &Field) {
     term.each_given(&["labelSelector", "namespaceSelector"]).for_each(|selector| selector.label_selector());
     term["namespaces"].texts().for_each(|name| term.at("namespace").syntax_of(name, names::is_dns1123_label));
     label_keys(term);
-    require_topology_key(term);
+    term.at("topologyKey").require_because("can not be empty");
     term.at("topologyKey").syntax(names::is_qualified_name);
-}
-
-fn require_topology_key(term: &Field) {
-    if term["topologyKey"].is_zero() {
-        term.at("topologyKey").missing("can not be empty");
-    }
 }
 
 fn label_keys(term: &Field) {
@@ -79,15 +73,11 @@ pub fn spread(constraints: &Field) {
     let identity =
         |constraint: &Value| format!("{{{}, {}}}", constraint["topologyKey"].text(), constraint["whenUnsatisfiable"].text());
     let last: HashMap<String, usize> = constraints.items().iter().map(identity).zip(0..).collect();
-    let positive = |number: &Field| {
-        if number.int() <= 0 {
-            number.invalid("must be greater than zero");
-        }
-    };
+    let positive = |number: &Field| number.not_below(1, "must be greater than zero");
     for (position, constraint) in constraints.each().enumerate() {
         let action = constraint.at("whenUnsatisfiable");
         positive(&constraint.at("maxSkew"));
-        require_topology_key(&constraint);
+        constraint.at("topologyKey").require_because("can not be empty");
         action.one_of(&["DoNotSchedule", "ScheduleAnyway"]);
         if last.get(&identity(&constraint)) != Some(&position) {
             constraint.at("{topologyKey, whenUnsatisfiable}").with(&identity(&constraint).into()).duplicate();

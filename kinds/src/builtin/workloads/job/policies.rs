@@ -65,14 +65,10 @@ fn exit_codes(codes: &Field, containers: &HashSet<&str>) {
 pub fn validate_success(spec: &Field) {
     let (Some(policy), Some(completions)) = (spec.given("successPolicy"), spec["completions"].as_i64()) else { return };
     let rules = policy.at("rules");
-    if rules.is_zero() {
-        rules.missing("at least one rules must be specified when the successPolicy is specified");
-    }
+    rules.require_because("at least one rules must be specified when the successPolicy is specified");
     rules.max_items(RULES_LIMIT);
     for rule in rules.each() {
-        if rule.is_zero() {
-            rule.missing("at least one of succeededCount or succeededIndexes must be specified");
-        }
+        rule.require_because("at least one of succeededCount or succeededIndexes must be specified");
         let listed = rule.given("succeededIndexes").map(|text| {
             text.max_bytes(64 * 1024);
             let ranges = indexes::parse(text.text(), completions)
