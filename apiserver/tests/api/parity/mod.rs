@@ -26,7 +26,6 @@ mod generated;
 case_files!(core_kinds networking storage);
 case_files!(plugins);
 case_files!(quotas);
-case_files!(pod_spec pods workloads jobs);
 case_files!(pod_spec pods workloads jobs alpha_pods);
 case_files!(requests);
 

@@ -22,8 +22,9 @@ pub fn kind() -> Kind {
         .validate_part(Part::EphemeralContainers, update::validate_ephemeral_containers)
         .validate_part(Part::Resize, resize::validate)
         .ownable(Part::Status, Ownable::AllBut(&["spec", "metadata.deletionTimestamp", "metadata.ownerReferences"]))
-        .ownable(Part::EphemeralContainers, Ownable::Only(&["spec.ephemeralContainers"]))
-        .ownable(Part::Resize, Ownable::Only(resize::OWNABLE))
+        // As in Kubernetes, these writers own all that they send, even changes that are dropped.
+        .ownable(Part::EphemeralContainers, Ownable::AllBut(&[]))
+        .ownable(Part::Resize, Ownable::AllBut(&[]))
         .selectable(&["spec.nodeName", "spec.restartPolicy", "spec.schedulerName", "spec.serviceAccountName"])
         .selectable(&["status.phase", "status.podIP", "status.nominatedNodeName"])
         .selectable_as("spec.hostNetwork", &["spec.hostNetwork"], "false")

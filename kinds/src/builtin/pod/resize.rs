@@ -9,12 +9,6 @@ use super::{
 };
 use crate::{registry::Context, validation::Field};
 
-pub const OWNABLE: &[&str] = &[
-    "spec.containers.resources",
-    "spec.containers.resizePolicy",
-    "spec.initContainers.resources",
-    "spec.initContainers.resizePolicy",
-];
 const POD_LEVEL_GATE: &str = "InPlacePodLevelResourcesVerticalScaling";
 
 /// Copies what a resize may change from the client's spec.

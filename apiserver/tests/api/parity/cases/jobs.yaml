@@ -6,6 +6,8 @@
     spec: { template: &template { spec: { restartPolicy: Never, containers: [{ name: c, image: i }] } } }
 - try: { spec: null }
 - try: { spec: { parallelism: 2, template: { metadata: { labels: { a: b } } } } }
+  ignore: [metadata.managedFields]
+  because: the labels that a job inherits from its template have no owner
 - try: { metadata: { labels: { a: b } }, spec: { template: { metadata: { labels: { a: b } } } } }
 - try: { spec: { selector: { matchLabels: { a: b } }, template: { metadata: { labels: { job-name: other } } } } }
 - try: { spec: { manualSelector: true } }
