@@ -25,6 +25,7 @@ fn read(server: &ApiServer, request: &mut ApiRequest) -> Result<Value, Status> {
         review.set("metadata.namespace", namespace);
     }
     let (write, findings) = (Write::of(server, request)?, Findings::default());
+    write.field_manager(Part::Main).update(None, &mut review);
     request.resource.behaviour.validate(&findings.root(&review), None, &phases::context(&write, Part::Main));
     findings.into_result().map(|_| review).map_err(|errors| Status::invalid(&request.resource, "", &errors))
 }

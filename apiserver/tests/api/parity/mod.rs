@@ -23,6 +23,8 @@ macro_rules! case_files {
 
 mod generated;
 
+case_files!(admission_registration alpha_groups auth autoscaling cluster_settings devices);
+
 case_files!(core_kinds networking storage);
 case_files!(plugins);
 case_files!(quotas);

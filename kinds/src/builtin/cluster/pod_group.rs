@@ -25,6 +25,8 @@ pub fn kind() -> Kind {
     Kind::new(API_VERSION, "PodGroup")
         .without_effect()
         .status_keeps_metadata()
+        // Every read sets this default, even while its feature gate is off.
+        .prepare_create(|group, _| group.set_default("spec.disruptionMode", "Pod"))
         .validate(|group, old, _| group.declared_rules(POD_GROUP, old))
         .validate_part(Part::Status, validate_status)
         .columns([
