@@ -94,6 +94,8 @@
 - try: { addressType: FQDN, endpoints: [{ addresses: [a, A.b, a.b., ""] }] }
 - try: { endpoints: null, ports: null }
 - try: { endpoints: [], ports: [] }
+  ignore: [metadata.managedFields]
+  because: Trireme reads an empty list as a missing one, so nobody owns it
 - patch: { addressType: IPv6 }
 - patch: { metadata: { labels: { a: b } } }
 - patch: { metadata: { annotations: { a: b } } }

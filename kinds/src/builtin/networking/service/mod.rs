@@ -23,7 +23,7 @@ pub(super) fn kind() -> Kind {
         .put_creates()
         .delete_returns_object()
         .defaults(set_defaults)
-        .prepare_create(|service, _| update::match_cluster_ips(service.place("spec"), &Value::Null))
+        .prepare_create(|service, context| update::complete(service, &Value::Null, context))
         .prepare_update(update::complete)
         .validate(validation::validate)
         .validate_part(Part::Status, validation::validate_status)
@@ -59,8 +59,6 @@ fn set_defaults(service: &mut Value) {
     }
     if needs_cluster_ip(spec) {
         spec.set_default("internalTrafficPolicy", "Cluster");
-    } else if matches!(spec["internalTrafficPolicy"].text(), "Cluster" | "Local") {
-        spec.remove_at("internalTrafficPolicy");
     }
     if is_load_balancer(spec) {
         spec.set_default("allocateLoadBalancerNodePorts", true);

@@ -29,7 +29,7 @@ const DEPENDENT_FIELDS: &[(Property, &[&str])] = &[
 const ALLOCATED_FIELDS: &[(Property, &str)] =
     &[(needs_cluster_ip, "clusterIP"), (needs_cluster_ip, "clusterIPs"), (is_health_checked, "healthCheckNodePort")];
 
-/// Completes the new version of a Service with values of the stored one.
+/// Completes the new version of a Service with values of the stored one, which is null for a new Service.
 pub fn complete(new: &mut Value, old: &Value, context: &Context) {
     if context.part != Part::Main {
         return;
@@ -38,6 +38,9 @@ pub fn complete(new: &mut Value, old: &Value, context: &Context) {
     keep_allocated(spec, old);
     match_cluster_ips(spec, old);
     drop_unused(spec, old);
+    if !needs_cluster_ip(spec) && matches!(spec["internalTrafficPolicy"].text(), "Cluster" | "Local") {
+        spec.remove_at("internalTrafficPolicy");
+    }
     if !is_load_balancer(spec) {
         // The load balancer may still be there for a moment, but clients need not know.
         new.remove_at(load_balancer::INGRESS);
@@ -67,8 +70,8 @@ fn keep_allocated(new: &mut Value, old: &Value) {
     }
 }
 
-/// Makes `clusterIPs` follow `clusterIP` if the client has changed only the latter. `old` is null for a new Service.
-pub fn match_cluster_ips(new: &mut Value, old: &Value) {
+/// Makes `clusterIPs` follow `clusterIP` if the client has changed only the latter.
+fn match_cluster_ips(new: &mut Value, old: &Value) {
     match (new["clusterIP"] == old["clusterIP"], new["clusterIPs"] == old["clusterIPs"]) {
         (true, false) if !new.has("clusterIPs") => new.copy_from(old, "clusterIPs"),
         (false, true) if new.has("clusterIP") => new.set("clusterIPs", vec![new["clusterIP"].clone()]),
