@@ -219,3 +219,24 @@ fn a_status_contains_at_most_a_hundred_errors() {
     assert_eq!(status.details.unwrap().causes.len(), 100);
     assert!(status.message.ends_with("a: Required value, and 150 more]"), "{}", status.message);
 }
+
+#[test]
+fn long_lists_beside_long_names() {
+    let (long, names) = ("a".repeat(1 << 20), items(100_000, |number| json!(format!("{number:x}/*"))));
+    let named = items(50_000, |number| json!({ "name": format!("{number:x}") }));
+    let service = json!({ "service": { "path": "/".repeat(1 << 18) } });
+    let device = json!({ "bindingConditions": names, "bindingFailureConditions": names });
+    let policy = json!({ "metadata": { "name": long }, "spec": { "auditAnnotations": named } });
+    let claim = json!({ "spec": { "devices": { "requests": [{ "name": long, "firstAvailable": named }] } } });
+    let webhooks = json!({ "webhooks": [{ "clientConfig": service, "rules": [{ "resources": names }] }] });
+    for (group, plural, object) in [
+        ("admissionregistration.k8s.io", "validatingwebhookconfigurations", webhooks),
+        ("admissionregistration.k8s.io", "validatingadmissionpolicies", policy),
+        ("resource.k8s.io", "resourceclaims", claim),
+        ("resource.k8s.io", "resourceslices", json!({ "spec": { "devices": [device] } })),
+        ("certificates.k8s.io", "certificatesigningrequests", json!({ "spec": { "request": long, "usages": names } })),
+    ] {
+        let errors = in_time(plural, move || create(group, plural, object)).unwrap_err();
+        assert!(errors.len() < SIZE_LIMIT_BYTES, "{plural}");
+    }
+}
