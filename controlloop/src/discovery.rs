@@ -1,11 +1,16 @@
 //! Discovery: lists all resources of the API server, for the garbage collector and the namespace controller.
 
+use std::collections::HashSet;
+
+use futures::future::join_all;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{APIGroup, APIResource, APIResourceList};
 use kube::{Client, core::ApiResource};
 
 use crate::error::{ControllerError, Doing};
 
-/// A resource in the preferred version of its group.
+const CONCURRENT_READS: usize = 16;
+
+/// A resource in the most preferred version of its group that has it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Discovered {
     pub resource: ApiResource,
@@ -21,6 +26,11 @@ pub enum Scope {
 }
 
 impl Discovered {
+    /// The plural and the group: `pods.` or `deployments.apps`.
+    pub fn name(&self) -> String {
+        format!("{}.{}", self.resource.plural, self.resource.group)
+    }
+
     pub fn supports(&self, verb: &str) -> bool {
         self.verbs.iter().any(|supported| supported == verb)
     }
@@ -50,21 +60,33 @@ pub fn group_of(api_version: &str) -> &str {
 
 /// Reads the discovery documents. Fails only if the core resources or the list of groups cannot be read.
 pub async fn discover(client: &Client) -> Result<Discovery, ControllerError> {
+    let discovery = read_documents(client).await?;
+    // A version fails if its last custom kind is removed between two requests.
+    if discovery.failures.is_empty() { Ok(discovery) } else { read_documents(client).await }
+}
+
+async fn read_documents(client: &Client) -> Result<Discovery, ControllerError> {
     let core = client.list_core_api_resources("v1").await.doing(|| "reading the core resources".into())?;
     let groups = client.list_api_groups().await.doing(|| "reading the API groups".into())?;
     let mut discovery = Discovery { resources: resources_of(&core), failures: Vec::new() };
-    for version in groups.groups.iter().filter_map(preferred_version) {
-        match client.list_api_group_resources(&version).await {
-            Ok(list) => discovery.resources.extend(resources_of(&list)),
-            Err(failure) => discovery.failures.push((version, failure.to_string())),
+    // Not every version of a group has all its resources.
+    let versions: Vec<String> = groups.groups.into_iter().flat_map(versions_by_preference).collect();
+    let mut seen = HashSet::new();
+    for versions in versions.chunks(CONCURRENT_READS) {
+        let lists = join_all(versions.iter().map(|version| client.list_api_group_resources(version))).await;
+        for (version, list) in versions.iter().zip(lists) {
+            match list {
+                Ok(list) => discovery.resources.extend(resources_of(&list).into_iter().filter(|found| seen.insert(found.name()))),
+                Err(failure) => discovery.failures.push((version.clone(), failure.to_string())),
+            }
         }
     }
     Ok(discovery)
 }
 
-fn preferred_version(group: &APIGroup) -> Option<String> {
-    let preferred = group.preferred_version.as_ref().or_else(|| group.versions.first())?;
-    Some(preferred.group_version.clone())
+fn versions_by_preference(mut group: APIGroup) -> impl Iterator<Item = String> {
+    group.versions.sort_by_key(|version| Some(version) != group.preferred_version.as_ref());
+    group.versions.into_iter().map(|version| version.group_version)
 }
 
 /// The resources of one list, without sub-resources.

@@ -93,6 +93,18 @@ impl Reported {
     }
 }
 
+/// A custom kind was removed (404) or changed (410), or the watch is too old.
+fn is_routine(error: &watcher::Error) -> bool {
+    use watcher::Error::{InitialListFailed, WatchError, WatchFailed, WatchStartFailed};
+    match error {
+        InitialListFailed(kube::Error::Api(status))
+        | WatchStartFailed(kube::Error::Api(status))
+        | WatchFailed(kube::Error::Api(status))
+        | WatchError(status) => matches!(status.code, 404 | 410),
+        _ => false,
+    }
+}
+
 /// Follows the objects that `api` and `config` select. The stream never ends. Errors are logged, and the list or watch is
 /// retried.
 pub fn follow<K>(api: Api<K>, config: watcher::Config, retry: Retry) -> impl Stream<Item = Update<K>> + Send
@@ -103,7 +115,11 @@ where
     let mut reported = Reported { uids: HashMap::new(), listed: None };
     watcher(api, config).backoff(retry).flat_map(move |event| {
         let updates = event.map(|event| reported.updates(event)).unwrap_or_else(|error| {
-            tracing::warn!(url, %error, "failed to list or watch; retrying");
+            if is_routine(&error) {
+                tracing::debug!(url, %error, "failed to list or watch; retrying");
+            } else {
+                tracing::warn!(url, %error, "failed to list or watch; retrying");
+            }
             Vec::new()
         });
         stream::iter(updates)

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 use trireme_controlloop::{
     ControllerError, EventKind, Next, Recorder, WorkQueue,
-    discovery::{Discovery, Scope, discover},
+    discovery::{Scope, discover},
     run_workers,
 };
 
@@ -37,6 +37,8 @@ const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 /// When to check an object again whose owner exists but was not seen by a watch.
 const UNSEEN_OWNER_RECHECK_DELAY: Duration = Duration::from_secs(60);
 const DISCOVERY_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Definitions often come by the dozen.
+const DISCOVERY_MIN_INTERVAL: Duration = Duration::from_millis(200);
 /// The size of the cache of deleted owners. UIDs are never reused, so the limit is only for memory.
 const MAX_ABSENT_OWNERS: usize = 4096;
 
@@ -64,12 +66,16 @@ impl Observer for Controller {
         let work = self.graph.lock().remove(uid);
         self.add_all(work);
     }
+
+    fn definition_gone(&self, name: &str) {
+        self.live.note_deleted_definition(name);
+    }
 }
 
 /// Starts the controller.
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let controller = Arc::new(Controller {
-        live: LiveObjects { client: context.client.clone(), discovery: Mutex::default() },
+        live: LiveObjects::new(context.client.clone()),
         graph: Mutex::default(),
         queue: WorkQueue::new(NAME, context.seed),
         sync_status: Arc::default(),
@@ -91,27 +97,28 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     })
 }
 
-/// Repeats discovery and runs a monitor for each resource.
+/// Repeats discovery, early if a CustomResourceDefinition changes, and runs a monitor for each resource.
 async fn watch_resources(controller: Arc<Controller>, interval: Duration, shutdown: CancellationToken) {
     let mut monitors = Monitors::new(controller.live.client.clone(), controller.clone(), controller.sync_status.clone());
     let watch = async {
         loop {
+            let began = Instant::now();
             let delay = match discover(&controller.live.client).await {
                 Ok(discovery) => {
                     for (version, failure) in &discovery.failures {
                         warn!(version, error = failure, "failed to read the resources of an API group; retrying");
                     }
-                    monitors.reconcile(&discovery);
-                    let delay = if discovery.failures.is_empty() { interval } else { DISCOVERY_RETRY_DELAY.max(interval / 10) };
-                    controller.update_discovery(discovery);
-                    delay
+                    controller.live.update_discovery(discovery.clone());
+                    monitors.reconcile(&discovery, began);
+                    if discovery.failures.is_empty() { interval } else { DISCOVERY_RETRY_DELAY.max(interval / 10) }
                 }
                 Err(failure) => {
                     warn!(error = %failure, "discovery failed; retrying");
                     DISCOVERY_RETRY_DELAY
                 }
             };
-            tokio::time::sleep(delay).await;
+            let _ = tokio::time::timeout(delay, controller.sync_status.definitions_changed()).await;
+            tokio::time::sleep_until(began + DISCOVERY_MIN_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -125,26 +132,29 @@ impl Controller {
         work.into_iter().for_each(|work| self.queue.add(work));
     }
 
-    /// Stores the result of a discovery. Keeps the resources of API groups that could not be read.
-    fn update_discovery(&self, mut found: Discovery) {
-        let mut known = self.live.discovery.lock();
-        let failed: Vec<String> =
-            found.failures.iter().map(|(version, _)| trireme_controlloop::discovery::group_of(version).to_owned()).collect();
-        let kept = known.resources.drain(..).filter(|resource| failed.contains(&resource.resource.group));
-        found.resources.extend(kept);
-        *known = found;
-    }
-
     async fn reconcile(&self, work: Work) -> Result<Next, ControllerError> {
         // An object that is not seen yet may be the owner or the dependent that decides. Nothing else could be processed
         // meanwhile.
         while !self.sync_status.all_synced() && self.started.elapsed() < INITIAL_SYNC_TIMEOUT {
             tokio::time::sleep(SYNC_POLL_INTERVAL).await;
         }
-        match work {
+        let outcome = match work {
             Work::Delete(uid) => self.attempt_to_delete(&uid).await,
+            // A dependent that is overlooked here would be deleted later.
+            Work::Orphan(_) if self.awaits_new_kind() => Ok(Next::After(SYNC_POLL_INTERVAL)),
             Work::Orphan(uid) => self.orphan_dependents(&uid).await,
+        };
+        match outcome {
+            Err(ControllerError::NotReady(why)) => {
+                debug!(why, "a kind is not served; retrying");
+                Ok(Next::Retry)
+            }
+            outcome => outcome,
         }
+    }
+
+    fn awaits_new_kind(&self) -> bool {
+        self.sync_status.awaits_new_kind(INITIAL_SYNC_TIMEOUT)
     }
 
     /// Deletes the object if its owners are gone, or completes its foreground deletion if its dependents are gone.
@@ -215,6 +225,9 @@ impl Controller {
 
     /// The state of the owner by a live read; `None` if the reference is invalid.
     async fn owner_state(&self, dependent: &Identity, reference: &OwnerReference) -> Result<Option<OwnerState>, ControllerError> {
+        if self.live.is_kind_deleted(&reference.api_version, &reference.kind).await? {
+            return Ok(Some(OwnerState::Dangling));
+        }
         let (_, scope) = self.live.resource(&reference.api_version, &reference.kind)?;
         let namespace = match scope {
             Scope::Cluster => String::new(),
@@ -278,6 +291,9 @@ impl Controller {
 
     /// Removes the finalizer if no dependent blocks the deletion. Otherwise queues the blocking dependents.
     async fn complete_foreground(&self, node: &GraphNode) -> Result<Next, ControllerError> {
+        if self.awaits_new_kind() {
+            return Ok(Next::After(SYNC_POLL_INTERVAL));
+        }
         let blocking = self.graph.lock().blocking_dependents(node);
         if blocking.is_empty() {
             self.live.remove_finalizer(&node.identity, FOREGROUND_FINALIZER).await?;

@@ -1,6 +1,11 @@
 //! Live reads and writes of objects of any kind.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
+use std::collections::VecDeque;
+
+use k8s_openapi::{
+    apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
+    apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
+};
 use kube::{
     Api, Client,
     api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions, PropagationPolicy},
@@ -10,19 +15,60 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use trireme_controlloop::{
     ControllerError,
-    discovery::{Discovery, Scope},
+    discovery::{Discovery, Scope, group_of},
     error::{Doing, is_not_found},
 };
 
 use super::graph::Identity;
 
+/// How many kinds that are no longer served are remembered.
+const FORMER_KINDS_LIMIT: usize = 1024;
+
 /// Accesses objects through the API server, by what discovery has found.
 pub struct LiveObjects {
     pub client: Client,
-    pub discovery: Mutex<Discovery>,
+    discovery: Mutex<Discovery>,
+    /// The resources that are no longer served, the latest first.
+    former: Mutex<Discovery>,
+    /// By name, the latest first.
+    deleted_definitions: Mutex<VecDeque<String>>,
 }
 
 impl LiveObjects {
+    pub fn new(client: Client) -> Self {
+        Self { client, discovery: Mutex::default(), former: Mutex::default(), deleted_definitions: Mutex::default() }
+    }
+
+    /// Stores the result of a discovery. Keeps the resources of API groups that could not be read.
+    pub fn update_discovery(&self, mut found: Discovery) {
+        let (mut known, mut former) = (self.discovery.lock(), self.former.lock());
+        known.resources.retain(|old| found.of_kind(&old.resource.api_version, &old.resource.kind).is_none());
+        for missing in known.resources.drain(..) {
+            if found.failures.iter().any(|(version, _)| group_of(version) == missing.resource.group) {
+                found.resources.push(missing);
+            } else {
+                former.resources.insert(0, missing);
+            }
+        }
+        former.resources.truncate(FORMER_KINDS_LIMIT);
+        *known = found;
+    }
+
+    pub fn note_deleted_definition(&self, name: &str) {
+        let mut names = self.deleted_definitions.lock();
+        names.push_front(name.to_owned());
+        names.truncate(FORMER_KINDS_LIMIT);
+    }
+
+    /// Whether a kind was a custom one whose definition is gone. Its objects went with it, but cannot be looked up to confirm that.
+    pub async fn is_kind_deleted(&self, api_version: &str, kind: &str) -> Result<bool, ControllerError> {
+        let name = self.former.lock().of_kind(api_version, kind).map(|former| former.name());
+        let name = name.filter(|name| self.deleted_definitions.lock().contains(name));
+        let Some(name) = name.filter(|_| self.resource(api_version, kind).is_err()) else { return Ok(false) };
+        let found = Api::<CustomResourceDefinition>::all(self.client.clone()).get_metadata_opt(&name).await;
+        Ok(found.doing(|| format!("reading the definition {name}"))?.is_none())
+    }
+
     /// The resource of a kind, and its scope. An unknown kind is an error and does not mean that the object is gone: the resource
     /// may be served again, or only its API group may be unreachable.
     pub fn resource(&self, api_version: &str, kind: &str) -> Result<(ApiResource, Scope), ControllerError> {
@@ -43,9 +89,14 @@ impl LiveObjects {
 
     /// The metadata of the object that has this name now; `None` if there is none. It may have another UID.
     pub async fn metadata(&self, identity: &Identity) -> Result<Option<ObjectMeta>, ControllerError> {
-        let found = self.api(identity)?.get_metadata_opt(&identity.name).await;
-        let found = found.doing(|| format!("reading {} {}", identity.kind, identity.name))?;
-        Ok(found.map(|object| object.metadata))
+        match self.api(identity)?.get_metadata(&identity.name).await {
+            Err(kube::Error::Api(status)) if status.code == 404 => match status.details {
+                Some(details) if !details.name.is_empty() => Ok(None),
+                // The path is unknown. The object may exist in another version.
+                _ => Err(ControllerError::NotReady(format!("{} is no longer served where it was", identity.kind))),
+            },
+            found => found.map(|object| Some(object.metadata)).doing(|| format!("reading {} {}", identity.kind, identity.name)),
+        }
     }
 
     /// Deletes exactly the object that was read as `latest`: no other object with its name, and not if it has changed since.

@@ -5,6 +5,8 @@
 //! that all its owners are gone. If an owner cannot be looked up, nothing is deleted.
 
 mod controller;
+#[cfg(test)]
+mod custom_kinds_tests;
 mod decision;
 mod graph;
 mod live_objects;

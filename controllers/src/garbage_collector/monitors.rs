@@ -3,6 +3,7 @@
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
+    time::Duration,
 };
 
 use futures::StreamExt;
@@ -13,8 +14,12 @@ use kube::{
     runtime::watcher,
 };
 use parking_lot::Mutex;
-use tokio::task::{AbortHandle, JoinSet};
-use tracing::info;
+use tokio::{
+    sync::Notify,
+    task::{AbortHandle, JoinSet},
+    time::Instant,
+};
+use tracing::debug;
 use trireme_controlloop::{
     discovery::{Discovered, Discovery},
     object_stream::{Update, follow},
@@ -29,19 +34,35 @@ pub trait Observer: Send + Sync + 'static {
     fn seen(&self, node: GraphNode);
     /// The object with this UID is gone.
     fn gone(&self, uid: &str);
+    /// The CustomResourceDefinition with this name is gone.
+    fn definition_gone(&self, name: &str);
 }
 
 /// Whether each watched resource has been listed completely.
 #[derive(Default)]
 pub struct SyncStatus {
-    synced: Mutex<HashMap<ApiResource, bool>>,
+    /// With the start of the first list, while that is incomplete.
+    listing: Mutex<HashMap<ApiResource, Option<Instant>>>,
+    /// When a definition changed that discovery has not seen yet.
+    outdated: Mutex<Option<Instant>>,
+    definitions_changed: Notify,
 }
 
 impl SyncStatus {
     /// Every resource that is watched has been listed, and there is one.
     pub fn all_synced(&self) -> bool {
-        let synced = self.synced.lock();
-        !synced.is_empty() && synced.values().all(|synced| *synced)
+        let listing = self.listing.lock();
+        !listing.is_empty() && listing.values().all(Option::is_none)
+    }
+
+    /// Whether there may be objects of a new kind that were not seen yet. A kind counts as new for this long.
+    pub fn awaits_new_kind(&self, timeout: Duration) -> bool {
+        let outdated = *self.outdated.lock();
+        self.listing.lock().values().chain([&outdated]).flatten().any(|since| since.elapsed() < timeout)
+    }
+
+    pub async fn definitions_changed(&self) {
+        self.definitions_changed.notified().await;
     }
 }
 
@@ -72,7 +93,7 @@ impl Monitors {
 
     /// Starts monitors for new resources and stops those of resources that are no longer served. Resources of an API group that
     /// could not be read keep their monitors.
-    pub fn reconcile(&mut self, discovery: &Discovery) {
+    pub fn reconcile(&mut self, discovery: &Discovery, discovery_began: Instant) {
         let wanted: HashSet<&ApiResource> =
             discovery.resources.iter().filter(|found| is_monitored(found)).map(|found| &found.resource).collect();
         let unknown: HashSet<&str> =
@@ -85,9 +106,9 @@ impl Monitors {
             .collect();
         for resource in gone {
             if let Some(monitor) = self.running.remove(&resource) {
-                info!(resource = resource.plural, group = resource.group, "no longer served");
+                debug!(resource = resource.plural, group = resource.group, "no longer served");
                 monitor.task.abort();
-                self.sync_status.synced.lock().remove(&resource);
+                self.sync_status.listing.lock().remove(&resource);
                 for uid in monitor.known.lock().drain() {
                     self.observer.gone(&uid);
                 }
@@ -98,12 +119,13 @@ impl Monitors {
                 self.start(resource.clone());
             }
         }
+        self.sync_status.outdated.lock().take_if(|changed| *changed <= discovery_began);
         // Reap finished tasks, so that the set does not grow.
         while self.tasks.try_join_next().is_some() {}
     }
 
     fn start(&mut self, resource: ApiResource) {
-        self.sync_status.synced.lock().insert(resource.clone(), false);
+        self.sync_status.listing.lock().insert(resource.clone(), Some(Instant::now()));
         let known = Arc::default();
         let api = Api::all_with(self.client.clone(), &resource);
         let run = monitor(api, resource.clone(), self.observer.clone(), self.sync_status.clone(), Arc::clone(&known));
@@ -122,6 +144,13 @@ async fn monitor(
     let retry = Retry::new(&resource.plural, 0);
     let mut updates = std::pin::pin!(follow(api, watcher::Config::default(), retry));
     while let Some(update) = updates.next().await {
+        if resource.group == "apiextensions.k8s.io" && !matches!(update, Update::Listed) {
+            if let Update::Gone { key, .. } = &update {
+                observer.definition_gone(&key.name);
+            }
+            *sync_status.outdated.lock() = Some(Instant::now());
+            sync_status.definitions_changed.notify_one();
+        }
         match update {
             Update::Present(object) => {
                 let node = GraphNode::new(&resource.api_version, &resource.kind, &object.metadata);
@@ -133,8 +162,8 @@ async fn monitor(
                 observer.gone(&uid);
             }
             Update::Listed => {
-                if let Some(synced) = sync_status.synced.lock().get_mut(&resource) {
-                    *synced = true;
+                if let Some(listing) = sync_status.listing.lock().get_mut(&resource) {
+                    *listing = None;
                 }
             }
         }

@@ -1,19 +1,20 @@
 //! Deletes everything in a namespace and reports what remains.
 
+use futures::future::join_all;
 use kube::{
     Api, Client,
     api::{DeleteParams, DynamicObject, ListParams, PartialObjectMeta},
-    core::ApiResource,
 };
 use trireme_controlloop::{
     discovery::{Discovered, Discovery, Scope},
-    error::{is_method_not_allowed, is_not_found},
+    error::{is_method_not_allowed, is_not_found, message},
     meta::{is_deleting, name},
 };
 
 use super::deletion_report::DeletionReport;
 
 const OBJECTS_PER_PAGE: u32 = 500;
+const CONCURRENT_RESOURCES: usize = 16;
 
 /// Deletes everything in the namespace and counts what remains. Pods are deleted first, and other objects only when all pods are
 /// gone: pods may need their Secrets, ConfigMaps and network policies until they have stopped.
@@ -27,43 +28,47 @@ pub async fn delete_all(client: &Client, namespace: &str, discovery: &Discovery)
         .resources
         .iter()
         .filter(deletable)
+        // This group is another view of the core group's events.
+        .filter(|found| found.resource.group != "events.k8s.io")
         .partition(|found| found.resource.group.is_empty() && found.resource.plural == "pods");
-    for found in pods {
-        delete_resource(client, namespace, found, &mut report).await;
-    }
+    delete_resources(client, namespace, &pods, &mut report).await;
     if report.remaining.is_empty() && report.failures.is_empty() {
-        for found in others {
-            delete_resource(client, namespace, found, &mut report).await;
+        for resources in others.chunks(CONCURRENT_RESOURCES) {
+            delete_resources(client, namespace, resources, &mut report).await;
         }
     }
     report
 }
 
-async fn delete_resource(client: &Client, namespace: &str, found: &Discovered, report: &mut DeletionReport) {
-    let resource = &found.resource;
-    if let Err(failure) = try_delete_resource(client, namespace, found, report).await {
-        // A resource that is no longer served has no content.
-        if !is_not_found(&failure) && !is_method_not_allowed(&failure) {
-            report.failures.push(format!("{}: {}", resource_name(resource), trireme_controlloop::error::message(&failure)));
+async fn delete_resources(client: &Client, namespace: &str, resources: &[&Discovered], report: &mut DeletionReport) {
+    let outcomes = join_all(resources.iter().map(|found| delete_resource(client, namespace, found))).await;
+    for (found, outcome) in resources.iter().zip(outcomes) {
+        match outcome {
+            Ok(remaining) => {
+                let finalizers = remaining.iter().flat_map(|object| object.metadata.finalizers.clone().unwrap_or_default());
+                report.add_remaining(found.name(), remaining.len(), finalizers);
+            }
+            Err(failure) if is_method_not_allowed(&failure) => {}
+            // The objects of a custom kind may still exist in another version.
+            Err(failure) if is_not_found(&failure) => report.is_discovery_outdated = true,
+            Err(failure) => report.failures.push(format!("{}: {}", found.name(), message(&failure))),
         }
     }
 }
 
-async fn try_delete_resource(
+/// Returns the objects that remain.
+async fn delete_resource(
     client: &Client,
     namespace: &str,
     found: &Discovered,
-    report: &mut DeletionReport,
-) -> Result<(), kube::Error> {
+) -> Result<Vec<PartialObjectMeta<DynamicObject>>, kube::Error> {
     let api: Api<DynamicObject> = Api::namespaced_with(client.clone(), namespace, &found.resource);
-    let mut remaining = list(&api).await?;
-    if remaining.iter().any(|object| !is_deleting(&object.metadata)) {
-        delete_objects(&api, found, &remaining).await?;
-        remaining = list(&api).await?;
+    let objects = list(&api).await?;
+    if objects.iter().all(|object| is_deleting(&object.metadata)) {
+        return Ok(objects);
     }
-    let finalizers = remaining.iter().flat_map(|object| object.metadata.finalizers.clone().unwrap_or_default());
-    report.add_remaining(resource_name(&found.resource), remaining.len(), finalizers);
-    Ok(())
+    delete_objects(&api, found, &objects).await?;
+    list(&api).await
 }
 
 async fn delete_objects(
@@ -101,9 +106,4 @@ async fn list(api: &Api<DynamicObject>) -> Result<Vec<PartialObjectMeta<DynamicO
             None => return Ok(objects),
         }
     }
-}
-
-/// The plural and the group, as in Kubernetes' conditions: `pods.` or `deployments.apps`.
-fn resource_name(resource: &ApiResource) -> String {
-    format!("{}.{}", resource.plural, resource.group)
 }

@@ -119,6 +119,10 @@ impl Controller {
             let failures: Vec<&str> = report.failures.iter().chain(&report.discovery_failures).map(String::as_str).collect();
             return Err(ControllerError::NotReady(format!("namespace {key} is not empty: {}", failures.join("; "))));
         }
+        if report.is_discovery_outdated {
+            *self.discovered.lock().await = None;
+            return Ok(Next::Retry);
+        }
         if !report.remaining.is_empty() {
             debug!(namespace = key.name, remaining = ?report.remaining, "content remains");
             return Ok(Next::After(self.next_poll_delay(key)));

@@ -11,6 +11,8 @@ use k8s_openapi::{
 /// The result of one attempt to delete the content of a namespace.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeletionReport {
+    /// Whether a resource is no longer served where discovery has found it.
+    pub is_discovery_outdated: bool,
     /// API groups whose resources could not be read.
     pub discovery_failures: Vec<String>,
     /// Resources whose objects could not be listed or deleted.

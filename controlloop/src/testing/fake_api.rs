@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 use super::{
     object_store::{ObjectRequest, ObjectStore, WatchEvent, is_on_node},
     patch::PatchStrategy,
-    resources::{ObjectPath, discovery},
+    resources::{CUSTOM_GROUP, ObjectPath, discovery},
 };
 
 type HttpResponse = Response<UnsyncBoxBody<Bytes, Infallible>>;
@@ -236,7 +236,11 @@ impl FakeApi {
             Some(FailureKind::Panic) => panic!("planned panic"),
             None => {}
         }
-        if let Some(document) = discovery(&path) {
+        let custom_group = self.get("customresourcedefinitions", "widgets.example.com").map(|_| CUSTOM_GROUP);
+        if custom_group.is_none() && path.split('/').nth(2) == Some(CUSTOM_GROUP) {
+            return error(404, "NotFound", &path);
+        }
+        if let Some(document) = discovery(&path, custom_group) {
             return success(&document);
         }
         let Some((object_path, subresource)) = ObjectPath::parse(&path) else { return error(404, "NotFound", &path) };
@@ -250,10 +254,11 @@ impl FakeApi {
             Some(kind) if kind == "application/strategic-merge-patch+json" => PatchStrategy::Strategic,
             _ => PatchStrategy::Merge,
         };
+        let name = object_path.name.clone();
         let request = ObjectRequest { path: object_path, subresource, strategy, node: selected_node(&query), body };
         match self.change(|store| store.serve(parts.method.as_str(), request)) {
             Ok(value) => success(&value),
-            Err((code, reason, message)) => error(code, reason, &message),
+            Err((code, reason, message)) => error_about(&name, code, reason, &message),
         }
     }
 
@@ -331,9 +336,13 @@ fn success(value: &Value) -> HttpResponse {
 }
 
 fn error(code: u16, reason: &str, message: &str) -> HttpResponse {
+    error_about("", code, reason, message)
+}
+
+fn error_about(name: &str, code: u16, reason: &str, message: &str) -> HttpResponse {
     response(
         code,
         &json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "code": code,
-        "reason": reason, "message": message}),
+        "reason": reason, "message": message, "details": {"name": name}}),
     )
 }

@@ -33,7 +33,12 @@ const RESOURCES: &[ResourceKind] = &[
     namespaced("EndpointSlice", "endpointslices", "discovery.k8s.io/v1"),
     namespaced("Lease", "leases", "coordination.k8s.io/v1"),
     cluster_scoped("RuntimeClass", "runtimeclasses", "node.k8s.io/v1"),
+    cluster_scoped("CustomResourceDefinition", "customresourcedefinitions", "apiextensions.k8s.io/v1"),
+    namespaced("Widget", "widgets", "example.com/v1beta1"),
 ];
+
+/// The group of `Widget`, which is only served while a definition of it exists. Its preferred version has no resources.
+pub const CUSTOM_GROUP: &str = "example.com";
 
 impl ResourceKind {
     pub fn by_kind(kind: &str) -> &'static Self {
@@ -87,7 +92,7 @@ impl ObjectPath {
 }
 
 /// The discovery document at a path, if there is one.
-pub fn discovery(path: &str) -> Option<Value> {
+pub fn discovery(path: &str, custom_group: Option<&str>) -> Option<Value> {
     let list = |group_version: &str| {
         let resources: Vec<Value> = RESOURCES
             .iter()
@@ -99,13 +104,18 @@ pub fn discovery(path: &str) -> Option<Value> {
             .collect();
         json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group_version, "resources": resources})
     };
-    match path.trim_matches('/') {
-        "api/v1" => Some(list("v1")),
-        "apis/apps/v1" => Some(list("apps/v1")),
-        "apis" => {
-            let version = json!({"groupVersion": "apps/v1", "version": "v1"});
-            Some(json!({"kind": "APIGroupList", "apiVersion": "v1",
-                "groups": [{"name": "apps", "versions": [version], "preferredVersion": version}]}))
+    let group = |name: &str, versions: &[&str]| {
+        let versions: Value =
+            versions.iter().map(|version| json!({"groupVersion": format!("{name}/{version}"), "version": version})).collect();
+        json!({"name": name, "versions": versions, "preferredVersion": versions[0]})
+    };
+    match path.trim_matches('/').split('/').collect::<Vec<_>>()[..] {
+        ["api", "v1"] => Some(list("v1")),
+        ["apis", group, version] => Some(list(&format!("{group}/{version}"))),
+        ["apis"] => {
+            let mut groups = vec![group("apps", &["v1"]), group("apiextensions.k8s.io", &["v1"])];
+            groups.extend(custom_group.map(|name| group(name, &["v1", "v1beta1"])));
+            Some(json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}))
         }
         _ => None,
     }
