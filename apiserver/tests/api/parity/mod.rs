@@ -29,6 +29,7 @@ case_files!(core_kinds networking storage);
 case_files!(plugins);
 case_files!(quotas);
 case_files!(pod_spec pods workloads jobs alpha_pods);
+case_files!(definitions custom_objects);
 case_files!(requests);
 
 async fn check_file(name: &str) {
