@@ -75,7 +75,10 @@ impl Action {
             return Err(Status::unknown_path());
         }
         if let Some(subresource) = &path.subresource {
-            let handler = table::find(resource, subresource).ok_or_else(Status::unknown_path)?;
+            let handler = table::find(resource, subresource).ok_or_else(|| match &path.name {
+                Some(name) if resource.is_custom() => Status::not_found(resource, name),
+                _ => Status::unknown_path(),
+            })?;
             return of_subresource(handler, path, method);
         }
         // `watch` in the query turns a list into a watch, but not a GET of one object.

@@ -1,7 +1,7 @@
 //! Decodes the body of a request, and checks its fields.
 
 use serde_json::{Value, json};
-use trireme_api::field_paths::PATHS_LIMIT;
+use trireme_api::{field::FieldError, field_paths::PATHS_LIMIT};
 use trireme_kinds::{registry::Resource, status::Status};
 use trireme_schema::{
     json::Json,
@@ -149,6 +149,14 @@ fn check_kind(value: &mut Value, resource: &Resource) -> Result<(), Status> {
         return Err(Status::bad_request(format!(
             "the API version in the data ({version}) does not match the expected API version ({expected})"
         )));
+    }
+    if resource.is_custom() && kind.is_empty() {
+        let why = format!("the object provided is unrecognized (must be of type {}): Object 'Kind' is missing", resource.kind);
+        return Err(Status::bad_request(why));
+    }
+    if resource.is_custom() && kind != resource.kind {
+        let error = FieldError::invalid("kind", kind, format!("must be {}", resource.kind));
+        return Err(Status::invalid(resource, value["metadata"]["name"].as_str().unwrap_or_default(), &[error]));
     }
     if !kind.is_empty() && kind != resource.kind {
         return Err(Status::bad_request(format!(

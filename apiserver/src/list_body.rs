@@ -41,8 +41,12 @@ pub struct ListBody {
 impl ListBody {
     /// `items` are the objects of the list in the format of the options.
     pub fn new(list: ListAnswer, items: Vec<Bytes>, options: ResponseOptions) -> Self {
-        let metadata = table::list_metadata(&list.revision.to_string(), list.continue_token.as_deref(), list.remaining);
+        let mut metadata = table::list_metadata(&list.revision.to_string(), list.continue_token.as_deref(), list.remaining);
         let (api_version, kind) = options.accepted.form.list_kind(&list.resource);
+        // Kubernetes always writes the token of a custom kind, and untyped clients rely on that.
+        if list.resource.is_custom() && kind == list.resource.list_kind && list.continue_token.is_none() {
+            metadata["continue"] = "".into();
+        }
         let (head, tail) = if options.accepted.encoding == Encoding::Protobuf {
             (protobuf_head(&api_version, kind, metadata, &items), protobuf::BODY_TAIL)
         } else {

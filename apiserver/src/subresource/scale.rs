@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use trireme_api::selector::LabelSelector;
 use trireme_kinds::{
     registry::{Ownable, Part, Resource, ScalePaths, split_api_version},
-    status::Status,
+    status::{Cause, Details, Status},
     validation::Findings,
 };
 use trireme_schema::{
@@ -45,7 +45,9 @@ pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Sta
     let paths = paths_of(&target.resource)?;
     if !current.value.has(&paths.spec_replicas) {
         let why = format!("the spec replicas field \".{}\" does not exist", paths.spec_replicas);
-        return Err(Status::internal(format!("Internal error occurred: {why}")));
+        let error = Status::internal(format!("Internal error occurred: {why}"));
+        let causes = vec![Cause { message: why, ..Cause::default() }];
+        return Err(Status { details: Some(Details { causes, ..Details::default() }), ..error });
     }
     Ok(Answer::Value { code: 200, value: scale_of(paths, &current.value) })
 }

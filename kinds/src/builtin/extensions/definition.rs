@@ -110,12 +110,11 @@ fn validate_stored_versions(stored: &Field, versions: &[Value]) {
     if stored.is_zero() {
         return stored.invalid("must have at least one stored version");
     }
-    let listed: HashSet<&str> = stored.texts().collect();
-    for version in versions.iter().filter(|version| version["storage"].flag() && !listed.contains(version["name"].text())) {
+    let mut listed: HashSet<&str> = stored.texts().collect();
+    for version in versions.iter().filter(|version| !listed.remove(version["name"].text()) && version["storage"].flag()) {
         stored.invalid(format!("must have the storage version {}", version["name"].text()));
     }
-    let defined: HashSet<&str> = versions.iter().map(|version| version["name"].text()).collect();
-    for version in stored.each().filter(|version| !defined.contains(version.text())) {
+    for version in stored.each().filter(|version| listed.contains(version.text())) {
         let name = version.text();
         version.invalid(format!(
             "missing from spec.versions; {name} was previously a storage version, and must remain in spec.versions until a \

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use serde_json::Value;
 use trireme_api::names;
-use trireme_schema::{json::Json, parse::DEPTH_LIMIT};
+use trireme_schema::json::Json;
 
 use super::{keywords::all_schemas, schema};
 use crate::{
@@ -133,10 +133,6 @@ fn validate_scale(scale: &Field) {
     let check = |path: Field, prefixes: &[&str], place: &str| {
         if validate_json_path(&path) && !prefixes.iter().any(|prefix| path.text().starts_with(prefix)) {
             path.invalid(format!("should be a json path under {place}"));
-        }
-        // A write of the scale creates an object for each step.
-        if path.text().matches('.').count() >= DEPTH_LIMIT {
-            path.forbidden("leads deeper than an object can be");
         }
     };
     check(scale.at("specReplicasPath"), &[".spec."], ".spec");

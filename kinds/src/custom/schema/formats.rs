@@ -72,10 +72,11 @@ fn is_cidr(text: &str) -> bool {
 }
 
 fn is_mac(text: &str) -> bool {
-    [(':', 2), ('-', 2), ('.', 4)].into_iter().any(|(separator, width)| {
-        text.split(separator).all(|part| is_hex(part, &[width]))
-            && [12, 16, 40].contains(&(text.split(separator).count() * width))
-    })
+    const DIGITS: &[usize] = &[12, 16, 40];
+    is_hex(text, DIGITS)
+        || [(':', 2), ('-', 2), ('.', 4)].into_iter().any(|(separator, width)| {
+            text.split(separator).all(|part| is_hex(part, &[width])) && DIGITS.contains(&(text.split(separator).count() * width))
+        })
 }
 
 fn is_hostname(text: &str) -> bool {
