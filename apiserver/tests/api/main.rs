@@ -4,6 +4,7 @@ mod bootstrap;
 mod callers;
 mod connections;
 mod discovery;
+mod custom_resources;
 mod dry_run;
 mod every_kind;
 mod fuzz;
