@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use trireme_kinds::{
     builtin::extensions::status,
-    registry::{Part, Resource, Versions},
+    registry::{Part, Resource},
     status::Status,
 };
 use trireme_schema::json::Json;
@@ -22,7 +22,7 @@ use crate::{
     ApiServer,
     cache::{CachedObject, Filter, ObjectMap},
     context::RequestContext,
-    form::Format,
+    flow_control::CallerClass,
     metadata,
     store_error::status_of,
     verbs::delete::{DeleteOptions, delete_object},
@@ -34,7 +34,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const CONCURRENT_DELETIONS: usize = 64;
 
 /// The definitions without their schemas, by name.
-type Summaries = BTreeMap<Arc<str>, (Revision, Value)>;
+type Summaries = BTreeMap<Arc<str>, (Revision, Arc<Value>)>;
 
 #[derive(Clone)]
 struct Definitions {
@@ -60,7 +60,7 @@ pub async fn run(server: &Arc<ApiServer>, context: &RequestContext) {
 fn summarize(objects: &ObjectMap, mut known: Summaries) -> Summaries {
     let summaries = objects.iter().map(|(name, object)| {
         let current = known.remove(name).filter(|(revision, _)| *revision == object.revision);
-        (name.clone(), current.unwrap_or_else(|| (object.revision, status::summary(&object.json))))
+        (name.clone(), current.unwrap_or_else(|| (object.revision, status::summary(&object.json).into())))
     });
     summaries.collect()
 }
@@ -80,7 +80,7 @@ impl Definitions {
 
         let (mut groups, mut running) = (BTreeMap::<_, Vec<_>>::new(), HashMap::new());
         for (_, summary) in summaries.values() {
-            groups.entry(summary.at("spec.group").text()).or_default().push(summary);
+            groups.entry(summary.at("spec.group").text()).or_default().push(summary.clone());
             if status::is_cleaning_up(summary) {
                 let uid = metadata::text(summary, "uid");
                 running
@@ -92,14 +92,14 @@ impl Definitions {
     }
 
     /// Writes the first status in a group that is out of date. That change wakes the loop for the next one.
-    async fn update_first(&self, group: &[&Value]) -> Result<(), Status> {
+    async fn update_first(&self, group: &[Arc<Value>]) -> Result<(), Status> {
         let (now, mut outcome) = (self.server.clock.now(), Ok(()));
-        let update = |definition: &mut Value| status::update(definition, group, now);
-        for &summary in group {
-            let mut updated = summary.clone();
-            update(&mut updated);
-            if updated != *summary {
-                match self.edit(summary, &update).await {
+        for summary in group {
+            let mut updated = Value::clone(summary);
+            status::update(&mut updated, group, now);
+            if updated != **summary {
+                let group = group.to_vec();
+                match self.edit(summary, move |definition| status::update(definition, &group, now)).await {
                     // A definition that is refused, for example as too large, must not block the others.
                     Err(error) if error.code < 500 => outcome = Err(error),
                     written => return written,
@@ -110,19 +110,22 @@ impl Definitions {
     }
 
     /// Does nothing if the definition is gone, or if a new one has its name.
-    async fn edit(&self, summary: &Value, change: &(dyn Fn(&mut Value) + Sync)) -> Result<(), Status> {
+    async fn edit(&self, summary: &Value, change: impl Fn(&mut Value) + Send + Sync + 'static) -> Result<(), Status> {
         let target =
             Target { resource: self.resource.clone(), namespace: None, name: metadata::text(summary, "name").to_owned() };
-        let change_if_same = |definition: &mut Value| {
-            if definition.at("metadata.uid") == summary.at("metadata.uid") {
+        let (Self { server, context, .. }, uid) = (self.clone(), summary.at("metadata.uid").clone());
+        let change_if_same = move |definition: &mut Value| {
+            if definition.at("metadata.uid") == &uid {
                 change(definition);
             }
         };
-        ignore_missing(Write::own(&self.server, &self.context, target).edit(Part::Status, &change_if_same).await)
+        let write = async move { Write::own(&server, &context, target).edit(Part::Status, &change_if_same).await };
+        // A definition can have megabytes.
+        ignore_missing(self.server.work_pool.run_future(CallerClass::ControlLoops, write).await)
     }
 
     /// The cleanup ends when the guard is dropped.
-    fn start_cleanup(self, summary: Value) -> DropGuard {
+    fn start_cleanup(self, summary: Arc<Value>) -> DropGuard {
         let cancel = CancellationToken::new();
         tokio::spawn(cancel.clone().run_until_cancelled_owned(async move {
             let name = metadata::text(&summary, "name");
@@ -148,7 +151,7 @@ impl Definitions {
             };
             let objects: Vec<_> = cache.snapshot(Revision::default()).objects.values().cloned().collect();
             for chunk in objects.chunks(CONCURRENT_DELETIONS) {
-                join_all(chunk.iter().map(|object| self.delete(&definition.versions, object)))
+                join_all(chunk.iter().map(|object| self.delete(cache.resource(), object)))
                     .await
                     .into_iter()
                     .try_for_each(ignore_missing)?;
@@ -157,14 +160,13 @@ impl Definitions {
             let (_, mut subscription) = cache.snapshot_and_subscribe(Filter::default(), Revision::default());
             while cache.object_count() > 0 && subscription.next().await.is_some() {}
         }
-        self.edit(summary, &|definition| status::finish_cleanup(definition, self.server.clock.now())).await
+        let now = self.server.clock.now();
+        self.edit(summary, move |definition| status::finish_cleanup(definition, now)).await
     }
 
-    async fn delete(&self, versions: &Versions, object: &CachedObject) -> Result<(), Status> {
-        // In its own version, an object needs no conversion.
-        let resource = versions.served.iter().find(|version| object.ready_form(version, Format::Json).is_some());
+    async fn delete(&self, resource: &Arc<Resource>, object: &CachedObject) -> Result<(), Status> {
         let (namespace, name) = (object.namespace().map(str::to_owned), object.name().to_owned());
-        let target = Target { resource: resource.unwrap_or(&versions.stored).clone(), namespace, name };
+        let target = Target { resource: resource.clone(), namespace, name };
         delete_object(Write::own(&self.server, &self.context, target), DeleteOptions::default()).await.map(drop)
     }
 }

@@ -1,6 +1,6 @@
 //! The status of a definition: which of its names are free in its group, whether it is served, and whether it is being deleted.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::Arc};
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -67,7 +67,7 @@ pub fn finish_cleanup(definition: &mut Value, now: Timestamp) {
 }
 
 /// Brings the status up to date. `group` has the definitions of the same group, and may include this one.
-pub fn update(definition: &mut Value, group: &[&Value], now: Timestamp) {
+pub fn update(definition: &mut Value, group: &[Arc<Value>], now: Timestamp) {
     let conflict = accept_names(definition, group);
     let accepted =
         conflict.as_ref().map_or(["True", "NoConflicts", "no conflicts found"], |(reason, why)| ["False", reason, why]);
@@ -97,7 +97,7 @@ fn each_name(names: &Value) -> impl Iterator<Item = &str> {
 }
 
 /// Accepts the names that are free. Returns the reason and the message of the last conflict.
-fn accept_names(definition: &mut Value, group: &[&Value]) -> Option<(&'static str, String)> {
+fn accept_names(definition: &mut Value, group: &[Arc<Value>]) -> Option<(&'static str, String)> {
     let (wanted, mut conflict) = (definition.at("spec.names").clone(), None);
     if wanted == *definition.at("status.acceptedNames") {
         return None;
