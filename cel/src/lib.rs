@@ -25,6 +25,6 @@ mod types;
 mod value;
 
 pub use error::{CompileError, EvalError};
-pub use pattern::compile_regex;
+pub use pattern::{check_pattern, matches_pattern};
 pub use program::{Output, Program, ResultType, check_syntax, compile};
 pub use types::{Field, ListKind, Type};

@@ -10,7 +10,7 @@ use crate::error::{EvalError, Evaluated};
 /// Kubernetes' `PerCallLimit`.
 const MAX_CALL_COST: u64 = 1_000_000;
 /// With this rate one evaluation allocates about 64 MB at most.
-const WORK_PER_COST: u64 = 64;
+pub(crate) const WORK_PER_COST: u64 = 64;
 /// The work of evaluating one node or of looking at one value.
 pub(crate) const STEP_WORK: usize = 12;
 /// The work of keeping one item in a list.

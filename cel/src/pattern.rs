@@ -12,7 +12,7 @@ use regex_syntax::hir::{Class, Hir, HirKind};
 use crate::{
     error::{Evaluated, failed},
     formats::quoting::control_character,
-    meter::Meter,
+    meter::{Meter, WORK_PER_COST},
 };
 
 /// Go's limit, also for the product of nested counts.
@@ -32,9 +32,18 @@ const MAX_DFA_BYTES: usize = 128 << 10;
 /// Compiled patterns and their total weight. Programs do not own them, because a few bytes of a rule can compile to megabytes.
 static CACHE: Mutex<(BTreeMap<String, Arc<Compiled>>, usize)> = Mutex::new((BTreeMap::new(), 0));
 
-/// Compiles a pattern in Go's syntax. The error is Go's text.
-pub fn compile_regex(pattern: &str) -> Result<Regex, String> {
-    Pattern::parse(pattern)?.compile()
+/// Checks a pattern in Go's syntax without compiling it. The error is Go's text.
+pub fn check_pattern(pattern: &str) -> Result<(), String> {
+    Pattern::parse(pattern).map(drop)
+}
+
+/// Searches a text outside of a rule. `pay` gets the cost first, and can refuse it. `None` then, and for an invalid pattern.
+pub fn matches_pattern(pattern: &str, text: &str, pay: impl FnOnce(u64) -> bool) -> Option<bool> {
+    let meter = Meter::new(u64::MAX);
+    let compiled = cached(pattern, &meter).ok();
+    let search = text.len() as u64 * compiled.as_ref().map_or(0, |compiled| compiled.states as u64) / 2;
+    let is_paid = pay(meter.spent() + (pattern.len() as u64 + search) / WORK_PER_COST);
+    compiled.filter(|_| is_paid).map(|compiled| compiled.regex.is_match(text))
 }
 
 pub(crate) struct Compiled {

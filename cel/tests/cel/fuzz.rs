@@ -5,7 +5,7 @@ use proptest::{
     sample::{Index, select},
 };
 use regex::Regex;
-use trireme_cel::{Output, ResultType, check_syntax, compile_regex};
+use trireme_cel::{Output, ResultType, check_pattern, check_syntax, matches_pattern};
 
 use crate::fixture::{compile, evaluate, rows};
 
@@ -54,6 +54,6 @@ proptest! {
     /// "Too large" is what a small pattern gets if its rewritten form is malformed.
     #[test]
     fn patterns_are_rewritten_correctly(pattern in r"([\[\](){}|*+?^$.,:&~\\aé12-]|\\[dWbQEx]|\(\?[is-]?|\{1\}){0,8}") {
-        prop_assert!(!compile_regex(&pattern).is_err_and(|error| error.contains("too large")));
+        prop_assert!(match check_pattern(&pattern) { Ok(()) => matches_pattern(&pattern, "", |_| true).is_some(), Err(error) => !error.contains("too large") }, "{}", pattern);
     }
 }

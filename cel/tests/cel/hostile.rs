@@ -1,6 +1,6 @@
 //! Expressions that try to use up stack, memory or time.
 
-use trireme_cel::{EvalError, compile_regex};
+use trireme_cel::{EvalError, check_pattern};
 
 use crate::fixture::{BUDGET, compile, evaluate};
 
@@ -79,6 +79,6 @@ fn exploding_evaluations_are_stopped() {
 #[test]
 fn huge_patterns_are_refused() {
     for piece in ["(", "[", "[[:", "a", "{1", r"\pL{1000}", r"(?i)[\x00-\x{10FFFF}]", "(?i)"] {
-        assert!(compile_regex(&piece.repeat(400_001)).is_err(), "{piece}");
+        assert!(check_pattern(&piece.repeat(400_001)).is_err(), "{piece}");
     }
 }

@@ -1,7 +1,5 @@
 //! A schema is structural if it declares each field and its type outside of `allOf`, `anyOf`, `oneOf` and `not` (KEP-2335).
 
-use std::collections::HashMap;
-
 use serde_json::{Value, json};
 use trireme_api::field::FieldError;
 use trireme_schema::json::Json;
@@ -19,12 +17,6 @@ const NOT_IN_ALTERNATIVES: [(&str, &[&str]); 3] = [
     ("false", &["nullable", PRESERVE_UNKNOWN, EMBEDDED, INT_OR_STRING]),
 ];
 
-#[derive(Default)]
-struct Walk<'a> {
-    /// The patterns that are checked already, with their errors.
-    patterns: HashMap<&'a str, Option<String>>,
-}
-
 pub fn validate(root: &Field) {
     if let Some(others) = root.given("additionalProperties") {
         others.forbidden("must not be used at the root");
@@ -40,7 +32,7 @@ pub fn validate(root: &Field) {
     if !has_only(&metadata, &["type", "default", "properties"]) || !has_only(&metadata["properties"], &["name", "generateName"]) {
         metadata.forbidden("must not specify anything other than name and generateName, but metadata is implicitly specified");
     }
-    Walk::default().declaration(root, "at the root");
+    validate_declaration(root, "at the root");
     // Kubernetes checks this only for the alternatives of the root.
     alternatives(root).for_each(|alternative| validate_declared(&alternative, root));
 }
@@ -77,58 +69,54 @@ fn validate_declared(alternative: &Field, declared: &Field) {
     }
 }
 
-impl<'a> Walk<'a> {
-    fn declaration(&mut self, schema: &Field<'a>, place: &str) {
-        match schema.given("items") {
-            Some(items) => self.declaration(&items, "for specified array items"),
-            None if schema["type"] == "array" => schema.at("items").missing("must be specified"),
-            None => {}
-        }
-        let entries = schema.given("additionalProperties").filter(|entries| entries.is_object());
-        for field in schema.at("properties").each_entry().map(|(_, property)| property).chain(entries) {
-            self.declaration(&field, "for specified object fields");
-        }
-        for keyword in
-            [PRESERVE_UNKNOWN, EMBEDDED].into_iter().filter(|keyword| schema[keyword].flag() && schema.has(INT_OR_STRING))
-        {
-            schema.at(keyword).invalid(format!("must be false if {INT_OR_STRING} is true"));
-        }
-        if schema[EMBEDDED].flag() {
-            validate_embedded(schema);
-        } else if !["type", INT_OR_STRING, PRESERVE_UNKNOWN].iter().any(|keyword| schema.has(keyword)) {
-            schema.at("type").missing(format!("must not be empty {place}"));
-        }
-        // These are the two ways to say "integer or string" in plain OpenAPI.
-        let is_int_or_string = |list: &&Value| list.is_array() && **list == json!([{ "type": "integer" }, { "type": "string" }]);
-        let exempt = [&schema["anyOf"], &schema["allOf"][0]["anyOf"]].into_iter().filter(is_int_or_string);
-        self.restrictions(schema, &exempt.flat_map(Json::items).collect::<Vec<_>>());
+fn validate_declaration(schema: &Field, place: &str) {
+    match schema.given("items") {
+        Some(items) => validate_declaration(&items, "for specified array items"),
+        None if schema["type"] == "array" => schema.at("items").missing("must be specified"),
+        None => {}
     }
+    let entries = schema.given("additionalProperties").filter(|entries| entries.is_object());
+    for field in schema.at("properties").each_entry().map(|(_, property)| property).chain(entries) {
+        validate_declaration(&field, "for specified object fields");
+    }
+    for keyword in [PRESERVE_UNKNOWN, EMBEDDED].into_iter().filter(|keyword| schema[keyword].flag() && schema.has(INT_OR_STRING))
+    {
+        schema.at(keyword).invalid(format!("must be false if {INT_OR_STRING} is true"));
+    }
+    if schema[EMBEDDED].flag() {
+        validate_embedded(schema);
+    } else if !["type", INT_OR_STRING, PRESERVE_UNKNOWN].iter().any(|keyword| schema.has(keyword)) {
+        schema.at("type").missing(format!("must not be empty {place}"));
+    }
+    // These are the two ways to say "integer or string" in plain OpenAPI.
+    let is_int_or_string = |list: &&Value| list.is_array() && **list == json!([{ "type": "integer" }, { "type": "string" }]);
+    let exempt = [&schema["anyOf"], &schema["allOf"][0]["anyOf"]].into_iter().filter(is_int_or_string);
+    validate_restrictions(schema, &exempt.flat_map(Json::items).collect::<Vec<_>>());
+}
 
-    fn restrictions(&mut self, schema: &Field<'a>, exempt: &[&Value]) {
-        for alternative in alternatives(schema).filter(|found| !exempt.iter().any(|known| std::ptr::eq(*known, found.value()))) {
-            self.alternative(&alternative, exempt);
-        }
-        if let Some(pattern) = schema.given("pattern")
-            && let Some(why) =
-                self.patterns.entry(pattern.text()).or_insert_with(|| trireme_cel::compile_regex(pattern.text()).err())
-        {
-            pattern.invalid(format!("must be a valid regular expression, but isn't: {why}"));
+fn validate_restrictions(schema: &Field, exempt: &[&Value]) {
+    for alternative in alternatives(schema).filter(|found| !exempt.iter().any(|known| std::ptr::eq(*known, found.value()))) {
+        validate_alternative(&alternative, exempt);
+    }
+    if let Some(pattern) = schema.given("pattern")
+        && let Err(why) = trireme_cel::check_pattern(pattern.text())
+    {
+        pattern.invalid(format!("must be a valid regular expression, but isn't: {why}"));
+    }
+}
+
+fn validate_alternative(schema: &Field, exempt: &[&Value]) {
+    validate_restrictions(schema, exempt);
+    schema.given("items").iter().for_each(|items| validate_alternative(items, &[]));
+    for (name, property) in schema.at("properties").each_entry() {
+        validate_alternative(&property, &[]);
+        if name == "metadata" {
+            property.forbidden("must not be specified in a nested context");
         }
     }
-
-    fn alternative(&mut self, schema: &Field<'a>, exempt: &[&Value]) {
-        self.restrictions(schema, exempt);
-        schema.given("items").iter().for_each(|items| self.alternative(items, &[]));
-        for (name, property) in schema.at("properties").each_entry() {
-            self.alternative(&property, &[]);
-            if name == "metadata" {
-                property.forbidden("must not be specified in a nested context");
-            }
-        }
-        for (keyword, _) in schema.entries().filter(|(keyword, value)| *keyword != "additionalProperties" || **value != false) {
-            if let Some((word, _)) = NOT_IN_ALTERNATIVES.iter().find(|(_, keywords)| keywords.contains(&keyword.as_str())) {
-                schema.at(keyword).forbidden(format!("must be {word} to be structural"));
-            }
+    for (keyword, _) in schema.entries().filter(|(keyword, value)| *keyword != "additionalProperties" || **value != false) {
+        if let Some((word, _)) = NOT_IN_ALTERNATIVES.iter().find(|(_, keywords)| keywords.contains(&keyword.as_str())) {
+            schema.at(keyword).forbidden(format!("must be {word} to be structural"));
         }
     }
 }

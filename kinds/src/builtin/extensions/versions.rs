@@ -15,8 +15,6 @@ use crate::{
 /// For versions, short names, categories and columns. Kubernetes has no limit, but the catalogue grows with their product.
 pub const LIST_LIMIT: usize = 100;
 const SELECTABLE_LIMIT: usize = 8;
-/// For the distinct patterns of a definition. A few bytes can compile to a large program.
-const PATTERNS_LIMIT: usize = 1000;
 const SCHEMA: &str = "schema.openAPIV3Schema";
 
 pub fn is_label(name: &str) -> Vec<String> {
@@ -28,9 +26,6 @@ pub fn is_label(name: &str) -> Vec<String> {
 pub fn validate(definition: &Field, old: &Value) {
     let (spec, versions) = (definition.at("spec"), definition.at("spec.versions"));
     let schemas = schemas_of(definition);
-    if schemas.iter().filter_map(|schema| schema["pattern"].as_str()).collect::<HashSet<_>>().len() > PATTERNS_LIMIT {
-        return versions.forbidden(format!("must not have more than {PATTERNS_LIMIT} different patterns"));
-    }
     if !versions.max_items(LIST_LIMIT) {
         return;
     }

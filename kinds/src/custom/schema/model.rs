@@ -1,11 +1,10 @@
 //! A schema without its descriptions, in a form that is quick to walk.
 
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
-    sync::{Arc, LazyLock, OnceLock},
+    collections::{BTreeSet, HashSet},
+    sync::{LazyLock, OnceLock},
 };
 
-use regex::Regex;
 use serde_json::{Number, Value};
 use trireme_schema::{json::Json, types::ListSemantics};
 
@@ -61,7 +60,7 @@ pub struct Limits {
     /// Empty if the format is unknown for the type.
     pub format: String,
     pub format_check: Option<FormatCheck>,
-    pub pattern: Option<Arc<Pattern>>,
+    pub pattern: Option<String>,
     pub length: Count,
     pub items: Count,
     pub properties: Count,
@@ -88,23 +87,6 @@ pub struct Bound {
     pub is_exclusive: bool,
 }
 
-pub struct Pattern {
-    pub source: String,
-    compiled: OnceLock<Option<Regex>>,
-}
-
-/// Large schemas repeat a few patterns hundreds of times.
-type Patterns<'a> = HashMap<&'a str, Arc<Pattern>>;
-
-impl Pattern {
-    pub fn matches(&self, text: &str) -> bool {
-        self.compiled
-            .get_or_init(|| trireme_cel::compile_regex(&self.source).ok())
-            .as_ref()
-            .is_some_and(|regex| regex.is_match(text))
-    }
-}
-
 pub fn list_semantics(source: &Value) -> ListSemantics {
     match source[LIST_TYPE].text() {
         "set" => ListSemantics::Set,
@@ -116,21 +98,19 @@ pub fn list_semantics(source: &Value) -> ListSemantics {
 impl Schema {
     /// Accepts any JSON. The validation of the definition reports what is wrong with it.
     pub fn of_resource(source: &Value) -> Self {
-        Self { is_resource: true, ..Self::new(source, &mut Patterns::new()) }
+        Self { is_resource: true, ..Self::new(source) }
     }
 
     /// The schema without keywords.
     pub fn empty() -> &'static Self {
-        static EMPTY: LazyLock<Schema> = LazyLock::new(|| Schema::new(&Value::Null, &mut Patterns::new()));
+        static EMPTY: LazyLock<Schema> = LazyLock::new(|| Schema::new(&Value::Null));
         &EMPTY
     }
 
-    fn new<'a>(source: &'a Value, patterns: &mut Patterns<'a>) -> Self {
-        let properties: Box<[(Box<str>, Self)]> = source["properties"]
-            .entries()
-            .map(|(name, property)| (name.as_str().into(), Self::new(property, patterns)))
-            .collect();
-        let (entries, items) = (Self::boxed(&source["additionalProperties"], patterns), Self::boxed(&source["items"], patterns));
+    fn new(source: &Value) -> Self {
+        let properties: Box<[(Box<str>, Self)]> =
+            source["properties"].entries().map(|(name, property)| (name.as_str().into(), Self::new(property))).collect();
+        let (entries, items) = (Self::boxed(&source["additionalProperties"]), Self::boxed(&source["items"]));
         let mut children = properties.iter().map(|(_, property)| property).chain(entries.as_deref()).chain(items.as_deref());
         let declared = TYPES.into_iter().find(|name| source["type"] == *name).unwrap_or_default();
         let type_name = if source[INT_OR_STRING].flag() { INTEGER_OR_STRING } else { declared };
@@ -143,7 +123,7 @@ impl Schema {
             defaulted: (0..properties.len()).filter(|position| properties[*position].1.default.is_some()).collect(),
             allows_other_keys: source["additionalProperties"].as_bool(),
             list: list_semantics(source),
-            limits: Limits::new(source, type_name, patterns),
+            limits: Limits::new(source, type_name),
             rules: source[RULES].items().iter().map(Rule::new).collect(),
             contains_rules: source.has(RULES) || children.any(|child| child.contains_rules),
             cel_type: OnceLock::new(),
@@ -153,8 +133,8 @@ impl Schema {
         }
     }
 
-    fn boxed<'a>(source: &'a Value, patterns: &mut Patterns<'a>) -> Option<Box<Self>> {
-        source.is_object().then(|| Box::new(Self::new(source, patterns)))
+    fn boxed(source: &Value) -> Option<Box<Self>> {
+        source.is_object().then(|| Box::new(Self::new(source)))
     }
 
     pub fn property(&self, name: &str) -> Option<&Self> {
@@ -173,7 +153,7 @@ impl Schema {
 }
 
 impl Limits {
-    fn new<'a>(source: &'a Value, type_name: &str, patterns: &mut Patterns<'a>) -> Option<Box<Self>> {
+    fn new(source: &Value, type_name: &str) -> Option<Box<Self>> {
         const STRUCTURE: [&str; 7] =
             ["type", "description", "properties", "items", "additionalProperties", "default", "nullable"];
         source.entries().find(|(keyword, _)| !STRUCTURE.contains(&keyword.as_str()) && !keyword.starts_with("x-"))?;
@@ -183,20 +163,15 @@ impl Limits {
         let bound = |keyword: &str, exclusive: &str| {
             source[keyword].as_number().map(|value| Bound { value: value.clone(), is_exclusive: source[exclusive].flag() })
         };
-        let mut schemas = |keyword: &str| source[keyword].items().iter().map(|source| Schema::new(source, patterns)).collect();
+        let schemas = |keyword: &str| source[keyword].items().iter().map(Schema::new).collect();
         Some(Box::new(Self {
             all_of: schemas("allOf"),
             any_of: schemas("anyOf"),
             one_of: schemas("oneOf"),
-            not: Schema::boxed(&source["not"], patterns),
+            not: Schema::boxed(&source["not"]),
             format: format.to_owned(),
             format_check: string_format(format),
-            pattern: source["pattern"].as_str().map(|text| {
-                patterns
-                    .entry(text)
-                    .or_insert_with(|| Arc::new(Pattern { source: text.into(), compiled: OnceLock::new() }))
-                    .clone()
-            }),
+            pattern: source["pattern"].as_str().map(str::to_owned),
             length: count("minLength", "maxLength"),
             items: count("minItems", "maxItems"),
             properties: count("minProperties", "maxProperties"),

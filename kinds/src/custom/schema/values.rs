@@ -201,12 +201,16 @@ impl Walk {
             self.report(|| FieldError { kind: FieldErrorKind::TooLong, path: path.to_string(), value: None, detail });
         } else if length < limits.length.min {
             self.invalid(path, value, format_args!("should be at least {} chars long", limits.length.min));
-        } else if let Some(pattern) = limits.pattern.as_ref().filter(|pattern| !pattern.matches(text)) {
-            self.invalid(path, value, format_args!("should match '{}'", pattern.source));
+        } else if let Some(pattern) = limits.pattern.as_ref().filter(|pattern| !self.matches(pattern, text)) {
+            self.invalid(path, value, format_args!("should match '{pattern}'"));
         }
         if limits.format_check.is_some_and(|is_valid| !is_valid(text)) {
             self.wrong_type(path, &limits.format, text);
         }
+    }
+
+    fn matches(&mut self, pattern: &str, text: &str) -> bool {
+        trireme_cel::matches_pattern(pattern, text, |cost| self.spend(cost as usize)) == Some(true)
     }
 
     fn number(&mut self, schema: &Schema, number: &Number, path: &Path) {
