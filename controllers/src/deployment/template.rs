@@ -2,8 +2,8 @@
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde_json::Value;
-use trireme_api::types;
 use trireme_controlloop::{ControllerError, error::Doing};
+use trireme_schema::{json::Json, normalize::normalize, types};
 
 /// The label that distinguishes pods and ReplicaSets of different templates.
 pub const POD_TEMPLATE_HASH: &str = "pod-template-hash";
@@ -34,7 +34,17 @@ fn comparable(template: &PodTemplateSpec) -> Result<Value, serde_json::Error> {
         labels.remove(POD_TEMPLATE_HASH);
     }
     // Earlier versions wrote zeros for unset fields into the templates of ReplicaSets.
-    types::omit_unset(&mut value, "core.v1.PodTemplateSpec");
+    let template_type = types::named("core.v1.PodTemplateSpec").unwrap_or_default();
+    // The API server has checked the types already.
+    let _ = normalize(&template_type, &mut value);
+    // Normalizing adds empty fields such as `resources`, which are not part of the hash.
+    template_type.for_each_struct(&mut value, &mut |definition, object| {
+        for field in definition.fields.iter().filter(|field| !field.is_pointer()) {
+            if object.at(&field.name).is_zero() {
+                object.remove_at(&field.name);
+            }
+        }
+    });
     Ok(value)
 }
 
