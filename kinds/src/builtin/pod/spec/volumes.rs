@@ -18,7 +18,8 @@ use crate::{
 /// If a volume has several sources, the first in this order counts.
 const SOURCES: &str = "emptyDir hostPath gitRepo gcePersistentDisk awsElasticBlockStore secret nfs iscsi glusterfs flocker \
                        persistentVolumeClaim rbd cinder cephfs quobyte downwardAPI fc flexVolume configMap azureFile \
-                       vsphereVolume photonPersistentDisk portworxVolume azureDisk storageos projected scaleIO csi ephemeral image";
+                       vsphereVolume photonPersistentDisk portworxVolume azureDisk storageos projected scaleIO csi \
+                       ephemeral image";
 
 /// Returns the valid volumes by their names.
 pub fn validate<'a>(volumes: &Field<'a>, pod_name: Option<&str>) -> HashMap<&'a str, &'a Value> {
