@@ -215,3 +215,27 @@ async fn a_certificate_of_another_authority_is_refused() {
     assert!(refused.contains("tls") || refused.contains("certificate") || refused.contains("connection"), "{refused}");
     assert_eq!(kubectl.run("get configmaps -o name").await, "", "other clients are still served");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn server_side_apply_takes_over_from_client_side_apply_and_reports_conflicts() {
+    let kubectl = Kubectl::start().await;
+    let write =
+        |data: &str| kubectl.file("a.yaml", &format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\ndata: {data}\n"));
+    write("{colour: red, size: big}");
+    kubectl.run("apply -f a.yaml").await;
+    write("{colour: green, size: big}");
+    let diff = kubectl.output("diff --server-side -f a.yaml").await;
+    assert!(String::from_utf8_lossy(&diff.stdout).contains("-  colour: red\n+  colour: green"), "{diff:?}");
+    assert_eq!(kubectl.run("apply --server-side -f a.yaml").await, "configmap/a serverside-applied\n");
+
+    kubectl.run(r#"patch cm a -p {"data":{"colour":"blue"}}"#).await;
+    write("{colour: green}");
+    let refusal = kubectl.fail("apply --server-side -f a.yaml").await;
+    assert!(
+        refusal.contains(r#"Apply failed with 1 conflict: conflict with "kubectl-patch" using v1: .data.colour"#),
+        "{refusal}"
+    );
+    kubectl.run("apply --server-side --force-conflicts -f a.yaml").await;
+    assert_eq!(kubectl.run("get cm a -o jsonpath={.data}").await, r#"{"colour":"green"}"#);
+    assert_eq!(kubectl.run("diff --server-side -f a.yaml").await, "");
+}

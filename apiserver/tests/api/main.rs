@@ -1,5 +1,6 @@
 //! Tests of an API server over a store in memory. They are one program, because linking takes longer than most of them.
 
+mod apply;
 mod bootstrap;
 mod callers;
 mod connections;

@@ -22,6 +22,7 @@ macro_rules! case_files {
 }
 
 mod generated;
+mod sequences;
 
 case_files!(admission_registration alpha_groups auth autoscaling cluster_settings devices);
 
@@ -30,6 +31,7 @@ case_files!(plugins);
 case_files!(quotas);
 case_files!(pod_spec pods workloads jobs alpha_pods);
 case_files!(definitions custom_objects);
+case_files!(apply);
 case_files!(requests);
 
 async fn check_file(name: &str) {
