@@ -14,7 +14,7 @@ impl Write<'_> {
             api_version: &resource.api_version,
             kind: &resource.kind,
             object_type: &resource.object_type,
-            ownable: resource.behaviour.ownable(part),
+            reset_fields: resource.behaviour.reset_fields(part),
             versions: &*resource.behaviour,
             now: self.server.clock.now(),
         }

@@ -6,7 +6,6 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 use jiff::Timestamp;
 use serde_json::Value;
 use trireme_api::names;
-pub use trireme_schema::managed::Ownable;
 use trireme_schema::{json::Json, managed::OtherVersions, normalize::TypeError, types::Type};
 
 use crate::{features::FeatureGates, validation::Field};
@@ -206,8 +205,8 @@ pub trait Behaviour: OtherVersions + Send + Sync + 'static {
     /// Converts an object of any version of this kind, as its `apiVersion` says, to a decoded one of another or the same version.
     fn convert(&self, object: Value, api_version: &str) -> Result<Value, String>;
 
-    /// The fields that the writer of a part can own (`GetResetFields` in Kubernetes).
-    fn ownable(&self, part: Part) -> Ownable;
+    /// The fields that the writer of a part cannot own (`GetResetFields` in Kubernetes).
+    fn reset_fields(&self, part: Part) -> &'static [&'static str];
 
     /// The cells of the object's table row, in the order of the columns.
     fn row(&self, object: &Value, now: Timestamp) -> Vec<Value>;

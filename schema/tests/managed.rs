@@ -7,9 +7,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use trireme_schema::{
     json::Json,
-    managed::{
-        ApplyError, Configuration, FieldManager, MANAGED_FIELDS, OnConflict, OtherVersions, Ownable, restore_times_if_unchanged,
-    },
+    managed::{ApplyError, Configuration, FieldManager, MANAGED_FIELDS, OnConflict, OtherVersions, restore_times_if_unchanged},
     types::{self, Field, MapType, Struct, StructRef, Type},
 };
 
@@ -32,8 +30,17 @@ impl Kind {
     }
 
     fn manager<'a>(&'a self, name: &'a str, second: i64) -> FieldManager<'a> {
-        let (now, ownable) = (Timestamp::from_second(second).unwrap(), Ownable::AllBut(&[]));
-        FieldManager { name, subresource: "", api_version: "v1", kind: "K", object_type: &self.0, ownable, versions: self, now }
+        let (now, reset_fields) = (Timestamp::from_second(second).unwrap(), &[]);
+        FieldManager {
+            name,
+            subresource: "",
+            api_version: "v1",
+            kind: "K",
+            object_type: &self.0,
+            reset_fields,
+            versions: self,
+            now,
+        }
     }
 }
 

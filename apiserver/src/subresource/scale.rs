@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 use trireme_api::selector::LabelSelector;
 use trireme_kinds::{
-    registry::{Ownable, Part, Resource, ScalePaths, split_api_version},
+    registry::{Part, Resource, ScalePaths, split_api_version},
     status::{Cause, Details, Status},
     validation::Findings,
 };
@@ -45,9 +45,9 @@ pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Sta
     let paths = paths_of(&target.resource)?;
     if !current.value.has(&paths.spec_replicas) {
         let why = format!("the spec replicas field \".{}\" does not exist", paths.spec_replicas);
-        let error = Status::internal(format!("Internal error occurred: {why}"));
+        let status = Status::internal(format!("Internal error occurred: {why}"));
         let causes = vec![Cause { message: why, ..Cause::default() }];
-        return Err(Status { details: Some(Details { causes, ..Details::default() }), ..error });
+        return Err(Status { details: Some(Details { causes, ..Details::default() }), ..status });
     }
     Ok(Answer::Value { code: 200, value: scale_of(paths, &current.value) })
 }
@@ -87,7 +87,7 @@ impl Scaling {
             api_version: API_VERSION,
             kind: KIND,
             object_type: &SCALE_TYPE,
-            ownable: Ownable::AllBut(&[]),
+            reset_fields: &[],
             ..write.field_manager(Part::Main)
         };
         let decode = |scale: &mut Value| normalize(&SCALE_TYPE, scale);

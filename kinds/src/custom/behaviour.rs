@@ -23,7 +23,7 @@ use super::{
 use crate::{
     cells::TableColumn,
     metadata,
-    registry::{Behaviour, Context, Ownable, Part, ScalePaths},
+    registry::{Behaviour, Context, Part, ScalePaths},
     validation::Field,
 };
 
@@ -123,11 +123,11 @@ impl Behaviour for Custom {
         Ok(object)
     }
 
-    fn ownable(&self, part: Part) -> Ownable {
+    fn reset_fields(&self, part: Part) -> &'static [&'static str] {
         match part {
-            Part::Status => Ownable::AllBut(&["metadata", "spec"]),
-            _ if self.has_status => Ownable::AllBut(&["status"]),
-            _ => Ownable::AllBut(&[]),
+            Part::Status => &["metadata", "spec"],
+            _ if self.has_status => &["status"],
+            _ => &[],
         }
     }
 

@@ -17,7 +17,7 @@ use super::{
     gated_fields,
 };
 use crate::{
-    registry::{Behaviour, Context, Deletion, Ownable, Part},
+    registry::{Behaviour, Context, Deletion, Part},
     validation::Field,
 };
 
@@ -212,12 +212,12 @@ impl Behaviour for BuiltIn {
         self.rules.decode(&mut object, &from, api_version).map(|_| object).map_err(|error| error.0)
     }
 
-    fn ownable(&self, part: Part) -> Ownable {
-        match self.rules.kind.ownable.iter().find(|(described, _)| *described == part) {
-            Some((_, fields)) => *fields,
-            None if part == Part::Status => Ownable::AllBut(&["spec"]),
-            None if self.rules.has_status => Ownable::AllBut(&["status"]),
-            None => Ownable::AllBut(&[]),
+    fn reset_fields(&self, part: Part) -> &'static [&'static str] {
+        match self.rules.kind.reset_fields.iter().find(|(described, _)| *described == part) {
+            Some((_, fields)) => fields,
+            None if part == Part::Status => &["spec"],
+            None if self.rules.has_status => &["status"],
+            None => &[],
         }
     }
 

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::{
     cells::{self, TableColumn},
-    registry::{Context, Deletion, Ownable, Part, Policy, SelectableField, SyntaxRule},
+    registry::{Context, Deletion, Part, Policy, SelectableField, SyntaxRule},
     validation::Field,
 };
 
@@ -32,7 +32,7 @@ pub struct Kind {
     pub(super) prepare_update: PrepareUpdate,
     pub(super) validate: Validate,
     pub(super) validate_parts: Vec<(Part, ValidatePart)>,
-    pub(super) ownable: Vec<(Part, Ownable)>,
+    pub(super) reset_fields: Vec<(Part, &'static [&'static str])>,
     pub(super) deletion: fn(&Value, Option<i64>) -> Deletion,
     pub(super) begin_deletion: fn(&mut Value, Timestamp),
     pub(super) deprecation: Option<&'static str>,
@@ -65,7 +65,7 @@ impl Kind {
             prepare_update: |_, _, _| {},
             validate: |_, _, _| {},
             validate_parts: Vec::new(),
-            ownable: Vec::new(),
+            reset_fields: Vec::new(),
             deletion: |_, _| Deletion::Now,
             begin_deletion: |_, _| {},
             deprecation: None,
@@ -147,7 +147,7 @@ impl Kind {
 
     /// A write of the status cannot change labels, annotations or finalizers.
     pub fn status_keeps_metadata(self) -> Self {
-        Self { status_keeps_metadata: true, ..self }.ownable(Part::Status, Ownable::AllBut(&["metadata", "spec"]))
+        Self { status_keeps_metadata: true, ..self }.reset_fields(Part::Status, &["metadata", "spec"])
     }
 
     /// Completes a new object. It has its name and UID, and its status is reset.
@@ -172,8 +172,8 @@ impl Kind {
     }
 
     /// By default, writers of the status cannot own `spec`, and other writers cannot own a `status` that has a subresource.
-    pub fn ownable(mut self, part: Part, fields: Ownable) -> Self {
-        self.ownable.push((part, fields));
+    pub fn reset_fields(mut self, part: Part, fields: &'static [&'static str]) -> Self {
+        self.reset_fields.push((part, fields));
         self
     }
 

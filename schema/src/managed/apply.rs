@@ -14,7 +14,7 @@ use super::{
     last_applied,
     manager::{Diffs, FieldManager, NEVER_OWNED},
     merge::{merge, without},
-    set::{FieldSet, Fields},
+    set::{FieldSet, Fields, remove_trees},
 };
 use crate::{
     json::{Json, time_text},
@@ -55,7 +55,7 @@ impl FieldManager<'_> {
 
         let shape = self.shape_in(self.api_version);
         let mut wanted = shape.fields(configuration);
-        self.ownable.restrict(&mut wanted);
+        remove_trees(&mut wanted, self.reset_fields);
         let mut own = Entry::new(identity, self.api_version, wanted);
         let mut object = live.clone();
         merge(shape, &mut object, configuration);

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::{
     diff::Diff,
     entry::{Entries, Entry, Identity, MANAGED_FIELDS, UPDATE},
-    set::{FieldSet, Fields, Ownable},
+    set::{FieldSet, Fields, remove_trees},
     shape::Shape,
 };
 use crate::{
@@ -52,7 +52,8 @@ pub struct FieldManager<'a> {
     pub api_version: &'a str,
     pub kind: &'a str,
     pub object_type: &'a Type,
-    pub ownable: Ownable,
+    /// Paths that this writer cannot own because the server resets them, such as `status` in a write to the main resource.
+    pub reset_fields: &'a [&'a str],
     pub versions: &'a dyn OtherVersions,
     pub now: Timestamp,
 }
@@ -150,8 +151,8 @@ impl FieldManager<'_> {
         let diff_in = |version: &str| {
             let [old, new] = [old, new].map(|object| self.converted(object, self.api_version, version));
             let mut diff = Diff::between(self.shape_in(version), &old, &new);
-            self.ownable.restrict(&mut diff.changed);
-            self.ownable.restrict(&mut diff.removed);
+            remove_trees(&mut diff.changed, self.reset_fields);
+            remove_trees(&mut diff.removed, self.reset_fields);
             diff
         };
         let mut others = BTreeMap::new();

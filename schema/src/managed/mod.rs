@@ -25,5 +25,4 @@ pub use self::{
     entry::{MANAGED_FIELDS, restore_times_if_unchanged},
     manager::{FieldManager, OtherVersions},
     scale::ReplicaPaths,
-    set::Ownable,
 };

@@ -158,38 +158,14 @@ pub fn canonical(value: &Value) -> Result<Fields, Malformed> {
     Ok(set)
 }
 
-/// The fields that a request can come to own. The server resets the others, such as `status` in a write to the main resource.
-#[derive(Clone, Copy, Debug)]
-pub enum Ownable {
-    AllBut(&'static [&'static str]),
-    /// A path goes through lists: `spec.containers.resources`.
-    Only(&'static [&'static str]),
-}
-
-impl Ownable {
-    pub(super) fn restrict(self, set: &mut Fields) {
-        match self {
-            _ if set.is_empty() => {}
-            Self::AllBut(paths) => paths.iter().for_each(|path| remove_tree(set, path)),
-            Self::Only(paths) => keep_trees(set, &Fields::of_paths(paths)),
-        }
-    }
+/// Removes paths such as `metadata.labels`, and everything below them.
+pub fn remove_trees(set: &mut Fields, paths: &[&str]) {
+    paths.iter().for_each(|path| remove_tree(set, path));
 }
 
 fn remove_tree(set: &mut Fields, path: &str) {
     match path.split_once('.') {
         Some((name, rest)) => set.change_below(&element::of_field(name), |below| remove_tree(below, rest)),
         None => drop(set.remove(&element::of_field(path))),
-    }
-}
-
-fn keep_trees(set: &mut Fields, patterns: &Fields) {
-    let elements: Vec<String> = set.children().map(|(element, _)| element.clone()).collect();
-    for element in elements {
-        match element::field_name(&element).map_or(Some(patterns), |_| patterns.child(&element)) {
-            Some(rest) if rest.is_member() => {}
-            Some(rest) => set.change_below(&element, |below| keep_trees(below, rest)),
-            None => drop(set.remove(&element)),
-        }
     }
 }

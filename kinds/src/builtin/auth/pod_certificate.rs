@@ -28,6 +28,7 @@ pub fn kind() -> Kind {
     Kind::new("certificates.k8s.io/v1beta1", "PodCertificateRequest")
         .without_effect()
         .put_needs_version()
+        .reset_fields(Part::Status, &["spec"])
         .status_keeps_metadata()
         .selectable(&["spec.signerName", "spec.podName", "spec.nodeName"])
         .validate(|request, old, _| match old {

@@ -10,7 +10,7 @@ use super::x509;
 use crate::{
     cells,
     kind::Kind,
-    registry::{Context, Ownable, Part},
+    registry::{Context, Part},
     validation::Field,
 };
 
@@ -59,9 +59,9 @@ pub fn kind() -> Kind {
         .validate(validate)
         .validate_part(Part::Status, validate_status)
         .validate_part(Part::Approval, validate_status)
-        .ownable(Part::Main, Ownable::AllBut(&["spec", "status"]))
-        .ownable(Part::Status, Ownable::AllBut(&["spec", CONDITIONS]))
-        .ownable(Part::Approval, Ownable::AllBut(&["spec", "status.certificate"]))
+        .reset_fields(Part::Main, &["spec", "status"])
+        .reset_fields(Part::Status, &["spec", CONDITIONS])
+        .reset_fields(Part::Approval, &["spec", "status.certificate"])
         .columns([
             cells::name(),
             cells::age(),

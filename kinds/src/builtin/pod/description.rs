@@ -6,7 +6,7 @@ use trireme_schema::json::Json;
 use super::{create, defaults, resize, row, status, update};
 use crate::{
     kind::Kind,
-    registry::{Context, Deletion, Ownable, Part},
+    registry::{Context, Deletion, Part},
 };
 
 pub fn kind() -> Kind {
@@ -21,10 +21,10 @@ pub fn kind() -> Kind {
         .validate_part(Part::Status, status::validate)
         .validate_part(Part::EphemeralContainers, update::validate_ephemeral_containers)
         .validate_part(Part::Resize, resize::validate)
-        .ownable(Part::Status, Ownable::AllBut(&["spec", "metadata.deletionTimestamp", "metadata.ownerReferences"]))
+        .reset_fields(Part::Status, &["spec", "metadata.deletionTimestamp", "metadata.ownerReferences"])
         // As in Kubernetes, these writers own all that they send, even changes that are dropped.
-        .ownable(Part::EphemeralContainers, Ownable::AllBut(&[]))
-        .ownable(Part::Resize, Ownable::AllBut(&[]))
+        .reset_fields(Part::EphemeralContainers, &[])
+        .reset_fields(Part::Resize, &[])
         .selectable(&["spec.nodeName", "spec.restartPolicy", "spec.schedulerName", "spec.serviceAccountName"])
         .selectable(&["status.phase", "status.podIP", "status.nominatedNodeName"])
         .selectable_as("spec.hostNetwork", &["spec.hostNetwork"], "false")

@@ -9,7 +9,7 @@ use crate::{
     builtin::pod::template::spec_changes,
     cells,
     kind::Kind,
-    registry::{Context, Ownable, Part},
+    registry::{Context, Part},
     validation::Field,
 };
 
@@ -23,7 +23,7 @@ pub fn kind() -> Kind {
                 deployment.copy_from(old, "metadata.labels");
             }
         })
-        .ownable(Part::Status, Ownable::AllBut(&["spec", "metadata.labels"]))
+        .reset_fields(Part::Status, &["spec", "metadata.labels"])
         .validate(validate)
         .validate_part(Part::Status, replicas::validate_status)
         .columns(replicas::columns_with_selector([
