@@ -111,6 +111,10 @@ bench: build bench-program packages-bench ## Measure start-up, memory and fail-o
 bench-store: dist bench-program packages-bench-store ## Measure the store side by side with etcd, both with three members, with the release binary
 	bin/trireme-bench compare-etcd --binary $(CARGO_TARGET_DIR)/dist/trireme
 
+.PHONY: bench-api
+bench-api: dist bench-program ## Measure the Kubernetes API of three masters, with the release binary; ARGS go to `trireme bench api`
+	bin/trireme-bench api --binary $(CARGO_TARGET_DIR)/dist/trireme -- $(ARGS)
+
 .PHONY: bench-services
 bench-services: build bench-program packages-bench ## Measure how soon a ready pod is reachable, and what a Service costs
 	@$(if $(AS_ROOT),sudo -v)

@@ -1,16 +1,21 @@
 //! Benchmarks.
 //!
-//! The library is the command `trireme bench`, which measures any store with the etcd API; see [`store`]. The program
-//! `trireme-bench` is for developers: it starts local clusters, and measures them with that command or directly. See `main.rs`.
+//! The library is the command `trireme bench`, which measures any server of the Kubernetes API (see [`api`]) or of the etcd API
+//! (see [`store`]). The program `trireme-bench` is for developers: it starts local clusters, and measures them with that command or
+//! directly. See `main.rs`.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+mod api;
+mod measure;
+pub mod memory;
 mod store;
 
+use anyhow::Context;
 use clap::{Args, Subcommand};
 
-use self::store::StoreArgs;
+use self::{api::args::ApiArgs, store::StoreArgs};
 
 #[derive(Debug, Args)]
 pub struct BenchArgs {
@@ -20,13 +25,22 @@ pub struct BenchArgs {
 
 #[derive(Debug, Subcommand)]
 enum BenchCommand {
+    /// Drive one cluster, or two side by side, over the Kubernetes API: Trireme's own or any other.
+    Api(Box<ApiArgs>),
     /// Drive one store, or two side by side, over the etcd API: Trireme's own or etcd's.
     Store(Box<StoreArgs>),
 }
 
 /// Runs a benchmark and prints a report.
 pub async fn run(args: BenchArgs) -> anyhow::Result<()> {
-    match args.command {
-        BenchCommand::Store(args) => store::run(*args).await,
-    }
+    // One thread, so that the client takes little processor time from the servers.
+    let benchmark = move || {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the async runtime")?;
+        match args.command {
+            BenchCommand::Api(args) => runtime.block_on(api::run(*args)),
+            BenchCommand::Store(args) => runtime.block_on(store::run(*args)),
+        }
+    };
+    tokio::task::spawn_blocking(benchmark).await?
 }

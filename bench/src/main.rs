@@ -6,8 +6,8 @@ mod cluster;
 mod compare_etcd;
 mod curl;
 mod dns;
+mod local_api;
 mod measured_cluster;
-mod memory;
 mod services;
 mod stopwatch;
 
@@ -25,6 +25,8 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Benchmark {
+    /// Measure the Kubernetes API of three local masters.
+    Api(local_api::LocalApiArgs),
     /// Measure a local cluster: start-up, memory, and fail-over of the leader.
     Cluster(cluster::ClusterArgs),
     /// Measure the store side by side with etcd.
@@ -40,6 +42,7 @@ enum Benchmark {
 
 fn main() -> ExitCode {
     let result = match Cli::parse().benchmark {
+        Benchmark::Api(args) => local_api::run(&args),
         Benchmark::Cluster(args) => cluster::run(&args),
         Benchmark::CompareEtcd(args) => compare_etcd::run(&args),
         Benchmark::Dns(args) => dns::run(&args),

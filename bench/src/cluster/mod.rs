@@ -11,6 +11,7 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result};
 use clap::Args;
+use trireme_bench::memory::resident_kib;
 
 use self::{
     failover::Failover,
@@ -19,7 +20,6 @@ use self::{
 };
 use crate::{
     measured_cluster::{MeasuredCluster, binary},
-    memory::resident_kib,
     stopwatch::now,
 };
 

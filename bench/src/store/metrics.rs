@@ -1,10 +1,4 @@
-//! The resources that servers and this process use.
-
-use anyhow::{Context, Result};
-use nix::sys::{
-    resource::{UsageWho, getrusage},
-    time::TimeVal,
-};
+//! The resources that the members of a store use.
 
 /// What one server has used so far, or a sum over several servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -38,13 +32,6 @@ impl Usage {
             disk_bytes: self.disk_bytes + other.disk_bytes,
         }
     }
-}
-
-/// The processor time that this process has used, in seconds.
-pub fn own_cpu_seconds() -> Result<f64> {
-    let usage = getrusage(UsageWho::RUSAGE_SELF).context("cannot read how much processor time this process has used")?;
-    let seconds = |time: TimeVal| time.tv_sec() as f64 + time.tv_usec() as f64 / 1e6;
-    Ok(seconds(usage.user_time()) + seconds(usage.system_time()))
 }
 
 #[cfg(test)]

@@ -1,10 +1,7 @@
 //! `trireme bench store`: runs loads against one store, or alternately against two.
 
-mod connection;
 mod keys;
-mod load;
 mod metrics;
-mod report;
 mod scenario;
 mod target;
 mod upkeep;
@@ -12,21 +9,25 @@ mod watchers;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use clap::Args;
 use http::Uri;
+use nix::unistd::Pid;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use trireme_terminal::{MAX_DURATION_SECONDS, OutputFormat, remark, say};
+use trireme_terminal::{MAX_DURATION_SECONDS, OutputFormat, remark};
 use trireme_transport::{certificates::TlsPaths, tls};
 
 use self::{
-    load::{LoadSettings, Measurement},
-    metrics::{Usage, own_cpu_seconds},
-    report::{Figures, Line},
     scenario::{SCENARIOS, Scenario},
     target::Target,
     watchers::Clock,
+};
+use crate::measure::{
+    self,
+    load::LoadSettings,
+    processor::cpu_seconds,
+    report::{self, Figure, Figures, Report},
 };
 
 const MEBIBYTE: f64 = 1_048_576.0;
@@ -78,20 +79,7 @@ pub struct StoreArgs {
 
 /// Runs the loads and prints the report.
 pub async fn run(args: StoreArgs) -> Result<()> {
-    // One thread, so that the client takes little processor time from the servers.
-    let benchmark = move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.context("cannot start the async runtime")?.block_on(measure(args))
-    };
-    tokio::task::spawn_blocking(benchmark).await?
-}
-
-async fn measure(args: StoreArgs) -> Result<()> {
-    let selected: Vec<Scenario> = SCENARIOS.into_iter().filter(|scenario| is_selected(scenario.name, &args.only)).collect();
-    if selected.is_empty() {
-        let names: Vec<&str> = SCENARIOS.iter().map(|scenario| scenario.name).collect();
-        bail!("--only chooses no load; there are {}", names.join(", "));
-    }
+    let selected = measure::select(SCENARIOS.into(), &args.only, |scenario| scenario.name)?;
     let paths = TlsPaths { ca: args.cacert.clone(), certificate: args.cert.clone(), key: args.key.clone() };
     let connections = usize::try_from(args.connections)?;
     let mut targets = vec![Target::open(&args.name, &args.endpoints, tls::client(&paths)?, connections).await?];
@@ -117,27 +105,19 @@ async fn measure(args: StoreArgs) -> Result<()> {
         return Ok(());
     }
     let clock = Arc::new(Clock::new());
-    let mut lines = Vec::new();
+    let mut report = Report::default();
     for scenario in &selected {
         let mut rounds = vec![Vec::new(); targets.len()];
         for round in 1..=args.rounds {
             for (target, rounds) in targets.iter().zip(&mut rounds) {
                 let figures = run_once(scenario, target, &settings, &clock).await;
                 let figures = figures.with_context(|| format!("{} against {}", scenario.name, target.name))?;
-                remark!(
-                    "{} {round}/{}: {} {:.0}/s, p99 {:.2} ms",
-                    scenario.name,
-                    args.rounds,
-                    target.name,
-                    figures.operations_per_second,
-                    figures.p99_milliseconds
-                );
+                remark!("{} {round}/{}: {} {}", scenario.name, args.rounds, target.name, report::summary(&figures));
                 rounds.push(figures);
             }
         }
         for (target, rounds) in targets.iter().zip(&rounds) {
-            let medians = report::medians(rounds);
-            lines.push(Line { load: scenario.name.to_owned(), store: target.name.clone(), rounds: rounds.len(), medians });
+            report.add(scenario.name, &target.name, rounds);
         }
     }
     if args.fill.is_none() {
@@ -145,11 +125,7 @@ async fn measure(args: StoreArgs) -> Result<()> {
             scenario::clear(target).await?;
         }
     }
-    match args.output {
-        OutputFormat::Table => say!("{}", report::table(&lines)),
-        OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&lines)?),
-    }
-    Ok(())
+    report.print(args.output)
 }
 
 /// Random bytes, so that a store with compression has no advantage.
@@ -159,35 +135,22 @@ fn incompressible(length: usize) -> Bytes {
     bytes.into()
 }
 
-fn is_selected(name: &str, prefixes: &[String]) -> bool {
-    prefixes.is_empty()
-        || prefixes
-            .iter()
-            .any(|prefix| name.strip_prefix(prefix.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('-')))
-}
-
 /// Runs a load once, and measures what it cost.
 async fn run_once(scenario: &Scenario, target: &Target, settings: &LoadSettings, clock: &Arc<Clock>) -> Result<Figures> {
-    let (before, own_before) = (target.usage().await?, own_cpu_seconds()?);
+    let (before, own_before) = (target.usage().await?, cpu_seconds(Pid::this())?);
     let measurement = scenario.run(target, settings, clock).await?;
-    let (after, own_after) = (target.usage().await?, own_cpu_seconds()?);
+    let (after, own_after) = (target.usage().await?, cpu_seconds(Pid::this())?);
     // The resources include those of the warm-up.
     let measured = (settings.warm_up + settings.duration).as_secs_f64() / settings.duration.as_secs_f64();
-    figures(&measurement, before, after, own_after - own_before, measurement.operations as f64 * measured)
-}
-
-fn figures(measurement: &Measurement, before: Usage, after: Usage, own_cpu_seconds: f64, operations: f64) -> Result<Figures> {
+    let operations = measurement.operations as f64 * measured;
     ensure!(operations > 0.0, "nothing was measured");
-    let milliseconds = |micros: u64| micros as f64 / 1000.0;
-    Ok(Figures {
-        operations_per_second: measurement.operations as f64 / measurement.seconds,
-        p50_milliseconds: milliseconds(measurement.latencies.value_at_quantile(0.5)),
-        p99_milliseconds: milliseconds(measurement.latencies.value_at_quantile(0.99)),
-        worst_milliseconds: milliseconds(measurement.latencies.max()),
-        server_cpu_microseconds: (after.cpu_seconds - before.cpu_seconds) * 1e6 / operations,
-        client_cpu_microseconds: own_cpu_seconds * 1e6 / operations,
-        fsyncs: (after.fsyncs - before.fsyncs) / operations,
-        resident_mebibytes: after.resident_bytes / MEBIBYTE,
-        disk_mebibytes: after.disk_bytes / MEBIBYTE,
-    })
+    let mut figures = measurement.figures();
+    figures.extend([
+        (Figure::ServerCpuMicroseconds, (after.cpu_seconds - before.cpu_seconds) * 1e6 / operations),
+        (Figure::ClientCpuMicroseconds, (own_after - own_before) * 1e6 / operations),
+        (Figure::Fsyncs, (after.fsyncs - before.fsyncs) / operations),
+        (Figure::ResidentMebibytes, after.resident_bytes / MEBIBYTE),
+        (Figure::DiskMebibytes, after.disk_bytes / MEBIBYTE),
+    ]);
+    Ok(figures)
 }

@@ -16,11 +16,11 @@ use trireme_etcd::proto::etcdserverpb::{
 
 use super::{
     keys::{PREFIX, key, prefix_end},
-    load::{self, LoadSettings, Measurement},
     target::{Recipients, Target},
     upkeep,
     watchers::{self, Clock},
 };
+use crate::measure::load::{self, LoadSettings, Measurement};
 
 /// The number of keys that puts overwrite.
 const PUT_KEYS: u64 = 100_000;

@@ -10,10 +10,8 @@ use trireme_etcd::proto::etcdserverpb::{
     watch_client::WatchClient,
 };
 
-use super::{
-    connection::{self, Connection},
-    metrics::Usage,
-};
+use super::metrics::Usage;
+use crate::measure::connection::{self, Connection};
 
 /// Answers may have any size, because ranges can be large.
 const MAX_MESSAGE_BYTES: usize = usize::MAX;

@@ -7,10 +7,8 @@ use tonic::Code;
 use trireme_etcd::proto::etcdserverpb::{CompactionRequest, SnapshotRequest, StatusRequest};
 use trireme_terminal::remark;
 
-use super::{
-    load::Measurement,
-    target::{Recipients, Target},
-};
+use super::target::{Recipients, Target};
+use crate::measure::load::Measurement;
 
 /// How much upkeep was done while the load ran.
 #[derive(Default)]

@@ -14,9 +14,9 @@ use trireme_etcd::proto::etcdserverpb::{
 
 use super::{
     keys::{PREFIX, prefix_end},
-    load::{self, LoadSettings, Measurement},
     target::{Recipients, Target},
 };
+use crate::measure::load::{self, LoadSettings, Measurement};
 
 /// The watchers of one client share a stream.
 const WATCHERS_PER_STREAM: usize = 100;

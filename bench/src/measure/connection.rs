@@ -1,4 +1,4 @@
-//! One HTTP/2 connection to a store. It does as little as possible, because the client shares the machine with the servers.
+//! One HTTP/2 connection to a server. It does as little as possible, because the client shares the machine with the servers.
 
 use std::task::{Context, Poll};
 
@@ -29,10 +29,10 @@ pub struct Connection {
 
 /// Connects to a server and checks its certificate for the host in `url`.
 ///
-/// All masters share one name, but other stores do not have it.
+/// All masters share one name, but other servers do not have it.
 async fn open(url: &Uri, tls: &ClientConfig, protocol: &str) -> Result<TlsStream<TcpConnection>> {
     let host = url.host().with_context(|| format!("{url} names no host"))?.trim_matches(['[', ']']);
-    let port = url.port_u16().with_context(|| format!("{url} names no port"))?;
+    let port = url.port_u16().unwrap_or(443);
     let tls = dial::speaking(protocol, tls.clone());
     dial::dial((host, port), host, &tls).await.with_context(|| format!("cannot connect to {url}"))
 }

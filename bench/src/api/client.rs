@@ -1,0 +1,85 @@
+//! A client of the Kubernetes API that parses no answers, because it shares the machine with the servers.
+
+use std::{ops::Range, sync::Arc};
+
+use anyhow::{Context, Result, bail};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use http_body_util::{BodyExt, Full};
+use hyper::body::Incoming;
+use memchr::memmem;
+use tonic::body::Body;
+use tower::Service;
+
+use crate::measure::connection::Connection;
+
+/// A client of one server. Its clones share the connection.
+#[derive(Clone)]
+pub struct Client {
+    pub connection: Connection,
+    /// The URL of the server, without a slash at its end.
+    pub server: Arc<str>,
+    /// The headers of every request.
+    pub headers: HeaderMap,
+}
+
+impl Client {
+    async fn request(&mut self, method: Method, path: &str, body: Bytes) -> Result<Response<Incoming>> {
+        let mut headers = self.headers.clone();
+        if !body.is_empty() {
+            let media_type = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+            headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+        }
+        let mut request =
+            Request::builder().method(method).uri([&self.server, path].concat()).body(Body::new(Full::new(body)))?;
+        *request.headers_mut() = headers;
+        self.connection.call(request).await.with_context(|| format!("no answer from {}", self.server))
+    }
+
+    /// Sends a request that must succeed, and returns the whole answer.
+    pub async fn send(&mut self, method: Method, path: &str, body: impl Into<Bytes>) -> Result<Bytes> {
+        let response = self.request(method, path, body.into()).await?;
+        Ok(successful(path, response).await?.collect().await?.to_bytes())
+    }
+
+    /// Starts a list or a watch.
+    pub async fn stream(&mut self, path: &str) -> Result<Incoming> {
+        successful(path, self.request(Method::GET, path, Bytes::new()).await?).await
+    }
+
+    /// Deletes an object if it exists.
+    pub async fn ensure_deleted(&mut self, path: &str) -> Result<()> {
+        let response = self.request(Method::DELETE, path, Bytes::new()).await?;
+        let body =
+            if response.status() == StatusCode::NOT_FOUND { response.into_body() } else { successful(path, response).await? };
+        // An unread answer resets its stream, and servers close connections with many resets.
+        body.collect().await?;
+        Ok(())
+    }
+}
+
+async fn successful(path: &str, response: Response<Incoming>) -> Result<Incoming> {
+    let status = response.status();
+    if !status.is_success() {
+        let text = response.into_body().collect().await?.to_bytes();
+        bail!("{path} answers {status}: {}", String::from_utf8_lossy(&text).trim());
+    }
+    Ok(response.into_body())
+}
+
+/// The next piece of an answer; `None` at its end.
+pub async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>> {
+    Ok(body.frame().await.transpose()?.and_then(|frame| frame.into_data().ok()))
+}
+
+/// Where the value of the first field with this name is in compact JSON. It must be a string without escapes.
+pub fn string_span(json: &[u8], name: &str) -> Option<Range<usize>> {
+    let opening = format!("\"{name}\":\"");
+    let start = memmem::find(json, opening.as_bytes())? + opening.len();
+    Some(start..start + memchr::memchr(b'"', &json[start..])?)
+}
+
+/// The text at [`string_span`].
+pub fn string_field<'a>(json: &'a [u8], name: &str) -> Option<&'a str> {
+    str::from_utf8(&json[string_span(json, name)?]).ok()
+}

@@ -1,0 +1,78 @@
+//! `trireme bench api` against masters, with tiny loads.
+
+use std::{
+    io::{BufRead, BufReader},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use serde_json::Value;
+use trireme_tests::{
+    cluster::{self, Cluster, Pods},
+    wait,
+};
+
+fn bench(cluster: &Cluster, flags: &str) -> Command {
+    let mut command = Command::new(cluster::binary());
+    command.args(["bench", "api", "--rounds=1", "-o=json", "--kubeconfig"]).arg(cluster.kubeconfig()).args(flags.split(' '));
+    command.args(cluster.masters().map(|name| format!("--pids={}", cluster.pid(&name))));
+    // The kubeconfig names the balancer, which closes the connections to a master that is slow to answer.
+    command.args((1..=3).map(|master| format!("--server=https://127.0.0.1:{}", cluster.port_base() + master)));
+    command
+}
+
+#[tokio::test]
+async fn bench_api_prints_figures_and_cleans_up() {
+    let cluster = Cluster::start(Pods::Hollow, 1);
+    runs_every_load(&cluster);
+    reports_finished_loads_after_an_interrupt(&cluster);
+    wait::until("the namespaces are deleted", Duration::from_secs(60), || async {
+        let namespaces = cluster.kubectl().ok(&["get", "namespaces"]);
+        if namespaces.contains("trireme-bench-") { Err(namespaces) } else { Ok(()) }
+    })
+    .await;
+}
+
+fn runs_every_load(cluster: &Cluster) {
+    let done =
+        bench(cluster, "--seconds=1 --objects=20 --clients=2 --watchers=3 --pods=600 --lists=1 --listers=2").output().unwrap();
+    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    let lines: Vec<Value> = serde_json::from_slice(&done.stdout).expect("JSON");
+    let figure = |load: &str, name: &str| {
+        let line = lines.iter().find(|line| line["load"] == load);
+        line.and_then(|line| line[name].as_f64()).unwrap_or_else(|| panic!("{load} has no {name}: {lines:?}"))
+    };
+    for load in ["create-2", "get-2", "update-2", "patch-2", "delete-2", "watch-3", "list-unset", "heartbeat"] {
+        for name in ["operations_per_second", "p50_milliseconds", "p99_milliseconds", "server_cpu_microseconds"] {
+            assert!(figure(load, name) > 0.0, "{name} of {load}");
+        }
+    }
+    assert_eq!(figure("heartbeat", "failed_lists"), 0.0);
+    for load in ["memory-idle", "memory-600"] {
+        assert!(figure(load, "resident_mebibytes") > figure(load, "largest_resident_mebibytes"), "three masters count");
+    }
+    // The sizes show that each list was complete, and had the form that was asked for.
+    let whole = || 0.98..1.2;
+    for (form, expected) in
+        [("0", whole()), ("paged", whole()), ("streamed", whole()), ("gzip", 0.0..0.5), ("protobuf", 0.2..0.9)]
+    {
+        let share = figure(&format!("list-{form}"), "answer_kibibytes") / figure("list-unset", "answer_kibibytes");
+        assert!(expected.contains(&share), "{form}: {share}");
+    }
+}
+
+fn reports_finished_loads_after_an_interrupt(cluster: &Cluster) {
+    let mut command = bench(cluster, "--only=create,get --clients=1 --objects=5 --seconds=60");
+    command.arg("--peer-kubeconfig").arg(cluster.kubeconfig());
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut progress = BufReader::new(child.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(progress.any(|line| line.starts_with("create-1 1/1: peer")));
+    kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGINT).unwrap();
+    assert_eq!(progress.last().unwrap(), "trireme: interrupted");
+    let lines: Value = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).expect("JSON");
+    assert!(lines[1]["ratios"]["operations_per_second"].as_f64() > Some(0.0), "{lines}");
+}
