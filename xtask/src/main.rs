@@ -8,6 +8,7 @@
 
 #[cfg(test)]
 mod circles;
+mod clients;
 mod demo_image;
 #[cfg(test)]
 mod floors;

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
 
-use crate::{process, workspace};
+use crate::{clients, process, workspace};
 
 #[derive(Debug, Args)]
 pub struct PackagesArgs {
@@ -44,7 +44,7 @@ struct Package {
 enum Content {
     Program(&'static str),
     File(&'static str),
-    /// Below the folder of the machine's architecture in `/usr/lib`.
+    /// Below a folder in `/usr/lib` whose name varies, such as that of the machine's architecture.
     Library(&'static str),
 }
 
@@ -83,6 +83,7 @@ const PACKAGES: &[Package] = &[
     package("iptables", Content::Program("iptables"), Purpose::Test, "tests add the rules of other programs with it"),
     package("procps", Content::Program("sysctl"), Purpose::Test, "tests configure their networks with sysctl"),
     package("apache2-bin", Content::Program("apache2"), Purpose::Test, "the guestbook's images contain Apache"),
+    package("python3-venv", Content::Library("ensurepip/__init__.py"), Purpose::Test, "installs the Python clients of the API"),
 ];
 
 /// The package with an old kubectl, for tests of the oldest supported version.
@@ -125,6 +126,8 @@ pub fn run(args: &PackagesArgs) -> Result<()> {
     }
     if args.purpose >= Purpose::Test {
         fetch_old_kubectl()?;
+        clients::install_python_packages()?;
+        clients::install_helm()?;
     }
     Ok(())
 }

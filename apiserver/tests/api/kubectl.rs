@@ -1,79 +1,12 @@
 //! The output of an unmodified kubectl, which talks to the server over TLS.
 
-use std::{path::PathBuf, process::Output};
-
-use crate::support::{Authority, TestServer};
-use base64::{Engine, engine::general_purpose::STANDARD};
 use rcgen::ExtendedKeyUsagePurpose;
-use tokio::process::Command;
 
-/// A kubectl with its own home folder.
-struct Kubectl {
-    folder: tempfile::TempDir,
-    /// The server runs until this is dropped.
-    _server: TestServer,
-}
-
-impl Kubectl {
-    async fn start() -> Self {
-        let server = TestServer::start().await;
-        let authority = Authority::new();
-        let address = server.listen(&authority).await;
-        let usage = ExtendedKeyUsagePurpose::ClientAuth;
-        let (certificate, key) = authority.issue("admin", Some("system:masters"), &[], usage);
-        let folder = tempfile::tempdir().expect("a folder");
-        let kubeconfig = format!(
-            "apiVersion: v1\nkind: Config\ncurrent-context: t\ncontexts:\n- name: t\n  context: {{cluster: t, user: t}}\n\
-             clusters:\n- name: t\n  cluster:\n    server: https://{address}\n    certificate-authority-data: {}\n\
-             users:\n- name: t\n  user:\n    client-certificate-data: {}\n    client-key-data: {}\n",
-            STANDARD.encode(&authority.certificate),
-            STANDARD.encode(certificate),
-            STANDARD.encode(key),
-        );
-        std::fs::write(folder.path().join("kubeconfig"), kubeconfig).expect("a kubeconfig");
-        Self { folder, _server: server }
-    }
-
-    fn file(&self, name: &str, content: &str) -> PathBuf {
-        let path = self.folder.path().join(name);
-        std::fs::write(&path, content).expect("a file");
-        path
-    }
-
-    fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new("kubectl");
-        command
-            .args(arguments.split_whitespace())
-            .current_dir(self.folder.path())
-            .env("KUBECONFIG", self.folder.path().join("kubeconfig"))
-            .env("HOME", self.folder.path())
-            .kill_on_drop(true);
-        command
-    }
-
-    async fn output(&self, arguments: &str) -> Output {
-        self.command(arguments).output().await.expect("kubectl runs")
-    }
-
-    /// Runs a command that must succeed. Returns its output.
-    async fn run(&self, arguments: &str) -> String {
-        let output = self.output(arguments).await;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "kubectl {arguments}: {errors}");
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    }
-
-    /// Runs a command that must fail. Returns its error output.
-    async fn fail(&self, arguments: &str) -> String {
-        let output = self.output(arguments).await;
-        assert!(!output.status.success(), "kubectl {arguments} should fail");
-        String::from_utf8_lossy(&output.stderr).into_owned()
-    }
-}
+use crate::support::{Authority, program::Program};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn config_maps_are_created_changed_and_deleted() {
-    let kubectl = Kubectl::start().await;
+    let kubectl = Program::kubectl().await;
     assert_eq!(kubectl.run("create configmap a --from-literal=k=v").await, "configmap/a created\n");
     assert!(kubectl.fail("create configmap a").await.contains("configmaps \"a\" already exists"));
     assert_eq!(kubectl.run("get configmap a -o jsonpath={.data.k}").await, "v");
@@ -106,7 +39,7 @@ async fn config_maps_are_created_changed_and_deleted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kubectl_shows_versions_resources_and_fields() {
-    let kubectl = Kubectl::start().await;
+    let kubectl = Program::kubectl().await;
     assert!(kubectl.run("version").await.contains("Server Version: v1.36.0+trireme-0.1.0"));
     let resources = kubectl.run("api-resources").await;
     for line in ["configmaps", "namespaces", "pods", "deployments", "leases"] {
@@ -128,7 +61,7 @@ async fn kubectl_shows_versions_resources_and_fields() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unknown_fields_and_bad_objects_are_refused() {
-    let kubectl = Kubectl::start().await;
+    let kubectl = Program::kubectl().await;
     kubectl.file("bad.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: b}\ndatum: {x: '1'}\n");
     assert!(kubectl.fail("create -f bad.yaml").await.contains("strict decoding error: unknown field \"datum\""));
     assert_eq!(
@@ -138,14 +71,14 @@ async fn unknown_fields_and_bad_objects_are_refused() {
     let warned = kubectl.output("create -f bad.yaml --validate=warn").await;
     assert!(String::from_utf8_lossy(&warned.stderr).contains("Warning: unknown field \"datum\""));
     assert!(kubectl.fail("create configmap Bad_Name").await.contains("metadata.name: Invalid value"));
-    assert!(kubectl.fail("get cm --field-selector nothing=x").await.contains("field label not supported: nothing"));
+    assert!(kubectl.fail("get cm --field-selector nothing=x").await.contains("\"nothing\" is not a known field selector"));
     assert!(kubectl.fail("get nothing").await.contains("the server doesn't have a resource type \"nothing\""));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watches_print_changes() {
     use tokio::io::{AsyncBufReadExt, BufReader};
-    let kubectl = Kubectl::start().await;
+    let kubectl = Program::kubectl().await;
     let mut command = kubectl.command("get configmaps -w --no-headers -o name");
     let mut child = command.stdout(std::process::Stdio::piped()).spawn().expect("kubectl runs");
     let mut lines = BufReader::new(child.stdout.take().expect("its output")).lines();
@@ -158,7 +91,7 @@ async fn watches_print_changes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn workloads_are_listed_and_changed() {
-    let kubectl = Kubectl::start().await;
+    let kubectl = Program::kubectl().await;
     assert_eq!(kubectl.run("create namespace n").await, "namespace/n created\n");
     assert_eq!(kubectl.run("create deployment web -n n --image=nginx:1 --replicas=2").await, "deployment.apps/web created\n");
     let wide = kubectl.run("get deployments -n n -o wide").await;
@@ -205,7 +138,7 @@ async fn workloads_are_listed_and_changed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_of_another_authority_is_refused() {
-    let kubectl = Kubectl::start().await;
+    let kubectl = Program::kubectl().await;
     let stranger = Authority::new();
     let (certificate, key) = stranger.issue("admin", Some("system:masters"), &[], ExtendedKeyUsagePurpose::ClientAuth);
     kubectl.file("stranger.crt", &certificate);

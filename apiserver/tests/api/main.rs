@@ -3,6 +3,7 @@
 mod apply;
 mod bootstrap;
 mod callers;
+mod clients;
 mod connections;
 mod discovery;
 mod custom_resources;

@@ -2,6 +2,7 @@
 
 pub mod examples;
 pub mod http;
+pub mod program;
 pub mod store;
 
 use std::{
