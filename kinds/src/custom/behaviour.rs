@@ -84,6 +84,11 @@ impl Behaviour for Custom {
         let old = old.unwrap_or(&Value::Null);
         if self.has_status {
             new.copy_from(old, "status");
+            // Every read sets the default of the status, so the answer to a creation must have it, too.
+            let schema = self.schema.compiled();
+            if old.is_null() && schema.property("status").is_some_and(|status| status.default.is_some()) {
+                let _ = schema.decode(new, Origin::Store);
+            }
         }
         let is_content = |(name, _): &(&String, &Value)| *name != "metadata";
         if new.entries().filter(is_content).ne(old.entries().filter(is_content)) {

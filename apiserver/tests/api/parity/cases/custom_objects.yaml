@@ -169,7 +169,8 @@
       {name: C22, type: string, jsonPath: '.spec.l['}],
     schema: {openAPIV3Schema: {type: object, properties: {
       spec: {type: object, x-kubernetes-preserve-unknown-fields: true, properties: {color: {type: string}, big: {type: boolean}}},
-      status: {type: object, x-kubernetes-preserve-unknown-fields: true, properties: {phase: {type: string, minLength: 2}}}}}}}]}}
+      status: {type: object, default: {phase: new},
+        x-kubernetes-preserve-unknown-fields: true, properties: {phase: {type: string, minLength: 2}}}}}}}]}}
 - create: {apiVersion: b.example/v1, kind: Pool, metadata: {name: empty}}
 - {get: {}, part: scale}
 - {patch: {spec: {replicas: 1}}, part: scale}
