@@ -33,12 +33,15 @@ impl Dice {
                 let chosen = self.pick(template["one"].items());
                 self.sample(chosen)
             }
-            Value::Object(fields) => fields
-                .iter()
-                .filter_map(|(name, field)| {
-                    (name.ends_with('!') || self.below(2) == 0).then(|| (name.trim_end_matches('!'), self.sample(field)))
-                })
-                .collect(),
+            Value::Object(fields) => {
+                let mut object = json!({});
+                for (name, field) in fields {
+                    if name.ends_with('!') || self.below(2) == 0 {
+                        object[name.trim_end_matches('!')] = self.sample(field);
+                    }
+                }
+                object
+            }
             Value::Array(items) if !items.is_empty() => {
                 let mut left: Vec<&Value> = items.iter().collect();
                 let chosen: Vec<&Value> = (0..=self.below(items.len())).map(|_| left.remove(self.below(left.len()))).collect();
