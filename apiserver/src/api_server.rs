@@ -26,6 +26,7 @@ use crate::{
     openapi::documents::Documents,
     service_cidr::ServiceCidrs,
     stream_limit::OpenStreams,
+    webhook_client::WebhookClients,
     work_pool::WorkPool,
     write::queues::WriteQueues,
 };
@@ -49,6 +50,7 @@ pub struct ApiServer {
     pub(crate) components: Vec<&'static str>,
     pub(crate) version: VersionInfo,
     pub(crate) node_client: Option<NodeClient>,
+    pub(crate) webhooks: WebhookClients,
     pub(crate) extra: axum::Router,
     pub(crate) discovery: Mutex<AggregatedDiscovery>,
     pub(crate) openapi: Mutex<Documents>,
@@ -78,6 +80,7 @@ impl ApiServer {
             components: config.components,
             version: config.version,
             node_client: config.node_client.map(NodeClient::new),
+            webhooks: WebhookClients::default(),
             extra: config.extra,
             discovery: Mutex::default(),
             openapi: Mutex::default(),

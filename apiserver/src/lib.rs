@@ -16,6 +16,7 @@ mod bootstrap;
 mod cache;
 mod config;
 mod context;
+mod conversion;
 mod decode_body;
 mod discovery;
 mod entity_tag;
@@ -61,6 +62,7 @@ mod table;
 mod unstored;
 mod verbs;
 mod watch_frames;
+mod webhook_client;
 mod work_pool;
 mod write;
 

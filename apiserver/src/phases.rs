@@ -24,7 +24,7 @@ use crate::{
 pub async fn plan_create(write: &Write<'_>, mut object: Value) -> Result<Plan, Status> {
     // The server drops these, so the client must not own them.
     metadata::fields_mut(&mut object).retain(|name, _| name != "deletionTimestamp" && name != "deletionGracePeriodSeconds");
-    write.field_manager(Part::Main).update(None, &mut object);
+    write.record_owners(Part::Main, None, &mut object).await?;
     plan_create_with_owners(write, object).await
 }
 
@@ -44,7 +44,7 @@ pub async fn plan_create_with_owners(write: &Write<'_>, mut object: Value) -> Re
 /// # Errors
 /// 400, 403, 409 or 422.
 pub async fn plan_update(write: &Write<'_>, mut new: Value, current: &Current, part: Part) -> Result<Plan, Status> {
-    write.field_manager(part).update(Some(&current.value), &mut new);
+    write.record_owners(part, Some(&current.value), &mut new).await?;
     plan_update_with_owners(write, new, current, part).await
 }
 

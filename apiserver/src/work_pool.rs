@@ -1,9 +1,20 @@
 //! Threads for heavy work: large bodies, large tables, compression. The threads of the async runtime serve all clients, so none
 //! of them may be busy with one request for long.
 
-use std::{collections::HashMap, panic::resume_unwind, sync::Arc, task::{Context, Poll, Wake, Waker}, time::Duration};
+use std::{
+    collections::HashMap,
+    panic::resume_unwind,
+    sync::Arc,
+    task::{Context, Poll, Wake, Waker},
+    time::Duration,
+};
 
-use tokio::{sync::{Notify, OwnedSemaphorePermit, Semaphore}, task, time::Instant};
+use parking_lot::Mutex;
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit, Semaphore},
+    task,
+    time::Instant,
+};
 
 use crate::flow_control::CallerClass;
 
@@ -22,6 +33,16 @@ pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + '
             Err(_) => std::future::pending().await,
         },
     }
+}
+
+tokio::task_local! {
+    /// The permit with which the future in [`WorkPool::run_future`] has started.
+    static START: Arc<Mutex<Option<OwnedSemaphorePermit>>>;
+}
+
+/// Call this before waiting for something outside the cluster's control. It has no effect outside [`WorkPool::run_future`].
+pub fn let_others_start() {
+    let _ = START.try_with(|start| start.lock().take());
 }
 
 type Permits = HashMap<CallerClass, Arc<Semaphore>>;
@@ -43,9 +64,12 @@ impl Default for WorkPool {
 }
 
 impl WorkPool {
-    /// Runs work on a thread of the class. Do not call this from work that already runs on such a thread, because it could
-    /// deadlock.
+    /// Runs work on a thread of the class. A future in [`Self::run_future`] uses the thread that it has, because waiting for a
+    /// second one could deadlock.
     pub async fn run<T: Send + 'static>(&self, class: CallerClass, work: impl FnOnce() -> T + Send + 'static) -> T {
+        if START.try_with(|_| ()).is_ok() {
+            return work();
+        }
         let permit = acquire(&self.threads, class).await;
         run_blocking(move || {
             let _permit = permit;
@@ -60,8 +84,8 @@ impl WorkPool {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        let mut start = acquire(&self.starts, class).await;
-        let (mut future, woken) = (Box::pin(future), Arc::new(Woken::default()));
+        let start = Arc::new(Mutex::new(acquire(&self.starts, class).await));
+        let (mut future, woken) = (Box::pin(START.scope(start.clone(), future)), Arc::new(Woken::default()));
         let mut worked = Duration::ZERO;
         loop {
             let waker = Waker::from(woken.clone());
@@ -73,7 +97,7 @@ impl WorkPool {
                 (Poll::Ready(output), ..) => return output,
                 (Poll::Pending, took, unfinished) => (future, worked) = (unfinished, worked + took),
             }
-            start.take_if(|_| worked < LIGHT_WORK);
+            start.lock().take_if(|_| worked < LIGHT_WORK);
             woken.0.notified().await;
         }
     }
@@ -126,7 +150,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn light_futures_wait_side_by_side() {
         let (pool, all_started) = (WorkPool::default(), Arc::new(tokio::sync::Barrier::new(500)));
-        let waiting = (0..500).map(|_| all_started.clone()).map(|barrier| pool.run_future(CallerClass::Nodes, async move { barrier.wait().await }));
+        let waiting = (0..500)
+            .map(|_| all_started.clone())
+            .map(|barrier| pool.run_future(CallerClass::Nodes, async move { barrier.wait().await }));
         tokio::time::timeout(Duration::from_secs(60), futures::future::join_all(waiting)).await.expect("none blocks the others");
     }
 }

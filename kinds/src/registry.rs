@@ -125,6 +125,14 @@ pub struct ScalePaths {
     pub selector: Option<String>,
 }
 
+/// The server that converts between the versions of a custom kind.
+#[derive(Clone)]
+pub struct ConversionWebhook {
+    /// A `WebhookClientConfig`.
+    pub client_config: Arc<Value>,
+    pub review_api_version: String,
+}
+
 /// The description of a subresource for discovery. The API server has the handlers, in `apiserver/src/subresource/table.rs`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subresource {
@@ -204,6 +212,16 @@ pub trait Behaviour: OtherVersions + Send + Sync + 'static {
 
     /// Converts an object of any version of this kind, as its `apiVersion` says, to a decoded one of another or the same version.
     fn convert(&self, object: Value, api_version: &str) -> Result<Value, String>;
+
+    /// If the kind has one, `convert` works only within one version.
+    fn conversion_webhook(&self) -> Option<&ConversionWebhook> {
+        None
+    }
+
+    /// Removes unknown fields from an object of any version that the webhook has returned. As in Kubernetes, it gets no defaults.
+    fn prune_converted(&self, _object: &mut Value) -> Result<(), String> {
+        Ok(())
+    }
 
     /// The fields that the writer of a part cannot own (`GetResetFields` in Kubernetes).
     fn reset_fields(&self, part: Part) -> &'static [&'static str];

@@ -122,12 +122,7 @@ impl Status {
 
     /// The same for a kind without a resource, such as options, a Scale or a Binding.
     pub fn invalid_kind(group: &str, kind: &str, name: &str, errors: &[FieldError]) -> Self {
-        let (errors, others) = errors.split_at(errors.len().min(FIELD_ERRORS_LIMIT));
-        let mut listed: Vec<String> = errors.iter().map(ToString::to_string).collect();
-        if !others.is_empty() {
-            listed.push(format!("and {} more", others.len()));
-        }
-        let all = if listed.len() == 1 { listed[0].clone() } else { format!("[{}]", listed.join(", ")) };
+        let all = join_errors(errors);
         let qualified = if group.is_empty() { kind.to_owned() } else { format!("{kind}.{group}") };
         let mut status = Self::new(422, "Invalid", format!("{qualified} \"{name}\" is invalid: {all}"));
         status.details = Some(Details {
@@ -136,6 +131,7 @@ impl Status {
             kind: kind.to_owned(),
             causes: errors
                 .iter()
+                .take(FIELD_ERRORS_LIMIT)
                 .map(|error| Cause {
                     reason: error.kind.reason().to_owned(),
                     message: error.message(),
@@ -187,6 +183,16 @@ impl Status {
         }
         body
     }
+}
+
+/// Several errors in one message.
+pub(crate) fn join_errors(errors: &[FieldError]) -> String {
+    let (errors, others) = errors.split_at(errors.len().min(FIELD_ERRORS_LIMIT));
+    let mut listed: Vec<String> = errors.iter().map(ToString::to_string).collect();
+    if !others.is_empty() {
+        listed.push(format!("and {} more", others.len()));
+    }
+    if listed.len() == 1 { listed[0].clone() } else { format!("[{}]", listed.join(", ")) }
 }
 
 impl Details {

@@ -53,6 +53,14 @@ impl Filter {
         })
     }
 
+    /// The part of the filter that applies to cached objects. A conversion webhook can change both labels and fields.
+    pub fn before_conversion(&self, resource: &Resource) -> Self {
+        match resource.behaviour.conversion_webhook() {
+            Some(_) => Self { labels: None, fields: None, ..self.clone() },
+            None => self.clone(),
+        }
+    }
+
     pub fn matches(&self, object: &CachedObject) -> bool {
         self.namespace.as_ref().is_none_or(|namespace| object.namespace() == Some(namespace))
             && self.name.as_ref().is_none_or(|name| *name == object.name())

@@ -29,7 +29,7 @@ use trireme_storage::{
 pub use catalogue::{Catalogue, DEFINITIONS};
 pub use event::{CacheEvent, ChangeKind, Delivery, WatchEvent};
 pub use filter::Filter;
-pub use object::{CachedObject, ObjectMap};
+pub use object::{CachedObject, ObjectMap, ObjectReader};
 pub use resource::{ResourceCache, SubscribeError};
 pub use snapshot::Snapshot;
 pub use subscription::{Subscription, TryNext};

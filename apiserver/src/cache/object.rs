@@ -2,7 +2,7 @@
 
 use std::{
     ops::Range,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use bytes::Bytes;
@@ -42,7 +42,24 @@ pub struct CachedObject {
     /// The position of the resourceVersion's digits in `json`.
     digits: Range<usize>,
     summary: Summary,
-    forms: Mutex<Vec<(Weak<Resource>, Format, Bytes)>>,
+    forms: Mutex<OtherForms>,
+}
+
+#[derive(Debug, Default)]
+struct OtherForms(Vec<(Weak<Resource>, OtherForm)>);
+
+#[derive(Debug)]
+enum OtherForm {
+    Encoded(Format, Bytes),
+    Converted(Arc<Conversion>),
+}
+
+/// The place for an object in another version, which a webhook makes.
+#[derive(Debug, Default)]
+pub struct Conversion {
+    /// Held while the webhook is called, so that many watchers of one change cause one call.
+    pub turn: tokio::sync::Mutex<()>,
+    pub result: OnceLock<Arc<CachedObject>>,
 }
 
 /// What the server needs to know about an object without parsing it.
@@ -93,6 +110,14 @@ impl ObjectReader {
         Ok(CachedObject { path: path.into(), revision, json, digits, summary: self.summary(&value), forms: Mutex::default() })
     }
 
+    /// `None` if the converted object has no metadata.
+    pub fn read_converted(&self, original: &CachedObject, mut converted: Value) -> Option<CachedObject> {
+        converted.remove_at("metadata.resourceVersion");
+        let (path, revision) = (original.path.clone(), original.revision);
+        let (json, digits) = splice_revision(&form::to_json(&converted), revision)?;
+        Some(CachedObject { path, revision, json, digits, summary: self.summary(&converted), forms: Mutex::default() })
+    }
+
     fn summary(&self, object: &Value) -> Summary {
         let storage = self.storage.clone();
         let other_version = object["apiVersion"].as_str().filter(|version| **version != *storage.api_version);
@@ -118,6 +143,10 @@ impl CachedObject {
         let summary = Summary { api_version, storage, labels: [].into(), fields: [].into(), references: [].into() };
         let (path, json) = (object.at("metadata.name").text().into(), form::to_json(object).into());
         Self { path, revision: Revision::default(), json, digits: 0..0, summary, forms: Mutex::default() }
+    }
+
+    pub fn api_version(&self) -> &str {
+        &self.summary.api_version
     }
 
     pub fn namespace(&self) -> Option<&str> {
@@ -160,9 +189,7 @@ impl CachedObject {
         if format == Format::Json && *self.summary.api_version == resource.api_version {
             return Some(self.json.clone());
         }
-        let forms = self.forms.lock();
-        let found = forms.iter().find(|(owner, known, _)| *known == format && owner.as_ptr() == Arc::as_ptr(resource));
-        found.map(|(_, _, bytes)| bytes.clone())
+        self.forms.lock().encoded(resource, format)
     }
 
     /// The object in the version of `resource`.
@@ -176,17 +203,46 @@ impl CachedObject {
         let bytes = form::encode(resource, &self.json, format)?;
         let mut forms = self.forms.lock();
         // Another thread may have made the same form in the meantime.
-        forms.retain(|(owner, known, _)| *known != format || owner.as_ptr() != Arc::as_ptr(resource));
-        forms.truncate(FORMS_LIMIT - 1);
-        forms.reserve_exact(1);
-        forms.push((Arc::downgrade(resource), format, bytes.clone()));
+        if forms.encoded(resource, format).is_none() {
+            forms.add(resource, OtherForm::Encoded(format, bytes.clone()));
+        }
         Ok(bytes)
+    }
+
+    /// The place for this object in the version of `resource`, whose kind has a conversion webhook.
+    pub fn conversion(&self, resource: &Arc<Resource>) -> Arc<Conversion> {
+        let mut forms = self.forms.lock();
+        if let Some(OtherForm::Converted(known)) = forms.of(resource).next() {
+            return known.clone();
+        }
+        let conversion = Arc::<Conversion>::default();
+        forms.add(resource, OtherForm::Converted(conversion.clone()));
+        conversion
     }
 
     /// The object as a value, with its resourceVersion.
     pub fn value(&self) -> Value {
         // The reader has parsed the same bytes without an error.
         form::parse(&self.json).unwrap_or_default()
+    }
+}
+
+impl OtherForms {
+    fn of(&self, resource: &Arc<Resource>) -> impl Iterator<Item = &OtherForm> {
+        self.0.iter().filter(|(owner, _)| owner.as_ptr() == Arc::as_ptr(resource)).map(|(_, form)| form)
+    }
+
+    fn encoded(&self, resource: &Arc<Resource>, format: Format) -> Option<Bytes> {
+        self.of(resource).find_map(|form| match form {
+            OtherForm::Encoded(known, bytes) if *known == format => Some(bytes.clone()),
+            _ => None,
+        })
+    }
+
+    fn add(&mut self, resource: &Arc<Resource>, form: OtherForm) {
+        self.0.truncate(FORMS_LIMIT - 1);
+        self.0.reserve_exact(1);
+        self.0.push((Arc::downgrade(resource), form));
     }
 }
 

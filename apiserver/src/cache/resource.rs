@@ -161,7 +161,7 @@ impl ResourceCache {
     }
 
     /// Parses a stored object. Logs a malformed one and returns `None`.
-    pub(super) fn parse(&self, path: &str, stored: &[u8], revision: Revision) -> Option<Arc<CachedObject>> {
+    pub fn parse(&self, path: &str, stored: &[u8], revision: Revision) -> Option<Arc<CachedObject>> {
         let log = |error: &String| tracing::error!(path, error, "malformed object is missing in the watch cache");
         self.reader.read(path, stored, revision).inspect_err(log).ok().map(Arc::new)
     }

@@ -89,8 +89,8 @@ impl Modification for Apply {
             return Err(target.not_found());
         }
         let decode = |object: &mut Value| target.resource.behaviour.decode(object);
-        let (mut object, warnings) =
-            self.merge(&write.field_manager(self.part), current.map(|current| &current.value), decode)?;
+        let merge = |manager: &FieldManager| self.merge(manager, current.map(|current| &current.value), decode);
+        let (mut object, warnings) = write.with_field_manager(self.part, merge).await??;
         check_namespace(&mut object, target.namespace.as_deref())?;
         check_name(&object, &target.name)?;
         let mut plan = match (current, metadata::text(&object, "uid")) {

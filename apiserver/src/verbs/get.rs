@@ -6,6 +6,7 @@ use super::list_options::parse_revision;
 use crate::{
     ApiServer,
     answer::Answer,
+    conversion::Converter,
     form::Format,
     keys,
     request::ApiRequest,
@@ -28,8 +29,10 @@ pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Sta
             .await
             .map_err(|behind| too_large_resource_version(behind.requested, behind.current))?,
     }
-    match server.cache(&request.resource)?.object(&keys::object_path(request.namespace.as_deref(), name)) {
-        Some(object) => Ok(Answer::object(200, &request.resource, object.form(&request.resource, Format::Json)?)),
-        None => Err(Status::not_found(&request.resource, name)),
+    let found = server.cache(&request.resource)?.object(&keys::object_path(request.namespace.as_deref(), name));
+    let mut object = found.ok_or_else(|| Status::not_found(&request.resource, name))?;
+    if let Some(converter) = Converter::of(server, &request.resource) {
+        converter.replace(vec![&mut object]).await?;
     }
+    Ok(Answer::object(200, &request.resource, object.form(&request.resource, Format::Json)?))
 }

@@ -47,7 +47,7 @@ pub async fn collect(
         let Some(revision) = token.revision else {
             server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
             let snapshot = server.cache(&request.resource)?.snapshot(server.caches.applied());
-            return Ok(page_of(server, request, options, filter, &snapshot, Some(&token.after)).await);
+            return page_of(server, request, options, filter, &snapshot, Some(&token.after)).await;
         };
         return page_at(server, request, options, filter, revision, Some(&token.after)).await;
     }
@@ -68,8 +68,12 @@ pub async fn collect(
     }
     let (applied, cache) = (server.caches.applied(), server.cache(&request.resource)?);
     // A list in pages pins its snapshot, which then must be complete.
-    let snapshot = if options.limit.is_some() { cache.snapshot(applied) } else { cache.snapshot_for(filter, applied) };
-    Ok(page_of(server, request, options, filter, &snapshot, None).await)
+    let snapshot = if options.limit.is_some() {
+        cache.snapshot(applied)
+    } else {
+        cache.snapshot_for(&filter.before_conversion(&request.resource), applied)
+    };
+    page_of(server, request, options, filter, &snapshot, None).await
 }
 
 /// A page of the objects at `revision`.
@@ -86,7 +90,7 @@ async fn page_at(
         StoreError::Compacted { .. } => compacted_error(after),
         other => status_of(&other),
     })?;
-    Ok(page_of(server, request, options, filter, &snapshot, after).await)
+    page_of(server, request, options, filter, &snapshot, after).await
 }
 
 /// The error for a compacted revision. For a page after the first, it contains a token that continues with the current objects.
@@ -105,17 +109,17 @@ async fn page_of(
     filter: &Filter,
     snapshot: &Snapshot,
     after: Option<&str>,
-) -> ListAnswer {
+) -> Result<ListAnswer, Status> {
     let revision = snapshot.revision;
     // resourceVersion=0 has no pages, as in Kubernetes (`computeListLimit` in `k8s.io/apiserver/pkg/storage/cacher`).
     let limit = options.limit.filter(|_| options.revision != Some(Revision(0))).unwrap_or(usize::MAX);
-    let (objects, is_cut) = snapshot.select(filter, after, limit).await;
+    let (objects, is_cut) = server.select(&request.resource, snapshot, filter, after, limit).await?;
     if is_cut && let Ok(cache) = server.cache(&request.resource) {
         cache.pin(snapshot, 0);
     }
     let last = objects.last().filter(|_| is_cut && filter.selects_everything());
     let remaining = last.map(|last| snapshot.iter(filter.namespace.as_deref(), Some(&last.path)).count() as u64);
-    answer(request, objects, revision, is_cut, remaining)
+    Ok(answer(request, objects, revision, is_cut, remaining))
 }
 
 fn answer(

@@ -15,7 +15,8 @@ use crate::{
     ApiServer,
     answer::Answer,
     body,
-    cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext},
+    cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
+    conversion::UnconvertedEvents,
     request::ApiRequest,
     store_error::{status_of, too_large_resource_version},
     table::IncludeObject,
@@ -43,16 +44,16 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
     let send_state = options.initial_events == Some(InitialEvents::Sent);
     let start = choose_start(server, &options, send_state).await?;
     let cache = server.cache(&request.resource)?;
-    let mut initial = VecDeque::new();
+    let (mut initial, cache_filter) = (VecDeque::new(), filter.before_conversion(&request.resource));
     let (subscription, from) = match start {
         Start::State => {
-            let (snapshot, subscription) = cache.snapshot_and_subscribe(filter.clone(), server.caches.applied());
+            let (snapshot, subscription) = cache.snapshot_and_subscribe(cache_filter, server.caches.applied());
             if options.initial_events != Some(InitialEvents::Skipped) {
-                initial = snapshot.select(&filter, None, usize::MAX).await.0.into();
+                initial = server.select(&request.resource, &snapshot, &filter, None, usize::MAX).await?.0.into();
             }
             (subscription, snapshot.revision)
         }
-        Start::After(revision) => match resume(server, &cache, &filter, last_known(revision)).await {
+        Start::After(revision) => match resume(server, &cache, &cache_filter, last_known(revision)).await {
             Ok(subscription) => (subscription, revision),
             Err(SubscribeError::TooOld { requested, oldest }) => {
                 frames.add_error(&Status::expired(format!("too old resource version: {requested} ({oldest})")));
@@ -70,6 +71,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         initial,
         needs_initial_bookmark: send_state && options.bookmarks == Bookmarks::Allowed,
         subscription,
+        unconverted: UnconvertedEvents::new(&request.resource, filter),
         sent_up_to: from,
         bookmarks: options.bookmarks,
         next_bookmark: Box::pin(sleep(server.bookmark_period)),
@@ -139,6 +141,8 @@ struct Session {
     /// Whether a bookmark must follow the initial objects.
     needs_initial_bookmark: bool,
     subscription: Subscription,
+    /// Only for a kind with a conversion webhook.
+    unconverted: Option<UnconvertedEvents>,
     /// The client has all changes up to this revision.
     sent_up_to: Revision,
     bookmarks: Bookmarks,
@@ -161,6 +165,10 @@ impl Session {
                 self.add_initial();
                 continue;
             }
+            if self.unconverted_bytes() > 0 {
+                Box::pin(self.add_converted()).await;
+                continue;
+            }
             tokio::select! {
                 biased;
                 () = &mut self.end => self.is_finished = true,
@@ -174,7 +182,25 @@ impl Session {
     }
 
     fn has_room(&self) -> bool {
-        !self.is_finished && self.frames.encoded.size_bytes() < BATCH_BYTES
+        !self.is_finished && self.frames.encoded.size_bytes() + self.unconverted_bytes() < BATCH_BYTES
+    }
+
+    fn unconverted_bytes(&self) -> usize {
+        self.unconverted.as_ref().map_or(0, UnconvertedEvents::size_bytes)
+    }
+
+    async fn add_converted(&mut self) {
+        let Some(unconverted) = &mut self.unconverted else { return };
+        tokio::select! {
+            biased;
+            () = &mut self.end => self.is_finished = true,
+            events = unconverted.convert(self.server.clone()) => {
+                let add = |event: &WatchEvent| self.frames.add_object(event.kind.name(), event.object());
+                if let Err(status) = events.and_then(|events| events.iter().try_for_each(add)) {
+                    self.fail(&status);
+                }
+            }
+        }
     }
 
     fn add_initial(&mut self) {
@@ -197,7 +223,10 @@ impl Session {
         match delivery {
             Some(Delivery::Event(event)) => {
                 self.sent_up_to = self.sent_up_to.max(event.change.revision);
-                self.add_object(event.kind, event.object());
+                match &mut self.unconverted {
+                    Some(unconverted) => unconverted.push(&event.change),
+                    None => self.add_object(event.kind, event.object()),
+                }
             }
             Some(Delivery::Expired) => self.fail(&Status::expired("The resourceVersion for the provided watch is too old.")),
             None => self.is_finished = true,
@@ -221,7 +250,7 @@ impl Session {
     fn add_bookmark(&mut self) {
         // The channel has every change up to this revision, unless the watcher was disconnected.
         let applied = self.server.caches.applied();
-        if self.add_waiting() {
+        if self.add_waiting() && self.unconverted_bytes() == 0 {
             self.sent_up_to = self.sent_up_to.max(applied);
             self.frames.add_bookmark(json!({ "resourceVersion": self.sent_up_to.to_string() }));
             self.next_bookmark.set(sleep(self.server.bookmark_period));

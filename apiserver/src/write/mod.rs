@@ -24,8 +24,9 @@ use crate::{
     ApiServer,
     answer::Answer,
     context::RequestContext,
+    conversion::Converter,
     form::{self, Format},
-    node_restriction,
+    keys, node_restriction,
     request::{ApiRequest, Persistence},
     store_error::status_of,
     stored_json::with_revision,
@@ -104,13 +105,19 @@ impl<'a> Write<'a> {
         Self { server, context, manager: OWN_MANAGER, target, persistence: Persistence::Stored }
     }
 
+    pub fn converter(&self) -> Option<Converter<'_>> {
+        Converter::of(self.server, &self.target.resource)
+    }
+
     /// Reads the object, plans the change and writes it. Starts again when the object has changed in between, for as long as the
     /// caller waits.
     pub async fn run(&self, modification: &mut dyn Modification) -> Result<WriteOutcome, Status> {
         let (Self { server, target, .. }, key) = (self, self.target.key());
+        // A webhook can be slow. Such a write plans as rarely as possible, and takes no turn that other kinds could wait for.
+        let has_webhook = self.converter().is_some();
         // This member's own state may be behind. A write finds that out, because the store compares the revision. An error or a
         // dry run does not, so both need the newest object.
-        let mut is_fresh = self.persistence == Persistence::DryRun;
+        let mut is_fresh = self.persistence == Persistence::DryRun || has_webhook;
         let mut current = if is_fresh { server.read_newest(target).await? } else { server.read_local(target).await? };
         let (mut conflicts, mut turn, mut quota_turn) = (0, None, None);
         loop {
@@ -125,7 +132,7 @@ impl<'a> Write<'a> {
             if planned.is_unchanged || self.persistence == Persistence::DryRun {
                 return planned.into_outcome(&target.resource, seen);
             }
-            if quota_turn.is_none() {
+            if quota_turn.is_none() && !has_webhook {
                 quota_turn = QuotaTurn::take(server, target, &planned.extras).await;
                 if quota_turn.as_ref().is_some_and(|turn| turn.has_waited) {
                     current = server.read_local(target).await?;
@@ -141,7 +148,7 @@ impl<'a> Write<'a> {
                 return planned.into_outcome(&target.resource, result.revision);
             }
             current = match result.responses.into_iter().next() {
-                Some(OperationResult::Range(range)) => to_current(&target.resource, range.key_values)?,
+                Some(OperationResult::Range(range)) => server.to_current(target, range.key_values).await?,
                 _ => server.read_newest(target).await?,
             };
             is_fresh = true;
@@ -149,7 +156,7 @@ impl<'a> Write<'a> {
             let _ = server.caches.wait_for(result.revision).await;
             conflicts += 1;
             // The two turns are never taken in the opposite order, which could deadlock.
-            if conflicts >= CONFLICTS_BEFORE_QUEUE && turn.is_none() && quota_turn.is_none() {
+            if conflicts >= CONFLICTS_BEFORE_QUEUE && turn.is_none() && quota_turn.is_none() && !has_webhook {
                 turn = Some(server.write_queues.wait(&key).await);
                 current = server.read_local(target).await?;
                 is_fresh = false;
@@ -160,9 +167,21 @@ impl<'a> Write<'a> {
     /// Plans the write, and checks that the caller may do it.
     async fn plan(&self, current: Option<&Current>, modification: &mut dyn Modification) -> Result<EncodedPlan, Status> {
         node_restriction::check_object(self.context, &self.target, current, modification.kind())?;
-        let plan = modification.plan(self, current).await?;
+        let mut plan = modification.plan(self, current).await?;
         node_restriction::check_plan(self.context, &self.target, current, &plan)?;
-        EncodedPlan::new(&self.target.resource, plan, current, modification.kind())
+        let resource = &self.target.resource;
+        let (Some(converter), Some(stored_version), Change::Put(object)) =
+            (self.converter(), other_stored_version(resource), &mut plan.change)
+        else {
+            return EncodedPlan::new(resource, plan, current, modification.kind());
+        };
+        object.remove_at("metadata.resourceVersion");
+        *object = converter.convert(object, stored_version).await?;
+        let planned = EncodedPlan::new(resource, plan, current, modification.kind())?;
+        // The answer is converted before the write, so that an error of the webhook means that nothing was written.
+        let with_defaults = form::convert(resource, form::parse(&planned.stored)?, stored_version)?;
+        let answer = form::to_json(&converter.convert(&with_defaults, &resource.api_version).await?);
+        Ok(EncodedPlan { converted: Some(answer.into()), ..planned })
     }
 }
 
@@ -171,7 +190,25 @@ impl ApiServer {
     async fn read_local(&self, target: &Target) -> Result<Option<Current>, Status> {
         let request = RangeRequest::new(KeyRange::One(target.key().into()));
         let result = self.store.range(request).await.map_err(|error| status_of(&error))?;
-        to_current(&target.resource, result.key_values)
+        self.to_current(target, result.key_values).await
+    }
+
+    async fn to_current(&self, target: &Target, found: Vec<KeyValue>) -> Result<Option<Current>, Status> {
+        let Some(KeyValue { value: stored, mod_revision: revision, .. }) = found.into_iter().next() else { return Ok(None) };
+        let resource = &target.resource;
+        let mut value = if let Some(converter) = Converter::of(self, resource) {
+            let (cache, path) = (self.cache(resource)?, keys::object_path(target.namespace.as_deref(), &target.name));
+            let cached = cache.object(&path).filter(|cached| cached.revision == revision);
+            let object = cached.or_else(|| cache.parse(&path, &stored, revision));
+            let mut object = object.ok_or_else(|| Status::internal("the stored object cannot be decoded"))?;
+            Box::pin(converter.replace(vec![&mut object])).await?;
+            object.value()
+        } else {
+            // Also within one version: an object from before a change of its type or defaults would look changed in every update.
+            form::convert(resource, form::parse(&stored)?, &resource.api_version)?
+        };
+        value.set("metadata.resourceVersion", revision.to_string());
+        Ok(Some(Current { value, revision, stored }))
     }
 
     /// Reads the newest version of an object, whichever master wrote it.
@@ -186,6 +223,8 @@ impl ApiServer {
 struct EncodedPlan {
     effect: Effect,
     stored: Bytes,
+    /// The stored object as a webhook has converted it for the client.
+    converted: Option<Bytes>,
     /// Whether nothing needs to be written.
     is_unchanged: bool,
     extras: TransactionExtras,
@@ -210,7 +249,7 @@ impl EncodedPlan {
             return Err(Status::too_large(format!("Request entity too large: limit of an object is {OBJECT_LIMIT_BYTES}")));
         }
         let is_unchanged = effect == Effect::Updated && stored == before && extras.operations.is_empty();
-        Ok(Self { effect, stored, is_unchanged, extras, warnings })
+        Ok(Self { effect, stored, converted: None, is_unchanged, extras, warnings })
     }
 
     /// Writes the object if it still has the revision `seen`, and reads it otherwise.
@@ -230,9 +269,11 @@ impl EncodedPlan {
     }
 
     fn into_outcome(self, resource: &Resource, revision: Revision) -> Result<WriteOutcome, Status> {
+        let json = self.converted.unwrap_or(self.stored);
         // Only the dry run of a creation has no revision.
-        let json = if revision == Revision::default() { self.stored } else { with_revision(&self.stored, revision) };
-        let json = if other_stored_version(resource).is_some() { form::encode(resource, &json, Format::Json)? } else { json };
+        let json = if revision == Revision::default() { json } else { with_revision(&json, revision) };
+        let json =
+            if locally_converted_version(resource).is_some() { form::encode(resource, &json, Format::Json)? } else { json };
         Ok(WriteOutcome { effect: self.effect, json, warnings: self.warnings })
     }
 }
@@ -256,19 +297,16 @@ fn other_stored_version(resource: &Resource) -> Option<&str> {
     resource.storage.as_ref().map(|storage| &*storage.api_version).filter(|stored| *stored != resource.api_version)
 }
 
+/// The same, unless a webhook converts to it.
+fn locally_converted_version(resource: &Resource) -> Option<&str> {
+    other_stored_version(resource).filter(|_| resource.behaviour.conversion_webhook().is_none())
+}
+
 /// Encodes an object for the store.
 pub fn to_stored(resource: &Resource, mut object: Value) -> Result<Bytes, Status> {
-    if let Some(api_version) = other_stored_version(resource) {
+    if let Some(api_version) = locally_converted_version(resource) {
         object = form::convert(resource, object, api_version)?;
     }
     object.remove_at("metadata.resourceVersion");
     Ok(form::to_json(&object).into())
-}
-
-fn to_current(resource: &Resource, found: Vec<KeyValue>) -> Result<Option<Current>, Status> {
-    let Some(KeyValue { value: stored, mod_revision: revision, .. }) = found.into_iter().next() else { return Ok(None) };
-    // Also within one version: an object from before a change of its type or its defaults would look changed in every update.
-    let mut value = form::convert(resource, form::parse(&stored)?, &resource.api_version)?;
-    value.set("metadata.resourceVersion", revision.to_string());
-    Ok(Some(Current { value, revision, stored }))
 }

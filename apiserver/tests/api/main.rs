@@ -5,6 +5,7 @@ mod bootstrap;
 mod callers;
 mod clients;
 mod connections;
+mod conversion;
 mod discovery;
 mod custom_resources;
 mod dry_run;

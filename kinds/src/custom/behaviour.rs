@@ -23,7 +23,7 @@ use super::{
 use crate::{
     cells::TableColumn,
     metadata,
-    registry::{Behaviour, Context, Part, ScalePaths},
+    registry::{Behaviour, Context, ConversionWebhook, Part, ScalePaths},
     validation::Field,
 };
 
@@ -46,7 +46,7 @@ impl VersionSchema {
 /// What the versions of a kind share.
 pub struct Schemas {
     pub by_api_version: BTreeMap<String, Arc<VersionSchema>>,
-    pub needs_webhook: bool,
+    pub webhook: Option<ConversionWebhook>,
 }
 
 /// A custom kind at one version.
@@ -116,8 +116,8 @@ impl Behaviour for Custom {
         let (schemas, from) = (&self.schemas.by_api_version, object["apiVersion"].text());
         let target = schemas.get(api_version).ok_or_else(|| format!("{api_version} is not a version of this kind"))?;
         let is_other_version = from != api_version;
-        if is_other_version && self.schemas.needs_webhook {
-            return Err(format!("cannot convert from {from} to {api_version}: Trireme does not call conversion webhooks yet"));
+        if is_other_version && self.schemas.webhook.is_some() {
+            return Err(format!("cannot convert from {from} to {api_version} without the conversion webhook"));
         }
         // An object stays readable after its version was removed from the definition.
         schemas.get(from).unwrap_or(target).compiled().decode(&mut object, Origin::Store)?;
@@ -126,6 +126,15 @@ impl Behaviour for Custom {
             target.compiled().decode(&mut object, Origin::OtherVersion)?;
         }
         Ok(object)
+    }
+
+    fn conversion_webhook(&self) -> Option<&ConversionWebhook> {
+        self.schemas.webhook.as_ref()
+    }
+
+    fn prune_converted(&self, object: &mut Value) -> Result<(), String> {
+        let schema = self.schemas.by_api_version.get(object["apiVersion"].text()).ok_or("the kind has no such version")?;
+        schema.compiled().decode(object, Origin::OtherVersion).map(drop)
     }
 
     fn reset_fields(&self, part: Part) -> &'static [&'static str] {

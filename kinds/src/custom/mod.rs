@@ -3,9 +3,13 @@
 
 mod behaviour;
 mod columns;
+mod conversion_review;
 mod json_path;
 mod object_type;
 mod resources;
 pub(crate) mod schema;
 
-pub use self::resources::{is_established, versions};
+pub use self::{
+    conversion_review::ConversionReview,
+    resources::{is_established, versions},
+};

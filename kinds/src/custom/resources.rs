@@ -11,6 +11,7 @@ use trireme_schema::json::Json;
 use super::{
     behaviour::{Custom, Schemas, VersionSchema},
     columns,
+    conversion_review::webhook_of,
 };
 use crate::registry::{Policy, Resource, ScalePaths, Scope, SelectableField, Storage, Subresource, Versions, version_rank};
 
@@ -66,7 +67,7 @@ fn schemas(spec: &Value) -> Schemas {
         let schema = distinct.entry(source).or_insert_with(|| Arc::new(VersionSchema::new(source)));
         by_api_version.insert(api_version(spec, version), schema.clone());
     }
-    Schemas { by_api_version, needs_webhook: spec.at("conversion.strategy") == "Webhook" }
+    Schemas { by_api_version, webhook: webhook_of(spec) }
 }
 
 fn resource(definition: &Value, version: &Value, storage: &Arc<Storage>, schemas: &Arc<Schemas>) -> Resource {

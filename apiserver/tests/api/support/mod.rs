@@ -357,7 +357,8 @@ impl Authority {
     /// The same, with a certificate for `user`.
     pub fn server_config_of(&self, user: &str, group: Option<&str>) -> Arc<rustls::ServerConfig> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let (certificate, key) = self.issue(user, group, &["127.0.0.1", "localhost"], ExtendedKeyUsagePurpose::ServerAuth);
+        let (certificate, key) =
+            self.issue(user, group, &["127.0.0.1", "localhost", "s.default.svc"], ExtendedKeyUsagePurpose::ServerAuth);
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(self.certificate.as_bytes()).expect("PEM")).expect("a root");
         let verifier = rustls::server::WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone())

@@ -22,8 +22,6 @@ pub fn validate(spec: &Field, old: Option<&Value>) {
         let given = [config, versions].into_iter().filter(|field| !field.is_null());
         return given.for_each(|field| field.forbidden("should not be set when strategy is not set to Webhook"));
     }
-    strategy
-        .warn("Trireme does not call conversion webhooks yet; objects can only be used in the version in which they are stored");
     if config.is_null() {
         config.missing("required when strategy is set to Webhook");
     } else {
