@@ -151,7 +151,7 @@ async fn a_certificate_of_another_authority_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn server_side_apply_takes_over_from_client_side_apply_and_reports_conflicts() {
-    let kubectl = Kubectl::start().await;
+    let kubectl = Program::kubectl().await;
     let write =
         |data: &str| kubectl.file("a.yaml", &format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\ndata: {data}\n"));
     write("{colour: red, size: big}");
