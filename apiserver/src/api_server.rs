@@ -26,7 +26,7 @@ use crate::{
     openapi::documents::Documents,
     service_cidr::ServiceCidrs,
     stream_limit::OpenStreams,
-    webhook_client::WebhookClients,
+    webhook_connections::WebhookClients,
     work_pool::WorkPool,
     write::queues::WriteQueues,
 };

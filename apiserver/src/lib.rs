@@ -63,6 +63,7 @@ mod unstored;
 mod verbs;
 mod watch_frames;
 mod webhook_client;
+mod webhook_connections;
 mod work_pool;
 mod write;
 

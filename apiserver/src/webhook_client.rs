@@ -1,10 +1,7 @@
 //! Calls webhooks: a POST of JSON over HTTPS, to a URL or to a pod of a Service.
 
 use std::{
-    collections::VecDeque,
-    io,
-    net::{IpAddr, SocketAddr, ToSocketAddrs},
-    sync::{Arc, LazyLock, Weak},
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
@@ -13,34 +10,22 @@ use http::{Request, Response, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, ServerName, pem::PemObject},
 };
 use serde_json::Value;
-use tokio::sync::{OnceCell, Semaphore};
 use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
 use trireme_schema::{json::Json, normalize::decode_base64};
-use trireme_transport::tcp::TcpConnection;
 
 use crate::{
     ApiServer,
     body::{BoxError, REQUEST_LIMIT_BYTES, read_start},
     pod_dialer::Destination,
+    webhook_connections::{Client, Sender},
     work_pool::{self, run_blocking},
 };
-
-/// The requests that wait for one webhook. Further calls fail at once, so that a slow webhook cannot fill the memory.
-const WAITING_LIMIT_BYTES: usize = 32 * 1024 * 1024;
-/// Smaller requests count as this much, which limits the number of connections.
-const CALL_MINIMUM_BYTES: usize = 128 * 1024;
-const IDLE_CONNECTIONS_LIMIT: usize = 32;
-/// Each lookup of a name blocks one of the runtime's few threads for blocking work.
-const CONCURRENT_LOOKUPS: usize = 2;
-
-type Sender = http1::SendRequest<Full<Bytes>>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum WebhookError {
@@ -50,78 +35,12 @@ pub enum WebhookError {
     Failed { url: String, why: BoxError },
 }
 
-/// The connections to all webhooks.
-pub struct WebhookClients {
-    /// With the `WebhookClientConfig` of each.
-    clients: Mutex<Vec<(Weak<Value>, Arc<Client>)>>,
-    lookups: Arc<Semaphore>,
-}
-
-struct Client {
-    tls: OnceCell<TlsConnector>,
-    /// The oldest first. Connections to a URL have no pod.
-    idle: Mutex<VecDeque<(Option<Destination>, Sender)>>,
-    waiting_bytes: Semaphore,
-}
-
-impl Default for WebhookClients {
-    fn default() -> Self {
-        Self { clients: Mutex::default(), lookups: Arc::new(Semaphore::new(CONCURRENT_LOOKUPS)) }
-    }
-}
-
-impl WebhookClients {
-    /// Also drops the clients of configurations that no longer exist.
-    fn get(&self, config: &Arc<Value>) -> Arc<Client> {
-        let mut clients = self.clients.lock();
-        clients.retain(|(known, _)| known.strong_count() > 0);
-        if let Some((_, client)) = clients.iter().find(|(known, _)| known.as_ptr() == Arc::as_ptr(config)) {
-            return client.clone();
-        }
-        let client =
-            Arc::new(Client { tls: OnceCell::new(), idle: Mutex::default(), waiting_bytes: Semaphore::new(WAITING_LIMIT_BYTES) });
-        clients.push((Arc::downgrade(config), client.clone()));
-        client
-    }
-
-    async fn dial(&self, host: &str, port: u16) -> io::Result<TcpConnection> {
-        if let Ok(address) = host.parse::<IpAddr>() {
-            return TcpConnection::connect((address, port)).await;
-        }
-        let (permit, name) = (self.lookups.clone().acquire_owned().await, (host.to_owned(), port));
-        let lookup = run_blocking(move || {
-            let _permit = permit;
-            name.to_socket_addrs()
-        });
-        let addresses: Vec<SocketAddr> = lookup.await?.collect();
-        TcpConnection::connect(addresses.as_slice()).await
-    }
-}
-
-impl Client {
-    fn take_idle(&self, pod: Option<&Destination>) -> Option<Sender> {
-        let mut idle = self.idle.lock();
-        idle.retain(|(_, sender)| !sender.is_closed());
-        let position = idle.iter().rposition(|(known, _)| known.as_ref() == pod)?;
-        idle.remove(position).map(|(_, sender)| sender)
-    }
-
-    fn put_idle(&self, pod: Option<Destination>, sender: Sender) {
-        let mut idle = self.idle.lock();
-        if idle.len() == IDLE_CONNECTIONS_LIMIT {
-            idle.pop_front();
-        }
-        idle.push_back((pod, sender));
-    }
-}
-
 impl ApiServer {
     /// Returns the body of the answer. `config` is a `WebhookClientConfig`; calls with the same `Arc` share connections. The webhook
     /// can get the request twice.
     pub(crate) async fn call_webhook(&self, config: &Arc<Value>, body: Bytes, timeout: Duration) -> Result<Bytes, WebhookError> {
         let client = self.webhooks.get(config);
-        let size_bytes = u32::try_from(body.len().max(CALL_MINIMUM_BYTES)).unwrap_or(u32::MAX);
-        let _waiting = client.waiting_bytes.try_acquire_many(size_bytes).map_err(|_| WebhookError::Busy)?;
+        let _waiting = client.admit(body.len()).ok_or(WebhookError::Busy)?;
         work_pool::let_others_start();
         let url = format!("{}?timeout={}s", url_of(config), timeout.as_secs());
         let call = async { Call { server: self, client: &client, config, url: url.parse()?, body }.run().await };
@@ -144,8 +63,9 @@ impl Call<'_> {
             self.server.pod_of_service(service["namespace"].text(), service["name"].text(), &service["port"].to_string())
         });
         let pod = pod.transpose().map_err(|status| status.message)?;
+        let address = pod.as_ref().map(Destination::address);
         // The webhook may be closing an idle connection right now, so a new one gets the second try.
-        let (sender, answer) = if let Some(idle) = self.client.take_idle(pod.as_ref())
+        let (sender, answer) = if let Some(idle) = self.client.take_idle(address)
             && let Ok(answered) = self.send(idle).await
         {
             answered
@@ -161,7 +81,7 @@ impl Call<'_> {
         while let Some(frame) = body.frame().await {
             bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
         }
-        self.client.put_idle(pod, sender);
+        self.client.put_idle(address, sender);
         Ok(bytes.into())
     }
 

@@ -1,0 +1,99 @@
+//! What the calls of webhooks share: idle connections, and limits.
+
+use std::{
+    collections::VecDeque,
+    io,
+    net::{IpAddr, SocketAddr, ToSocketAddrs},
+    sync::{Arc, Weak},
+};
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::client::conn::http1;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
+use tokio_rustls::TlsConnector;
+use trireme_transport::tcp::TcpConnection;
+
+use crate::work_pool::run_blocking;
+
+/// The requests that wait for one webhook. Further calls fail at once, so that a slow webhook cannot fill the memory.
+const WAITING_LIMIT_BYTES: usize = 32 * 1024 * 1024;
+/// Smaller requests count as this much, which limits the number of connections.
+const CALL_MINIMUM_BYTES: usize = 128 * 1024;
+const IDLE_CONNECTIONS_LIMIT: usize = 32;
+/// Each lookup of a name blocks one of the runtime's few threads for blocking work.
+const CONCURRENT_LOOKUPS: usize = 2;
+
+pub type Sender = http1::SendRequest<Full<Bytes>>;
+
+/// The connections to all webhooks.
+pub struct WebhookClients {
+    /// With the `WebhookClientConfig` of each.
+    clients: Mutex<Vec<(Weak<Value>, Arc<Client>)>>,
+    lookups: Arc<Semaphore>,
+}
+
+pub struct Client {
+    pub tls: OnceCell<TlsConnector>,
+    /// The oldest first, each with the address of its pod. Connections to a URL have no pod.
+    idle: Mutex<VecDeque<(Option<SocketAddr>, Sender)>>,
+    waiting_bytes: Semaphore,
+}
+
+impl Default for WebhookClients {
+    fn default() -> Self {
+        Self { clients: Mutex::default(), lookups: Arc::new(Semaphore::new(CONCURRENT_LOOKUPS)) }
+    }
+}
+
+impl WebhookClients {
+    /// Also drops the clients of configurations that no longer exist.
+    pub fn get(&self, config: &Arc<Value>) -> Arc<Client> {
+        let mut clients = self.clients.lock();
+        clients.retain(|(known, _)| known.strong_count() > 0);
+        if let Some((_, client)) = clients.iter().find(|(known, _)| known.as_ptr() == Arc::as_ptr(config)) {
+            return client.clone();
+        }
+        let client =
+            Arc::new(Client { tls: OnceCell::new(), idle: Mutex::default(), waiting_bytes: Semaphore::new(WAITING_LIMIT_BYTES) });
+        clients.push((Arc::downgrade(config), client.clone()));
+        client
+    }
+
+    pub async fn dial(&self, host: &str, port: u16) -> io::Result<TcpConnection> {
+        if let Ok(address) = host.parse::<IpAddr>() {
+            return TcpConnection::connect((address, port)).await;
+        }
+        let (permit, name) = (self.lookups.clone().acquire_owned().await, (host.to_owned(), port));
+        let lookup = run_blocking(move || {
+            let _permit = permit;
+            name.to_socket_addrs()
+        });
+        let addresses: Vec<SocketAddr> = lookup.await?.collect();
+        TcpConnection::connect(addresses.as_slice()).await
+    }
+}
+
+impl Client {
+    /// `None` if too much is waiting for this webhook already.
+    pub fn admit(&self, request_bytes: usize) -> Option<SemaphorePermit<'_>> {
+        self.waiting_bytes.try_acquire_many(u32::try_from(request_bytes.max(CALL_MINIMUM_BYTES)).ok()?).ok()
+    }
+
+    pub fn take_idle(&self, pod: Option<SocketAddr>) -> Option<Sender> {
+        let mut idle = self.idle.lock();
+        idle.retain(|(_, sender)| !sender.is_closed());
+        let position = idle.iter().rposition(|(known, _)| *known == pod)?;
+        idle.remove(position).map(|(_, sender)| sender)
+    }
+
+    pub fn put_idle(&self, pod: Option<SocketAddr>, sender: Sender) {
+        let mut idle = self.idle.lock();
+        if idle.len() == IDLE_CONNECTIONS_LIMIT {
+            idle.pop_front();
+        }
+        idle.push_back((pod, sender));
+    }
+}
