@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use trireme_kinds::{
     builtin::extensions::status,
-    registry::{Part, Resource},
+    registry::{Part, Resource, Versions},
     status::Status,
 };
 use trireme_schema::json::Json;
@@ -151,7 +151,7 @@ impl Definitions {
             };
             let objects: Vec<_> = cache.snapshot(Revision::default()).objects.values().cloned().collect();
             for chunk in objects.chunks(CONCURRENT_DELETIONS) {
-                join_all(chunk.iter().map(|object| self.delete(cache.resource(), object)))
+                join_all(chunk.iter().map(|object| self.delete(&definition.versions, object)))
                     .await
                     .into_iter()
                     .try_for_each(ignore_missing)?;
@@ -164,7 +164,10 @@ impl Definitions {
         self.edit(summary, move |definition| status::finish_cleanup(definition, now)).await
     }
 
-    async fn delete(&self, resource: &Arc<Resource>, object: &CachedObject) -> Result<(), Status> {
+    async fn delete(&self, versions: &Versions, object: &CachedObject) -> Result<(), Status> {
+        // In its own version, an object needs no conversion webhook, which is often removed before the definition.
+        let resource =
+            versions.served.iter().find(|version| version.api_version == object.api_version()).unwrap_or(&versions.stored);
         let (namespace, name) = (object.namespace().map(str::to_owned), object.name().to_owned());
         let target = Target { resource: resource.clone(), namespace, name };
         delete_object(Write::own(&self.server, &self.context, target), DeleteOptions::default()).await.map(drop)
