@@ -71,10 +71,9 @@ pub fn carry_over(new: &mut Value, old: &Value) {
     let old = old.get("metadata").and_then(Value::as_object).unwrap_or(&empty);
     let metadata = fields_mut(new);
     metadata.remove("selfLink");
-    // An update can neither begin nor cancel a deletion.
-    for field in
-        ["deletionTimestamp", "deletionGracePeriodSeconds", "creationTimestamp", "generation", "resourceVersion", "generateName"]
-    {
+    // An update cannot cancel or move a deletion. Validation refuses one that begins it.
+    let deletion = ["deletionTimestamp", "deletionGracePeriodSeconds"].into_iter().filter(|field| old.contains_key(*field));
+    for field in deletion.chain(["creationTimestamp", "generation", "resourceVersion", "generateName"]) {
         match old.get(field) {
             Some(value) => metadata.insert(field.to_owned(), value.clone()),
             None => metadata.remove(field),
@@ -105,13 +104,15 @@ mod tests {
     #[test]
     fn an_update_keeps_the_fields_of_the_server() {
         let old =
-            json!({ "metadata": { "name": "a", "uid": "1", "creationTimestamp": "t", "generation": 3, "resourceVersion": "9" } });
+            json!({ "metadata": { "name": "a", "uid": "1", "creationTimestamp": "t", "generation": 3, "resourceVersion": "9",
+            "deletionTimestamp": "d" } });
         let mut new = json!({ "metadata": {
             "labels": { "x": "y" }, "uid": "", "creationTimestamp": null, "generation": 99, "deletionTimestamp": "z",
         } });
         carry_over(&mut new, &old);
         let expected = json!({ "metadata": {
-            "name": "a", "uid": "1", "creationTimestamp": "t", "generation": 3, "resourceVersion": "9", "labels": { "x": "y" },
+            "name": "a", "uid": "1", "creationTimestamp": "t", "generation": 3, "resourceVersion": "9",
+            "deletionTimestamp": "d", "labels": { "x": "y" },
         } });
         assert_eq!(new, expected);
     }

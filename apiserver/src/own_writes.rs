@@ -6,8 +6,7 @@ use trireme_kinds::{registry::Part, status::Status};
 
 use crate::{
     decode_body,
-    phases::plan_update,
-    verbs::create::Creation,
+    phases::{plan_create, plan_update},
     write::{Current, Modification, Plan, Write},
 };
 
@@ -15,15 +14,24 @@ impl Write<'_> {
     /// Creates the object unless it exists.
     pub async fn create_if_missing(&self, mut object: Value) -> Result<(), Status> {
         decode_body::decode(&self.target.resource, &mut object)?;
-        match self.run(&mut Creation { object: &object }).await {
-            Err(status) if status.reason != "AlreadyExists" => Err(status),
-            _ => Ok(()),
-        }
+        self.run(&mut CreateIfMissing(object)).await.map(drop)
     }
 
     /// Changes a part of the object. `change` is called again when somebody else was faster.
     pub async fn edit(&self, part: Part, change: &(dyn Fn(&mut Value) + Sync)) -> Result<(), Status> {
         self.run(&mut Edit { part, change }).await.map(drop)
+    }
+}
+
+struct CreateIfMissing(Value);
+
+#[async_trait]
+impl Modification for CreateIfMissing {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+        match current {
+            Some(current) => Ok(Plan::put(current.value.clone())),
+            None => plan_create(write, self.0.clone()).await,
+        }
     }
 }
 

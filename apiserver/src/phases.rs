@@ -51,7 +51,7 @@ pub async fn plan_update(write: &Write<'_>, mut new: Value, current: &Current, p
 /// [`plan_update`] for an object whose managed fields are up to date.
 pub async fn plan_update_with_owners(write: &Write<'_>, mut new: Value, current: &Current, part: Part) -> Result<Plan, Status> {
     let old = &current.value;
-    check_preconditions(&write.target, &new, current)?;
+    check_version(&write.target, &new, current)?;
     metadata::carry_over(&mut new, old);
     let mut draft = Draft::new(new, Some(old), part);
     prepare_and_validate(write, &mut draft).await?;
@@ -89,8 +89,8 @@ pub fn context<'a>(write: &'a Write<'_>, part: Part) -> Context<'a> {
     }
 }
 
-/// Checks the resourceVersion and the UID in the update, if it has them.
-fn check_preconditions(target: &Target, new: &Value, current: &Current) -> Result<(), Status> {
+/// Checks the resourceVersion in the update, if it has one.
+fn check_version(target: &Target, new: &Value, current: &Current) -> Result<(), Status> {
     let given = metadata::text(new, "resourceVersion");
     if !given.is_empty() {
         let is_number = given.parse::<u64>().is_ok();
@@ -101,11 +101,6 @@ fn check_preconditions(target: &Target, new: &Value, current: &Current) -> Resul
         if given != "0" && given != current.revision.to_string() {
             return Err(Status::stale(&target.resource, &target.name));
         }
-    }
-    let (given, actual) = (metadata::text(new, "uid"), metadata::text(&current.value, "uid"));
-    if !given.is_empty() && given != actual {
-        let why = format!("Precondition failed: UID in precondition: {given}, UID in object meta: {actual}");
-        return Err(Status::conflict(&target.resource, &target.name, &why));
     }
     Ok(())
 }

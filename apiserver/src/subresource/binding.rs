@@ -45,12 +45,7 @@ impl Modification for Binding {
         let target = &write.target;
         let resource = &target.resource;
         let current = current.ok_or_else(|| Status::not_found(resource, &target.name))?;
-        let uid = metadata::text(&self.binding, "uid");
-        let actual = metadata::text(&current.value, "uid");
-        if !uid.is_empty() && uid != actual {
-            let why = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {actual}");
-            return Err(Status::conflict(resource, &target.name, &why));
-        }
+        target.check_uid(&self.binding, current)?;
         let mut pod = current.value.clone();
         if planted_bug!("binding/twice") {
             pod["spec"]["nodeName"] = Value::Null;

@@ -118,6 +118,7 @@ impl Modification for Scaling {
         replica_paths.copy_owners_to_scale(&current.value, &mut old);
         let (mut scale, warnings) = self.change(write, &old)?;
         check(&mut scale, target, paths)?;
+        target.check_uid(&scale, current)?;
 
         let mut new = current.value.clone();
         new.set(&paths.spec_replicas, scale.at(REPLICAS).int());

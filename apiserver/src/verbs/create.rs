@@ -61,17 +61,15 @@ pub fn check_namespace(object: &mut Value, namespace: Option<&str>) -> Result<()
 }
 
 /// Creates a decoded object.
-pub struct Creation<'a> {
-    pub object: &'a Value,
+struct Creation<'a> {
+    object: &'a Value,
 }
 
 #[async_trait]
 impl Modification for Creation<'_> {
     async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
-        if current.is_some() {
-            return Err(Status::already_exists(&write.target.resource, &write.target.name));
-        }
-        plan_create(write, self.object.clone()).await
+        let plan = plan_create(write, self.object.clone()).await?;
+        if current.is_some() { Err(Status::already_exists(&write.target.resource, &write.target.name)) } else { Ok(plan) }
     }
 }
 

@@ -52,6 +52,7 @@ impl Modification for Replacement {
             }
             return plan_create(write, self.object.clone()).await;
         };
+        write.target.check_uid(&self.object, current)?;
         if resource.policy.put_needs_version && matches!(metadata::text(&self.object, "resourceVersion"), "" | "0") {
             let error = FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update");
             return Err(Status::invalid_kind(&resource.group, &resource.plural, name, &[error]));

@@ -7,7 +7,7 @@ use serde_json::Value;
 use trireme_kinds::{registry::Resource, status::Status};
 use trireme_storage::model::{Compare, Operation, Revision};
 
-use crate::keys;
+use crate::{keys, metadata};
 
 /// The object that a write is about.
 #[derive(Clone)]
@@ -24,6 +24,16 @@ impl Target {
 
     pub fn forbidden(&self, why: &str) -> Status {
         Status::forbidden(&self.resource, &self.name, why)
+    }
+
+    /// Checks the UID in the body of a request, if it has one.
+    pub fn check_uid(&self, body: &Value, current: &Current) -> Result<(), Status> {
+        let (given, actual) = (metadata::text(body, "uid"), metadata::text(&current.value, "uid"));
+        if !given.is_empty() && given != actual {
+            let why = format!("Precondition failed: UID in precondition: {given}, UID in object meta: {actual}");
+            return Err(Status::conflict(&self.resource, &self.name, &why));
+        }
+        Ok(())
     }
 
     pub fn not_found(&self) -> Status {
