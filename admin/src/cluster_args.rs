@@ -35,7 +35,7 @@ pub struct ClusterArgs {
 
 /// The cluster that a command works on.
 pub enum SelectedCluster {
-    Local(LocalCluster),
+    Local(Box<LocalCluster>),
     /// Masters on real machines, whose processes the operator starts and stops.
     Remote(EtcdClient),
 }

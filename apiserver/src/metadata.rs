@@ -103,8 +103,7 @@ mod tests {
 
     #[test]
     fn an_update_keeps_the_fields_of_the_server() {
-        let old =
-            json!({ "metadata": { "name": "a", "uid": "1", "creationTimestamp": "t", "generation": 3, "resourceVersion": "9",
+        let old = json!({ "metadata": { "name": "a", "uid": "1", "creationTimestamp": "t", "generation": 3, "resourceVersion": "9",
             "deletionTimestamp": "d" } });
         let mut new = json!({ "metadata": {
             "labels": { "x": "y" }, "uid": "", "creationTimestamp": null, "generation": 99, "deletionTimestamp": "z",

@@ -10,7 +10,10 @@ use kube::{
 };
 use serde_json::{Value, json};
 use trireme_api::clock::Clock;
-use trireme_controlloop::{EventDetails, EventKind, Recorder, error::{is_conflict, is_not_found}};
+use trireme_controlloop::{
+    EventDetails, EventKind, Recorder,
+    error::{is_conflict, is_not_found},
+};
 
 use crate::{config::SchedulerConfig, pod::PodInfo, preemption::PreemptionPlan, reports::UnschedulableReport};
 

@@ -82,6 +82,7 @@ async fn plan_cluster(target: &Path, cluster: LocalClusterArgs) -> Result<Cluste
         netns,
         node_grace_seconds,
         disable,
+        api_switches,
         encrypt_pods,
         detach: true,
         certificates: LifetimeArgs::default(),

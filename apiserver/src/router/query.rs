@@ -60,9 +60,9 @@ impl Query {
     pub fn integer(&self, name: &str) -> Result<Option<i64>, Status> {
         self.non_empty(name)
             .map(|value| {
-                value.parse::<i64>().map_err(|_| {
-                    Status::bad_request(format!("strconv.ParseInt: parsing \"{value}\": invalid syntax"))
-                })
+                value
+                    .parse::<i64>()
+                    .map_err(|_| Status::bad_request(format!("strconv.ParseInt: parsing \"{value}\": invalid syntax")))
             })
             .transpose()
     }

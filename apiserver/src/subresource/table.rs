@@ -57,7 +57,7 @@ mod tests {
         for resource in builtin::default_registry().iter() {
             for subresource in &resource.subresources {
                 let name = format!("{}/{}", resource.plural, subresource.name);
-                let handler = find(resource, &subresource.name).unwrap_or_else(|| panic!("{name} has no handler"));
+                let handler = find(resource, subresource.name).unwrap_or_else(|| panic!("{name} has no handler"));
                 let verbs: Vec<&str> = subresource.verbs.iter().map(AsRef::as_ref).collect();
                 let expected = match handler {
                     Handler::Part(_) => vec!["get", "patch", "update"],

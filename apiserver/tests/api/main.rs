@@ -8,6 +8,7 @@ mod connections;
 mod conversion;
 mod discovery;
 mod custom_resources;
+mod discovery;
 mod dry_run;
 mod every_kind;
 mod fuzz;

@@ -161,14 +161,14 @@ async fn only_one_priority_class_can_be_the_default() {
 }
 
 #[tokio::test]
-async fn the_default_namespace_is_ignored_for_cluster_scoped_objects() {
+async fn the_namespace_is_ignored_for_cluster_scoped_objects() {
     let server = TestServer::start().await;
     let node = |namespace: &str| json!({ "metadata": { "name": "n", "namespace": namespace } });
     let created = server.post("/api/v1/nodes", &node("default")).await;
     assert_eq!((created.code, &created.json()["metadata"]["namespace"]), (201, &Value::Null), "{}", created.message());
     let updated = server.put("/api/v1/nodes/n", &node("default")).await;
     assert_eq!((updated.code, &updated.json()["metadata"]["namespace"]), (200, &Value::Null), "{}", updated.message());
-    assert_eq!(server.put("/api/v1/nodes/n", &node("other")).await.code, 400);
+    assert_eq!(server.put("/api/v1/nodes/n", &node("other")).await.json(), updated.json());
 }
 
 #[tokio::test]

@@ -18,14 +18,9 @@ use crate::{
 const MINOR: u32 = 36;
 
 /// The kinds of which at least one version is served.
-pub fn build(mut kinds: Vec<Kind>, config: &RuntimeConfig, gates: &FeatureGates) -> Vec<Versions> {
+pub fn build(kinds: Vec<Kind>, config: &RuntimeConfig, gates: &FeatureGates) -> Vec<Versions> {
     let rows: Vec<ResourceRow> = ResourceRow::all().collect();
-    // TEMPORARY
-    for row in &rows {
-        if !kinds.iter().any(|kind| kind.name == row.kind) {
-            kinds.push(Kind::new(row.api_version, row.kind));
-        }
-    }
+    assert!(rows.iter().all(|row| kinds.iter().any(|kind| kind.name == row.kind)), "each resource has a description");
     let struct_defaults = Arc::new(struct_defaults(&kinds));
     let versions = kinds.into_iter().map(|kind| {
         let rows: Vec<&ResourceRow> = rows.iter().filter(|row| row.kind == kind.name).collect();

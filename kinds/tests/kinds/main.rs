@@ -1,7 +1,7 @@
 //! Table tests of the kinds. The input is an object, and the result the stored object, the errors or the table row.
 
-mod hostile_input;
 mod custom_resources;
+mod hostile_input;
 mod metadata;
 mod pod_warnings;
 mod pods;

@@ -8,8 +8,8 @@ use kube::{
     api::{DeleteParams, Patch, PatchParams, Preconditions},
 };
 use serde_json::{Map, Value, json};
-use trireme_controlloop::error::is_conflict;
 use tokio::sync::watch;
+use trireme_controlloop::error::is_conflict;
 
 use crate::{context::AgentContext, pod::desired::DesiredPod};
 

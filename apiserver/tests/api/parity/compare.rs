@@ -17,6 +17,8 @@ static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     masks.map(|(pattern, mask)| (Regex::new(pattern).unwrap(), mask)).into()
 });
 static AGE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"^\d+s$|\b\d+y(\d+d)?\b").unwrap());
+/// A struct, a list or a diff in a message. Kubernetes prints its internal types.
+static DUMP: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"value: [\[{].*[\]}]|\n(?s).*").unwrap());
 
 /// An answer without what differs from run to run.
 pub fn comparable(code: u16, mut body: Value) -> Value {
@@ -74,7 +76,15 @@ pub fn differences(step: &Value, mut expected: Value, mut actual: Value) -> Vec<
     }
     assert_eq!(step.has("ignore"), step.has("because"), "`ignore` needs `because`: {step}");
     for answer in [&mut expected, &mut actual] {
-        step["ignore"].texts().for_each(|path| drop(answer.remove_at(&format!("object.{path}"))));
+        for path in step["ignore"].texts() {
+            answer.remove_at(&format!("object.{path}"));
+            answer.items_mut("object.items").iter_mut().for_each(|item| drop(item.remove_at(path)));
+        }
+        if step["without-dumps"].flag() {
+            let causes =
+                answer.items_mut("causes").iter().map(|cause| json!([cause[0], cause[1], DUMP.replace_all(cause[2].text(), "")]));
+            answer["causes"] = causes.collect();
+        }
         if step.has("wording") {
             answer.remove_at("message");
             answer.items_mut("causes").iter_mut().for_each(|cause| cause[2] = Value::Null);

@@ -1,9 +1,26 @@
 //! The same steps for every kind, without code for any of them.
 
+use std::sync::LazyLock;
+
 use serde_json::{Value, json};
-use trireme_schema::json::Json;
+use trireme_schema::{json::Json, parse::parse_yaml};
 
 use crate::support::examples;
+
+static DIFFERENCES: LazyLock<Value> =
+    LazyLock::new(|| parse_yaml(include_bytes!("cases/generated_differences.yaml")).unwrap().value);
+
+/// Adds the known differences to a step.
+fn explained(mut step: Value, object: &Value, section: &str) -> Value {
+    for known in DIFFERENCES[section].items().iter().filter(|known| known["kinds"].items().contains(&object["kind"])) {
+        if !known.has("steps") || known["steps"].texts().any(|verb| step.has(verb)) {
+            ["differs", "wording", "ignore", "because"].iter().for_each(|key| step.copy_from(known, key));
+        }
+    }
+    step.set("about", format!("{} {}", object["apiVersion"].text(), object["kind"].text()));
+    step.set("without-dumps", true);
+    step
+}
 
 fn steps_of(object: &Value) -> Vec<Value> {
     let object: Value =
@@ -25,7 +42,7 @@ fn steps_of(object: &Value) -> Vec<Value> {
         examples::has_status(&object).then(|| json!({ "strategic": { "metadata": { "labels": null } }, "part": "status" })),
     );
     steps.push(json!({ "delete": {} }));
-    steps
+    steps.into_iter().map(|step| explained(step, &object, "minimal")).collect()
 }
 
 #[tokio::test]
@@ -35,6 +52,8 @@ async fn alpha_minimal_objects() {
 
 #[tokio::test]
 async fn alpha_filled_objects() {
-    let steps = examples::filled().into_iter().map(|object| json!({ "create": object, "query": "dryRun=All" }));
+    let steps = examples::filled()
+        .into_iter()
+        .map(|object| explained(json!({ "create": object, "query": "dryRun=All" }), &object, "filled"));
     super::check("alpha_filled_objects", &steps.collect::<Vec<_>>()).await;
 }
