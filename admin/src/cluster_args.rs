@@ -62,7 +62,11 @@ impl ClusterArgs {
                 format!("{folder} holds no cluster; start one with `trireme up`, or name masters elsewhere with --endpoints")
             })?;
             let endpoints = spec.masters.iter().map(|master| endpoint(&spec, master)).collect();
-            return Ok(SelectedCluster::Local(LocalCluster { client: EtcdClient::new(endpoints, &credentials)?, layout, spec }));
+            return Ok(SelectedCluster::Local(Box::new(LocalCluster {
+                client: EtcdClient::new(endpoints, &credentials)?,
+                layout,
+                spec,
+            })));
         }
         let endpoints = self.endpoints.iter().map(|text| Endpoint::parse(text)).collect::<Result<_>>()?;
         if !credentials.certificate.exists() {
@@ -75,7 +79,8 @@ impl ClusterArgs {
 impl SelectedCluster {
     pub fn client(&self) -> &EtcdClient {
         match self {
-            Self::Local(LocalCluster { client, .. }) | Self::Remote(client) => client,
+            Self::Local(cluster) => &cluster.client,
+            Self::Remote(client) => client,
         }
     }
 }

@@ -1,5 +1,4 @@
-//! The effective requests and limits of a pod, and its quality-of-service class. The API server, the scheduler and the node agent
-//! use these functions. No I/O.
+//! The resources that a pod requests.
 
 use std::collections::BTreeMap;
 
@@ -16,25 +15,14 @@ pub type Amounts = BTreeMap<String, Quantity>;
 /// The requests for the scheduler. They are the sum over containers and sidecars, or the peak during initialization if that is
 /// higher, plus the overhead of the pod (KEP-753, KEP-688). Requests of the pod itself replace the sum (KEP-2837).
 pub fn pod_requests(spec: &PodSpec) -> Amounts {
-    effective(spec, |resources| resources.requests.as_ref())
-}
-
-/// The limits, calculated like the requests. As in Kubernetes, the sum ignores containers without a limit.
-pub fn pod_limits(spec: &PodSpec) -> Amounts {
-    effective(spec, |resources| resources.limits.as_ref())
-}
-
-type Field = fn(&ResourceRequirements) -> Option<&BTreeMap<String, QuantityText>>;
-
-fn effective(spec: &PodSpec, field: Field) -> Amounts {
     let mut total = Amounts::new();
     for container in &spec.containers {
-        add(&mut total, &amounts(container.resources.as_ref(), field));
+        add(&mut total, &requests(container.resources.as_ref()));
     }
     let mut sidecars = Amounts::new();
     let mut highest = Amounts::new();
     for container in spec.init_containers.iter().flatten() {
-        let mut step = amounts(container.resources.as_ref(), field);
+        let mut step = requests(container.resources.as_ref());
         if is_sidecar(container) {
             add(&mut total, &step);
             add(&mut sidecars, &step);
@@ -46,7 +34,7 @@ fn effective(spec: &PodSpec, field: Field) -> Amounts {
         raise(&mut highest, &step);
     }
     raise(&mut total, &highest);
-    for (name, amount) in amounts(spec.resources.as_ref(), field) {
+    for (name, amount) in requests(spec.resources.as_ref()) {
         total.insert(name, amount);
     }
     let overhead = spec.overhead.as_ref().map(parse_all).unwrap_or_default();
@@ -59,8 +47,8 @@ pub fn is_sidecar(container: &Container) -> bool {
     container.restart_policy.as_deref() == Some("Always")
 }
 
-fn amounts(resources: Option<&ResourceRequirements>, field: Field) -> Amounts {
-    resources.and_then(field).map(parse_all).unwrap_or_default()
+fn requests(resources: Option<&ResourceRequirements>) -> Amounts {
+    resources.and_then(|resources| resources.requests.as_ref()).map(parse_all).unwrap_or_default()
 }
 
 /// Quantities are validated before an object is stored, so invalid ones are ignored here.
@@ -77,34 +65,6 @@ fn add(total: &mut Amounts, more: &Amounts) {
 fn raise(total: &mut Amounts, floor: &Amounts) {
     for (name, amount) in floor {
         total.entry(name.clone()).and_modify(|sum| *sum = (*sum).max(*amount)).or_insert(*amount);
-    }
-}
-
-/// `Guaranteed`, `Burstable` or `BestEffort` (`pkg/apis/core/helper/qos`).
-pub fn qos_class(spec: &PodSpec) -> &'static str {
-    let mut requests = Amounts::new();
-    let mut limits = Amounts::new();
-    let mut all_limited = true;
-    let containers = spec.containers.iter().chain(spec.init_containers.iter().flatten());
-    let of_pod = spec.resources.as_ref();
-    let of_containers = containers.map(|container| container.resources.as_ref());
-    let all: Vec<Option<&ResourceRequirements>> = if of_pod.is_some() { vec![of_pod] } else { of_containers.collect() };
-    for resources in all {
-        let counted = |field: Field| -> Amounts {
-            amounts(resources, field)
-                .into_iter()
-                .filter(|(name, amount)| matches!(name.as_str(), "cpu" | "memory") && !amount.is_zero())
-                .collect()
-        };
-        add(&mut requests, &counted(|resources| resources.requests.as_ref()));
-        let own_limits = counted(|resources| resources.limits.as_ref());
-        all_limited &= own_limits.len() == 2;
-        add(&mut limits, &own_limits);
-    }
-    match () {
-        () if requests.is_empty() && limits.is_empty() => "BestEffort",
-        () if all_limited && requests == limits => "Guaranteed",
-        () => "Burstable",
     }
 }
 
@@ -140,25 +100,6 @@ mod tests {
         ];
         for (text, expected) in cases {
             assert_eq!(shown(&pod_requests(&spec(text))), expected, "{text}");
-        }
-    }
-
-    #[test]
-    fn quality_of_service() {
-        let cases = [
-            ("containers: [{name: a}]", "BestEffort"),
-            ("containers: [{name: a, resources: {requests: {cpu: 1}}}]", "Burstable"),
-            (
-                "containers: [{name: a, resources: {limits: {cpu: 1, memory: 1Gi}, requests: {cpu: 1, memory: 1Gi}}}]",
-                "Guaranteed",
-            ),
-            (
-                "containers: [{name: a, resources: {limits: {cpu: 1, memory: 1Gi}, requests: {cpu: 1, memory: 1Gi}}}, {name: b}]",
-                "Burstable",
-            ),
-        ];
-        for (text, expected) in cases {
-            assert_eq!(qos_class(&spec(text)), expected, "{text}");
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     flow_control::{CallerClass, Seat},
     health, impersonation, keys,
     metrics::RequestLabels,
-    negotiate::{Accepted, negotiate},
+    negotiate::{Accepted, MediaType, negotiate},
     request::ApiRequest,
     respond,
     response_options::ResponseOptions,
@@ -275,7 +275,14 @@ impl ApiServer {
         let server = self.clone();
         let answered = async move {
             let _seat = seat;
-            (server.run(action, &mut request).await, request.warnings)
+            let answer = match server.run(action, &mut request).await {
+                // A review contains its request, so encoding it is heavy work, too.
+                Ok(Answer::Value { code, value }) => {
+                    Ok(Answer::Response(respond::value_document(code, &value, request.accepted.encoding)))
+                }
+                other => other,
+            };
+            (answer, request.warnings)
         };
         self.work_pool.run_future(class, answered).await
     }
@@ -290,7 +297,8 @@ impl ApiServer {
             self.caches.get(&request.resource)?.object(&path)
         };
         // A short JSON patch can copy a lot of data, and a short YAML document can repeat its anchors.
-        let can_grow = request.content_type.as_deref().is_some_and(|kind| kind.contains("json-patch") || kind.contains("yaml"));
+        let media_type = MediaType::parse(request.content_type.as_deref().unwrap_or_default()).essence;
+        let can_grow = media_type.contains("json-patch") || media_type.contains("yaml");
         // The rules of a custom kind can take long for a small object, and so can checking them.
         let has_rules = request.resource.is_custom() || request.resource.group == "apiextensions.k8s.io";
         request.body.len() > HEAVY_BYTES

@@ -39,6 +39,8 @@ impl ApiServer {
         let refuse = |why: &str| Err(authorize::forbidden_because(context, attributes, why));
         let path = attributes.path;
         let is_read = matches!(attributes.verb, "get" | "list" | "watch");
+        // A get ignores selectors.
+        let is_selected = matches!(attributes.verb, "list" | "watch");
         let is_token = path.subresource.as_deref() == Some("token");
         let selector = field_selector.and_then(|text| FieldSelector::parse(text).ok()).unwrap_or_default();
         let name = path.name.as_deref().or_else(|| selector.required_value("metadata.name")).unwrap_or_default();
@@ -46,7 +48,7 @@ impl ApiServer {
             ("", "secrets") => Relation::Referenced(Reference::Secret(name.to_owned())),
             ("", "configmaps") => Relation::Referenced(Reference::ConfigMap(name.to_owned())),
             ("", "serviceaccounts") => Relation::ServiceAccount(name),
-            ("", "pods") if is_read && selector.required_value("spec.nodeName") == Some(node) => return Ok(()),
+            ("", "pods") if is_selected && selector.required_value("spec.nodeName") == Some(node) => return Ok(()),
             ("", "pods") if is_read && name.is_empty() => {
                 return refuse("can only list/watch pods with spec.nodeName field selector");
             }

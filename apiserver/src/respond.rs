@@ -152,7 +152,7 @@ fn object(code: u16, resource: &Resource, json: Bytes, options: &ResponseOptions
     document(code, body, accepted.encoding)
 }
 
-fn value_document(code: u16, value: &Value, encoding: Encoding) -> Response<ResponseBody> {
+pub fn value_document(code: u16, value: &Value, encoding: Encoding) -> Response<ResponseBody> {
     match (encoding == Encoding::Protobuf).then(|| protobuf::encode(value)) {
         Some(Some(body)) => document(code, body.into(), encoding),
         Some(None) => document(code, form::to_json(value).into(), Encoding::Json),

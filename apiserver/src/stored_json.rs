@@ -4,13 +4,15 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use serde_json::{Deserializer, value::RawValue};
+use serde::de::IgnoredAny;
+use serde_json::Deserializer;
 use trireme_storage::model::Revision;
 
 /// The text of the `metadata` object.
 pub fn metadata(json: &[u8]) -> Option<&[u8]> {
-    let raw: &RawValue = Deserializer::from_slice(&json[metadata_start(json)? - 1..]).into_iter().next()?.ok()?;
-    Some(raw.get().as_bytes())
+    let rest = &json[metadata_start(json)? - 1..];
+    let mut values = Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
+    values.next()?.ok().map(|_| &rest[..values.byte_offset()])
 }
 
 /// Stored JSON with a resourceVersion. Bytes without metadata are returned unchanged; the server never writes such bytes.

@@ -1,4 +1,4 @@
-"""Creates a Job for each CronTab in every minute that its schedule names, in UTC."""
+"""Runs the job of each CronTab as a pod, in every minute that its schedule names, in UTC."""
 
 from datetime import datetime, timezone
 
@@ -19,16 +19,18 @@ def is_due(schedule, time):
     return all(map(matches, schedule.split(), values, (0, 0, 1, 1, 0)))
 
 
-def start_job(batch, crontab, time):
+def start_job(core, crontab, time):
     metadata, spec = crontab["metadata"], crontab["spec"]
-    # The name contains the minute, so no Job starts twice, even if this program restarts.
+    # The name contains the minute, so no job starts twice, even if this program restarts.
     name = f"{metadata['name']}-{time:%Y%m%d%H%M}"
     owner = {"apiVersion": crontab["apiVersion"], "kind": crontab["kind"], "name": metadata["name"], "uid": metadata["uid"]}
     pod = {"restartPolicy": "Never", "containers": [{"name": "job", "image": spec["image"], "command": spec.get("command")}]}
-    job = {"metadata": {"name": name, "ownerReferences": [owner]}, "spec": {"ttlSecondsAfterFinished": 600, "template": {"spec": pod}}}
+    job = {"metadata": {"name": name, "ownerReferences": [owner], "labels": {"crontab": metadata["uid"]}}, "spec": pod}
     try:
-        batch.create_namespaced_job(metadata["namespace"], job)
+        core.create_namespaced_pod(metadata["namespace"], job)
         print(f"created {name}")
+        finished = f"metadata.name!={name},status.phase!=Pending,status.phase!=Running"
+        core.delete_collection_namespaced_pod(metadata["namespace"], label_selector=f"crontab={metadata['uid']}", field_selector=finished)
     except client.ApiException as error:
         if error.status != 409:
             print(f"failed to create {name}: {error.body}")
@@ -36,13 +38,13 @@ def start_job(batch, crontab, time):
 
 def main():
     config.load_config()
-    batch, custom = client.BatchV1Api(), client.CustomObjectsApi()
+    core, custom = client.CoreV1Api(), client.CustomObjectsApi()
     while True:
         # Each watch lasts until the next minute.
         now = datetime.now(timezone.utc)
         for event in watch.Watch().stream(custom.list_cluster_custom_object, *CRONTABS, timeout_seconds=60 - now.second):
             if event["type"] != "DELETED" and is_due(event["object"]["spec"]["schedule"], now):
-                start_job(batch, event["object"], now)
+                start_job(core, event["object"], now)
 
 
 if __name__ == "__main__":

@@ -253,6 +253,11 @@ impl Resource {
         self.is("", plural)
     }
 
+    /// Whether both are versions of one kind, and its definition has not changed between them.
+    pub fn has_definition_of(&self, other: &Self) -> bool {
+        self.storage.as_ref().map(Arc::as_ptr) == other.storage.as_ref().map(Arc::as_ptr)
+    }
+
     pub fn is_custom(&self) -> bool {
         self.custom_schema.is_some()
     }

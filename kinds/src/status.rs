@@ -6,7 +6,7 @@ use trireme_api::field::FieldError;
 use crate::registry::Resource;
 
 /// The maximum number of field errors in a Status. An object of 3 MiB can have a million.
-const FIELD_ERRORS_LIMIT: usize = 100;
+const FIELD_ERRORS_LIMIT: usize = 1000;
 
 /// An error with its HTTP status code, machine-readable reason and details.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]

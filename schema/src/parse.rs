@@ -70,6 +70,7 @@ pub fn parse_yaml(bytes: &[u8]) -> Result<Parsed, DecodeError> {
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::LastWins,
         legacy_octal_numbers: true,
         with_snippet: false,
+        budget: serde_saphyr::budget! { max_total_scalar_bytes: SIZE_LIMIT_BYTES },
     };
     let state = ParserState::default();
     let value = serde_saphyr::with_deserializer_from_str_with_options(text, options, |deserializer| {
@@ -80,18 +81,16 @@ pub fn parse_yaml(bytes: &[u8]) -> Result<Parsed, DecodeError> {
 
 /// Whether a value that was not parsed from a single body has more lists and maps than [`NESTED_LIMIT`].
 pub fn has_too_many_nested(value: &Value) -> bool {
-    fn is_within(value: &Value, left: &mut usize) -> bool {
-        match value {
-            Value::Array(items) => take_one(left) && items.iter().all(|item| is_within(item, left)),
-            Value::Object(fields) => take_one(left) && fields.values().all(|field| is_within(field, left)),
-            _ => true,
-        }
+    count_nested(value) > NESTED_LIMIT
+}
+
+/// The number of lists and maps in a value.
+pub(crate) fn count_nested(value: &Value) -> usize {
+    match value {
+        Value::Array(items) => 1 + items.iter().map(count_nested).sum::<usize>(),
+        Value::Object(fields) => 1 + fields.values().map(count_nested).sum::<usize>(),
+        _ => 0,
     }
-    fn take_one(left: &mut usize) -> bool {
-        left.checked_sub(1).map(|fewer| *left = fewer).is_some()
-    }
-    let mut left = NESTED_LIMIT;
-    !is_within(value, &mut left)
 }
 
 #[derive(Default)]
@@ -352,5 +351,18 @@ mod tests {
             prop_assert!(json.is_err() || json.unwrap().duplicates.len() < 30);
             prop_assert!(yaml.is_err() || yaml.unwrap().duplicates.len() < 30);
         }
+    }
+
+    /// With its feature `raw_value`, serde_json parses the text under this key again, with a new limit of depth each time.
+    #[test]
+    fn stored_json_is_read_as_it_was_written() {
+        let text = r#"{"$serde_json::private::RawValue":"[]","ratio":0.21291890726713458}"#;
+        assert_eq!(serde_json::from_str::<Value>(text).unwrap().to_string(), text);
+    }
+
+    #[test]
+    fn aliases_cannot_make_a_document_larger_than_a_body() {
+        let document = format!("a: &a {}\nb: [{}]", "x".repeat(1 << 20), "*a,".repeat(8));
+        assert!(parse_yaml(document.as_bytes()).is_err());
     }
 }

@@ -273,7 +273,7 @@ async fn three_masters_on_separate_machines_are_restored_one_by_one() {
     let mut masters = Masters(Vec::new());
     for (number, name) in (1..).zip(names) {
         let master = MasterCommandLine {
-api_switches: Default::default(),
+            api_switches: Default::default(),
             name: name.to_owned(),
             zone: format!("zone-{number}"),
             data_dir: place.path().join("data").join(name),

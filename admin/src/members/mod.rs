@@ -51,7 +51,7 @@ pub async fn run(args: MemberArgs) -> Result<()> {
             SelectedCluster::Remote(client) => remote::remove(&client, &args.member).await,
         },
         MemberCommand::Replace(args) => match args.cluster.select()? {
-            SelectedCluster::Local(cluster) => local::replace(cluster, args).await,
+            SelectedCluster::Local(cluster) => local::replace(*cluster, args).await,
             SelectedCluster::Remote(client) => remote::replace(&client, args).await,
         },
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use trireme_api::member::{InitialMember, cluster_id};
 use trireme_containers::choice::RuntimeChoice;
-use trireme_localcluster::start::NetnsChoice;
+use trireme_localcluster::{api_switches::ApiSwitches, start::NetnsChoice};
 use trireme_terminal::{MAX_DURATION_SECONDS, OutputFormat};
 
 use crate::cluster_args::ClusterArgs;
@@ -106,6 +106,8 @@ pub struct LocalClusterArgs {
     /// controllers by name.
     #[arg(long, value_name = "PARTS", value_delimiter = ',', conflicts_with = "name")]
     pub disable: Option<Vec<String>>,
+    #[command(flatten)]
+    pub api_switches: ApiSwitches,
     /// Encrypt the traffic of pods between nodes, with WireGuard.
     #[arg(long, conflicts_with = "name")]
     pub encrypt_pods: bool,

@@ -69,8 +69,18 @@ fn say_restored(restored: &Restored) {
 
 /// What `trireme up` would create with the same flags.
 async fn plan_cluster(target: &Path, cluster: LocalClusterArgs) -> Result<ClusterSpec> {
-    let LocalClusterArgs { masters, nodes, zones, runtime, port_base, netns, node_grace_seconds, disable, encrypt_pods } =
-        cluster;
+    let LocalClusterArgs {
+        masters,
+        nodes,
+        zones,
+        runtime,
+        port_base,
+        netns,
+        node_grace_seconds,
+        disable,
+        api_switches,
+        encrypt_pods,
+    } = cluster;
     let folder = DataDirArgs { data_dir: Some(target.to_owned()) };
     start::plan(&UpArgs {
         folder,

@@ -1,5 +1,5 @@
-//! A new custom object needs a CustomResourceDefinition that is not being deleted. The transaction checks that again, so no
-//! object can appear after the cleanup has begun.
+//! A custom object is written under the definition that the request was decoded with, and a new one needs a definition that is not
+//! being deleted. The transaction checks that again, so an old schema prunes nothing, and no object appears after the cleanup.
 
 use async_trait::async_trait;
 use trireme_kinds::{registry::Resource, status::Status};
@@ -17,14 +17,16 @@ impl Plugin for DefinitionLifecycle {
     }
 
     async fn mutate(&self, write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
-        if draft.old.is_some() {
-            return Ok(());
-        }
         let (resource, catalogue) = (&write.target.resource, write.server.caches.catalogue());
         let name = resource.qualified_plural();
-        let definition = catalogue.definition(&name).filter(|definition| definition.versions.stored.scope == resource.scope);
-        let definition = definition.ok_or_else(Status::unknown_path)?;
-        if definition.is_terminating {
+        let definition = catalogue.definition(&name).ok_or_else(Status::unknown_path)?;
+        if !resource.has_definition_of(&definition.versions.stored) {
+            return Err(Status::too_many_requests(
+                format!("the definition of {name} has changed during the request; try again"),
+                1,
+            ));
+        }
+        if definition.is_terminating && draft.old.is_none() {
             let why = "create not allowed while custom resource definition is terminating";
             return Err(Status::forbidden(resource, &write.target.name, why));
         }

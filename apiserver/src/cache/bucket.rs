@@ -3,7 +3,7 @@
 use super::{Filter, object::NODE_FIELD};
 
 /// The narrowest set of objects that contains everything a watcher selects.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Bucket {
     All,
     Namespace(String),

@@ -52,8 +52,22 @@ pub struct WatchEvent {
 #[derive(Clone, Debug)]
 pub enum Delivery {
     Event(WatchEvent),
+    /// Several events with the same revision. A stream must not end between them, because its client would resume after all of them.
+    Transaction(Box<[WatchEvent]>),
     /// The cache was rebuilt, and the events in between are unknown. The watch is over, and the client has to list again.
     Expired,
+}
+
+impl Delivery {
+    /// What a watcher with this filter gets for the changes of one revision.
+    pub(super) fn of(changes: &[Arc<CacheEvent>], filter: &Filter) -> Option<Self> {
+        let mut events =
+            changes.iter().filter_map(|change| Some(WatchEvent { kind: change.kind_for(filter)?, change: change.clone() }));
+        match (events.next()?, events.next()) {
+            (only, None) => Some(Self::Event(only)),
+            (first, Some(second)) => Some(Self::Transaction([first, second].into_iter().chain(events).collect())),
+        }
+    }
 }
 
 impl CacheEvent {

@@ -1,6 +1,6 @@
 //! Finds the watchers that an event may concern, without asking all of them.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 use tokio::sync::mpsc;
 
@@ -36,26 +36,23 @@ impl WatcherIndex {
         self.buckets.values().map(HashMap::len).sum()
     }
 
-    /// Calls `deliver` for each watcher that the event may concern. Removes those for which it returns false.
-    pub fn for_each_candidate(&mut self, event: &CacheEvent, mut deliver: impl FnMut(&Watcher) -> bool) {
+    /// Calls `deliver` once for each watcher that the events may concern. Removes those for which it returns false.
+    pub fn for_each_candidate(&mut self, events: &[Arc<CacheEvent>], mut deliver: impl FnMut(&Watcher) -> bool) {
         if self.buckets.is_empty() {
             return;
         }
         let mut visited = vec![Bucket::All];
-        let mut visit = |bucket: Bucket| {
-            if !visited.contains(&bucket) {
-                visited.push(bucket);
-            }
-        };
-        for object in [&event.current, &event.previous].into_iter().flatten() {
-            visit(Bucket::Object(object.path.to_string()));
+        for object in events.iter().flat_map(|event| [&event.current, &event.previous]).flatten() {
+            visited.push(Bucket::Object(object.path.to_string()));
             if let Some(namespace) = object.namespace() {
-                visit(Bucket::Namespace(namespace.to_owned()));
+                visited.push(Bucket::Namespace(namespace.to_owned()));
             }
             if let Some(node) = object.node() {
-                visit(Bucket::Node(node.to_owned()));
+                visited.push(Bucket::Node(node.to_owned()));
             }
         }
+        visited.sort_unstable();
+        visited.dedup();
         for bucket in &visited {
             if let Some(watchers) = self.buckets.get_mut(bucket) {
                 watchers.retain(|_, watcher| deliver(watcher));

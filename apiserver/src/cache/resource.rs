@@ -18,7 +18,7 @@ use trireme_kinds::registry::{Resource, Scope};
 use trireme_storage::model::Revision;
 
 use super::{
-    CacheEvent, CachedObject, Delivery, Filter, ObjectMap, Snapshot, Subscription, WatchEvent,
+    CacheEvent, CachedObject, Delivery, Filter, ObjectMap, Snapshot, Subscription,
     bucket::Bucket,
     by_node::PathsByNode,
     index::{Watcher, WatcherIndex},
@@ -228,7 +228,8 @@ impl ResourceCache {
             return Err(SubscribeError::TooOld { requested: after, oldest: state.ring_floor });
         }
         let start = state.ring.partition_point(|event| event.revision <= after);
-        let replay = state.ring.range(start..).filter_map(|event| watch_event(event, &filter)).collect();
+        let revisions = state.ring.make_contiguous()[start..].chunk_by(|left, right| left.revision == right.revision);
+        let replay = revisions.filter_map(|changes| Delivery::of(changes, &filter)).collect();
         Ok(self.register(&mut state, filter, replay))
     }
 
@@ -240,7 +241,7 @@ impl ResourceCache {
         (snapshot, subscription)
     }
 
-    fn register(self: &Arc<Self>, state: &mut State, filter: Filter, replay: VecDeque<WatchEvent>) -> Subscription {
+    fn register(self: &Arc<Self>, state: &mut State, filter: Filter, replay: VecDeque<Delivery>) -> Subscription {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let bucket = self.bucket(&filter);
         let (sender, receiver) = mpsc::channel(WATCHER_BUFFER_EVENTS);
@@ -259,6 +260,7 @@ impl ResourceCache {
     pub(super) fn apply(&self, revision: Revision, changes: Vec<PathChange>) {
         let mut state = self.state.lock();
         assert!(revision > state.revision, "changes come in the order of their revisions");
+        let mut events = Vec::with_capacity(changes.len());
         for (path, current) in changes {
             let path = current.as_ref().map_or_else(|| path.into(), |object| object.path.clone());
             let previous = match &current {
@@ -271,10 +273,11 @@ impl ResourceCache {
             }
             state.replaced_bytes += previous.as_deref().map_or(0, size_bytes);
             let event = Arc::new(CacheEvent::new(revision, current, previous));
-            self.deliver(&mut state, &event);
             state.ring_bytes += event.size_bytes();
-            state.ring.push_back(event);
+            events.push(event);
         }
+        self.deliver(&mut state, &events);
+        state.ring.extend(events);
         state.revision = revision;
         state.shrink_ring(self.ring_capacity);
         let replaced = state.replaced_bytes;
@@ -313,10 +316,10 @@ impl ResourceCache {
         state.shrink_ring(self.ring_capacity);
     }
 
-    fn deliver(&self, state: &mut State, event: &Arc<CacheEvent>) {
-        state.watchers.for_each_candidate(event, |watcher| {
-            let Some(event) = watch_event(event, &watcher.filter) else { return true };
-            match watcher.sender.try_send(Delivery::Event(event)) {
+    fn deliver(&self, state: &mut State, events: &[Arc<CacheEvent>]) {
+        state.watchers.for_each_candidate(events, |watcher| {
+            let Some(delivery) = Delivery::of(events, &watcher.filter) else { return true };
+            match watcher.sender.try_send(delivery) {
                 Ok(()) => true,
                 Err(TrySendError::Full(_)) => {
                     self.terminated.fetch_add(1, Ordering::Relaxed);
@@ -350,10 +353,6 @@ impl ResourceCache {
             let _ = watcher.sender.try_send(Delivery::Expired);
         }
     }
-}
-
-fn watch_event(event: &Arc<CacheEvent>, filter: &Filter) -> Option<WatchEvent> {
-    event.kind_for(filter).map(|kind| WatchEvent { kind, change: event.clone() })
 }
 
 #[cfg(test)]
@@ -469,5 +468,18 @@ mod tests {
         })
         .collect();
         assert_eq!(revisions, [3, 4]);
+    }
+
+    #[test]
+    fn the_events_of_one_revision_are_delivered_together() {
+        let cache = cache(10);
+        let subscribe = || cache.subscribe(filter(&cache, None), Revision(0)).expect("a watch");
+        let live = subscribe();
+        let change = |path: &str| (path.to_owned(), cache.parse(path, br#"{"metadata":{}}"#, Revision(1)));
+        cache.apply(Revision(1), vec![change("n/a"), change("n/b")]);
+        for mut watch in [live, subscribe()] {
+            assert!(matches!(watch.try_next(), TryNext::Delivery(Delivery::Transaction(events)) if events.len() == 2));
+            assert!(matches!(watch.try_next(), TryNext::Empty));
+        }
     }
 }

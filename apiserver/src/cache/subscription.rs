@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use tokio::sync::mpsc::{self, error::TryRecvError};
 
-use super::{Delivery, WatchEvent};
+use super::Delivery;
 
 /// What [`Subscription::try_next`] finds.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub enum TryNext {
 /// A running watch of one resource. Dropping it ends the watch.
 pub struct Subscription {
     /// Events from before the watch started.
-    replay: VecDeque<WatchEvent>,
+    replay: VecDeque<Delivery>,
     receiver: mpsc::Receiver<Delivery>,
     /// Removes the watcher from the cache.
     unsubscribe: Box<dyn Fn() + Send + Sync>,
@@ -27,7 +27,7 @@ pub struct Subscription {
 
 impl Subscription {
     pub(super) fn new(
-        replay: VecDeque<WatchEvent>,
+        replay: VecDeque<Delivery>,
         receiver: mpsc::Receiver<Delivery>,
         unsubscribe: impl Fn() + Send + Sync + 'static,
     ) -> Self {
@@ -37,7 +37,7 @@ impl Subscription {
     /// The next delivery; `None` when the watcher was too slow and was disconnected.
     pub async fn next(&mut self) -> Option<Delivery> {
         match self.replay.pop_front() {
-            Some(event) => Some(Delivery::Event(event)),
+            Some(delivery) => Some(delivery),
             None => self.receiver.recv().await,
         }
     }
@@ -45,7 +45,7 @@ impl Subscription {
     /// The next delivery, without waiting for one.
     pub fn try_next(&mut self) -> TryNext {
         match self.replay.pop_front() {
-            Some(event) => TryNext::Delivery(Delivery::Event(event)),
+            Some(delivery) => TryNext::Delivery(delivery),
             None => match self.receiver.try_recv() {
                 Ok(delivery) => TryNext::Delivery(delivery),
                 Err(TryRecvError::Empty) => TryNext::Empty,

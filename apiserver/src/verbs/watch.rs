@@ -44,6 +44,10 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
     let send_state = options.initial_events == Some(InitialEvents::Sent);
     let start = choose_start(server, &options, send_state).await?;
     let cache = server.cache(&request.resource)?;
+    if !request.resource.has_definition_of(cache.resource()) {
+        // The definition has changed since the request began. The client watches again, as after any such change.
+        return Ok(Answer::Stream { content_type, body: body::empty() });
+    }
     let (mut initial, cache_filter) = (VecDeque::new(), filter.before_conversion(&request.resource));
     let (subscription, from) = match start {
         Start::State => {
@@ -228,6 +232,7 @@ impl Session {
                     None => self.add_object(event.kind, event.object()),
                 }
             }
+            Some(Delivery::Transaction(events)) => events.into_iter().for_each(|event| self.add(Some(Delivery::Event(event)))),
             Some(Delivery::Expired) => self.fail(&Status::expired("The resourceVersion for the provided watch is too old.")),
             None => self.is_finished = true,
         }

@@ -41,6 +41,8 @@ const CONFLICTS_BEFORE_QUEUE: usize = 2;
 /// The largest object. Each master and each control loop parses an object at every change. etcd's own limit is 1.5 MiB, but of
 /// protobuf, which is shorter than JSON.
 const OBJECT_LIMIT_BYTES: usize = 2 * 1024 * 1024;
+/// A node agent must leave room, or it could keep others from adding a taint to its Node.
+const NODE_OBJECT_LIMIT_BYTES: usize = OBJECT_LIMIT_BYTES - 64 * 1024;
 
 /// Plans a write from the current object. It is called again when the object has changed before it could be written.
 #[async_trait]
@@ -173,11 +175,11 @@ impl<'a> Write<'a> {
         let (Some(converter), Some(stored_version), Change::Put(object)) =
             (self.converter(), other_stored_version(resource), &mut plan.change)
         else {
-            return EncodedPlan::new(resource, plan, current, modification.kind());
+            return EncodedPlan::new(resource, plan, current, modification.kind(), self.context);
         };
         object.remove_at("metadata.resourceVersion");
         *object = converter.convert(object, stored_version).await?;
-        let planned = EncodedPlan::new(resource, plan, current, modification.kind())?;
+        let planned = EncodedPlan::new(resource, plan, current, modification.kind(), self.context)?;
         // The answer is converted before the write, so that an error of the webhook means that nothing was written.
         let with_defaults = form::convert(resource, form::parse(&planned.stored)?, stored_version)?;
         let answer = form::to_json(&converter.convert(&with_defaults, &resource.api_version).await?);
@@ -237,6 +239,7 @@ impl EncodedPlan {
         Plan { change, extras, warnings }: Plan,
         current: Option<&Current>,
         kind: WriteKind,
+        context: &RequestContext,
     ) -> Result<Self, Status> {
         let (effect, object) = match change {
             Change::Remove(object) => (Effect::Removed, object),
@@ -244,9 +247,10 @@ impl EncodedPlan {
         };
         let (stored, before) = (to_stored(resource, object)?, current.map_or(&[][..], |current| &current.stored));
         let stored = if kind == WriteKind::Apply { stored } else { without_excess_owners(stored)? };
-        // An object that is too large already may still be made smaller.
-        if effect != Effect::Removed && stored.len() > OBJECT_LIMIT_BYTES.max(before.len()) {
-            return Err(Status::too_large(format!("Request entity too large: limit of an object is {OBJECT_LIMIT_BYTES}")));
+        // An object that is too large already may still be made smaller, or deleted.
+        let limit = if context.node_name().is_some() { NODE_OBJECT_LIMIT_BYTES } else { OBJECT_LIMIT_BYTES };
+        if effect != Effect::Removed && kind != WriteKind::Delete && stored.len() > limit.max(before.len()) {
+            return Err(Status::too_large(format!("Request entity too large: limit of an object is {limit}")));
         }
         let is_unchanged = effect == Effect::Updated && stored == before && extras.operations.is_empty();
         Ok(Self { effect, stored, converted: None, is_unchanged, extras, warnings })

@@ -2,9 +2,10 @@
 
 use std::net::SocketAddr;
 
-use crate::support::TestServer;
 use serde_json::{Value, json};
 use trireme_apiserver::RequestContext;
+
+use crate::support::TestServer;
 
 /// `address:port` of all endpoints in the Endpoints and in the slices, and the names of the slices.
 async fn masters(server: &TestServer) -> (Vec<String>, Vec<String>, Vec<String>) {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::support::{Authority, Reply, TestServer};
 use http::{Method, Request};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
@@ -10,6 +9,8 @@ use serde_json::{Value, json};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use trireme_apiserver::RequestContext;
+
+use crate::support::{Authority, Reply, TestServer};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
@@ -193,6 +194,7 @@ async fn an_agent_can_read_the_objects_that_its_pods_refer_to() {
     for (path, why) in [
         (format!("{secrets}/other"), "no relationship found between node 'a' and this object"),
         (format!("{maps}/other"), "no relationship found between node 'a' and this object"),
+        (format!("{PODS}/on-b?fieldSelector=spec.nodeName%3Da"), "no relationship found between node 'a' and this object"),
         (format!("{PODS}/on-b"), "no relationship found between node 'a' and this object"),
         (format!("{PODS}/missing"), "no relationship found between node 'a' and this object"),
         ("/api/v1/namespaces/kube-system/secrets/used".to_owned(), "no relationship found between node 'a' and this object"),
@@ -264,4 +266,12 @@ async fn a_certificate_that_has_expired_since_the_handshake_is_refused() {
     // The certificate is valid until the year 4096. TLS has a separate clock, which the test does not move.
     server.clock.advance(2_100 * 366 * 86_400);
     assert_eq!(ask().await, 401);
+}
+
+#[tokio::test]
+async fn an_agent_cannot_make_its_node_too_large_for_a_taint() {
+    let (server, a) = (cluster().await, agent("a"));
+    let padded = |room: usize| json!({ "status": { "nodeInfo": { "osImage": "x".repeat((2 << 20) - room) } } });
+    assert_eq!(patch_as(&server, &a, "/api/v1/nodes/a/status", padded(2000)).await.code, 413);
+    assert_eq!(patch_as(&server, &a, "/api/v1/nodes/a/status", padded(70_000)).await.code, 200);
 }

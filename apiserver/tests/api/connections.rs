@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use crate::support::{Authority, CONNECTION_AGE, TestServer};
 use bytes::Bytes;
 use http::Request;
 use http_body_util::Full;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use tokio::net::TcpStream;
+
+use crate::support::{Authority, CONNECTION_AGE, TestServer};
 
 type Sender = hyper::client::conn::http2::SendRequest<Full<Bytes>>;
 

@@ -1,6 +1,8 @@
 //! The life of a custom kind: it appears, changes and goes. `parity/` has the validation of definitions and objects.
 
 use serde_json::{Value, json};
+use tower::ServiceExt;
+use trireme_apiserver::RequestContext;
 use trireme_schema::json::Json;
 
 use crate::support::{Reply, TestServer, empty_store};
@@ -169,4 +171,24 @@ async fn without_its_webhook_a_kind_works_only_in_its_stored_version() {
     }
     server.delete(DEFINITION).await;
     server.until(DEFINITION, |answer| answer["code"] == 404).await;
+}
+
+#[tokio::test]
+async fn a_request_from_before_a_new_field_does_not_prune_it() {
+    let (server, path) = (TestServer::start().await.leading(), format!("{WIDGETS}/a"));
+    define(&server, &definition("widgets")).await;
+    server.post(WIDGETS, &widget("a")).await;
+    let (mut sender, body) = http_body_util::Channel::<bytes::Bytes>::new(1);
+    let request = http::Request::patch(&path).header("content-type", "application/merge-patch+json").body(body).unwrap();
+    let slow = tokio::spawn(server.api.service(RequestContext::master("slow")).oneshot(request));
+    // The second part only fits when the server has begun to read.
+    for part in [r#"{"size""#, ":2}"] {
+        sender.send_data(part.into()).await.unwrap();
+    }
+    let versions = [version("v1", json!({ "size": { "type": "integer" }, "colour": { "type": "string" } }))];
+    merge(&server, DEFINITION, json!({ "spec": { "versions": versions } })).await;
+    merge(&server, &path, json!({ "colour": "red" })).await;
+    drop(sender);
+    assert_eq!(slow.await.unwrap().unwrap().status(), 429);
+    assert_eq!(server.get(&path).await.json()["colour"], "red");
 }

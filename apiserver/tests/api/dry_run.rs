@@ -2,9 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::support::{TestServer, store::MemberStore};
 use serde_json::json;
 use trireme_storage::{local::LocalStore, store::Store};
+
+use crate::support::{TestServer, store::MemberStore};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 

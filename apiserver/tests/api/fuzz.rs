@@ -44,7 +44,10 @@ fn damaged(object: &Value, random: &mut StdRng) -> Value {
 fn assert_handled(reply: &Reply, request: &dyn std::fmt::Display) {
     let body = String::from_utf8_lossy(&reply.body);
     // Like Kubernetes, the server answers 500 to an applied configuration that does not fit the schema.
-    assert!(reply.code < 500 || body.contains("typed patch object"), "{body}\n{request}");
+    assert!(
+        reply.code < 500 || body.contains("typed patch object") || body.contains("failed to convert new object"),
+        "{body}\n{request}"
+    );
 }
 
 #[tokio::test]

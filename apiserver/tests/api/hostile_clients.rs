@@ -2,7 +2,6 @@
 
 use std::{fmt::Write, sync::Arc, time::Duration};
 
-use crate::support::{Reply, TestServer};
 use bytes::Bytes;
 use http::{Method, Request};
 use http_body::Frame;
@@ -10,6 +9,8 @@ use http_body_util::StreamBody;
 use serde_json::{Value, json};
 use tower::ServiceExt;
 use trireme_apiserver::RequestContext;
+
+use crate::support::{Reply, TestServer};
 
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 const NODE: &str = "/api/v1/nodes/a";

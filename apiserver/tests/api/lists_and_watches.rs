@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use crate::support::{TestServer, store::MemberStore};
 use futures::TryStreamExt;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
@@ -19,6 +18,8 @@ use trireme_storage::{
     model::{Operation, Revision, Transaction},
     store::Store,
 };
+
+use crate::support::{TestServer, store::MemberStore};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";

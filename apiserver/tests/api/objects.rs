@@ -2,11 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use crate::support::{TestServer, store::MemberStore};
 use http::Method;
 use serde_json::{Value, json};
 use trireme_apiserver::RequestContext;
 use trireme_storage::{local::LocalStore, model::Term};
+
+use crate::support::{TestServer, store::MemberStore};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/default/pods";
@@ -266,7 +267,7 @@ async fn errors_have_the_messages_that_kubectl_expects() {
         let server = &server;
         async move { server.get(path).await.message() }
     };
-    assert_eq!(message("/api/v1/configmaps?fieldSelector=foo%3Dbar").await, "field label not supported: foo");
+    assert_eq!(message("/api/v1/pods?fieldSelector=foo%3Dbar").await, "field label not supported: foo");
     let labels = message("/api/v1/configmaps?labelSelector=app%3D%28").await;
     assert_eq!(labels, "unable to parse requirement: found '(', expected: identifier");
 

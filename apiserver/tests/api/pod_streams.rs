@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use crate::support::{
-    Authority, CONNECTION_AGE, TestServer,
-    http::{Upgraded, start_agent},
-};
 use futures::StreamExt;
 use http::Request;
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_tungstenite::{WebSocketStream, tungstenite::protocol::Role};
+
+use crate::support::{
+    Authority, CONNECTION_AGE, TestServer,
+    http::{Upgraded, start_agent},
+};
 
 const POD: &str = "/api/v1/namespaces/default/pods/p";
 

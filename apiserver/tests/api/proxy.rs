@@ -1,13 +1,14 @@
 //! `pods/proxy`, `services/proxy` and `nodes/proxy`.
 
-use crate::support::{
-    Authority, TestServer,
-    http::{Answer, answer, echo, serve, start_agent},
-};
 use http::{Method, Request};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
+
+use crate::support::{
+    Authority, TestServer,
+    http::{Answer, answer, echo, serve, start_agent},
+};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICES: &str = "/api/v1/namespaces/default/services";

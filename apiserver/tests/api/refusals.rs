@@ -1,8 +1,9 @@
 //! Details of validation and defaults that must be the same as in Kubernetes, through the whole server.
 
-use crate::support::TestServer;
 use http::Method;
 use serde_json::{Value, json};
+
+use crate::support::TestServer;
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const PODS: &str = "/api/v1/namespaces/default/pods";

@@ -1,7 +1,8 @@
 //! What the API server gives to Services, and takes back.
 
-use crate::support::{Reply, TestServer};
 use serde_json::{Value, json};
+
+use crate::support::{Reply, TestServer};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 

@@ -213,10 +213,10 @@ fn selectors() {
 }
 
 #[test]
-fn a_status_contains_at_most_a_hundred_errors() {
-    let errors = vec![FieldError::required("a", ""); 250];
+fn a_status_contains_at_most_a_thousand_errors() {
+    let errors = vec![FieldError::required("a", ""); 1150];
     let status = Status::invalid_kind("", "Pod", "a", &errors);
-    assert_eq!(status.details.unwrap().causes.len(), 100);
+    assert_eq!(status.details.unwrap().causes.len(), 1000);
     assert!(status.message.ends_with("a: Required value, and 150 more]"), "{}", status.message);
 }
 

@@ -3,7 +3,6 @@
 use std::{collections::HashSet, sync::Arc};
 
 use axum::{
-    Json,
     extract::State,
     response::{IntoResponse, Response},
 };
@@ -18,7 +17,8 @@ use crate::context::AgentContext;
 pub(super) async fn pods(State(agent): State<Arc<AgentContext>>) -> Response {
     let items: Vec<Arc<Pod>> = agent.pods.read().values().cloned().collect();
     let items: Vec<&Pod> = items.iter().map(AsRef::as_ref).collect();
-    Json(json!({ "kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items })).into_response()
+    let list = json!({ "kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items });
+    ([("content-type", "application/json")], list.to_string()).into_response()
 }
 
 pub(super) async fn metrics(State(agent): State<Arc<AgentContext>>) -> Response {

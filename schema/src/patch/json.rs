@@ -4,7 +4,7 @@ use json_patch::{PatchErrorKind, PatchOperation};
 use serde_json::Value;
 
 use super::PatchError;
-use crate::parse::{DEPTH_LIMIT, SIZE_LIMIT_BYTES};
+use crate::parse::{DEPTH_LIMIT, NESTED_LIMIT, SIZE_LIMIT_BYTES, count_nested};
 
 /// The maximum number of operations in a patch, as in kube-apiserver.
 pub const OPERATIONS_LIMIT: usize = 10_000;
@@ -26,7 +26,7 @@ pub fn json_patch(current: &Value, patch: &Value) -> Result<Value, PatchError> {
         return Err(PatchError::TooManyOperations(listed.len()));
     }
     let mut object = current.clone();
-    let mut copied_bytes = 0;
+    let (mut copied_bytes, mut copied_nested) = (0, 0);
     let mut visits_left = VISITED_VALUES_LIMIT;
     for operation in listed {
         let operation = decode(operation)?;
@@ -35,6 +35,10 @@ pub fn json_patch(current: &Value, patch: &Value) -> Result<Value, PatchError> {
             if copied_bytes > COPIED_LIMIT_BYTES {
                 let why = "Unable to complete the copy, the accumulated size increase of copy is";
                 return Err(PatchError::Apply(format!("{why} {copied_bytes}, exceeding the limit {COPIED_LIMIT_BYTES}")));
+            }
+            copied_nested += object.pointer(copy.from.as_str()).map_or(0, count_nested);
+            if copied_nested > NESTED_LIMIT {
+                return Err(PatchError::Apply(format!("the operations copy more than {NESTED_LIMIT} lists and maps")));
             }
         }
         check_depth(&object, &operation, &mut visits_left)?;
@@ -217,5 +221,12 @@ mod tests {
         assert!(error.to_string().contains("exceeding the limit 9437184"), "{error}");
         let many = vec![json!({ "op": "test", "path": "" }); OPERATIONS_LIMIT + 1];
         assert_eq!(json_patch(&json!({}), &json!(many)), Err(PatchError::TooManyOperations(OPERATIONS_LIMIT + 1)));
+    }
+
+    #[test]
+    fn copies_of_short_maps_cannot_fill_the_memory() {
+        let doubling = vec![json!({ "op": "copy", "from": "/a", "path": "/a/-" }); 16];
+        let refused = json_patch(&json!({ "a": [{ "": { "": {} } }] }), &doubling.into()).unwrap_err();
+        assert!(refused.to_string().contains("lists and maps"));
     }
 }

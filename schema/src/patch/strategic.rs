@@ -9,12 +9,18 @@ use std::collections::{HashMap, HashSet, hash_map::Entry};
 use serde_json::{Map, Value};
 
 use super::PatchError;
-use crate::types::{Type, Words};
+use crate::{
+    json::Json,
+    types::{Type, Words},
+};
 
 const DIRECTIVE: &str = "$patch";
 const RETAIN_KEYS: &str = "$retainKeys";
 const DELETE_FROM_LIST: &str = "$deleteFromPrimitiveList/";
 const ELEMENT_ORDER: &str = "$setElementOrder/";
+
+/// How often a patch may merge lists or maps into the same item. Each time may cost as much as the item is large.
+const REPEATS_LIMIT: usize = 8;
 
 type Result<T> = std::result::Result<T, PatchError>;
 
@@ -271,9 +277,15 @@ fn merge_lists(mut original: Vec<Value>, patch: Vec<Value>, schema: FieldSchema<
     }
     original.retain(|existing| existing.get(merge_key).is_none_or(|key| !deleted.contains(key)));
     let mut positions = Positions::of(&original, Some(merge_key)).by_identity;
+    let mut repeats: HashMap<usize, usize> = HashMap::new();
     for item in plain {
         match positions.entry(required_key(&item, merge_key)?.clone()) {
             Entry::Occupied(at) => {
+                let count = repeats.entry(*at.get()).or_default();
+                *count += usize::from(item.entries().any(|(_, value)| value.is_array() || value.is_object()));
+                if *count > REPEATS_LIMIT {
+                    return Err(decode_error(format!("the patch names the same item of {name} more than {REPEATS_LIMIT} times")));
+                }
                 let existing = &mut original[*at.get()];
                 *existing = merge_values(std::mem::take(existing), item, schema.items(), name)?;
             }

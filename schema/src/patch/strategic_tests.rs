@@ -31,6 +31,13 @@ fn cases() {
     assert!(count >= 20, "only {count} cases were read");
 }
 
+#[test]
+fn a_large_item_is_not_merged_again_and_again() {
+    let pod = |count| json!({ "spec": { "containers": vec![json!({ "name": "a", "env": [] }); count] } });
+    let patched = |count| strategic_merge_patch(&types::named(POD).unwrap(), &pod(1), &pod(count));
+    assert!(patched(REPEATS_LIMIT).is_ok() && patched(REPEATS_LIMIT + 1).is_err());
+}
+
 fn containers() -> impl Strategy<Value = Value> {
     proptest::collection::btree_map("[a-e]", "[x-z]", 0..5).prop_map(|map| {
         let list: Vec<Value> = map.into_iter().map(|(name, image)| json!({ "name": name, "image": image })).collect();

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use axum::{Json, Router, extract::State, routing::get};
+use axum::{Router, extract::State, routing::get};
 use rustls::ServerConfig;
 use serde::Serialize;
 use tokio::net::TcpListener;
@@ -180,7 +180,8 @@ struct MasterStatus {
 /// `/trireme/v1/status`: this member's view of itself and its group.
 fn status_route(consensus: Arc<Consensus>, api: SocketAddr) -> Router {
     let status = move |State(consensus): State<Arc<Consensus>>| async move {
-        Json(MasterStatus { member: consensus.status(), api, pid: std::process::id() })
+        let status = MasterStatus { member: consensus.status(), api, pid: std::process::id() };
+        ([("content-type", "application/json")], serde_json::to_string(&status).unwrap_or_default())
     };
     Router::new().route("/trireme/v1/status", get(status)).with_state(consensus)
 }

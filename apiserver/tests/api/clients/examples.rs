@@ -35,7 +35,7 @@ async fn the_scheduler_binds_only_its_own_pods_to_usable_nodes() {
 }
 
 #[tokio::test]
-async fn a_crontab_gets_a_job_when_it_is_due() {
+async fn a_crontab_gets_a_pod_when_it_is_due() {
     let kubectl = Program::kubectl().await;
     kubectl.define("crontab").await;
     kubectl.file(
@@ -44,9 +44,9 @@ async fn a_crontab_gets_a_job_when_it_is_due() {
     );
     let _running = kubectl.python().spawn("examples/crontab/crontab.py");
     kubectl.run("create -f never.yaml -f examples/crontab/hello.yaml").await;
-    // A Job for 30 February would be created first, and listed first.
+    // A pod for 30 February would be created first, and listed first.
     kubectl
-        .wait_for("get jobs -o jsonpath={.items[0]..ownerReferences[0].name}{.items[0]..command}", r#"hello["echo","hello"]"#)
+        .wait_for("get pods -o jsonpath={.items[0]..ownerReferences[0].name}{.items[0]..command}", r#"hello["echo","hello"]"#)
         .await;
     assert!(kubectl.fail(r#"patch crontab hello --type=merge -p={"spec":{"schedule":"daily"}}"#).await.contains("should match"));
 }

@@ -17,8 +17,8 @@ static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
     masks.map(|(pattern, mask)| (Regex::new(pattern).unwrap(), mask)).into()
 });
 static AGE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"^\d+s$|\b\d+y(\d+d)?\b").unwrap());
-/// A struct, a list or a diff in a message. Kubernetes prints its internal types.
-static DUMP: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"value: [\[{].*[\]}]|\n(?s).*").unwrap());
+/// A struct, a list, a diff or an unset value in a message. Kubernetes prints its internal types.
+static DUMP: LazyLock<Regex> = LazyLock::new(|| Regex::new(r#"value: ([\[{].*[\]}]|null|"")|\n(?s).*"#).unwrap());
 
 /// An answer without what differs from run to run.
 pub fn comparable(code: u16, mut body: Value) -> Value {

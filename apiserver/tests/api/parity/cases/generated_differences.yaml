@@ -1,4 +1,4 @@
-# Where the answers to the steps of generated.rs differ, beside structs and diffs in messages.
+# Where the answers to the steps of generated.rs differ, beside how messages print structs, diffs and unset values.
 minimal:
   - kinds: [Node]
     ignore: [spec.taints]
@@ -13,4 +13,18 @@ minimal:
     ignore: [metadata.managedFields, status, rows]
     because: flow schemas have no effect yet, and get no condition Dangling
   - { kinds: [IPAddress], steps: [table], differs: Kubernetes sends one cell more than it has columns }
-filled: []
+  - kinds: [DeviceTaintRule]
+    ignore: [metadata.managedFields]
+    because: nobody owns the time that the server gives a taint
+  - kinds: [PodGroup]
+    ignore: [metadata.finalizers]
+    because: pod groups have no effect yet, and nothing would remove the finalizer
+  - kinds: [PodCertificateRequest]
+    steps: [strategic]
+    ignore: [metadata.managedFields]
+    because: a write of the status without the labels removes their owner only in Kubernetes
+filled:
+  - kinds: [MutatingAdmissionPolicy, ValidatingAdmissionPolicy, MutatingWebhookConfiguration, ValidatingWebhookConfiguration]
+    differs: only the syntax of their expressions is checked, until they have an effect
+  - kinds: [CustomResourceDefinition]
+    differs: Kubernetes stops at other errors in a schema that is wrong in every field
