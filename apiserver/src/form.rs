@@ -6,11 +6,9 @@ use bytes::Bytes;
 use serde_json::Value;
 use trireme_kinds::{registry::Resource, status::Status};
 use trireme_schema::{
-    protobuf,
+    protobuf, raw,
     types::{self, Type},
 };
-
-use crate::stored_json;
 
 pub const METADATA_KIND: &str = "PartialObjectMetadata";
 
@@ -56,5 +54,5 @@ pub fn to_json(value: &Value) -> Vec<u8> {
 /// The JSON of a `PartialObjectMetadata` of this version of `meta.k8s.io`.
 pub fn partial_metadata(json: &[u8], version: &str) -> Vec<u8> {
     let head = format!("{{\"kind\":\"{METADATA_KIND}\",\"apiVersion\":\"meta.k8s.io/{version}\",\"metadata\":");
-    [head.as_bytes(), stored_json::metadata(json).unwrap_or(b"{}"), b"}"].concat()
+    [head.as_bytes(), raw::member(json, "metadata").unwrap_or(b"{}"), b"}"].concat()
 }

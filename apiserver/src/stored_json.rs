@@ -4,16 +4,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use serde::de::IgnoredAny;
-use serde_json::Deserializer;
 use trireme_storage::model::Revision;
-
-/// The text of the `metadata` object.
-pub fn metadata(json: &[u8]) -> Option<&[u8]> {
-    let rest = &json[metadata_start(json)? - 1..];
-    let mut values = Deserializer::from_slice(rest).into_iter::<IgnoredAny>();
-    values.next()?.ok().map(|_| &rest[..values.byte_offset()])
-}
 
 /// Stored JSON with a resourceVersion. Bytes without metadata are returned unchanged; the server never writes such bytes.
 pub fn with_revision(stored: &[u8], revision: Revision) -> Bytes {

@@ -12,4 +12,5 @@ pub mod patch;
 pub mod path;
 pub mod projection;
 pub mod protobuf;
+pub mod raw;
 pub mod types;

@@ -8,7 +8,6 @@ mod connections;
 mod conversion;
 mod custom_resources;
 mod discovery;
-mod discovery;
 mod dry_run;
 mod every_kind;
 mod fuzz;

@@ -1,9 +1,9 @@
 //! The requests to a conversion webhook, and the checks of its answers. The API server makes the call.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
-use serde_json::{Value, json, value::RawValue};
-use trireme_schema::{json::Json, managed::go_type, parse::parse_json};
+use serde_json::{Value, json};
+use trireme_schema::{json::Json, managed::go_type, parse::parse_json, raw};
 
 use crate::{
     registry::{ConversionWebhook, Resource, split_api_version},
@@ -13,9 +13,6 @@ use crate::{
 
 const KIND: &str = "ConversionReview";
 const V1: &str = "apiextensions.k8s.io/v1";
-
-/// The members of a JSON object. They are parsed one by one, so that each converted object has the limits of a request.
-type Members<'a> = BTreeMap<String, &'a RawValue>;
 
 /// One call of a webhook.
 pub struct ConversionReview<Object> {
@@ -66,34 +63,31 @@ impl<Object: AsRef<[u8]>> ConversionReview<Object> {
         format!("conversion webhook for {}, Kind={} {what}", self.original(position)["apiVersion"].text(), self.resource.kind)
     }
 
-    fn unpack<'a>(&self, answer: &'a [u8]) -> Result<Vec<&'a RawValue>, String> {
-        let malformed = |error: serde_json::Error| format!("the answer is not a {KIND}: {error}");
-        let review: Members = serde_json::from_slice(answer).map_err(malformed)?;
+    /// The objects in the answer. They are parsed one by one later, so that each has the limits of a request.
+    fn unpack<'a>(&self, answer: &'a [u8]) -> Result<Vec<&'a [u8]>, String> {
+        raw::check(answer).map_err(|error| format!("the answer is not a {KIND}: {error}"))?;
         // Kubernetes never checked the kind and the UID in v1beta1.
         let is_strict = self.webhook.review_api_version == V1;
-        let (api_version, kind) = (parsed(&review, "apiVersion"), parsed(&review, "kind"));
+        let (api_version, kind) = (parsed(answer, "apiVersion"), parsed(answer, "kind"));
         if is_strict && (api_version != V1 || kind != KIND) {
             let (group, version) = split_api_version(api_version.text());
             return Err(format!("expected webhook response of {V1}, Kind={KIND}, got {group}/{version}, Kind={}", kind.text()));
         }
-        let response: Option<Members> = serde_json::from_str(member(&review, "response")).map_err(malformed)?;
-        let response = response.ok_or("no response provided")?;
-        let (uid, result) = (parsed(&response, "uid"), parsed(&response, "result"));
+        let response = raw::member(answer, "response").filter(|response| *response != b"null").ok_or("no response provided")?;
+        let (uid, result) = (parsed(response, "uid"), parsed(response, "result"));
         if is_strict && uid != *self.uid {
             return Err(format!("expected response.uid={:?}, got {:?}", self.uid, uid.text()));
         }
         match (result["status"].text(), result["message"].text()) {
-            ("Success", _) => {
-                serde_json::from_str(member(&response, "convertedObjects")).map(Option::unwrap_or_default).map_err(malformed)
-            }
+            ("Success", _) => Ok(raw::items(raw::member(response, "convertedObjects").unwrap_or_default()).collect()),
             (status, "") => Err(format!("response.result.status was '{status}', not 'Success'")),
             (_, message) => Err(message.to_owned()),
         }
     }
 
-    fn check(&self, position: usize, converted: &RawValue) -> Result<Value, String> {
+    fn check(&self, position: usize, converted: &[u8]) -> Result<Value, String> {
         let (original, place) = (self.original(position), format!("object at index {position}"));
-        let mut converted = parse_json(converted.get().as_bytes()).map_err(|error| format!("{place}: {error}"))?.value;
+        let mut converted = parse_json(converted).map_err(|error| format!("{place}: {error}"))?.value;
         for (name, field, expected) in
             [("groupVersion", "apiVersion", &*self.desired_api_version), ("kind", "kind", original["kind"].text())]
         {
@@ -114,12 +108,8 @@ impl<Object: AsRef<[u8]>> ConversionReview<Object> {
     }
 }
 
-fn member<'a>(members: &Members<'a>, name: &str) -> &'a str {
-    members.get(name).map_or("null", |raw| raw.get())
-}
-
-fn parsed(members: &Members, name: &str) -> Value {
-    parse_json(member(members, name).as_bytes()).map(|parsed| parsed.value).unwrap_or_default()
+fn parsed(object: &[u8], name: &str) -> Value {
+    raw::member(object, name).and_then(|json| parse_json(json).ok()).map(|parsed| parsed.value).unwrap_or_default()
 }
 
 /// The original metadata with the labels and annotations of the converted object.

@@ -1,7 +1,9 @@
 //! The same requests get the same answers as from kube-apiserver. See `README.md`.
 
 pub mod compare;
+mod generated;
 pub mod peer;
+mod sequences;
 pub mod steps;
 
 use std::{fs, path::Path};
@@ -21,18 +23,10 @@ macro_rules! case_files {
     )*};
 }
 
-mod generated;
-mod sequences;
-
-case_files!(admission_registration alpha_groups auth autoscaling cluster_settings devices);
-
-case_files!(core_kinds networking storage);
-case_files!(plugins);
-case_files!(quotas);
-case_files!(pod_spec pods workloads jobs alpha_pods);
-case_files!(definitions custom_objects);
-case_files!(apply);
-case_files!(requests);
+case_files! {
+    admission_registration alpha_groups alpha_pods apply auth autoscaling cluster_settings core_kinds custom_objects
+    definitions devices jobs networking plugins pod_spec pods quotas requests storage workloads
+}
 
 async fn check_file(name: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/api/parity/cases/{name}.yaml"));
