@@ -231,14 +231,6 @@ pub fn is_port_number(port: i64) -> Vec<String> {
     if (1..=65535).contains(&port) { Vec::new() } else { vec!["must be between 1 and 65535, inclusive".to_owned()] }
 }
 
-/// An IPv4 or IPv6 address.
-pub fn is_ip_address(value: &str) -> Vec<String> {
-    if value.parse::<std::net::IpAddr>().is_ok() {
-        return Vec::new();
-    }
-    vec!["must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)".to_owned()]
-}
-
 /// A name that can be a segment of a URL: the only rule for the names of RBAC objects.
 pub fn is_path_segment_name(value: &str) -> Vec<String> {
     match value {
@@ -343,8 +335,6 @@ mod tests {
         assert_eq!(is_port_number(0), ["must be between 1 and 65535, inclusive"]);
         assert!(is_path_segment_name("system:node").is_empty());
         assert_eq!(is_path_segment_name("a/b%"), ["may not contain '/'", "may not contain '%'"]);
-        assert!(is_ip_address("::1").is_empty());
-        assert_eq!(is_ip_address("1.2.3").len(), 1);
         assert_eq!(is_c_identifier("1a").len(), 1);
         assert_eq!(mask_trailing_dash("web-"), "weba");
         assert_eq!(mask_trailing_dash("-"), "-");

@@ -170,6 +170,16 @@ fn canonicalize(scalar: &Scalar, value: &mut Value) -> Result<(), String> {
     Ok(())
 }
 
+/// The amounts in a `ResourceList` have at most three decimals.
+pub fn round_up_to_millis(text: &mut Value) {
+    let Ok(amount) = Quantity::parse(text.text()) else { return };
+    let rounded = Quantity::from_millis(amount.millis(), amount.format());
+    // The other case is an amount too large to count in thousandths.
+    if rounded != amount && rounded.value() == amount.value() {
+        *text = rounded.to_string().into();
+    }
+}
+
 /// `None` for the zero time.
 fn parse_time(text: &str, layout: &str) -> Result<Option<Timestamp>, String> {
     /// The years before 1 have no form that every client can parse.

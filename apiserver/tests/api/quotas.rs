@@ -161,3 +161,14 @@ async fn defaults_cannot_multiply_a_pod_without_bounds() {
     (0..5000).for_each(|number| pod.push("spec.containers", json!({ "name": format!("c{number}"), "image": "i" })));
     assert!(server.post(PODS, &pod).await.message().contains("too large with the defaults"));
 }
+
+#[tokio::test]
+async fn a_node_cannot_falsify_the_count_of_pods() {
+    let server = TestServer::start().await.leading();
+    server.post(PODS, &pod("a", "1")).await;
+    let container = json!({ "name": "c", "resources": { "requests": { "pods": "500m", "memory": "-1", "cpu": "2" } } });
+    let status = json!({ "status": { "containerStatuses": [container] } });
+    assert_eq!(server.patch(&format!("{PODS}/a/status"), "merge", &status).await.code, 200);
+    add_quota(&server, json!({ "hard": { "pods": "5", "cpu": "5", "memory": "5" } })).await;
+    until_used(&server, json!({ "pods": "1", "cpu": "2", "memory": "0" })).await;
+}

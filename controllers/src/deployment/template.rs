@@ -3,7 +3,11 @@
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde_json::Value;
 use trireme_controlloop::{ControllerError, error::Doing};
-use trireme_schema::{json::Json, normalize::normalize, types};
+use trireme_schema::{
+    json::Json,
+    normalize::{normalize, round_up_to_millis},
+    types,
+};
 
 /// The label that distinguishes pods and ReplicaSets of different templates.
 pub const POD_TEMPLATE_HASH: &str = "pod-template-hash";
@@ -39,6 +43,18 @@ fn comparable(template: &PodTemplateSpec) -> Result<Value, serde_json::Error> {
     let _ = normalize(&template_type, &mut value);
     // Normalizing adds empty fields such as `resources`, which are not part of the hash.
     template_type.for_each_struct(&mut value, &mut |definition, object| {
+        // An object of an earlier version gets these defaults at its next write, which must not start a rollout.
+        for amounts in ["requests", "limits", "overhead"] {
+            object
+                .at_mut(amounts)
+                .and_then(Value::as_object_mut)
+                .into_iter()
+                .flatten()
+                .for_each(|(_, amount)| round_up_to_millis(amount));
+        }
+        if object.at("fileKeyRef.optional") == false {
+            object.remove_at("fileKeyRef.optional");
+        }
         for field in definition.fields.iter().filter(|field| !field.is_pointer()) {
             if object.at(&field.name).is_zero() {
                 object.remove_at(&field.name);
@@ -94,6 +110,8 @@ mod tests {
         let volume = |source: Value| template(json!({"spec": {"containers": [], "volumes": [source]}}));
         let (empty, none) = (volume(json!({"name": "v", "emptyDir": {}})), volume(json!({"name": "v"})));
         assert!(!same_template(&empty, &none));
+        let overhead = |cpu: &str| template(json!({"spec": {"containers": [], "overhead": {"cpu": cpu}}}));
+        assert!(same_template(&overhead("100500u"), &overhead("101m")));
     }
 
     #[test]

@@ -142,6 +142,7 @@ impl Controller {
             Work::Delete(uid) => self.attempt_to_delete(&uid).await,
             // A dependent that is overlooked here would be deleted later.
             Work::Orphan(_) if self.awaits_new_kind() => Ok(Next::After(SYNC_POLL_INTERVAL)),
+            Work::Orphan(_) if !self.sync_status.all_synced() => Ok(Next::Retry),
             Work::Orphan(uid) => self.orphan_dependents(&uid).await,
         };
         match outcome {

@@ -79,3 +79,18 @@ async fn a_namespace_is_not_finalized_while_a_kind_moves_to_another_version() {
     assert!(api.list("namespaces").is_empty() && api.list("widgets").is_empty());
     running.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_owner_is_not_removed_while_its_orphans_cannot_be_listed() {
+    let (api, running) = start().await;
+    api.delete("customresourcedefinitions", DEFINITION, "Background");
+    sleep(SECOND).await;
+    api.fail(Method::GET, "/widgets", 500, usize::MAX);
+    api.add(json!({"kind": "CustomResourceDefinition", "metadata": {"name": DEFINITION}}));
+    add(&api, "Widget", "dependent", &[add(&api, "ConfigMap", "owner", &[])]);
+    sleep(SECOND).await;
+    api.delete("configmaps", "owner", "Orphan");
+    sleep(100 * SECOND).await;
+    assert!(api.get("configmaps", "owner").is_some());
+    running.stop().await;
+}

@@ -119,8 +119,9 @@ impl Graph {
         let uid = node.identity.uid.clone();
         let before = self.nodes.insert(uid.clone(), node.clone());
         let owners_before = before.as_ref().map(|before| before.owners.clone()).unwrap_or_default();
+        let owners_now: HashMap<&String, _> = node.owners.iter().rev().map(|owner| (&owner.uid, owner)).collect();
         for reference in &owners_before {
-            let still = node.owners.iter().find(|now| now.uid == reference.uid);
+            let still = owners_now.get(&reference.uid);
             if still.is_none() {
                 self.unlink(&reference.uid, &uid);
             }

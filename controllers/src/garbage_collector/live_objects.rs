@@ -90,11 +90,10 @@ impl LiveObjects {
     /// The metadata of the object that has this name now; `None` if there is none. It may have another UID.
     pub async fn metadata(&self, identity: &Identity) -> Result<Option<ObjectMeta>, ControllerError> {
         match self.api(identity)?.get_metadata(&identity.name).await {
-            Err(kube::Error::Api(status)) if status.code == 404 => match status.details {
-                Some(details) if !details.name.is_empty() => Ok(None),
-                // The path is unknown. The object may exist in another version.
-                _ => Err(ControllerError::NotReady(format!("{} is no longer served where it was", identity.kind))),
-            },
+            Err(failure) if is_gone(&failure) => Ok(None),
+            Err(failure) if is_not_found(&failure) => {
+                Err(ControllerError::NotReady(format!("{} is no longer served where it was", identity.kind)))
+            }
             found => found.map(|object| Some(object.metadata)).doing(|| format!("reading {} {}", identity.kind, identity.name)),
         }
     }
@@ -109,7 +108,7 @@ impl LiveObjects {
         let unchanged = Preconditions { uid: Some(identity.uid.clone()), resource_version: latest.resource_version.clone() };
         let parameters = DeleteParams { propagation_policy: Some(policy), ..DeleteParams::default() }.preconditions(unchanged);
         match self.api(identity)?.delete(&identity.name, &parameters).await {
-            Err(failure) if is_not_found(&failure) => Ok(()),
+            Err(failure) if is_gone(&failure) => Ok(()),
             outcome => outcome.map(drop).doing(|| format!("deleting {} {}", identity.kind, identity.name)),
         }
     }
@@ -148,8 +147,13 @@ impl LiveObjects {
     ) -> Result<(), ControllerError> {
         let patch = json!({"metadata": {"uid": identity.uid, "resourceVersion": latest.resource_version, field: value}});
         match self.api(identity)?.patch_metadata(&identity.name, &PatchParams::default(), &Patch::Merge(patch)).await {
-            Err(failure) if is_not_found(&failure) => Ok(()),
+            Err(failure) if is_gone(&failure) => Ok(()),
             outcome => outcome.map(drop).doing(|| format!("changing {field} of {} {}", identity.kind, identity.name)),
         }
     }
+}
+
+/// A 404 that names no object only says that the path is unknown. The object may exist in another version.
+fn is_gone(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.code == 404 && status.details.iter().any(|details| !details.name.is_empty()))
 }

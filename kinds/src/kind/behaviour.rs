@@ -4,11 +4,10 @@ use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 
 use jiff::Timestamp;
 use serde_json::Value;
-use trireme_api::quantity::Quantity;
 use trireme_schema::{
     json::Json,
     managed::OtherVersions,
-    normalize::{TypeError, normalize, zero},
+    normalize::{TypeError, normalize, round_up_to_millis, zero},
     types::{StructRef, Type},
 };
 
@@ -105,7 +104,9 @@ impl Rules {
         if self.kind.generation.is_some() {
             new.set("metadata.generation", 1);
         }
-        gated_fields::drop_disabled(&self.main_type, new, None, context.gates);
+        if !(self.kind.owner_decides_gates && new.has("metadata.ownerReferences")) {
+            gated_fields::drop_disabled(&self.main_type, new, None, context.gates);
+        }
         (self.kind.prepare_create)(new, context);
     }
 
@@ -131,16 +132,6 @@ impl Rules {
         if counted.iter().any(|path| new.at(path) != old.at(path)) {
             new.set("metadata.generation", old.at("metadata.generation").int().saturating_add(1));
         }
-    }
-}
-
-/// The amounts in a `ResourceList` have at most three decimals.
-fn round_up_to_millis(text: &mut Value) {
-    let Ok(amount) = Quantity::parse(text.text()) else { return };
-    let rounded = Quantity::from_millis(amount.millis(), amount.format());
-    // The other case is an amount too large to count in thousandths.
-    if rounded != amount && rounded.value() == amount.value() {
-        *text = rounded.to_string().into();
     }
 }
 

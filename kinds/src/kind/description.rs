@@ -27,6 +27,7 @@ pub struct Kind {
     pub(super) struct_defaults: Vec<(&'static str, Edit)>,
     pub(super) generation: Option<&'static [&'static str]>,
     pub(super) creates_status: bool,
+    pub(super) owner_decides_gates: bool,
     pub(super) status_keeps_metadata: bool,
     pub(super) prepare_create: fn(&mut Value, &Context),
     pub(super) prepare_update: PrepareUpdate,
@@ -60,6 +61,7 @@ impl Kind {
             struct_defaults: Vec::new(),
             generation: None,
             creates_status: false,
+            owner_decides_gates: false,
             status_keeps_metadata: false,
             prepare_create: |_, _| {},
             prepare_update: |_, _, _| {},
@@ -148,6 +150,12 @@ impl Kind {
     /// A write of the status cannot change labels, annotations or finalizers.
     pub fn status_keeps_metadata(self) -> Self {
         Self { status_keeps_metadata: true, ..self }.reset_fields(Part::Status, &["metadata", "spec"])
+    }
+
+    /// A new object with an owner keeps fields whose gates are off. Otherwise an owner that still has such a field would never find
+    /// its copy, and create one after the other.
+    pub fn owner_decides_gates(self) -> Self {
+        Self { owner_decides_gates: true, ..self }
     }
 
     /// Completes a new object. It has its name and UID, and its status is reset.

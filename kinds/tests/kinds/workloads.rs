@@ -167,3 +167,20 @@ fn a_pod_template_has_the_rules_of_pods_and_not_those_of_controllers() {
     assert_eq!(table("", "podtemplates", &[stored]), "NAME | CONTAINERS | IMAGES | POD LABELS\na | c | nginx | app=a");
     assert_eq!(errors(create("", "podtemplates", "metadata: {name: a}")), "template.spec.containers: Required value");
 }
+
+#[test]
+fn a_template_from_before_a_stricter_rule_can_be_scaled_down() {
+    let mut old = created("apps", "replicasets", DEPLOYMENT);
+    old["spec"]["template"]["spec"]["dnsPolicy"] = json!("NoLongerValid");
+    let mut new = old.clone();
+    new["spec"]["replicas"] = json!(0);
+    assert_eq!(errors(update("apps", "replicasets", new, &old, Part::Main)), "none");
+}
+
+#[test]
+fn the_replica_set_of_a_deployment_keeps_fields_whose_gates_are_off() {
+    let gated = DEPLOYMENT.replace("spec: {containers", "spec: {schedulingGroup: {podGroupName: g}, containers");
+    let owned = gated.replace("namespace: ns", "ownerReferences: [{apiVersion: apps/v1, kind: Deployment, name: a, uid: u}]");
+    let has_group = |text: &str| created("apps", "replicasets", text).pointer("/spec/template/spec/schedulingGroup").is_some();
+    assert!(has_group(&owned) && !has_group(&gated));
+}

@@ -113,6 +113,10 @@ impl Generator<'_> {
         }
         let running = latest.state == ContainerState::Running;
         let is_started = is_started(view, slot, latest);
+        // A container keeps the resources that it was started with, also when the spec is resized.
+        let same_instance = old.filter(|old| old.container_id == Some(self.container_id(&latest.id)));
+        let resources =
+            same_instance.and_then(|old| old.resources.as_ref()).or(slot.container.resources.as_ref()).filter(|_| running);
         ApiContainerStatus {
             name: name.to_owned(),
             container_id: Some(self.container_id(&latest.id)),
@@ -127,13 +131,8 @@ impl Generator<'_> {
             started: (slot.role != Role::Ephemeral).then_some(is_started),
             state: Some(state),
             last_state: last_state.filter(|state| *state != ApiState::default()),
-            resources: slot.container.resources.clone().filter(|_| running),
-            allocated_resources: slot
-                .container
-                .resources
-                .as_ref()
-                .and_then(|resources| resources.requests.clone())
-                .filter(|_| running),
+            allocated_resources: resources.and_then(|resources| resources.requests.clone()),
+            resources: resources.cloned(),
             ..ApiContainerStatus::default()
         }
     }

@@ -243,3 +243,12 @@ fn ephemeral_containers_do_not_change_the_pods_readiness() {
         assert!(containers[0]["state"][expected].is_object(), "{status}");
     }
 }
+
+#[test]
+fn a_running_container_reports_the_resources_that_it_was_started_with() {
+    let spec = |cpu: &str| json!({ "containers": [{ "name": "a", "resources": { "requests": { "cpu": cpu } } }] });
+    let state = "sandbox 0 ready\n a 0 0 running";
+    let before = generated(spec("8"), state, &TrackedPod::default(), None);
+    let after = generated(spec("10m"), state, &TrackedPod::default(), Some(before));
+    assert_eq!(after["containerStatuses"][0]["allocatedResources"]["cpu"], "8");
+}

@@ -32,10 +32,11 @@ pub fn of_pod(pod: &Value, side: &str) -> Amounts {
     let mut total = peak(spec, |container| {
         let wanted = parse(&container["resources"][side]);
         let Some(status) = applied.get(container["name"].text()) else { return wanted };
-        let mut highest = if is_infeasible { Amounts::new() } else { wanted };
-        merge(&mut highest, parse(&status["resources"][side]), Ord::max);
+        let mut highest = wanted;
+        highest.retain(|name, _| !(is_infeasible && is_resizable(name)));
+        merge(&mut highest, reported(&status["resources"][side]), Ord::max);
         if side == "requests" {
-            merge(&mut highest, parse(&status["allocatedResources"]), Ord::max);
+            merge(&mut highest, reported(&status["allocatedResources"]), Ord::max);
         }
         highest
     });
@@ -45,6 +46,15 @@ pub fn of_pod(pod: &Value, side: &str) -> Amounts {
     overhead.retain(|name, _| side == "requests" || total.get(name).is_some_and(|limit| !limit.is_zero()));
     merge(&mut total, overhead, std::ops::Add::add);
     total
+}
+
+fn is_resizable(name: &str) -> bool {
+    name == "cpu" || name == "memory"
+}
+
+/// The amounts in a status that count. A node can write anything there.
+fn reported(list: &Value) -> Amounts {
+    parse(list).into_iter().filter(|(name, amount)| is_resizable(name) && amount.sign() >= 0).collect()
 }
 
 /// The sum over containers and sidecars, or the peak during initialization if that is higher (KEP-753).

@@ -14,6 +14,7 @@ use crate::{
 
 pub fn kind() -> Kind {
     Kind::new("apps/v1", "ReplicaSet")
+        .owner_decides_gates()
         .generation(&["spec"])
         .defaults(|set| set.set_default("spec.replicas", 1))
         .validate(validate)
@@ -40,10 +41,11 @@ fn validate(set: &Field, old: Option<&Value>, context: &Context) {
 pub fn validate_pods(object: &Field, old: Option<&Value>, context: &Context) {
     let spec = object.at("spec");
     replicas::validate_selector(&spec, "deployment");
-    if replicas::match_template(&spec) {
-        replicas::validate_template(&spec.at("template"), "ReplicaSet", context);
-    } else {
+    if !replicas::match_template(&spec) {
         spec.at("selector").invalid("invalid label selector");
+    } else if old.is_none_or(|old| old["spec"]["template"] != spec["template"]) {
+        // A template that was stored under other rules must not prevent scaling down.
+        replicas::validate_template(&spec.at("template"), "ReplicaSet", context);
     }
     old.iter().for_each(|old| object.immutable(old, &["spec.selector"]));
     replicas::warn_of_name(object, old);
