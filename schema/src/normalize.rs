@@ -18,8 +18,8 @@ use crate::{
     types::{Field, Presence, Scalar, Struct, Type},
 };
 
-/// Go's zero time. Kubernetes writes it as `null`. Typed clients in Rust cannot decode a `Condition` or a map with that, so there
-/// it is written out. For Go, both are the same.
+/// Go's zero time. Kubernetes writes it as `null`. Typed clients in Rust cannot decode a `Condition` with that, so there it is
+/// written out. For Go, both are the same.
 pub const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
 /// A value of the wrong type, with the message of Go's decoder.
@@ -85,13 +85,9 @@ impl Walk {
                 let mut items = items.iter_mut().enumerate();
                 items.try_for_each(|(position, item)| self.value(&list.item, item, &Path::Item(path, position)))
             }
-            (Type::Map(map), Value::Object(entries)) => entries.iter_mut().try_for_each(|(key, entry)| {
-                self.value(&map.value, entry, &Path::Key(path, key))?;
-                if entry.is_null() && matches!(map.value, Type::Scalar(Scalar::Time)) {
-                    *entry = ZERO_TIME.into();
-                }
-                Ok(())
-            }),
+            (Type::Map(map), Value::Object(entries)) => {
+                entries.iter_mut().try_for_each(|(key, entry)| self.value(&map.value, entry, &Path::Key(path, key)))
+            }
             (Type::Scalar(scalar), value) if fits(scalar, value) => canonicalize(scalar, value).map_err(TypeError),
             (_, value) => Err(mismatch(value_type, value, path)),
         }
@@ -280,12 +276,5 @@ mod tests {
     fn nulls_cannot_become_any_number_of_structs() {
         let spec = json!({ "containers": vec![Value::Null; NESTED_LIMIT + 1] });
         assert!(normalized("core.v1.PodSpec", spec).unwrap_err().contains("too large"));
-    }
-
-    #[test]
-    fn a_map_never_has_null() {
-        let (status, _) =
-            normalized("policy.v1.PodDisruptionBudgetStatus", json!({ "disruptedPods": { "a": null, "b": ZERO_TIME } })).unwrap();
-        assert_eq!(status["disruptedPods"], json!({ "a": ZERO_TIME, "b": ZERO_TIME }));
     }
 }

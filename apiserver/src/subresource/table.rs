@@ -60,6 +60,7 @@ mod tests {
                 let handler = find(resource, subresource.name).unwrap_or_else(|| panic!("{name} has no handler"));
                 let verbs: Vec<&str> = subresource.verbs.iter().map(AsRef::as_ref).collect();
                 let expected = match handler {
+                    Handler::Part(Part::Finalize) => vec!["update"],
                     Handler::Part(_) => vec!["get", "patch", "update"],
                     Handler::Proxy(_) => vec!["create", "delete", "get", "patch", "update"],
                     Handler::Stream(methods, _) => verbs_of(methods.iter()),

@@ -74,6 +74,9 @@ impl<Object: AsRef<[u8]>> ConversionReview<Object> {
             return Err(format!("expected webhook response of {V1}, Kind={KIND}, got {group}/{version}, Kind={}", kind.text()));
         }
         let response = raw::member(answer, "response").filter(|response| *response != b"null").ok_or("no response provided")?;
+        if !response.starts_with(b"{") {
+            return Err(format!("the answer is not a {KIND}: its response is not an object"));
+        }
         let (uid, result) = (parsed(response, "uid"), parsed(response, "result"));
         if is_strict && uid != *self.uid {
             return Err(format!("expected response.uid={:?}, got {:?}", self.uid, uid.text()));

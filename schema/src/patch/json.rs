@@ -217,7 +217,7 @@ mod tests {
         assert!(matches!(json_patch(&json!({}), &json!({})), Err(PatchError::Decode(_))));
         assert!(matches!(json_patch(&json!({}), &json!([{ "op": "remove", "path": "a" }])), Err(PatchError::Decode(_))));
         let doubling: Vec<Value> = (0..60).map(|_| json!({ "op": "copy", "from": "/a", "path": "/a/-" })).collect();
-        let error = json_patch(&json!({ "a": ["x"] }), &json!(doubling)).unwrap_err();
+        let error = json_patch(&json!({ "a": ["x".repeat(1000)] }), &json!(doubling)).unwrap_err();
         assert!(error.to_string().contains("exceeding the limit 9437184"), "{error}");
         let many = vec![json!({ "op": "test", "path": "" }); OPERATIONS_LIMIT + 1];
         assert_eq!(json_patch(&json!({}), &json!(many)), Err(PatchError::TooManyOperations(OPERATIONS_LIMIT + 1)));

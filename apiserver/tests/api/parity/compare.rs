@@ -78,6 +78,11 @@ pub fn differences(step: &Value, mut expected: Value, mut actual: Value) -> Vec<
     for answer in [&mut expected, &mut actual] {
         for path in step["ignore"].texts() {
             answer.remove_at(&format!("object.{path}"));
+            answer
+                .at_mut("causes")
+                .and_then(Value::as_array_mut)
+                .into_iter()
+                .for_each(|causes| causes.retain(|cause| !cause[0].text().ends_with(path)));
             answer.items_mut("object.items").iter_mut().for_each(|item| drop(item.remove_at(path)));
         }
         if step["without-dumps"].flag() {
