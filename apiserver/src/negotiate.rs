@@ -98,7 +98,8 @@ impl<'a> MediaType<'a> {
     }
 }
 
-/// Chooses the first form in the `Accept` header that the server supports. Tables and custom objects have no protobuf form.
+/// Chooses the first form in the `Accept` header that the server supports. Tables and custom objects have no protobuf form,
+/// and a kind that cannot be read has no table.
 ///
 /// # Errors
 /// 406 when the server supports none of them.
@@ -108,6 +109,7 @@ pub fn negotiate(accept: Option<&str>, resource: &Resource) -> Result<Accepted, 
     };
     let is_possible = |accepted: &Accepted| match (accepted.encoding, accepted.form) {
         (Encoding::Protobuf, Form::Table { .. }) => false,
+        (_, Form::Table { .. }) => resource.verbs.contains(&"get"),
         (Encoding::Protobuf, Form::Full) => !resource.is_custom(),
         _ => true,
     };
@@ -172,5 +174,12 @@ mod tests {
         assert_eq!(form("application/vnd.kubernetes.protobuf;as=Table;v=v1;g=meta.k8s.io"), Err(406));
         assert_eq!(negotiate(None), Ok(Accepted::JSON));
         assert_eq!(negotiate(Some("application/yaml")).map(|accepted| accepted.encoding), Ok(Encoding::Yaml));
+    }
+
+    #[test]
+    fn a_review_has_no_table() {
+        let registry = trireme_kinds::builtin::default_registry();
+        let reviews = registry.get("authorization.k8s.io", "v1", "selfsubjectaccessreviews").expect("reviews");
+        assert_eq!(super::negotiate(Some("application/json;as=Table;v=v1;g=meta.k8s.io"), reviews).unwrap_err().code, 406);
     }
 }
