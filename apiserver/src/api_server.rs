@@ -24,6 +24,7 @@ use crate::{
     metrics::Metrics,
     node_client::NodeClient,
     openapi::documents::Documents,
+    read_barrier::ReadBarrier,
     service_cidr::ServiceCidrs,
     stream_limit::OpenStreams,
     webhook_connections::WebhookClients,
@@ -34,6 +35,7 @@ use crate::{
 /// The Kubernetes API over a [`Store`].
 pub struct ApiServer {
     pub(crate) store: Arc<dyn Store>,
+    pub(crate) read_barrier: Arc<ReadBarrier>,
     /// The built-in resources. The catalogue of the caches also has the custom ones.
     pub(crate) builtin: Registry,
     pub(crate) feature_gates: FeatureGates,
@@ -71,6 +73,7 @@ impl ApiServer {
             quota_queues: WriteQueues::default(),
             metrics: Metrics::default(),
             random: Mutex::new(StdRng::from_seed(config.random_seed)),
+            read_barrier: ReadBarrier::new(config.store.clone()),
             store: config.store,
             feature_gates: config.feature_gates,
             clock: config.clock,

@@ -96,7 +96,7 @@ impl ApiServer {
             route => route,
         };
         if !matches!(route, Route::Version | Route::Metrics | Route::CoreVersions) {
-            let _ = tokio::time::timeout(DISCOVERY_CATCH_UP_TIMEOUT, self.caches.read_barrier(self.store.as_ref())).await;
+            let _ = tokio::time::timeout(DISCOVERY_CATCH_UP_TIMEOUT, self.caches.read_barrier(&self.read_barrier)).await;
         }
         let accepted = if route == Route::Version { Accepted::JSON.pretty() } else { Accepted::JSON };
         let options = self.response_options(&context, &parts, accepted, IncludeObject::default());
@@ -222,7 +222,7 @@ impl ApiServer {
         let accepts_old = method == Method::GET && query.non_empty("resourceVersion").is_some() && find().is_some();
         // The group of a custom kind has a dot.
         if !accepts_old && path.group.contains('.') && context.user != ANONYMOUS {
-            self.caches.read_barrier(self.store.as_ref()).await.map_err(|error| store_error::status_of(&error))?;
+            self.caches.read_barrier(&self.read_barrier).await.map_err(|error| store_error::status_of(&error))?;
         }
         Ok(find())
     }

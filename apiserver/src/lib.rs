@@ -45,6 +45,7 @@ mod pieces;
 mod pod_dialer;
 mod pod_references;
 mod proxy;
+mod read_barrier;
 mod reconcile;
 mod request;
 mod respond;

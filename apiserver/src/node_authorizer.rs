@@ -65,7 +65,7 @@ impl ApiServer {
             return Ok(());
         }
         // Another master may have bound the pod to the node a moment ago.
-        self.caches.read_barrier(self.store.as_ref()).await.map_err(|error| status_of(&error))?;
+        self.caches.read_barrier(&self.read_barrier).await.map_err(|error| status_of(&error))?;
         if self.is_related(node, namespace, &relation) {
             return Ok(());
         }

@@ -62,7 +62,9 @@ struct Reported {
 }
 
 impl Reported {
-    fn present<K: Resource>(&mut self, object: K) -> Vec<Update<K>> {
+    fn present<K: Resource>(&mut self, mut object: K) -> Vec<Update<K>> {
+        // No control loop reads them, and they need more memory than the rest of a pod. An update without them keeps them.
+        object.meta_mut().managed_fields = None;
         let (key, uid) = (ObjectKey::of(&object), object.meta().uid.clone().unwrap_or_default());
         if let Some(listed) = &mut self.listed {
             listed.insert(key.clone());
@@ -161,5 +163,13 @@ mod tests {
         assert!(updates(Init).is_empty());
         assert_eq!(updates(InitApply(node("c", "4"))), ["c is there"]);
         assert_eq!(updates(InitDone), ["a (1) is gone, false", "listed"]);
+    }
+
+    #[test]
+    fn managed_fields_are_not_kept() {
+        let object: k8s_openapi::api::core::v1::Pod =
+            serde_json::from_value(json!({ "metadata": { "managedFields": [{}] } })).unwrap();
+        let updates = Reported { uids: HashMap::new(), listed: None }.present(object);
+        assert!(matches!(&updates[..], [Update::Present(pod)] if pod.metadata.managed_fields.is_none()));
     }
 }

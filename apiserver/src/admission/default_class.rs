@@ -53,7 +53,7 @@ impl Plugin for DefaultClass {
             return Ok(());
         }
         // One manifest often has both the class and the object.
-        server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+        server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
         let classes = server.all_cached(self.classes.0, self.classes.1, None).into_iter().map(|class| class.value());
         let is_default = |class: &Value| self.marks.iter().any(|mark| class.at("metadata.annotations")[mark] == "true");
         // The newest wins, and then the first by name.

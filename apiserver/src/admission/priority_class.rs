@@ -43,7 +43,7 @@ async fn check_default(server: &ApiServer, target: &Target, class: &Value) -> Re
     if !is_default(class) {
         return Ok(());
     }
-    server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+    server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
     let snapshot = server.cache(resource)?.snapshot(server.caches.applied());
     let mut others = snapshot.iter(None, None).filter(|object| object.name() != target.name);
     match others.find(|object| is_default(&object.value())) {

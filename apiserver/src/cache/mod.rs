@@ -21,10 +21,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::sync::{Mutex, watch};
 use trireme_kinds::registry::{Resource, Versions};
-use trireme_storage::{
-    model::Revision,
-    store::{Store, StoreError},
-};
+use trireme_storage::{model::Revision, store::StoreError};
 
 pub use catalogue::{Catalogue, DEFINITIONS};
 pub use event::{CacheEvent, ChangeKind, Delivery, WatchEvent};
@@ -33,6 +30,8 @@ pub use object::{CachedObject, ObjectMap, ObjectReader};
 pub use resource::{ResourceCache, SubscribeError};
 pub use snapshot::Snapshot;
 pub use subscription::{Subscription, TryNext};
+
+use crate::read_barrier::ReadBarrier;
 
 /// How long a request waits until this server has a revision that the client has seen on another one.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -109,8 +108,8 @@ impl Caches {
     ///
     /// # Errors
     /// When the store cannot confirm its revision, or the caches do not reach it in time.
-    pub async fn read_barrier(&self, store: &dyn Store) -> Result<Revision, StoreError> {
-        let revision = store.read_barrier().await?;
+    pub async fn read_barrier(&self, barrier: &Arc<ReadBarrier>) -> Result<Revision, StoreError> {
+        let revision = barrier.wait().await?;
         self.wait_for(revision).await.map_err(|behind| {
             StoreError::Unavailable(format!("the watch cache is at revision {} of {}", behind.current, behind.requested))
         })?;

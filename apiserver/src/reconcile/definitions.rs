@@ -74,7 +74,7 @@ impl Definitions {
         cleanups: &mut HashMap<String, DropGuard>,
     ) -> Result<(), Status> {
         // Which names are free depends on the last write of this loop, or of the previous leader.
-        self.server.caches.read_barrier(&*self.server.store).await.map_err(|error| status_of(&error))?;
+        self.server.caches.read_barrier(&self.server.read_barrier).await.map_err(|error| status_of(&error))?;
         let (objects, known) = (changes.objects(), std::mem::take(summaries));
         *summaries = run_blocking(move || summarize(&objects, known)).await;
 

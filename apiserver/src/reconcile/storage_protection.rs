@@ -87,7 +87,7 @@ impl Releaser<'_> {
 
     /// The objects are in one namespace, or in none.
     async fn release_unused(&mut self, objects: &[Arc<CachedObject>]) -> Result<(), Status> {
-        self.server.caches.read_barrier(self.server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+        self.server.caches.read_barrier(&self.server.read_barrier).await.map_err(|error| status_of(&error))?;
         let (namespace, used_by) = (objects.first().and_then(|object| object.namespace()), self.protection.used_by);
         let mut user_by_name = HashMap::new();
         for plural in self.protection.users {

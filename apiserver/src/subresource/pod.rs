@@ -11,7 +11,7 @@ use crate::{ApiServer, store_error::status_of};
 /// # Errors
 /// 404 when it does not exist, and errors of the store.
 pub async fn read(server: &ApiServer, request: &StreamRequest, name: &str) -> Result<Value, Status> {
-    server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+    server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
     let path = format!("{}/{name}", request.namespace());
     let pod = server.cache(&request.resource)?.object(&path).ok_or_else(|| Status::not_found(&request.resource, name))?;
     Ok(pod.value())

@@ -25,7 +25,7 @@ pub async fn node(server: &ApiServer, request: StreamRequest, body: RequestBody)
     if request.is_upgrade() {
         request.authorize_create()?;
     }
-    server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+    server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
     let agent = server.node_agent(&target.name)?;
     let port = match target.port.as_str() {
         "" => agent.address.port(),
@@ -48,7 +48,7 @@ pub async fn node(server: &ApiServer, request: StreamRequest, body: RequestBody)
 /// 400 for an invalid name, 404 for an unknown Service, 503 for one without such a port or without pods, and those of [`forward`].
 pub async fn service(server: &ApiServer, request: StreamRequest, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
     let target = Target::parse("service", &request)?;
-    server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+    server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
     let destination = server.pod_of_service(request.namespace(), &target.name, &target.port)?;
     forward(server, request, body, Backend::Server { scheme: target.scheme, destination }).await
 }

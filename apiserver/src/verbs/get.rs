@@ -21,7 +21,7 @@ pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Sta
     let name = request.object_name()?;
     match parse_revision(request.query.get("resourceVersion"))? {
         None => {
-            server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+            server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
         }
         Some(revision) => server
             .caches

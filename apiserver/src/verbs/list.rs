@@ -45,7 +45,7 @@ pub async fn collect(
             return Err(Status::bad_request("specifying resource version is not allowed when using continue"));
         }
         let Some(revision) = token.revision else {
-            server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+            server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
             let snapshot = server.cache(&request.resource)?.snapshot(server.caches.applied());
             return page_of(server, request, options, filter, &snapshot, Some(&token.after)).await;
         };
@@ -53,7 +53,7 @@ pub async fn collect(
     }
     match (options.revision, options.revision_match) {
         (None, _) => {
-            server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+            server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
         }
         (Some(revision), Some(RevisionMatch::Exact)) => return page_at(server, request, options, filter, revision, None).await,
         // As documented for Kubernetes, the default for a list with a limit is `Exact`.

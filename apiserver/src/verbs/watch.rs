@@ -120,7 +120,7 @@ async fn choose_start(server: &ApiServer, options: &ListOptions, send_state: boo
     match options.revision {
         // "Get State and Start at Most Recent" in Kubernetes' documentation.
         None => {
-            server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+            server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
             Ok(Start::State)
         }
         Some(Revision(0)) => {

@@ -20,6 +20,7 @@ mod pod_certificates;
 mod pod_streams;
 mod proxy;
 mod quotas;
+mod read_barriers;
 mod refusals;
 mod reviews;
 mod service_addresses;

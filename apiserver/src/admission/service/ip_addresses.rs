@@ -37,7 +37,7 @@ pub fn put(server: &ApiServer, address: IpAddr, owner: &str, seen: Revision) -> 
 pub async fn repair(server: &ApiServer, context: &RequestContext) -> Result<(), Status> {
     let Some(resource) = server.builtin.get("networking.k8s.io", "v1", "ipaddresses") else { return Ok(()) };
     let allocations = allocated_addresses(server).await?;
-    server.caches.read_barrier(server.store.as_ref()).await.map_err(|error| status_of(&error))?;
+    server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
     let cache = server.cache(resource)?;
     let mut repairs = Vec::new();
     for (address, allocation) in &allocations {

@@ -23,12 +23,14 @@ pub struct MemberStore {
     store: Arc<LocalStore>,
     /// The last revision that the member has applied, if it is behind. It catches up with the next linearizable read.
     pub stopped_at: Mutex<Option<Revision>>,
-    /// The delay before a transaction is applied.
+    /// The delay before a transaction is applied, and before a read barrier is answered.
     pub write_delay: Duration,
     /// The delay before the watch delivers each change.
     pub watch_delay: Arc<Mutex<Duration>>,
     /// How many transactions have been sent.
     pub transactions: AtomicU64,
+    /// How many read barriers have been asked for.
+    pub barriers: AtomicU64,
     /// How many rows have been read.
     pub rows_read: AtomicU64,
 }
@@ -41,6 +43,7 @@ impl MemberStore {
             write_delay,
             watch_delay: Arc::default(),
             transactions: AtomicU64::new(0),
+            barriers: AtomicU64::new(0),
             rows_read: AtomicU64::new(0),
         })
     }
@@ -75,7 +78,12 @@ impl Store for MemberStore {
 
     async fn read_barrier(&self) -> Result<Revision, StoreError> {
         *self.stopped_at.lock() = None;
-        self.store.read_barrier().await
+        self.barriers.fetch_add(1, Ordering::Relaxed);
+        let revision = self.store.read_barrier().await;
+        if !self.write_delay.is_zero() {
+            tokio::time::sleep(self.write_delay).await;
+        }
+        revision
     }
 
     async fn range(&self, mut request: RangeRequest) -> Result<RangeResult, StoreError> {
