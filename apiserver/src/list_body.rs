@@ -80,8 +80,7 @@ impl ListBody {
         body::stream(stream::unfold((self, pool), move |(mut list, pool)| async move {
             let is_copied = list.options.accepted.form == Form::Full && list.compression.is_none();
             let (piece, list) = if is_copied {
-                // A client that reads fast never makes this task wait, and other requests need the thread, too.
-                tokio::task::yield_now().await;
+                pool.take_turn().await;
                 (list.next_piece(), list)
             } else {
                 pool.run(list.options.class, move || (list.next_piece(), list)).await

@@ -28,6 +28,9 @@ const GZIP_MINIMUM_BYTES: usize = 128 * 1024;
 /// How much of a list is converted to another version or to protobuf at a time.
 const CONVERTED_PART_BYTES: usize = 1024 * 1024;
 
+/// Collecting more objects than this takes as long as sending a piece of a list.
+const LONG_LIST_OBJECTS: usize = 2000;
+
 const NOT_CACHED: &str = "no-cache, private";
 
 impl ApiServer {
@@ -70,6 +73,9 @@ impl ApiServer {
     }
 
     async fn respond_list(&self, list: ListAnswer, options: ResponseOptions) -> Response<ResponseBody> {
+        if list.objects.len() > LONG_LIST_OBJECTS {
+            self.work_pool.take_turn().await;
+        }
         let items = match self.items(&list, options).await {
             Ok(items) => items,
             Err(status) => return error_response(&status),

@@ -164,8 +164,7 @@ impl Session {
                 piece => return piece,
             }
             if !self.initial.is_empty() || self.needs_initial_bookmark {
-                // This never waits. Without this call, a client that reads fast would block the other tasks of the thread.
-                tokio::task::yield_now().await;
+                self.server.work_pool.take_turn().await;
                 self.add_initial();
                 continue;
             }
