@@ -90,7 +90,8 @@ pub async fn run(config: &RunConfig, cluster: Cluster, interrupt: CancellationTo
     match interrupt.run_until_cancelled(work).await {
         Some(done) => done?,
         None => {
-            report.add(&history.end_round()?, Vec::new());
+            // The last round cannot be checked: a read may have seen a write that is still in progress, and so has no record.
+            history.end_round()?;
             report.interrupt();
         }
     }

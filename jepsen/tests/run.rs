@@ -67,7 +67,11 @@ fn a_broken_promise_is_found_and_the_run_fails() {
 #[test]
 fn an_interrupted_run_leaves_its_history_and_nothing_else() {
     let folder = tempfile::tempdir().expect("a temporary folder");
-    let mut child = jepsen(folder.path(), "--time 10m --faults kill").stderr(Stdio::null()).spawn().expect("the binary runs");
+    let child = jepsen(folder.path(), "--time 10m --faults kill")
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("the binary runs");
     let history = folder.path().join("history.jsonl");
     let began = tokio::time::Instant::now();
     let is_working = || std::fs::read_to_string(&history).is_ok_and(|text| text.contains("\"type\":\"register\""));
@@ -75,10 +79,13 @@ fn an_interrupted_run_leaves_its_history_and_nothing_else() {
         assert!(began.elapsed() < START_TIMEOUT, "nothing was written down");
         std::thread::sleep(Duration::from_millis(100));
     }
-    assert_ne!(traces(child.id()), Vec::<String>::new());
-    let pid = Pid::from_raw(i32::try_from(child.id()).expect("pids are small"));
+    let id = child.id();
+    assert_ne!(traces(id), Vec::<String>::new());
+    let pid = Pid::from_raw(i32::try_from(id).expect("pids are small"));
     kill(pid, Signal::SIGINT).expect("it runs");
-    let ended = child.wait().expect("it ends");
-    assert_eq!((ended.code(), traces(child.id())), (Some(130), Vec::new()));
+    let ended = child.wait_with_output().expect("it ends");
+    assert_eq!((ended.status.code(), traces(id)), (Some(130), Vec::new()));
+    let summary = output_text(&ended);
+    assert!(summary.contains("no findings") && summary.contains("rounds: 0"), "half a round was checked: {summary}");
     assert!(is_working(), "the history stays");
 }
