@@ -3,7 +3,10 @@
 
 use std::{
     io,
-    sync::{Arc, Barrier},
+    sync::{
+        Arc, Barrier,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -23,22 +26,26 @@ pub struct Threads {
 impl Threads {
     pub fn start() -> io::Result<Self> {
         let usual = rustix::process::getpriority_process(None)?;
+        let started = AtomicUsize::new(0);
+        let all_raised = Arc::new(Barrier::new(WORKER_THREADS + 1));
+        let raised = all_raised.clone();
+        // The first threads are the workers, because nobody gets the runtime before they run. Tasks cannot do this job: while
+        // one blocks its worker, tokio may leave the other worker asleep.
+        let set_priority = move || {
+            if started.fetch_add(1, Ordering::Relaxed) < WORKER_THREADS {
+                raise_thread_priority();
+                raised.wait();
+            } else {
+                // Threads for blocking work inherit the priority of the worker that starts them, and must not keep it.
+                set_niceness(usual);
+            }
+        };
         let runtime = Builder::new_multi_thread()
             .thread_name("raft")
             .worker_threads(WORKER_THREADS)
-            // Threads for blocking work inherit the priority of the worker that starts them, and must not keep it.
-            .on_thread_start(move || set_niceness(usual))
+            .on_thread_start(set_priority)
             .enable_all()
             .build()?;
-        // Each of these tasks waits for the others, so each runs on another worker.
-        let all_raised = Arc::new(Barrier::new(WORKER_THREADS + 1));
-        for _ in 0..WORKER_THREADS {
-            let all_raised = all_raised.clone();
-            runtime.spawn(async move {
-                raise_thread_priority();
-                all_raised.wait();
-            });
-        }
         all_raised.wait();
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
@@ -85,5 +92,18 @@ mod tests {
         let other = threads.handle().spawn_blocking(niceness);
         let (worker, other) = futures::executor::block_on(async { (worker.await.unwrap(), other.await.unwrap()) });
         assert_eq!((worker, other), (if may_raise { NICENESS } else { usual }, usual));
+    }
+
+    #[test]
+    fn starting_never_hangs() {
+        const STARTERS: usize = 16;
+        const STARTS: usize = 1_000;
+        let (started, starts) = std::sync::mpsc::channel();
+        for started in vec![started; STARTERS] {
+            std::thread::spawn(move || (0..STARTS).try_for_each(|_| started.send(Threads::start().is_ok())));
+        }
+        for _ in 0..STARTERS * STARTS {
+            assert_eq!(starts.recv_timeout(std::time::Duration::from_secs(20)), Ok(true));
+        }
     }
 }
