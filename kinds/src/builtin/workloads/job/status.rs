@@ -48,9 +48,9 @@ fn counts(status: &Field, old: &Value, spec: &Value) {
 fn conditions(job: &Field, old: &Value) {
     let (now, before) = (true_conditions(job), true_conditions(old));
     let refuse = |what: &str| job.at("status.conditions").invalid_without_value(format!("cannot {what}"));
-    for good in [COMPLETE, WILL_COMPLETE].into_iter().filter(|good| now.contains(good)) {
-        for bad in [FAILED, WILL_FAIL].into_iter().filter(|bad| now.contains(bad)) {
-            refuse(&format!("set {good}=True and {bad}=true conditions"));
+    for success in [COMPLETE, WILL_COMPLETE].into_iter().filter(|success| now.contains(success)) {
+        for failure in [FAILED, WILL_FAIL].into_iter().filter(|failure| now.contains(failure)) {
+            refuse(&format!("set {success}=True and {failure}=true conditions"));
         }
     }
     if now.contains(FAILED) && !before.contains(FAILED) && !now.contains(WILL_FAIL) {
