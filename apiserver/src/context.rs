@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use trireme_storage::model::Term;
 use trireme_transport::identity::{Identity, MASTERS};
 
+use crate::audit_notes::AuditNotes;
+
 /// The group of all callers with a valid client certificate.
 pub const AUTHENTICATED: &str = "system:authenticated";
 /// The group of all other callers.
@@ -32,17 +34,23 @@ pub struct RequestContext {
     pub groups: Vec<String>,
     /// The term in which the caller was started. The store refuses its writes in any other term.
     pub fence: Option<Term>,
+    pub audit: AuditNotes,
 }
 
 impl RequestContext {
     /// A caller that may do everything, for the binary's own tasks.
     pub fn master(user: impl Into<String>) -> Self {
-        Self { user: user.into(), groups: vec![MASTERS.to_owned(), AUTHENTICATED.to_owned()], fence: None }
+        Self {
+            user: user.into(),
+            groups: vec![MASTERS.to_owned(), AUTHENTICATED.to_owned()],
+            fence: None,
+            audit: AuditNotes::default(),
+        }
     }
 
     /// A caller without a client certificate.
     pub fn anonymous() -> Self {
-        Self { user: ANONYMOUS.to_owned(), groups: vec![UNAUTHENTICATED.to_owned()], fence: None }
+        Self { user: ANONYMOUS.to_owned(), groups: vec![UNAUTHENTICATED.to_owned()], fence: None, audit: AuditNotes::default() }
     }
 
     /// The caller with this client certificate. A certificate without a user name counts as anonymous.
@@ -57,7 +65,7 @@ impl RequestContext {
     pub fn authenticated(user: impl Into<String>, groups: impl IntoIterator<Item = String>) -> Self {
         let mut groups: Vec<String> = groups.into_iter().collect();
         groups.push(AUTHENTICATED.to_owned());
-        Self { user: user.into(), groups, fence: None }
+        Self { user: user.into(), groups, fence: None, audit: AuditNotes::default() }
     }
 
     /// The same caller, whose writes are valid only in `term`.

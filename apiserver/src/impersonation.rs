@@ -76,7 +76,7 @@ fn context(user: String, mut groups: Vec<String>) -> RequestContext {
     if !groups.iter().any(|group| group == AUTHENTICATED || group == UNAUTHENTICATED) {
         groups.push(if user == ANONYMOUS { UNAUTHENTICATED } else { AUTHENTICATED }.to_owned());
     }
-    RequestContext { user, groups, fence: None }
+    RequestContext { user, groups, fence: None, audit: Default::default() }
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod action;
 mod admission;
 mod answer;
 mod api_server;
+mod audit_notes;
 mod authorize;
 mod body;
 mod bootstrap;

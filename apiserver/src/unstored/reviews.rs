@@ -70,6 +70,7 @@ pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<Answ
             user: spec["user"].text().into(),
             groups: spec["groups"].texts().map(str::to_owned).collect(),
             fence: None,
+            audit: Default::default(),
         }
     };
     let decision = match spec.get("nonResourceAttributes") {
