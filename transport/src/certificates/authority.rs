@@ -2,22 +2,25 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use jiff::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType, SerialNumber,
+    KeyUsagePurpose, SanType, SerialNumber, SigningKey,
 };
 
 use super::{
     certificate::Certificate,
     files::{Credentials, KeyFolder},
     lifetime::Lifetime,
+    request::{VerifiedRequest, der_sequence},
     subject::Subject,
 };
 
 /// The lifetime of the authority's own certificate.
 const AUTHORITY_LIFETIME: Lifetime = Lifetime::days(3650);
+/// The position of the subject among the signed fields of a certificate (RFC 5280, 4.1).
+const SUBJECT_FIELD: usize = 5;
 
 /// The cluster's certificate authority.
 pub struct Authority {
@@ -87,6 +90,44 @@ impl Authority {
         let key = KeyPair::generate()?;
         let certificate = params.signed_by(&key, &self.issuer)?;
         Ok(Credentials { certificate: certificate.pem(), key: key.serialize_pem() })
+    }
+
+    /// Creates a certificate for the key of a request, PEM. `usages` are named as in a CertificateSigningRequest.
+    pub fn sign(&self, request: &VerifiedRequest, usages: &[&str], lifetime: Lifetime, now: Timestamp) -> Result<String> {
+        let mut params = CertificateParams::default();
+        for usage in usages {
+            match *usage {
+                "digital signature" => params.key_usages.push(KeyUsagePurpose::DigitalSignature),
+                "key encipherment" => params.key_usages.push(KeyUsagePurpose::KeyEncipherment),
+                "client auth" => params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth),
+                "server auth" => params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth),
+                other => bail!("the usage {other:?} is not supported"),
+            }
+        }
+        // Without any, the certificate would be valid for everything.
+        ensure!(params.extended_key_usages.len() == 1, "a certificate is either for a client or for a server");
+        params.subject_alt_names = request.encoded_names()?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        let latest = Certificate::parse(&self.certificate)?.not_after;
+        ensure!(now < latest, "the authority's certificate expired at {latest}");
+        set_validity(&mut params, now, lifetime, Some(latest))?;
+        let der = self.replace_subject(params.signed_by(&request.key, &self.issuer)?.der(), request.encoded_subject())?;
+        let format = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+        Ok(pem::encode_config(&pem::Pem::new("CERTIFICATE", der), format))
+    }
+
+    /// rcgen keeps one value of each attribute, but a user has an organization for each group.
+    fn replace_subject(&self, certificate: &[u8], subject: Vec<u8>) -> Result<Vec<u8>> {
+        let elements = |der: &[u8]| yasna::parse_der(der, |list| list.collect_sequence_of(|element| element.read_der()));
+        let mut parts = elements(certificate)?;
+        let [content, _algorithm, signature] = &mut parts[..] else { bail!("the new certificate is malformed") };
+        let mut fields = elements(content)?;
+        *fields.get_mut(SUBJECT_FIELD).context("the new certificate has no subject")? = subject;
+        *content = der_sequence(&fields);
+        let signed = self.issuer.key().sign(content)?;
+        *signature = yasna::construct_der(|der| der.write_bitvec_bytes(&signed, signed.len() * 8));
+        Ok(der_sequence(&parts))
     }
 }
 

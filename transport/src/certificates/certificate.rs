@@ -77,10 +77,7 @@ fn subject(certificate: &X509Certificate<'_>) -> Subject {
         _ => None,
     });
     let addresses = names.iter().filter_map(|name| match name {
-        GeneralName::IPAddress(bytes) => match bytes.len() {
-            4 => <[u8; 4]>::try_from(*bytes).ok().map(IpAddr::from),
-            _ => <[u8; 16]>::try_from(*bytes).ok().map(IpAddr::from),
-        },
+        GeneralName::IPAddress(bytes) => ip_address(bytes),
         _ => None,
     });
     let text = |name: &x509_parser::x509::AttributeTypeAndValue<'_>| name.as_str().ok().map(str::to_owned);
@@ -90,6 +87,10 @@ fn subject(certificate: &X509Certificate<'_>) -> Subject {
         dns_names: dns_names.collect(),
         addresses: addresses.collect(),
     }
+}
+
+pub(super) fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
+    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod files;
 mod issue;
 mod lifetime;
 pub mod renew;
+mod request;
 mod subject;
 
 pub use authority::Authority;
@@ -17,4 +18,5 @@ pub use files::{
 };
 pub use issue::{CertificateChange, CertificateIssuer, FileChange};
 pub use lifetime::Lifetime;
+pub use request::{AlternativeName, VerifiedRequest};
 pub use subject::{API_NAMES, NODE_CLIENT, Subject, peer_dns_name};

@@ -51,7 +51,6 @@ pub fn kind() -> Kind {
         seconds.map_or_else(|| cells::NONE.to_owned(), |seconds| cells::human_duration(seconds * 1000))
     };
     Kind::new("certificates.k8s.io/v1", "CertificateSigningRequest")
-        .without_effect()
         .name_rule(|_| Vec::new())
         .selectable(&["spec.signerName"])
         .prepare_create(set_requestor)
@@ -145,10 +144,15 @@ fn check_request(field: &Field) -> Result<(), &'static str> {
     }
 }
 
+/// The PKCS #10 request of a valid object. Admission and the signers must read the same PEM block.
+pub fn request_der(request: &Value) -> Vec<u8> {
+    let bytes = x509::bytes(request.at("spec.request"));
+    x509::blocks(&String::from_utf8_lossy(&bytes)).next().map(|block| block.der).unwrap_or_default()
+}
+
 /// Whether the subject of a valid request has this organization.
 pub fn requests_organization(request: &Value, wanted: &str) -> bool {
-    let bytes = x509::bytes(request.at("spec.request"));
-    let der = x509::blocks(&String::from_utf8_lossy(&bytes)).next().map(|block| block.der).unwrap_or_default();
+    let der = request_der(request);
     // Without its zeros, an ASCII name is the same in the string types with wide characters.
     let is_wanted = |name: &[u8]| name.iter().filter(|byte| **byte != 0).eq(wanted.as_bytes());
     x509::request(&der)
