@@ -29,6 +29,8 @@ pub enum PkiCommand {
     Node(PkiNodeArgs),
     /// Create the administrator's kubeconfig.
     Admin(PkiAdminArgs),
+    /// Create a certificate for a program that keeps its own keys in the store, through the etcd API.
+    EtcdClient(PkiEtcdClientArgs),
 }
 
 #[derive(Debug, Args)]
@@ -80,12 +82,27 @@ pub struct PkiAdminArgs {
     pub lifetime: LifetimeArgs,
 }
 
+#[derive(Debug, Args)]
+pub struct PkiEtcdClientArgs {
+    /// The program's name.
+    pub name: String,
+    /// The folder with the authority. The new certificate goes to a subfolder with the program's name.
+    #[arg(long, value_name = "DIR")]
+    pub authority_dir: PathBuf,
+    /// The program may read and write the keys that start with this, such as `/shop/`. Keys under `/registry/` are never included.
+    #[arg(long, value_name = "PREFIX")]
+    pub prefix: String,
+    #[command(flatten)]
+    pub lifetime: LifetimeArgs,
+}
+
 /// Runs `trireme pki`.
 pub fn run(args: &PkiArgs, now: Timestamp) -> Result<()> {
     match &args.command {
         PkiCommand::Master(args) => create_master(args, now),
         PkiCommand::Node(args) => create_node(args, now),
         PkiCommand::Admin(args) => create_admin(args, now),
+        PkiCommand::EtcdClient(args) => create_etcd_client(args, now),
     }
 }
 
@@ -118,6 +135,15 @@ fn create_admin(args: &PkiAdminArgs, now: Timestamp) -> Result<()> {
     let text = text.with_context(|| format!("{} is not a kubeconfig", args.output.display()))?;
     write_private(&args.output, text.as_bytes())?;
     say!("{} is the administrator's kubeconfig", args.output.display());
+    Ok(())
+}
+
+fn create_etcd_client(args: &PkiEtcdClientArgs, now: Timestamp) -> Result<()> {
+    let authority = Authority::load(&args.authority_dir)?;
+    let _lock = KeyFolder::new(&args.authority_dir).lock()?;
+    let folder = args.authority_dir.join(&args.name);
+    say_reissued(&[issuing(&authority, args.lifetime, now).etcd_client(&folder, &args.name, &args.prefix)?]);
+    say!("give the files in {} to {}", folder.display(), args.name);
     Ok(())
 }
 

@@ -52,7 +52,7 @@ impl Candidates {
 
 impl EtcdServer {
     async fn campaign_for_leader(&self, request: CampaignRequest, caller: Caller) -> Result<CampaignResponse, EtcdError> {
-        let entry = self.enter_queue(&request.name, request.lease, request.value.clone(), caller).await?;
+        let entry = self.enter_queue(&request.name, request.lease, request.value.clone(), caller.clone()).await?;
         let leader =
             LeaderKey { name: request.name, key: entry.key.clone(), rev: convert::signed(entry.created.0), lease: entry.lease.0 };
         if entry.existing.as_ref().is_some_and(|existing| existing.value != request.value) {
@@ -65,6 +65,7 @@ impl EtcdServer {
 
     /// Changes the value of the leader's key. Fails if that key was deleted or replaced.
     async fn set_leader_value(&self, leader: &LeaderKey, value: Bytes, caller: Caller) -> Result<Revision, EtcdError> {
+        self.check_leases(&caller, [LeaseId(leader.lease)]).await?;
         let put = Operation::Put {
             key: leader.key.clone(),
             value: PutValue::Set(value),

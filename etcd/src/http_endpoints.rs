@@ -5,7 +5,10 @@ use http::{HeaderValue, Method, Response, StatusCode, header};
 use http_body_util::Full;
 use tonic::body::Body;
 
-use crate::server::{EtcdServer, SERVED_VERSION};
+use crate::{
+    caller::Caller,
+    server::{EtcdServer, SERVED_VERSION},
+};
 
 const JSON: &str = "application/json";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -36,7 +39,7 @@ fn text(code: StatusCode, content_type: &'static str, text: String) -> Response<
 }
 
 impl EtcdServer {
-    pub(crate) async fn serve_endpoint(&self, endpoint: HttpEndpoint, method: &Method) -> Response<Body> {
+    pub(crate) async fn serve_endpoint(&self, endpoint: HttpEndpoint, method: &Method, caller: &Caller) -> Response<Body> {
         if method != Method::GET && method != Method::HEAD {
             return text(StatusCode::METHOD_NOT_ALLOWED, "text/plain", "Method Not Allowed\n".to_owned());
         }
@@ -48,6 +51,10 @@ impl EtcdServer {
                     text(StatusCode::SERVICE_UNAVAILABLE, JSON, format!(r#"{{"health":"false","reason":"{reason}"}}"#))
                 }
             },
+            // They include the metrics of the Kubernetes API, where a role is needed to read them.
+            HttpEndpoint::Metrics if *caller != Caller::Administrator => {
+                text(StatusCode::FORBIDDEN, "text/plain", "Forbidden\n".to_owned())
+            }
             HttpEndpoint::Metrics => text(StatusCode::OK, OPEN_METRICS, (self.inner.metrics)()),
             HttpEndpoint::Version => {
                 let cluster = SERVED_VERSION.rsplit_once('.').map_or(SERVED_VERSION, |(minor, _)| minor);

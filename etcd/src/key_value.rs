@@ -41,12 +41,18 @@ impl EtcdServer {
         paged_range::start(store, sizes, store_request, PageBytes::DEFAULT, move |revision| server.header_at(revision)).await
     }
 
+    async fn authorize(&self, transaction: &Transaction, caller: &Caller) -> Result<(), EtcdError> {
+        if *caller == Caller::Administrator {
+            return Ok(());
+        }
+        operation::accessed_ranges(transaction).iter().try_for_each(|range| caller.check_keys(range))?;
+        self.check_leases(caller, operation::attached_leases(transaction)).await
+    }
+
     /// Runs one operation that changes keys.
     async fn write(&self, operation: Operation, caller: Caller) -> Result<(Revision, OperationResult), EtcdError> {
         let transaction = Transaction { success: vec![operation], ..Transaction::default() };
-        for range in operation::accessed_ranges(&transaction) {
-            caller.check_keys(&range)?;
-        }
+        self.authorize(&transaction, &caller).await?;
         let TransactionResult { revision, mut responses, .. } = self.inner.store.transact(transaction).await?;
         let result =
             responses.pop().ok_or_else(|| EtcdError::Internal("the store returned no result for an operation".to_owned()))?;
@@ -74,9 +80,7 @@ impl EtcdServer {
         check::size(&request)?;
         let transaction = operation::transaction(&request)?;
         trireme_storage::validate::validate(&transaction)?;
-        for range in operation::accessed_ranges(&transaction) {
-            caller.check_keys(&range)?;
-        }
+        self.authorize(&transaction, &caller).await?;
         let result = self.inner.store.transact(transaction).await?;
         let header = self.header_at(result.revision);
         Ok(TxnResponse { header, ..operation::transaction_response(&request, result) })

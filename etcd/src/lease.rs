@@ -1,6 +1,6 @@
 //! The Lease service.
 
-use std::pin::Pin;
+use std::{collections::BTreeSet, pin::Pin};
 
 use futures::{Stream, StreamExt};
 use tonic::{Request, Response, Status, Streaming};
@@ -46,16 +46,37 @@ impl EtcdServer {
         }
     }
 
-    async fn revoke(&self, id: LeaseId, caller: Caller) -> Result<LeaseRevokeResponse, EtcdError> {
-        if let Some((_, keys)) = self.inner.leases.lease(id) {
-            keys.into_iter().try_for_each(|key| caller.check_keys(&KeyRange::One(key)))?;
+    /// Checks that the caller may use these leases. As in etcd, a lease has no owner: the caller needs access to all its keys.
+    pub(crate) async fn check_leases(&self, caller: &Caller, ids: impl IntoIterator<Item = LeaseId>) -> Result<(), EtcdError> {
+        if *caller == Caller::Administrator {
+            return Ok(());
         }
+        let ids: BTreeSet<LeaseId> = ids.into_iter().filter(|id| id.0 != 0).collect();
+        if !ids.is_empty() {
+            // A member that is behind may not know the keys yet.
+            self.inner.store.read_barrier().await?;
+        }
+        let mut keys = ids.into_iter().filter_map(|id| self.inner.leases.lease(id)).flat_map(|(_, keys)| keys);
+        keys.try_for_each(|key| caller.check_keys(&KeyRange::One(key)))
+    }
+
+    /// Whether a list of leases shows this one. A lease without keys is protected only by its secret id.
+    fn is_listed_for(&self, caller: &Caller, id: LeaseId) -> bool {
+        *caller == Caller::Administrator
+            || self.inner.leases.lease(id).is_some_and(|(_, keys)| {
+                !keys.is_empty() && keys.into_iter().all(|key| caller.check_keys(&KeyRange::One(key)).is_ok())
+            })
+    }
+
+    async fn revoke(&self, id: LeaseId, caller: Caller) -> Result<LeaseRevokeResponse, EtcdError> {
+        self.check_leases(&caller, [id]).await?;
         let revision = self.inner.leases.revoke_lease(id).await?;
         Ok(LeaseRevokeResponse { header: self.header_at(revision) })
     }
 
     /// As in etcd, a lease that does not exist is not an error: the response has a TTL of 0.
-    async fn keep_alive(&self, request: LeaseKeepAliveRequest) -> Result<LeaseKeepAliveResponse, EtcdError> {
+    async fn keep_alive(&self, request: LeaseKeepAliveRequest, caller: Caller) -> Result<LeaseKeepAliveResponse, EtcdError> {
+        self.check_leases(&caller, [LeaseId(request.id)]).await?;
         let ttl_seconds = match self.inner.leases.keep_lease_alive(LeaseId(request.id)).await {
             Ok(lease) => lease.ttl_seconds,
             Err(StoreError::LeaseNotFound(_)) => 0,
@@ -69,8 +90,8 @@ impl EtcdServer {
         let unknown =
             LeaseTimeToLiveResponse { header: self.header(), id: request.id, ttl: -1, granted_ttl: 0, keys: Vec::new() };
         let Some((lease, keys)) = self.inner.leases.lease(LeaseId(request.id)) else { return Ok(unknown) };
-        let keys = if request.keys { keys } else { Vec::new() };
         keys.iter().try_for_each(|key| caller.check_keys(&KeyRange::One(key.clone())))?;
+        let keys = if request.keys { keys } else { Vec::new() };
         Ok(LeaseTimeToLiveResponse {
             ttl: signed(remaining_seconds(&lease, self.inner.leases.now_ms())),
             granted_ttl: signed(lease.ttl_seconds),
@@ -107,10 +128,10 @@ impl lease_server::Lease for EtcdServer {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let server = self.clone();
+        let (server, caller) = (self.clone(), Caller::from_request(&request));
         let responses = request.into_inner().map(move |request| {
-            let server = server.clone();
-            async move { server.keep_alive(request?).await.map_err(refuse) }
+            let (server, caller) = (server.clone(), caller.clone());
+            async move { server.keep_alive(request?, caller).await.map_err(refuse) }
         });
         let shutdown = self.inner.shutdown.clone().cancelled_owned();
         Ok(Response::new(Box::pin(responses.buffered(MAX_CONCURRENT_KEEP_ALIVES).take_until(shutdown))))
@@ -124,9 +145,11 @@ impl lease_server::Lease for EtcdServer {
         self.time_to_live(request.into_inner(), caller).await.map(Response::new).map_err(refuse)
     }
 
-    async fn lease_leases(&self, _request: Request<LeaseLeasesRequest>) -> Result<Response<LeaseLeasesResponse>, Status> {
+    async fn lease_leases(&self, request: Request<LeaseLeasesRequest>) -> Result<Response<LeaseLeasesResponse>, Status> {
         self.inner.store.read_barrier().await.map_err(refuse)?;
-        let leases = self.inner.leases.leases().into_iter().map(|lease| LeaseStatus { id: lease.id.0 }).collect();
+        let caller = Caller::from_request(&request);
+        let listed = self.inner.leases.leases().into_iter().filter(|lease| self.is_listed_for(&caller, lease.id));
+        let leases = listed.map(|lease| LeaseStatus { id: lease.id.0 }).collect();
         Ok(Response::new(LeaseLeasesResponse { header: self.header(), leases }))
     }
 }

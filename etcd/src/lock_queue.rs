@@ -41,6 +41,7 @@ impl EtcdServer {
     ) -> Result<QueueEntry, EtcdError> {
         let prefix = queue_prefix(name);
         caller.check_keys(&KeyRange::prefix(prefix.clone()))?;
+        self.check_leases(&caller, [LeaseId(lease)]).await?;
         let lease = match lease {
             0 => self.grant(0, SESSION_TTL_SECONDS).await?.id,
             lease => LeaseId(lease),

@@ -157,7 +157,8 @@ impl Maintenance for EtcdServer {
     }
 
     /// Does nothing: the store frees disk space on its own.
-    async fn defragment(&self, _request: Request<DefragmentRequest>) -> Result<Response<DefragmentResponse>, Status> {
+    async fn defragment(&self, request: Request<DefragmentRequest>) -> Result<Response<DefragmentResponse>, Status> {
+        Caller::from_request(&request).check_administrator().map_err(refuse)?;
         Ok(Response::new(DefragmentResponse { header: self.header() }))
     }
 

@@ -153,3 +153,14 @@ pub fn accessed_ranges(transaction: &Transaction) -> Vec<KeyRange> {
     });
     compared.chain(ranges).collect()
 }
+
+/// The leases to which a transaction may attach keys.
+pub fn attached_leases(transaction: &Transaction) -> Vec<LeaseId> {
+    let operations = transaction.success.iter().chain(&transaction.failure);
+    let leases = operations.flat_map(|operation| match operation {
+        Operation::Put { lease: PutLease::Set(lease), .. } => vec![*lease],
+        Operation::Transaction(nested) => attached_leases(nested),
+        Operation::Put { .. } | Operation::Delete { .. } | Operation::Range(_) => Vec::new(),
+    });
+    leases.collect()
+}

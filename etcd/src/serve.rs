@@ -91,7 +91,7 @@ impl EtcdServer {
         let Some(stream) = handshake(corked.clone(), peer, tls).await else { return };
         let client = Identity::of_client(stream.get_ref().1);
         let Some((caller, client)) = client.and_then(|client| Some((Caller::from_identity(&client)?, client))) else {
-            tracing::warn!(%peer, "refused a client without a certificate or with a node's certificate");
+            tracing::warn!(%peer, "refused a client whose certificate names no key prefix; create one with `trireme pki etcd-client`");
             return;
         };
         let expires_ms = u64::try_from(client.expires_at.as_millisecond()).unwrap_or(0);
@@ -167,7 +167,7 @@ impl Service<Request<Incoming>> for Services {
     }
 
     fn call(&mut self, mut request: Request<Incoming>) -> Self::Future {
-        request.extensions_mut().insert(self.caller);
+        request.extensions_mut().insert(self.caller.clone());
         request.extensions_mut().insert(AcceptsReplacementBody);
         let server = self.server.clone();
         let uri = request.uri().clone();
@@ -176,8 +176,9 @@ impl Service<Request<Incoming>> for Services {
             return ResponseFuture::new(Box::pin(std::future::ready(Ok(refused))), uri);
         }
         if let Some(endpoint) = HttpEndpoint::from_path(uri.path()) {
+            let caller = self.caller.clone();
             return ResponseFuture::new(
-                Box::pin(async move { Ok(server.serve_endpoint(endpoint, request.method()).await) }),
+                Box::pin(async move { Ok(server.serve_endpoint(endpoint, request.method(), &caller).await) }),
                 uri,
             );
         }

@@ -1,13 +1,15 @@
 //! The etcd API: every command of etcdctl.
 
-use std::time::Duration;
+use std::{process::Command, time::Duration};
 
 use serde_json::Value;
+use trireme_localcluster::harness;
 use trireme_tests::{
-    cluster::{Cluster, Pods},
+    cluster::{Cluster, Pods, binary},
     etcdctl::Etcdctl,
     wait::until,
 };
+use trireme_transport::certificates::TlsPaths;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -199,7 +201,10 @@ fn history(etcdctl: &Etcdctl) {
 fn permissions(cluster: &Cluster, etcdctl: &Etcdctl) {
     cluster.kubectl().ok(&["create", "configmap", "seen", "--from-literal=a=b"]);
     let key = "/registry/core/configmaps/default/seen";
-    let ordinary = etcdctl.clone().as_process(cluster, "master-1", "peer");
+    let pki = cluster.layout().pki();
+    let issue = ["pki", "etcd-client", "app", "--prefix", "its-", "--authority-dir"];
+    harness::output(Command::new(binary()).args(issue).arg(&pki)).unwrap();
+    let ordinary = etcdctl.clone().with_certificate(&TlsPaths::in_folder(&pki.join("app"), "etcd-client"));
     assert_eq!(json(&etcdctl.ok(&["get", key, "--print-value-only"]))["data"]["a"], "b");
     for command in [
         &["get", key][..],
@@ -208,6 +213,7 @@ fn permissions(cluster: &Cluster, etcdctl: &Etcdctl) {
         &["del", key],
         &["del", "", "--from-key"],
         &["compaction", "1"],
+        &["put", "not-its-own", "1"],
     ] {
         assert!(ordinary.fails(command).contains("etcdserver: permission denied"), "{command:?}");
     }

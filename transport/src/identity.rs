@@ -11,6 +11,10 @@ pub const MASTERS: &str = "system:masters";
 pub const NODES: &str = "system:nodes";
 /// The group of API servers when they call node agents. It has no rights elsewhere.
 pub const NODE_CLIENTS: &str = "trireme:node-clients";
+/// The group of masters as members of the Raft group.
+pub const PEERS: &str = "trireme:masters";
+/// A group of this text and a key prefix gives access to these keys in the etcd API.
+pub const ETCD_PREFIX_GROUP: &str = "trireme:etcd:";
 
 /// The owner of a valid certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +38,7 @@ impl Identity {
     }
 
     /// TLS must have verified the certificate.
-    fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
+    pub fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
         let subject = parsed.subject();
         let user = subject.iter_common_name().next().and_then(|name| name.as_str().ok()).unwrap_or_default();

@@ -50,7 +50,7 @@ async fn leases_are_listed_and_revoked_with_etcds_errors() {
     assert_eq!((again.code(), again.message()), (Code::FailedPrecondition, "etcdserver: lease already exists"));
     let long = client.lease_grant(LeaseGrantRequest { ttl: 9_000_000_001, id: 0 }).await.unwrap_err();
     assert_eq!((long.code(), long.message()), (Code::OutOfRange, "etcdserver: too large lease TTL"));
-    let listed = client.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
+    let listed = client.lease_leases(by_administrator(LeaseLeasesRequest {})).await.unwrap().into_inner();
     assert_eq!(listed.leases.iter().map(|lease| lease.id).collect::<Vec<_>>(), [3, 5]);
 
     let attached = |key: &'static str, lease| PutRequest { key: key.into(), lease, ..PutRequest::default() };
@@ -65,4 +65,27 @@ async fn leases_are_listed_and_revoked_with_etcds_errors() {
     service.key_values().put(by_administrator(attached("/registry/x/y/z", 5))).await.unwrap();
     let denied = client.lease_revoke(LeaseRevokeRequest { id: 5 }).await.unwrap_err();
     assert_eq!(denied.code(), Code::PermissionDenied);
+}
+
+#[tokio::test]
+async fn a_client_neither_sees_nor_uses_a_lease_with_keys_of_others() {
+    let service = Service::new();
+    let mut client = service.leases();
+    let (own, foreign, empty) = (1, 2, 3);
+    for id in [own, foreign, empty] {
+        client.lease_grant(LeaseGrantRequest { ttl: 60, id }).await.unwrap();
+    }
+    let attached = |key: &'static str, lease| PutRequest { key: key.into(), lease, ..PutRequest::default() };
+    service.key_values().put(attached("k", own)).await.unwrap();
+    service.key_values().put(by_administrator(attached("/registry/masterleases/m", foreign))).await.unwrap();
+
+    let listed = client.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
+    assert_eq!(listed.leases.iter().map(|lease| lease.id).collect::<Vec<_>>(), [own]);
+    let mut renewals = client.lease_keep_alive(stream::iter([LeaseKeepAliveRequest { id: foreign }])).await.unwrap().into_inner();
+    let refusals = [
+        renewals.message().await.unwrap_err(),
+        client.lease_time_to_live(LeaseTimeToLiveRequest { id: foreign, keys: false }).await.unwrap_err(),
+        service.key_values().put(attached("k", foreign)).await.unwrap_err(),
+    ];
+    assert_eq!(refusals.map(|status| status.code()), [Code::PermissionDenied; 3]);
 }

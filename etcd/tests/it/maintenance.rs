@@ -29,7 +29,7 @@ async fn the_status_shows_progress_and_alarms() {
     client.alarm(by_administrator(ask(AlarmAction::Deactivate, AlarmType::Nospace))).await.unwrap();
     let raised = client.alarm(by_administrator(ask(AlarmAction::Activate, AlarmType::Nospace))).await.unwrap_err();
     assert_eq!(raised.code(), Code::Unimplemented);
-    client.defragment(DefragmentRequest {}).await.unwrap();
+    client.defragment(by_administrator(DefragmentRequest {})).await.unwrap();
     let downgrade = client.downgrade(DowngradeRequest { action: 1, version: "3.4".into() }).await.unwrap_err();
     assert_eq!(downgrade.message(), "etcdserver: invalid downgrade target version");
 }

@@ -95,6 +95,14 @@ impl CertificateIssuer<'_> {
         Ok(changes)
     }
 
+    /// As [`CertificateIssuer::master`], for the certificate `etcd-client` of a program that uses the keys under `prefix`.
+    pub fn etcd_client(&self, folder: &Path, name: &str, prefix: &str) -> Result<FileChange> {
+        let files = KeyFolder::new(folder);
+        let change = self.ensure(&files, "etcd-client", &Subject::etcd_client(name, prefix))?;
+        self.copy_authority_certificate(&files)?;
+        Ok(change)
+    }
+
     /// As [`CertificateIssuer::master`], for the certificate `admin` of the administrator. `folder` is the authority's.
     pub fn admin(&self, folder: &Path) -> Result<FileChange> {
         self.ensure(&KeyFolder::new(folder), "admin", &Subject::admin())

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use crate::identity::{MASTERS, NODE_CLIENTS, NODES};
+use crate::identity::{ETCD_PREFIX_GROUP, MASTERS, NODE_CLIENTS, NODES, PEERS};
 
 /// Names in the certificate of every master, by which pods and node agents connect to the API.
 pub const API_NAMES: [&str; 5] =
@@ -37,6 +37,11 @@ impl Subject {
         Self::client("kube-apiserver-kubelet-client", NODE_CLIENTS)
     }
 
+    /// A client of the etcd API that may use the keys under `prefix`.
+    pub fn etcd_client(name: &str, prefix: &str) -> Self {
+        Self::client(&format!("trireme:etcd-client:{name}"), &format!("{ETCD_PREFIX_GROUP}{prefix}"))
+    }
+
     /// A node agent: a client of the API, and the server of the node's own API.
     pub fn node(name: &str, addresses: Vec<IpAddr>) -> Self {
         Self { dns_names: vec![name.to_owned()], addresses, ..Self::client(&format!("system:node:{name}"), NODES) }
@@ -57,7 +62,7 @@ impl Subject {
     pub fn peer(name: &str, cluster_id: &str, addresses: Vec<IpAddr>) -> Self {
         Self {
             common_name: format!("trireme:master:{name}"),
-            organizations: vec!["trireme:masters".to_owned()],
+            organizations: vec![PEERS.to_owned()],
             dns_names: vec![peer_dns_name(cluster_id), name.to_owned()],
             addresses,
         }
