@@ -1,5 +1,5 @@
-//! Mutual TLS between members. A member's certificate must be signed by the cluster's authority and have the cluster's peer name,
-//! so that neither a master of another cluster nor a client of this cluster can act as a member.
+//! Mutual TLS between members. A member's certificate must be signed by the cluster's authority and have the cluster's peer name
+//! and the group [`PEERS`], so that neither a master of another cluster nor a client of this cluster can act as a member.
 
 use std::sync::Arc;
 
@@ -7,6 +7,7 @@ use rustls::{ClientConfig, ServerConfig, client::verify_server_name, server::Par
 use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject};
 use trireme_transport::{
     certificates::{Credentials, peer_dns_name},
+    identity::{Identity, PEERS},
     tls::{ClientCertificates, LiveCertificate},
 };
 
@@ -15,7 +16,7 @@ use trireme_transport::{
 pub struct PeerTls {
     /// The certificate of the authority that signs every member's certificate, as PEM.
     pub ca_pem: String,
-    /// This member's certificate, for servers and clients, with [`peer_dns_name`] among its DNS names.
+    /// This member's certificate, for servers and clients, with [`peer_dns_name`] among its DNS names, in the group [`PEERS`].
     pub credentials: Credentials,
 }
 
@@ -70,9 +71,11 @@ impl TlsEnds {
         self.certificate.replace(&tls.credentials).map_err(unusable)
     }
 
-    /// Whether a client's certificate, whose chain was verified, is that of a member of this cluster.
+    /// Whether a certificate, whose chain was verified, is that of a member of this cluster. The name alone is not enough: users
+    /// and nodes choose the DNS names in their signing requests.
     pub fn is_member(&self, peer: Option<&[CertificateDer<'_>]>) -> bool {
-        peer.and_then(|chain| chain.first()).is_some_and(|certificate| has_name(certificate, &self.name))
+        let Some(certificate) = peer.and_then(|chain| chain.first()) else { return false };
+        has_name(certificate, &self.name) && Identity::from_certificate(certificate).is_some_and(|owner| owner.is_in(PEERS))
     }
 }
 

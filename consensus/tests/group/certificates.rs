@@ -4,7 +4,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
 };
 use trireme_consensus::{PeerTls, TlsError};
-use trireme_transport::certificates::Credentials;
+use trireme_transport::{certificates::Credentials, identity::PEERS};
 
 use crate::cluster::{Cluster, converge, read, write};
 
@@ -26,6 +26,7 @@ impl Authority {
     pub fn keys(&self, dns_name: &str) -> PeerTls {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::new(vec![dns_name.to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::OrganizationName, PEERS);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
         PeerTls {
