@@ -34,7 +34,7 @@ pub struct NodeAgentConfig {
     pub second_node_ip: Option<IpAddr>,
     /// The address of the agent's HTTPS API.
     pub listen: SocketAddr,
-    /// The TLS configuration of that API, which should require client certificates. Without it, the API is not served.
+    /// The TLS configuration of that API, which must verify client certificates. Without it, the API is not served.
     pub serving_tls: Option<Arc<rustls::ServerConfig>>,
     /// The folder of volumes, logs and hosts files. With `None`, as in hollow fleets, the agent writes nothing to disk.
     pub data_dir: Option<PathBuf>,

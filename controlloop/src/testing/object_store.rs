@@ -85,7 +85,8 @@ impl ObjectStore {
         if let Some(fields) = self.additions.get(&path.plural) {
             patch(&mut object, fields, "", PatchStrategy::Merge);
         }
-        self.create(path, object)
+        // Reviews are answered, not stored.
+        if path.plural.ends_with("reviews") { Ok(object) } else { self.create(path, object) }
     }
 
     pub fn create(&mut self, mut path: ObjectPath, mut object: Value) -> ApiResult {

@@ -1,5 +1,4 @@
-//! The agent's HTTPS API, with the paths of the kubelet's. The TLS configuration only accepts clients with a certificate of the
-//! cluster's authority. Here, only the masters and administrators may ask for more than health.
+//! The agent's HTTPS API, with the paths of the kubelet's. [`authorization`] decides who may use it.
 
 mod authorization;
 mod command;
@@ -10,12 +9,13 @@ mod metrics;
 mod open_streams;
 mod port_forward;
 mod query;
+mod reviews;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::{
     Extension, Router,
-    middleware::from_fn,
+    middleware::from_fn_with_state,
     routing::{any, get},
 };
 use hyper_util::{
@@ -23,7 +23,7 @@ use hyper_util::{
     server::conn::auto::Builder,
     service::TowerToHyperService,
 };
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
 use trireme_transport::{
     identity::Identity,
@@ -32,20 +32,24 @@ use trireme_transport::{
 };
 
 use self::{
-    authorization::{Caller, authorize},
+    authorization::{Access, authorize},
     open_streams::OpenStreams,
 };
 use crate::context::AgentContext;
 
 /// How long open connections may continue after the shutdown. Streams end at once, but their clients must be told.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Everybody can connect without a certificate. Such clients must not use up the agent's file descriptors.
+const CONNECTIONS_WITHOUT_CERTIFICATE_LIMIT: usize = 128;
 
 /// Serves until `shutdown`.
 pub async fn serve(agent: Arc<AgentContext>, listener: TcpListener, tls: Arc<rustls::ServerConfig>, shutdown: CancellationToken) {
     let streams = OpenStreams::new(shutdown.clone());
     let routes = router(agent, streams.clone());
-    let connections =
-        accept(listener, &shutdown, |stream, peer| connection(stream, peer, tls.clone(), routes.clone(), shutdown.clone()));
+    let places = Arc::new(Semaphore::new(CONNECTIONS_WITHOUT_CERTIFICATE_LIMIT));
+    let connections = accept(listener, &shutdown, |stream, peer| {
+        connection(stream, peer, tls.clone(), routes.clone(), places.clone(), shutdown.clone())
+    });
     let connections = connections.await;
     tokio::join!(connections.drain(DRAIN_TIMEOUT), streams.drain(DRAIN_TIMEOUT));
 }
@@ -55,11 +59,13 @@ async fn connection(
     peer: SocketAddr,
     tls: Arc<rustls::ServerConfig>,
     routes: Router,
+    places: Arc<Semaphore>,
     shutdown: CancellationToken,
 ) {
     let Some(stream) = handshake(stream, peer, tls).await else { return };
-    let caller = Identity::of_client(stream.get_ref().1).map_or(Caller::Anyone, |client| Caller::of(&client));
-    let routes = routes.layer(Extension(caller));
+    let certificate = Identity::of_client(stream.get_ref().1);
+    let Ok(_place) = certificate.is_none().then(|| places.try_acquire()).transpose() else { return };
+    let routes = routes.layer(Extension(certificate));
     let mut builder = Builder::new(TokioExecutor::new());
     // Closes connections that send no request.
     builder.http1().timer(TokioTimer::new());
@@ -85,8 +91,8 @@ fn router(agent: Arc<AgentContext>, streams: OpenStreams) -> Router {
         .route("/attach/{namespace}/{pod}/{container}", any(command::attach))
         .route("/portForward/{namespace}/{pod}", any(port_forward::port_forward))
         .route("/dial/{address}/{port}", get(dial::dial))
-        .layer(Extension(streams))
-        .layer(from_fn(authorize))
         .route("/healthz", get(async || "ok"))
+        .layer(Extension(streams))
+        .layer(from_fn_with_state(Arc::new(Access::new(&agent)), authorize))
         .with_state(agent)
 }

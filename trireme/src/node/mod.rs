@@ -28,7 +28,7 @@ pub async fn run(settings: NodeSettings, shutdown: CancellationToken) -> Result<
     ensure!(is_other_version, "--second-address must be IPv6 if --address is IPv4, and the other way round");
     let paths = TlsPaths::in_folder(&settings.pki_dir, "node");
     let certificate = LiveCertificate::load(&paths)?;
-    let serving_tls = certificate.server(ClientCertificates::Required)?;
+    let serving_tls = certificate.server(ClientCertificates::Optional)?;
     let client = client::connect(settings.masters.clone(), certificate.client()?)?;
     let OpenRuntime { runtime, network, .. } = open_runtime(&settings).await?;
     // One for the whole process: every part of the node gets a clone.
