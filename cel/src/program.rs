@@ -10,7 +10,7 @@ use crate::{
     meter::Meter,
     parser,
     types::{Ty, Type},
-    value::Value,
+    value::{List, Value},
 };
 
 /// A checked expression.
@@ -33,6 +33,9 @@ pub enum ResultType {
 pub enum Output {
     Bool(bool),
     String(String),
+    /// A list of nothing but strings.
+    Strings(Vec<String>),
+    Null,
     Other,
 }
 
@@ -58,6 +61,22 @@ fn reads(expr: &Expr, slot: usize) -> bool {
     matches!(*expr.node, Node::Variable(read) if read == slot) || expr.operands.iter().any(|operand| reads(operand, slot))
 }
 
+fn selects(expr: &Expr, field: &str) -> bool {
+    let is_of_first = || expr.operands.first().is_some_and(|of| matches!(*of.node, Node::Variable(0)));
+    matches!(&*expr.node, Node::Select(_, name) if name == field && is_of_first())
+        || expr.operands.iter().any(|operand| selects(operand, field))
+}
+
+fn strings(list: &List<'_>, meter: &Meter) -> Result<Output, EvalError> {
+    let mut texts = Vec::new();
+    for item in list.items(meter) {
+        let Value::String(text) = item? else { return Ok(Output::Other) };
+        meter.work(text.len())?;
+        texts.push(text.to_string());
+    }
+    Ok(Output::Strings(texts))
+}
+
 impl Program {
     pub fn result_type(&self) -> ResultType {
         match self.root.ty {
@@ -76,6 +95,11 @@ impl Program {
         self.used.iter().any(|name| name == variable)
     }
 
+    /// Whether the program names this field of its first variable.
+    pub fn uses_field(&self, field: &str) -> bool {
+        selects(&self.root, field)
+    }
+
     /// Evaluates the program and takes its cost off `budget`. `values` are in the order of the variables. A missing value is
     /// `optional.none()` if its type is optional; otherwise reading it is an error.
     pub fn evaluate(&self, values: &[Option<&Json>], budget: &mut u64) -> Result<Output, EvalError> {
@@ -83,6 +107,8 @@ impl Program {
         let result = evaluator::evaluate(&self.root, &self.types, values, &meter).and_then(|value| match value {
             Value::Bool(value) => Ok(Output::Bool(value)),
             Value::String(text) => meter.work(text.len()).map(|()| Output::String(text.to_string())),
+            Value::List(list) => strings(&list, &meter),
+            Value::Null => Ok(Output::Null),
             _ => Ok(Output::Other),
         });
         let left = budget.checked_sub(meter.spent());
