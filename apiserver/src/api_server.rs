@@ -25,6 +25,7 @@ use crate::{
     node_client::NodeClient,
     openapi::documents::Documents,
     read_barrier::ReadBarrier,
+    security_config::SecurityConfig,
     service_cidr::ServiceCidrs,
     stream_limit::OpenStreams,
     webhook_connections::WebhookClients,
@@ -52,6 +53,7 @@ pub struct ApiServer {
     pub(crate) components: Vec<&'static str>,
     pub(crate) version: VersionInfo,
     pub(crate) node_client: Option<NodeClient>,
+    pub(crate) security: SecurityConfig,
     pub(crate) webhooks: WebhookClients,
     pub(crate) extra: axum::Router,
     pub(crate) discovery: Mutex<AggregatedDiscovery>,
@@ -83,6 +85,7 @@ impl ApiServer {
             components: config.components,
             version: config.version,
             node_client: config.node_client.map(NodeClient::new),
+            security: config.security,
             webhooks: WebhookClients::default(),
             extra: config.extra,
             discovery: Mutex::default(),
@@ -96,6 +99,8 @@ impl ApiServer {
 
     /// Fills the watch caches and keeps them up to date until `shutdown` is cancelled. All watches end then.
     pub fn start_caches(self: &Arc<Self>, shutdown: CancellationToken) -> JoinHandle<()> {
+        self.register_metrics(|registry| self.security.files.register_metrics(registry));
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.security.files.clone().reload_periodically()));
         let server = self.clone();
         tokio::spawn(async move {
             server.caches.run(server.store.clone(), shutdown).await;

@@ -94,7 +94,7 @@ pub fn resource(context: &RequestContext, attributes: &Attributes<'_>) -> Result
 }
 
 fn rules(context: &RequestContext) -> impl Iterator<Item = &'static Rule> {
-    let own = match context.user.as_str() {
+    let own = match context.user.name.as_str() {
         _ if context.is_in(MASTERS) => EVERYTHING,
         SCHEDULER => SCHEDULER_RULES,
         // The garbage collector and the namespace controller need every kind.
@@ -148,7 +148,7 @@ pub fn forbidden(context: &RequestContext, attributes: &Attributes<'_>) -> Statu
     };
     let message = format!(
         "{qualified}{name} is forbidden: User \"{}\" cannot {} resource \"{}\" in API group \"{}\" {place}",
-        context.user,
+        context.user.name,
         attributes.verb,
         resource_name(path),
         path.group
@@ -185,7 +185,7 @@ pub fn path(context: &RequestContext, method: &Method, path: &str) -> Result<(),
     {
         return Ok(());
     }
-    let message = format!("forbidden: User \"{}\" cannot {} path \"{path}\"", context.user, method.as_str().to_lowercase());
+    let message = format!("forbidden: User \"{}\" cannot {} path \"{path}\"", context.user.name, method.as_str().to_lowercase());
     let mut status = Status::new(403, "Forbidden", message);
     status.details = Some(Details::default());
     Err(status)

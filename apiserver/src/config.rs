@@ -6,7 +6,7 @@ use trireme_api::clock::Clock;
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_storage::store::Store;
 
-use crate::service_cidr::ServiceCidrs;
+use crate::{security_config::SecurityConfig, service_cidr::ServiceCidrs};
 
 pub struct ApiServerConfig {
     pub store: Arc<dyn Store>,
@@ -17,6 +17,7 @@ pub struct ApiServerConfig {
     pub service_cidrs: ServiceCidrs,
     /// How to connect to node agents. Without it, `pods/log` fails.
     pub node_client: Option<NodeClientConfig>,
+    pub security: SecurityConfig,
     /// The names under which `componentstatuses` lists the store and what the leader runs.
     pub components: Vec<&'static str>,
     pub version: VersionInfo,

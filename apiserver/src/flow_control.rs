@@ -25,7 +25,7 @@ impl CallerClass {
     pub const ALL: [Self; 4] = [Self::Masters, Self::ControlLoops, Self::Nodes, Self::Others];
 
     pub fn of(context: &RequestContext) -> Self {
-        match context.user.as_str() {
+        match context.user.name.as_str() {
             // The leader's control loops are in the group of masters, too.
             SCHEDULER | CONTROLLER_MANAGER => Self::ControlLoops,
             _ if context.is_in(MASTERS) => Self::Masters,
@@ -113,7 +113,7 @@ impl FlowControl {
         let Some(class) = self.classes.get(&CallerClass::of(context)) else {
             return Ok(Seat { queue_timeout, large_bodies: Vec::new(), permits: Vec::new() });
         };
-        let caller = class.caller(&context.user, &self.limits);
+        let caller = class.caller(&context.user.name, &self.limits);
         let queued = caller.running_or_queued.clone().try_acquire_owned().map_err(|_| too_many_requests())?;
         let mut permits = acquire([&caller.requests, &class.requests], queue_timeout).await?;
         permits.push(queued);
@@ -213,7 +213,7 @@ mod tests {
         assert_eq!((refused.code, refused.details.and_then(|details| details.retry_after_seconds)), (429, Some(1)));
         let _other = control.admit(&node("b")).await.expect("a seat for another node");
         for who in [RequestContext::master("admin"), RequestContext::authenticated(SCHEDULER, []), node("")] {
-            assert!(control.admit(&who).await.is_ok(), "{}", who.user);
+            assert!(control.admit(&who).await.is_ok(), "{}", who.user.name);
         }
         drop(first);
         assert_eq!(waiting.await.expect("it ends"), Ok(()));

@@ -65,10 +65,11 @@ impl ApiServer {
     async fn route(
         self: Arc<Self>,
         context: RequestContext,
-        request: Request<RequestBody>,
+        mut request: Request<RequestBody>,
         labels: &mut RequestLabels,
     ) -> Response<ResponseBody> {
-        let context = match effective_caller(context, request.headers()) {
+        let caller = self.authenticate(context, request.headers_mut()).await;
+        let context = match caller.and_then(|caller| impersonation::impersonated(caller, request.headers())) {
             Ok(context) => context,
             Err(status) => return respond::error_response(&status),
         };
@@ -155,7 +156,7 @@ impl ApiServer {
         };
         *labels = RequestLabels::new(action.verb(), &path);
         if let Action::Stream { handler, .. } = action {
-            let permit = match self.streams.open(&context.user) {
+            let permit = match self.streams.open(&context.user.name) {
                 Ok(permit) => permit,
                 Err(status) => return respond::error_response(&status),
             };
@@ -221,7 +222,7 @@ impl ApiServer {
         let find = || self.caches.catalogue().registry.get(&path.group, &path.version, &path.plural).cloned();
         let accepts_old = method == Method::GET && query.non_empty("resourceVersion").is_some() && find().is_some();
         // The group of a custom kind has a dot.
-        if !accepts_old && path.group.contains('.') && context.user != ANONYMOUS {
+        if !accepts_old && path.group.contains('.') && context.user.name != ANONYMOUS {
             self.caches.read_barrier(&self.read_barrier).await.map_err(|error| store_error::status_of(&error))?;
         }
         Ok(find())
@@ -341,21 +342,6 @@ fn time_limit(query: &Query) -> Result<Duration, Status> {
 
 fn parse_duration(text: &str) -> Option<Duration> {
     text.parse::<jiff::SignedDuration>().ok().and_then(|given| Duration::try_from(given).ok())
-}
-
-/// The caller, or the user that its headers impersonate.
-fn effective_caller(context: RequestContext, headers: &http::HeaderMap) -> Result<RequestContext, Status> {
-    // The server supports certificates, but no tokens. A client that sends a token must get 401, and not 403 as an anonymous user
-    // would.
-    if context.user == ANONYMOUS && headers.get(header::AUTHORIZATION).is_some_and(is_token) {
-        return Err(Status::unauthorized());
-    }
-    impersonation::impersonated(context, headers)
-}
-
-fn is_token(authorization: &HeaderValue) -> bool {
-    let text = authorization.to_str().unwrap_or_default().trim();
-    text.split_once(' ').is_some_and(|(scheme, token)| scheme.eq_ignore_ascii_case("bearer") && !token.trim().is_empty())
 }
 
 /// How many warnings an answer can have. Some clients refuse an answer with more than a hundred headers.

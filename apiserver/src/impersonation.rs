@@ -76,7 +76,7 @@ fn context(user: String, mut groups: Vec<String>) -> RequestContext {
     if !groups.iter().any(|group| group == AUTHENTICATED || group == UNAUTHENTICATED) {
         groups.push(if user == ANONYMOUS { UNAUTHENTICATED } else { AUTHENTICATED }.to_owned());
     }
-    RequestContext { user, groups, fence: None, audit: Default::default() }
+    RequestContext::of(crate::user::UserInfo { name: user, groups, ..Default::default() })
 }
 
 #[cfg(test)]
@@ -95,7 +95,7 @@ mod tests {
     fn masters_can_impersonate_everyone() {
         let impersonate = |given: &[(&'static str, &'static str)]| {
             let context = impersonated(RequestContext::master("admin"), &headers(given)).expect("a master may");
-            (context.user.clone(), context.groups.join(" "))
+            (context.user.name.clone(), context.user.groups.join(" "))
         };
         let who = |user: &str, groups: &str| (user.to_owned(), groups.to_owned());
         assert_eq!(impersonate(&[]), who("admin", "system:masters system:authenticated"));

@@ -88,7 +88,7 @@ impl NodeClient {
         let server = Identity::of_server(stream.get_ref().1);
         let server = server.as_ref().map_or_else(RequestContext::anonymous, RequestContext::from_certificate);
         if server.node_name() != Some(node) {
-            return Err(NodeError::Identity { address, user: server.user, node: node.to_owned() });
+            return Err(NodeError::Identity { address, user: server.user.name.clone(), node: node.to_owned() });
         }
         Ok(stream)
     }

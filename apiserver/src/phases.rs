@@ -84,8 +84,8 @@ pub fn context<'a>(write: &'a Write<'_>, part: Part) -> Context<'a> {
         api_version: &write.target.resource.api_version,
         now: write.server.clock.now(),
         gates: &write.server.feature_gates,
-        user: &write.context.user,
-        groups: &write.context.groups,
+        user: &write.context.user.name,
+        groups: &write.context.user.groups,
     }
 }
 

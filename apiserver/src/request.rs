@@ -75,7 +75,7 @@ impl ApiRequest {
             return findings.into_result().map(|_| name).map_err(|errors| invalid_options(self.options_kind, &errors));
         }
         let product = self.user_agent.split(|letter| letter == '/' || !managers::is_printable(letter)).next().unwrap_or_default();
-        Ok(match (product, self.context.user.as_str()) {
+        Ok(match (product, self.context.user.name.as_str()) {
             // Trireme's own clients send no user agent. They get the names of the programs that they replace.
             ("", SCHEDULER) => "kube-scheduler",
             ("", CONTROLLER_MANAGER) => "kube-controller-manager",

@@ -56,8 +56,7 @@ impl WebhookClients {
         if let Some((_, client)) = clients.iter().find(|(known, _)| known.as_ptr() == Arc::as_ptr(config)) {
             return client.clone();
         }
-        let client =
-            Arc::new(Client { tls: OnceCell::new(), idle: Mutex::default(), waiting_bytes: Semaphore::new(WAITING_LIMIT_BYTES) });
+        let client = Arc::new(Client::default());
         clients.push((Arc::downgrade(config), client.clone()));
         client
     }
@@ -73,6 +72,12 @@ impl WebhookClients {
         });
         let addresses: Vec<SocketAddr> = lookup.await?.collect();
         TcpConnection::connect(addresses.as_slice()).await
+    }
+}
+
+impl Default for Client {
+    fn default() -> Self {
+        Self { tls: OnceCell::new(), idle: Mutex::default(), waiting_bytes: Semaphore::new(WAITING_LIMIT_BYTES) }
     }
 }
 

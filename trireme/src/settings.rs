@@ -18,7 +18,7 @@ use trireme_localcluster::api_switches::ApiSwitches;
 use trireme_nodeagent::{node::eviction::EvictionThresholds, pod::sysctl::SysctlPattern};
 use trireme_terminal::MAX_DURATION_SECONDS;
 
-use crate::parts::Part;
+use crate::{master::security::SecuritySettings, parts::Part};
 
 /// The settings of `trireme master`.
 #[derive(Clone, Debug, Args, Serialize)]
@@ -88,6 +88,9 @@ pub struct MasterSettings {
     #[command(flatten)]
     #[serde(flatten)]
     pub api_switches: ApiSwitches,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub security: Box<SecuritySettings>,
     /// After how many log entries to take a snapshot and purge the log before it. For tests.
     #[arg(long, env = "TRIREME_SNAPSHOT_ENTRIES", value_name = "COUNT", hide = true,
           value_parser = clap::value_parser!(u64).range(1..))]

@@ -18,7 +18,7 @@ static HANDLERS: &[(&str, &str, DocumentHandler)] = &[
     ("selfsubjectreviews", "create", |server, request| ready(reviews::identity(server, request)).boxed()),
     ("selfsubjectrulesreviews", "create", |server, request| ready(reviews::rules(server, request)).boxed()),
     ("subjectaccessreviews", "create", |server, request| reviews::access(server, request).boxed()),
-    ("tokenreviews", "create", |server, request| ready(reviews::token(server, request)).boxed()),
+    ("tokenreviews", "create", |server, request| reviews::token(server, request).boxed()),
 ];
 
 pub fn find(resource: &Resource, verb: &str) -> Option<DocumentHandler> {

@@ -39,16 +39,25 @@ fn answer(mut review: Value, status: Value) -> Answer {
 pub fn identity(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
     let mut review = read(server, request)?;
     review.set("metadata", json!({ "creationTimestamp": time_text(server.clock.now()) }));
-    Ok(answer(review, json!({ "userInfo": { "username": request.context.user, "groups": request.context.groups } })))
+    Ok(answer(review, json!({ "userInfo": request.context.user.to_json() })))
 }
 
-/// The server accepts only certificates, so every token is invalid.
-pub fn token(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+/// Whose token this is, if it is valid for one of the audiences.
+pub async fn token(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
     let review = read(server, request)?;
     if !review.has("spec.token") {
         return Err(Status::bad_request("token is required for TokenReview in authentication"));
     }
-    Ok(answer(review, json!({ "user": {}, "error": "invalid bearer token" })))
+    let wanted: Vec<String> = review.at("spec.audiences").texts().map(str::to_owned).collect();
+    let status = match server.authenticate_token(review.at("spec.token").text(), &wanted).await {
+        Ok(found) => {
+            let own = server.security.api_audiences.iter().filter(|own| wanted.is_empty() || wanted.contains(own));
+            let audiences = found.audiences.unwrap_or_else(|| own.cloned().collect());
+            json!({ "authenticated": true, "user": found.user.to_json(), "audiences": audiences })
+        }
+        Err(error) => json!({ "user": {}, "error": error.to_string() }),
+    };
+    Ok(answer(review, status))
 }
 
 /// `kubectl auth can-i --list`
@@ -66,12 +75,8 @@ pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<Answ
     let subject = if request.resource.kind == "SelfSubjectAccessReview" {
         request.context.clone()
     } else {
-        RequestContext {
-            user: spec["user"].text().into(),
-            groups: spec["groups"].texts().map(str::to_owned).collect(),
-            fence: None,
-            audit: Default::default(),
-        }
+        let groups = spec["groups"].texts().map(str::to_owned).collect();
+        RequestContext::of(crate::user::UserInfo { name: spec["user"].text().into(), groups, ..Default::default() })
     };
     let decision = match spec.get("nonResourceAttributes") {
         // The authorizer only tells reads from all other methods.

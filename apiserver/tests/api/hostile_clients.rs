@@ -82,7 +82,7 @@ async fn one_client_does_not_block_others() {
     assert!(tokio::time::timeout(Duration::from_millis(100), next).await.is_err(), "it waits for the earlier requests");
     let scheduler = RequestContext::authenticated("system:kube-scheduler", []);
     for who in [agent("b"), scheduler, RequestContext::master("admin")] {
-        assert_eq!(server.send_as(who.clone(), Method::GET, NODE, &[], "").await.code, 200, "{}", who.user);
+        assert_eq!(server.send_as(who.clone(), Method::GET, NODE, &[], "").await.code, 200, "{}", who.user.name);
     }
     assert_eq!(server.send_as(agent("a"), Method::GET, "/readyz", &[], "").await.code, 200);
     hanging.iter().for_each(tokio::task::JoinHandle::abort);

@@ -8,6 +8,7 @@ mod leader;
 mod listeners;
 mod master_leases;
 mod member;
+pub mod security;
 mod servers;
 
 use std::{sync::Arc, time::Duration};

@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
 use trireme_api::clock::SystemClock;
-use trireme_apiserver::{ApiServer, ApiServerConfig, NodeClientConfig, NodeReach, ServiceCidrs, VersionInfo};
+use trireme_apiserver::{ApiServer, ApiServerConfig, NodeClientConfig, NodeReach, SecurityConfig, ServiceCidrs, VersionInfo};
 use trireme_consensus::{Consensus, MemberStatus};
 use trireme_etcd::{EtcdServer, EtcdServerConfig};
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
@@ -44,6 +44,7 @@ pub struct ServersConfig {
     served: (RuntimeConfig, FeatureGates),
     components: Vec<&'static str>,
     node_client: NodeClientConfig,
+    security: SecurityConfig,
     api_tls: Arc<ServerConfig>,
     etcd_tls: Arc<ServerConfig>,
 }
@@ -60,6 +61,7 @@ impl ServersConfig {
             served: parse_api_switches(&settings.api_switches)?,
             components: ["controller-manager", "etcd-0"].into_iter().chain(scheduler).collect(),
             node_client: NodeClientConfig { tls: certificates.node_client_tls()?, reach },
+            security: settings.security.load()?,
             api_tls: certificates.server_tls(ClientCertificates::Optional)?,
             etcd_tls: certificates.server_tls(ClientCertificates::Required)?,
         })
@@ -76,9 +78,18 @@ pub struct Servers {
 impl Servers {
     /// Serves both APIs over the store of `consensus`.
     pub fn start(config: ServersConfig, api: Vec<TcpListener>, etcd: TcpListener, consensus: &Arc<Consensus>) -> Self {
-        let ServersConfig { advertise_api, cluster_id, service_cidrs, served, components, node_client, api_tls, etcd_tls } =
-            config;
-        let api_server = create_api_server(consensus, advertise_api, service_cidrs, served, components, node_client);
+        let ServersConfig {
+            advertise_api,
+            cluster_id,
+            service_cidrs,
+            served,
+            components,
+            node_client,
+            security,
+            api_tls,
+            etcd_tls,
+        } = config;
+        let api_server = create_api_server(consensus, advertise_api, service_cidrs, served, components, node_client, security);
         let servers = Self { api_server, tasks: TaskTracker::new(), shutdown: CancellationToken::new() };
         servers.serve_kubernetes_api(api, &api_tls);
         servers.serve_etcd_api(etcd, etcd_tls, consensus, &cluster_id);
@@ -140,6 +151,7 @@ fn create_api_server(
     (runtime_config, feature_gates): (RuntimeConfig, FeatureGates),
     components: Vec<&'static str>,
     node_client: NodeClientConfig,
+    security: SecurityConfig,
 ) -> Arc<ApiServer> {
     let api_server = ApiServer::new(ApiServerConfig {
         store: consensus.clone(),
@@ -148,6 +160,7 @@ fn create_api_server(
         clock: Arc::new(SystemClock),
         service_cidrs,
         node_client: Some(node_client),
+        security,
         components,
         version: VersionInfo {
             minor: KUBERNETES_MINOR,

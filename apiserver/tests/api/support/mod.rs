@@ -148,6 +148,7 @@ impl TestServer {
             clock: clock.clone(),
             service_cidrs: ServiceCidrs::default(),
             node_client: None,
+            security: Default::default(),
             components: vec!["etcd-0", "scheduler"],
             version: VersionInfo {
                 minor: 36,

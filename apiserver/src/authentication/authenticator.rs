@@ -1,0 +1,44 @@
+//! What each kind of token implements.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+
+use crate::{ApiServer, expiring_cache::Digest, user::UserInfo};
+
+/// A bearer token to check. It has no `Debug`, so that it cannot end up in a log.
+pub struct Token<'a> {
+    pub text: &'a str,
+    /// The hash of `text`.
+    pub digest: Digest,
+    /// The token must be meant for one of these: those of a TokenReview, or else those of the server.
+    pub audiences: &'a [String],
+}
+
+pub struct Authenticated {
+    /// With the group `system:authenticated`: see [`UserInfo::authenticated`].
+    pub user: Arc<UserInfo>,
+    /// The wanted audiences that the token is meant for. `None` for a token that is only meant for this server.
+    pub audiences: Option<Vec<String>>,
+}
+
+/// Why a token was refused. The texts are logged, and TokenReviews show them, so they must not contain the token.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum TokenError {
+    #[error("{0}")]
+    Invalid(String),
+    /// The server cannot check the token now. The client should send it again.
+    #[error("too many tokens are waiting to be checked")]
+    Busy,
+}
+
+#[async_trait]
+pub trait TokenAuthenticator: Sync {
+    /// The answer for a valid token, if it needs no parsing, no signature check and no waiting.
+    fn recall(&self, server: &ApiServer, token: &Token<'_>) -> Option<Authenticated>;
+
+    /// Runs when no authenticator recalls the token. `None` if the token is of another kind.
+    async fn authenticate(&self, _server: &ApiServer, _token: &Token<'_>) -> Result<Option<Authenticated>, TokenError> {
+        Ok(None)
+    }
+}

@@ -1,0 +1,67 @@
+//! Finds out who sends a request: by its client certificate, else by its token, else it is anonymous.
+
+use http::HeaderMap;
+use trireme_kinds::status::Status;
+
+use super::{
+    authenticator::{Authenticated, Token, TokenAuthenticator, TokenError},
+    bearer,
+};
+use crate::{ApiServer, context::RequestContext, expiring_cache::digest, user::ANONYMOUS};
+
+/// Enough for an ID token with a thousand groups. Longer tokens are not hashed, parsed or sent to the webhook.
+const TOKEN_LIMIT_BYTES: usize = 64 * 1024;
+const INVALID: &str = "invalid bearer token";
+
+/// In the order of Kubernetes. The first that accepts a token wins.
+static AUTHENTICATORS: &[&dyn TokenAuthenticator] = &[];
+
+impl ApiServer {
+    /// `context` has the user of the connection. Removes all credentials from the headers.
+    pub(crate) async fn authenticate(&self, context: RequestContext, headers: &mut HeaderMap) -> Result<RequestContext, Status> {
+        let token = bearer::take_token(headers);
+        if context.user.name != ANONYMOUS {
+            return Ok(context);
+        }
+        let Some(token) = token.map_err(|_| Status::unauthorized())? else { return Ok(context) };
+        match self.authenticate_token(&token, &[]).await {
+            Ok(Authenticated { user, .. }) => Ok(RequestContext { user, ..context }),
+            Err(error) => {
+                tracing::debug!(%error, "refused a token");
+                Err(Status::unauthorized())
+            }
+        }
+    }
+
+    /// Without `audiences`, the token must be meant for this server.
+    pub(crate) async fn authenticate_token(&self, text: &str, audiences: &[String]) -> Result<Authenticated, TokenError> {
+        if text.len() > TOKEN_LIMIT_BYTES {
+            return Err(TokenError::Invalid(INVALID.to_owned()));
+        }
+        let own = &self.security.api_audiences;
+        let token =
+            Token { text, digest: digest(text.as_bytes()), audiences: if audiences.is_empty() { own } else { audiences } };
+        let is_wanted = |found: &Authenticated| match &found.audiences {
+            _ if token.audiences.is_empty() => true,
+            Some(audiences) => !audiences.is_empty(),
+            None => token.audiences.iter().any(|wanted| own.contains(wanted)),
+        };
+        if let Some(found) = AUTHENTICATORS.iter().find_map(|kind| kind.recall(self, &token).filter(is_wanted)) {
+            return Ok(found);
+        }
+        let mut errors = Vec::new();
+        for kind in AUTHENTICATORS {
+            match kind.authenticate(self, &token).await {
+                Ok(Some(found)) if is_wanted(&found) => return Ok(found),
+                Ok(_) => {}
+                Err(TokenError::Invalid(why)) => errors.push(why),
+                Err(busy) => return Err(busy),
+            }
+        }
+        Err(TokenError::Invalid(if errors.is_empty() {
+            INVALID.to_owned()
+        } else {
+            format!("[{INVALID}, {}]", errors.join(", "))
+        }))
+    }
+}

@@ -1,0 +1,11 @@
+//! The settings of authentication, authorization, audit and encryption.
+
+use crate::watched_file::WatchedFiles;
+
+#[derive(Default)]
+pub struct SecurityConfig {
+    /// The files from which the other fields were loaded. The server reloads them when they change.
+    pub files: WatchedFiles,
+    /// A token must be meant for one of these audiences.
+    pub api_audiences: Vec<String>,
+}

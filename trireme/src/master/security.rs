@@ -1,0 +1,26 @@
+//! The settings of authentication, authorization, audit and encryption. Flags and files are those of kube-apiserver.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::Args;
+use serde::Serialize;
+use trireme_apiserver::SecurityConfig;
+
+// No flag has a default here, so that `trireme up` can tell which ones were given.
+#[derive(Clone, Debug, Args, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct SecuritySettings {}
+
+impl SecuritySettings {
+    /// Reads and checks the files that the settings name.
+    pub fn load(&self) -> Result<SecurityConfig> {
+        let mut config = SecurityConfig::default();
+        Ok(config)
+    }
+}
+
+/// The masters of `trireme up` can start in another folder.
+fn absolute(path: &str) -> std::io::Result<PathBuf> {
+    std::path::absolute(path)
+}
