@@ -7,9 +7,13 @@ use trireme_kinds::{
 };
 
 use crate::{
-    router::{Query, path::ResourcePath},
+    authorization::request_verb,
+    router::{
+        Query,
+        path::{ResourcePath, verb_of},
+    },
     subresource::{
-        handler::{DocumentHandler, Handler, StreamHandler, verb_of},
+        handler::{DocumentHandler, Handler, StreamHandler},
         table,
     },
     unstored,
@@ -81,17 +85,15 @@ impl Action {
             })?;
             return of_subresource(handler, path, method);
         }
-        // `watch` in the query turns a list into a watch, but not a GET of one object.
-        let is_watch = path.watch || path.name.is_none() && query.flag("watch");
-        let action = match (method, path.name.is_some()) {
-            (&Method::GET | &Method::HEAD, _) if is_watch => Ok(Self::Watch),
-            (&Method::GET | &Method::HEAD, true) => Ok(Self::Get),
-            (&Method::GET | &Method::HEAD, false) => Ok(Self::List),
-            (&Method::POST, false) if path.namespace.is_some() == is_namespaced => Ok(Self::Create),
-            (&Method::PUT, true) => Ok(Self::Update(Part::Main)),
-            (&Method::PATCH, true) => Ok(Self::Patch(Part::Main)),
-            (&Method::DELETE, true) => Ok(Self::Delete),
-            (&Method::DELETE, false) if path.namespace.is_some() == is_namespaced => Ok(Self::DeleteCollection),
+        let action = match (request_verb(method, path, query), path.name.is_some()) {
+            ("watch", _) => Ok(Self::Watch),
+            ("get", _) => Ok(Self::Get),
+            ("list", _) => Ok(Self::List),
+            ("create", false) if path.namespace.is_some() == is_namespaced => Ok(Self::Create),
+            ("update", true) => Ok(Self::Update(Part::Main)),
+            ("patch", true) => Ok(Self::Patch(Part::Main)),
+            ("delete", _) => Ok(Self::Delete),
+            ("deletecollection", _) if path.namespace.is_some() == is_namespaced => Ok(Self::DeleteCollection),
             _ => Err(not_allowed()),
         }?;
         match action.verb() {

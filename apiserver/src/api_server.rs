@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 use trireme_api::clock::Clock;
 use trireme_kinds::{
@@ -17,6 +17,7 @@ use trireme_storage::store::Store;
 use uuid::Uuid;
 
 use crate::{
+    authorization::rbac::RbacIndex,
     cache::{CachedObject, Caches, ResourceCache},
     config::{ApiServerConfig, VersionInfo},
     discovery::aggregated::AggregatedDiscovery,
@@ -42,6 +43,9 @@ pub struct ApiServer {
     pub(crate) feature_gates: FeatureGates,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) caches: Caches,
+    pub(crate) rbac: Arc<RbacIndex>,
+    /// `rbac` has all changes that were acknowledged before this time.
+    pub(crate) policy_confirmed_at: Mutex<Option<Instant>>,
     pub(crate) write_queues: WriteQueues,
     /// By namespace.
     pub(crate) quota_queues: WriteQueues,
@@ -68,9 +72,12 @@ pub struct ApiServer {
 impl ApiServer {
     pub fn new(config: ApiServerConfig) -> Arc<Self> {
         let kinds = builtin::served(&config.runtime_config, &config.feature_gates);
+        let rbac = Arc::new(RbacIndex::default());
         Arc::new(Self {
             builtin: Registry::new(&kinds),
-            caches: Caches::new(kinds, config.watch_history),
+            caches: Caches::new(kinds, config.watch_history, vec![rbac.clone()]),
+            rbac,
+            policy_confirmed_at: Mutex::default(),
             write_queues: WriteQueues::default(),
             quota_queues: WriteQueues::default(),
             metrics: Metrics::default(),

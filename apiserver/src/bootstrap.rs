@@ -30,7 +30,8 @@ pub struct BootstrapError {
 
 impl ApiServer {
     /// Creates the initial namespaces, the system's priority classes, the Service of the cluster's DNS, and the `kubernetes` Service
-    /// with its endpoints: `masters`, the addresses of the API servers. Also creates the default ServiceCIDR and missing IPAddresses.
+    /// with its endpoints: `masters`, the addresses of the API servers. Also creates the default roles, the default ServiceCIDR and
+    /// missing IPAddresses.
     ///
     /// # Errors
     /// When a write fails. The call can be repeated.
@@ -39,6 +40,8 @@ impl ApiServer {
             let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
             self.create_if_missing(context, ("", "namespaces"), None, namespace).await?;
         }
+        // Control loops need their roles, so these come early. The other objects do not depend on them.
+        let roles = self.restore_default_roles(context).await;
         for (name, value, description) in [
             (
                 "system-cluster-critical",
@@ -62,7 +65,8 @@ impl ApiServer {
         self.publish_service_ranges(context)
             .await
             .map_err(|status| BootstrapError { what: "servicecidrs/kubernetes".into(), status })?;
-        ip_addresses::repair(self, context).await.map_err(|status| BootstrapError { what: "ipaddresses".into(), status })
+        ip_addresses::repair(self, context).await.map_err(|status| BootstrapError { what: "ipaddresses".into(), status })?;
+        roles.map_err(|status| BootstrapError { what: "the default roles".into(), status })
     }
 
     /// The ServiceCIDR `kubernetes` shows the configured ranges. The only change that it allows is a second family.

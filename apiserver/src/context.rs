@@ -8,7 +8,7 @@ use trireme_transport::identity::{Identity, MASTERS};
 use crate::audit_notes::AuditNotes;
 
 use crate::user::UserInfo;
-pub use crate::user::{ANONYMOUS, AUTHENTICATED, UNAUTHENTICATED};
+pub use crate::user::{ANONYMOUS, UNAUTHENTICATED};
 
 /// The user of the leader's scheduler.
 pub const SCHEDULER: &str = "system:kube-scheduler";

@@ -12,12 +12,12 @@ use crate::{
     ApiServer,
     action::Action,
     answer::Answer,
-    authorize::{self, Attributes},
+    authorization::rbac,
     body::{self, BodyError, RequestBody, ResponseBody},
     context::{ANONYMOUS, RequestContext},
     discovery,
     flow_control::{CallerClass, Seat},
-    health, impersonation, keys,
+    health, keys,
     metrics::RequestLabels,
     negotiate::{Accepted, MediaType, negotiate},
     request::ApiRequest,
@@ -65,26 +65,22 @@ impl ApiServer {
     async fn route(
         self: Arc<Self>,
         context: RequestContext,
-        mut request: Request<RequestBody>,
+        request: Request<RequestBody>,
         labels: &mut RequestLabels,
     ) -> Response<ResponseBody> {
-        let caller = self.authenticate(context, request.headers_mut()).await;
-        let context = match caller.and_then(|caller| impersonation::impersonated(caller, request.headers())) {
+        let route = router::parse(request.uri().path());
+        let query = Query::parse(request.uri().query());
+        let (mut parts, request_body) = request.into_parts();
+        let context = match self.admit_caller(context, &mut parts, &route, &query).await {
             Ok(context) => context,
             Err(status) => return respond::error_response(&status),
         };
-        let route = router::parse(request.uri().path());
-        let query = Query::parse(request.uri().query());
         if let Route::Resource(path) = route {
             // When the store has stopped serving, cached data may be wrong, too.
             if let Err(error) = self.store.check_serving() {
                 return respond::error_response(&store_error::status_of(&error));
             }
-            return self.handle_resource(context, path, query, request, labels).await;
-        }
-        let (parts, request_body) = request.into_parts();
-        if let Err(status) = authorize::path(&context, &parts.method, parts.uri.path()) {
-            return respond::error_response(&status);
+            return self.handle_resource(context, path, query, Request::from_parts(parts, request_body), labels).await;
         }
         if parts.method != Method::GET && parts.method != Method::HEAD && route != Route::Other {
             return respond::error_response(&Status::method_not_allowed(
@@ -169,11 +165,6 @@ impl ApiServer {
             Ok(seat) => seat,
             Err(status) => return respond::error_response(&status),
         };
-        if let Err(status) =
-            self.authorize_agent(&context, &Attributes { verb: action.verb(), path: &path }, query.get("fieldSelector")).await
-        {
-            return respond::error_response(&status);
-        }
         let options = self.response_options(&context, &parts, accepted, include);
         let _in_flight = self.metrics.begin(action.verb());
         let time_limit = match time_limit(&query) {
@@ -200,6 +191,10 @@ impl ApiServer {
         let answered = tokio::time::timeout(time_limit, answered).await;
         let timed_out = || Err(Status::timeout("Timeout: request did not complete within the allotted timeout"));
         let (answer, warnings) = answered.unwrap_or_else(|_| (timed_out(), Vec::new()));
+        if path.group == rbac::GROUP && !matches!(action, Action::Get | Action::List | Action::Watch) {
+            // The next request to this master must find a permission revoked.
+            let _ = self.caches.wait_for(self.store.revision()).await;
+        }
         let mut response = match answer {
             Ok(answer) => self.respond(answer, &options).await,
             Err(status) => respond::error_response(&status),
@@ -228,7 +223,7 @@ impl ApiServer {
         Ok(find())
     }
 
-    /// Authorizes the request, and finds out what it asks for.
+    /// Finds out what the request asks for.
     async fn check(
         &self,
         context: &RequestContext,
@@ -236,15 +231,8 @@ impl ApiServer {
         query: &Query,
         parts: &Parts,
     ) -> Result<(Arc<Resource>, Action, Accepted, IncludeObject), Status> {
-        let registered = self.find_resource(context, path, query, &parts.method).await?;
-        let action = registered.as_ref().map(|resource| Action::find(resource, path, query, &parts.method));
-        let verb = match &action {
-            Some(Ok(action)) => action.verb(),
-            _ => "get",
-        };
-        authorize::resource(context, &Attributes { verb, path })?;
-        let resource = registered.ok_or_else(Status::unknown_path)?;
-        let action = action.unwrap_or_else(|| Err(Status::unknown_path()))?;
+        let resource = self.find_resource(context, path, query, &parts.method).await?.ok_or_else(Status::unknown_path)?;
+        let action = Action::find(&resource, path, query, &parts.method)?;
         if matches!(action, Action::Stream { .. }) {
             // The other server decides what it answers, and what its query means.
             return Ok((resource, action, Accepted::JSON, IncludeObject::default()));

@@ -18,6 +18,10 @@ use crate::{cache::Caches, router::path::ResourcePath};
 const DURATION_BUCKETS: [f64; 22] =
     [0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0];
 
+/// Upper bounds in microseconds.
+const ACCESS_CHECK_BUCKETS: [u32; 20] =
+    [1, 2, 3, 4, 5, 6, 8, 10, 12, 15, 18, 20, 25, 35, 50, 100, 1000, 10_000, 100_000, 1_000_000];
+
 /// The labels by which requests are counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct RequestLabels {
@@ -80,6 +84,7 @@ pub struct Metrics {
     terminated: Family<ResourceLabels, Gauge>,
     applied: Gauge<i64, AtomicI64>,
     pub streams: Gauge,
+    pub access_checks: Histogram,
     /// Set when the server begins to stop.
     pub is_stopping: AtomicBool,
 }
@@ -96,6 +101,7 @@ impl Default for Metrics {
             terminated: Family::default(),
             applied: Gauge::default(),
             streams: Gauge::default(),
+            access_checks: Histogram::new(ACCESS_CHECK_BUCKETS.map(|micros| f64::from(micros) / 1e6)),
             is_stopping: AtomicBool::new(false),
         };
         let mut registry = metrics.registry.lock();
@@ -109,6 +115,8 @@ impl Default for Metrics {
         let help = "The revision up to which the watch caches hold everything";
         registry.register("apiserver_watch_cache_resource_version", help, metrics.applied.clone());
         registry.register("apiserver_open_streams", "Open commands, logs and proxied requests", metrics.streams.clone());
+        let help = "Time to authenticate and authorize a request, except with a certificate of system:masters";
+        registry.register("trireme_access_check_duration_seconds", help, metrics.access_checks.clone());
         drop(registry);
         metrics
     }

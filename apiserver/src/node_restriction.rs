@@ -9,24 +9,8 @@ use trireme_kinds::status::Status;
 
 use crate::{
     context::RequestContext,
-    router::path::ResourcePath,
     write::{Change, Current, Plan, Target, WriteKind},
 };
-
-const LEASE_NAMESPACE: &str = "kube-node-lease";
-
-/// Why a node agent may not access this path, even with an allowed verb.
-pub fn refusal_of_path(context: &RequestContext, path: &ResourcePath) -> Option<String> {
-    let node = context.node_name()?;
-    if path.group != "coordination.k8s.io" || path.plural != "leases" {
-        return None;
-    }
-    if path.namespace.as_deref() != Some(LEASE_NAMESPACE) {
-        return Some(format!("can only access leases in the \"{LEASE_NAMESPACE}\" system namespace"));
-    }
-    let is_other = path.name.as_deref().is_some_and(|name| name != node);
-    is_other.then(|| "can only access node lease with the same name as the requesting node".to_owned())
-}
 
 /// Whether a node agent may write or delete this object.
 ///

@@ -15,7 +15,7 @@ pub const ANONYMOUS: &str = "system:anonymous";
 /// The key in `extra` that tells the certificates and tokens of one user apart.
 pub const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 /// The user name of a node agent is this prefix and the name of its node.
-const NODE_USER_PREFIX: &str = "system:node:";
+pub const NODE_USER_PREFIX: &str = "system:node:";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserInfo {

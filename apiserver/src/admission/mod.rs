@@ -5,6 +5,7 @@ mod claim_resize;
 mod default_class;
 mod definition;
 mod device_admin;
+mod escalation;
 mod limit_ranger;
 mod limits_fence;
 mod namespace;
@@ -41,6 +42,8 @@ static PLUGINS: &[&dyn Plugin] = &[
     &claim_resize::ClaimResize,
     &runtime_class::RuntimeClass,
     &certificate_subject::SubjectRestriction,
+    // After every plug-in that can change a role.
+    &escalation::EscalationCheck,
     // Last, so that any other reason to refuse a write comes first.
     &resource_quota::ResourceQuota,
 ];

@@ -13,7 +13,7 @@ use trireme_storage::{
     store::{Store, StoreError},
 };
 
-use super::{Caches, DEFINITIONS, ObjectMap, ResourceCache, resource::PathChange};
+use super::{Caches, DEFINITIONS, ObjectMap, ResourceCache, follower, resource::PathChange};
 use crate::{
     keys,
     work_pool::{HEAVY_BYTES, run_blocking},
@@ -83,6 +83,7 @@ impl Caches {
             let present = definitions.iter().map(|(name, object)| (name.to_string(), Some(object.clone())));
             self.define(store, removed.map(|name| (name.clone(), None)).chain(present).collect(), at).await?;
         }
+        follower::fill_all(&self.followers, &filled).await;
         for (cache, objects) in filled {
             cache.replace(objects, at);
         }
@@ -103,6 +104,7 @@ impl Caches {
         if let Some(definitions) = changes.get(DEFINITIONS) {
             self.define(store, definitions.clone(), revision).await?;
         }
+        follower::apply_to_all(&self.followers, &changes).await;
         for (segment, changes) in changes {
             if let Some(cache) = catalogue.caches.get(&segment) {
                 cache.apply(revision, changes);

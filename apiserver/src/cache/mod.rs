@@ -9,6 +9,7 @@ mod catalogue;
 mod event;
 mod feeder;
 mod filter;
+mod follower;
 mod history;
 mod index;
 mod object;
@@ -26,6 +27,7 @@ use trireme_storage::{model::Revision, store::StoreError};
 pub use catalogue::{Catalogue, DEFINITIONS};
 pub use event::{CacheEvent, ChangeKind, Delivery, WatchEvent};
 pub use filter::Filter;
+pub use follower::{FollowedChange, Follower};
 pub use object::{CachedObject, ObjectMap, ObjectReader};
 pub use resource::{ResourceCache, SubscribeError};
 pub use snapshot::Snapshot;
@@ -46,6 +48,7 @@ pub struct Caches {
     filled: watch::Sender<bool>,
     /// Locked while events are loaded from the store's history.
     loading_history: Mutex<()>,
+    followers: Vec<Arc<dyn Follower>>,
 }
 
 /// The cache did not reach a revision in time.
@@ -57,12 +60,13 @@ pub struct CacheBehind {
 
 impl Caches {
     /// Empty caches for the built-in kinds. Each keeps up to `ring_capacity` events.
-    pub fn new(builtin: Vec<Versions>, ring_capacity: usize) -> Self {
+    pub fn new(builtin: Vec<Versions>, ring_capacity: usize, followers: Vec<Arc<dyn Follower>>) -> Self {
         Self {
             catalogue: watch::Sender::new(Arc::new(Catalogue::new(builtin, ring_capacity))),
             applied: watch::Sender::new(Revision::default()),
             filled: watch::Sender::new(false),
             loading_history: Mutex::default(),
+            followers,
         }
     }
 

@@ -4,6 +4,7 @@ mod api_objects;
 mod changes;
 mod definitions;
 mod quota_status;
+mod role_aggregation;
 mod service_cidrs;
 mod storage_protection;
 
@@ -19,6 +20,7 @@ impl ApiServer {
         tokio::join!(
             self.clone().reconcile_api(context.clone()),
             quota_status::run(&self, &context),
+            role_aggregation::run(&self, &context),
             service_cidrs::run(&self, &context),
             storage_protection::run(&self, &context),
         );

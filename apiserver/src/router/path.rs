@@ -1,5 +1,7 @@
 //! The paths of the Kubernetes API. There is no table of routes, because the kinds come from the registry.
 
+use http::Method;
+
 /// A parsed path. The resource may not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Route {
@@ -69,6 +71,18 @@ fn after_segments(path: &str, count: usize) -> &str {
         let path = path.trim_start_matches('/');
         &path[path.find('/').unwrap_or(path.len())..]
     })
+}
+
+/// The verb by which a method on one object is authorized. `OPTIONS` has none, so only those may use it who have all verbs.
+pub fn verb_of(method: &Method) -> &'static str {
+    match *method {
+        Method::GET | Method::HEAD => "get",
+        Method::POST => "create",
+        Method::PUT => "update",
+        Method::PATCH => "patch",
+        Method::DELETE => "delete",
+        _ => "",
+    }
 }
 
 impl ResourcePath {
@@ -144,7 +158,7 @@ fn resource(group: &str, version: &str, parts: &[&str]) -> Route {
 }
 
 /// `None` for an invalid escape, or for bytes that are not UTF-8.
-pub(super) fn percent_decode(text: &str) -> Option<String> {
+pub fn percent_decode(text: &str) -> Option<String> {
     if !text.contains('%') {
         return Some(text.to_owned());
     }

@@ -13,7 +13,7 @@ use trireme_kinds::{
 use crate::{
     ApiServer,
     answer::Answer,
-    authorize::{self, Attributes},
+    authorization::Attributes,
     body::{RequestBody, ResponseBody},
     context::RequestContext,
     request::ApiRequest,
@@ -38,18 +38,6 @@ pub enum Handler {
     Stream(&'static [Method], StreamHandler),
     /// The same, and the path can go on behind the subresource.
     Proxy(StreamHandler),
-}
-
-/// The verb by which a method on a subresource is authorized. `OPTIONS` has none, so only those may use it who have all verbs.
-pub fn verb_of(method: &Method) -> &'static str {
-    match *method {
-        Method::GET | Method::HEAD => "get",
-        Method::POST => "create",
-        Method::PUT => "update",
-        Method::PATCH => "patch",
-        Method::DELETE => "delete",
-        _ => "",
-    }
 }
 
 /// A request whose handler gets everything that the client sent. It gets the body separately.
@@ -88,8 +76,8 @@ impl StreamRequest {
     ///
     /// # Errors
     /// 403.
-    pub fn authorize_create(&self) -> Result<(), Status> {
-        authorize::resource(&self.context, &Attributes { verb: "create", path: &self.path })
+    pub async fn authorize_create(&self, server: &ApiServer) -> Result<(), Status> {
+        server.require(&self.context.user, &Attributes::of_path("create", &self.path)).await
     }
 
     /// The connection, if the client wants to use it for another protocol. HTTP/2 does not allow that.

@@ -84,7 +84,7 @@ async fn connect(
     options: &[String],
 ) -> Result<Response<ResponseBody>, Status> {
     request.refuse_dry_run()?;
-    request.authorize_create()?;
+    request.authorize_create(server).await?;
     let name = request.name().to_owned();
     let pod = read(server, &request, &name).await?;
     let mut path = format!("{}/{}", percent_encode(request.namespace()), percent_encode(&name));

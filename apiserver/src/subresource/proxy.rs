@@ -23,7 +23,7 @@ pub async fn node(server: &ApiServer, request: StreamRequest, body: RequestBody)
     let target = Target::parse("node", &request)?;
     // The agent runs commands for clients that ask for an upgrade.
     if request.is_upgrade() {
-        request.authorize_create()?;
+        request.authorize_create(server).await?;
     }
     server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
     let agent = server.node_agent(&target.name)?;

@@ -49,7 +49,7 @@ mod tests {
     use trireme_kinds::builtin;
 
     use super::*;
-    use crate::subresource::handler::verb_of;
+    use crate::router::path::verb_of;
 
     /// The verbs of discovery must be those that the server carries out.
     #[test]

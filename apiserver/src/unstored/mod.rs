@@ -1,5 +1,6 @@
 //! Kinds whose objects are not stored. The server answers each request itself.
 
+mod access_reviews;
 mod components;
 mod reviews;
 
@@ -13,11 +14,11 @@ static HANDLERS: &[(&str, &str, DocumentHandler)] = &[
     ("bindings", "create", |server, request| binding::bind(server, request).boxed()),
     ("componentstatuses", "get", |server, request| components::get(server, request).boxed()),
     ("componentstatuses", "list", |server, request| components::list(server, request).boxed()),
-    ("localsubjectaccessreviews", "create", |server, request| reviews::access(server, request).boxed()),
-    ("selfsubjectaccessreviews", "create", |server, request| reviews::access(server, request).boxed()),
+    ("localsubjectaccessreviews", "create", |server, request| access_reviews::access(server, request).boxed()),
+    ("selfsubjectaccessreviews", "create", |server, request| access_reviews::access(server, request).boxed()),
     ("selfsubjectreviews", "create", |server, request| ready(reviews::identity(server, request)).boxed()),
-    ("selfsubjectrulesreviews", "create", |server, request| ready(reviews::rules(server, request)).boxed()),
-    ("subjectaccessreviews", "create", |server, request| reviews::access(server, request).boxed()),
+    ("selfsubjectrulesreviews", "create", |server, request| access_reviews::rules(server, request).boxed()),
+    ("subjectaccessreviews", "create", |server, request| access_reviews::access(server, request).boxed()),
     ("tokenreviews", "create", |server, request| reviews::token(server, request).boxed()),
 ];
 

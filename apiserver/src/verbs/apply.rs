@@ -13,7 +13,10 @@ use trireme_schema::{
     parse::DecodeError,
 };
 
-use super::{create::check_namespace, update::check_name};
+use super::{
+    create::check_namespace,
+    update::{authorize_creation, check_name},
+};
 use crate::{
     decode_body, metadata,
     phases::{plan_create_with_owners, plan_update_with_owners},
@@ -95,7 +98,10 @@ impl Modification for Apply {
         check_name(&object, &target.name)?;
         let mut plan = match (current, metadata::text(&object, "uid")) {
             (Some(current), _) => plan_update_with_owners(write, object, current, self.part).await?,
-            (None, "") => plan_create_with_owners(write, object).await?,
+            (None, "") => {
+                authorize_creation(write).await?;
+                plan_create_with_owners(write, object).await?
+            }
             (None, uid) => {
                 let why = format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
                 return Err(Status::conflict(&target.resource, &target.name, &why));

@@ -9,6 +9,7 @@ use super::create::check_namespace;
 use crate::{
     ApiServer,
     answer::Answer,
+    authorization::Attributes,
     decode_body, metadata,
     phases::{plan_create, plan_update},
     request::ApiRequest,
@@ -37,6 +38,20 @@ pub fn check_name(object: &Value, name: &str) -> Result<(), Status> {
     }
 }
 
+/// An update or a patch that creates its object also needs the verb `create`.
+pub async fn authorize_creation(Write { server, context, target, .. }: &Write<'_>) -> Result<(), Status> {
+    let attributes = Attributes {
+        verb: "create",
+        group: &target.resource.group,
+        version: &target.resource.version,
+        resource: &target.resource.plural,
+        namespace: target.namespace.as_deref().unwrap_or_default(),
+        name: &target.name,
+        ..Attributes::default()
+    };
+    server.require(&context.user, &attributes).await
+}
+
 struct Replacement {
     object: Value,
     part: Part,
@@ -50,6 +65,7 @@ impl Modification for Replacement {
             if self.part != Part::Main || !resource.policy.put_creates || !metadata::text(&self.object, "uid").is_empty() {
                 return Err(write.target.not_found());
             }
+            authorize_creation(write).await?;
             return plan_create(write, self.object.clone()).await;
         };
         write.target.check_uid(&self.object, current)?;

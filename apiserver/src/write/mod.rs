@@ -66,6 +66,8 @@ pub struct Write<'a> {
     /// The name under which the writer owns fields.
     pub manager: &'a str,
     pub target: Target,
+    /// The name by which the request was authorized. A POST has none.
+    pub name_in_path: &'a str,
     pub persistence: Persistence,
 }
 
@@ -96,15 +98,16 @@ impl<'a> Write<'a> {
     /// # Errors
     /// 422 for invalid options.
     pub fn of(server: &'a ApiServer, request: &'a ApiRequest) -> Result<Self, Status> {
-        let name = request.name.clone().unwrap_or_default();
-        let target = Target { resource: request.resource.clone(), namespace: request.namespace.clone(), name };
+        let name_in_path = request.name.as_deref().unwrap_or_default();
+        let target =
+            Target { resource: request.resource.clone(), namespace: request.namespace.clone(), name: name_in_path.to_owned() };
         let manager = request.field_manager()?;
-        Ok(Self { server, context: &request.context, manager, target, persistence: request.persistence()? })
+        Ok(Self { server, context: &request.context, manager, target, name_in_path, persistence: request.persistence()? })
     }
 
     /// A write of the server itself.
     pub fn own(server: &'a ApiServer, context: &'a RequestContext, target: Target) -> Self {
-        Self { server, context, manager: OWN_MANAGER, target, persistence: Persistence::Stored }
+        Self { server, context, manager: OWN_MANAGER, target, name_in_path: "", persistence: Persistence::Stored }
     }
 
     pub fn converter(&self) -> Option<Converter<'_>> {

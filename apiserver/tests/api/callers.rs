@@ -231,7 +231,8 @@ async fn masters_can_impersonate_others() {
     let escalation = [("impersonate-user", "root"), ("impersonate-group", "system:masters")];
     assert_eq!(server.send(Method::GET, PODS, &escalation, "").await.code, 200);
     let refused = server.send_as(agent("a"), Method::GET, PODS, &escalation, "").await;
-    let why = "users \"root\" is forbidden: User \"system:node:a\" cannot impersonate resource \"users\" in API group \"\" at the cluster scope";
+    let why = "pods is forbidden: User \"system:node:a\" cannot impersonate-on:user-info:list resource \"pods\" in API group \"\" in \
+               the namespace \"default\"";
     assert_eq!((refused.code, refused.message().as_str()), (403, why));
     let healthy = server.send_as(agent("a"), Method::GET, "/healthz", &escalation, "").await;
     assert_eq!(healthy.code, 403, "no path is exempt");

@@ -40,11 +40,11 @@ async fn access_reviews_agree_with_real_requests() {
         (RequestContext::master("admin"), RequestContext::authenticated("system:node:a", ["system:nodes".into()]));
     for who in [&admin, &agent, &RequestContext::authenticated("ann", [])] {
         for (path, mut spec) in cases.clone() {
-            let expected = json!({ "allowed": server.send_as(who.clone(), Method::GET, path, &[], "").await.code != 403 });
-            assert_eq!(review(&server, who, OWN_ACCESS, &spec).await.json()["status"], expected, "{who:?} {spec}");
+            let expected = server.send_as(who.clone(), Method::GET, path, &[], "").await.code != 403;
+            assert_eq!(review(&server, who, OWN_ACCESS, &spec).await.json()["status"]["allowed"], expected, "{who:?} {spec}");
             spec.set("user", who.user.name.as_str());
             spec.set("groups", who.user.groups.clone());
-            assert_eq!(review(&server, &admin, ACCESS, &spec).await.json()["status"], expected, "{spec}");
+            assert_eq!(review(&server, &admin, ACCESS, &spec).await.json()["status"]["allowed"], expected, "{spec}");
         }
     }
 }

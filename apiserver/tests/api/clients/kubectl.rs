@@ -62,3 +62,26 @@ async fn the_installed_kubectl_handles_built_in_and_custom_kinds() {
 async fn an_old_kubectl_handles_built_in_and_custom_kinds() {
     take_steps(Program::kubectl().await.old_kubectl()).await;
 }
+
+#[tokio::test]
+async fn kubectl_auth_shows_and_reconciles_permissions() {
+    let kubectl = Program::kubectl().await;
+    for (command, expected) in [
+        ("auth whoami --as=ann --as-group=dev --as-uid=7", "Username ann UID 7 Groups [dev system:authenticated]"),
+        ("create role logs --verb=list --resource=pods", "created"),
+        ("auth can-i list pods --as=ann", "no"),
+        ("auth reconcile -f clients/roles.yaml", "rolebinding.rbac.authorization.k8s.io/logs reconciled"),
+        ("auth can-i list pods --as=ann", "yes"),
+        ("auth can-i list pods --as=ann --all-namespaces", "no"),
+        ("auth can-i get pods/web --subresource=log --as=ann", "yes"),
+        ("auth can-i get /metrics --as=ann", "no"),
+        ("auth can-i --list --as=ann", "pods/log [] [] [get]"),
+        ("auth can-i --list --as=ann", "[/version] [] [get]"),
+        ("auth reconcile -f clients/roles.yaml --remove-extra-permissions", "reconciled"),
+        ("auth can-i list pods --as=ann", "no"),
+    ] {
+        let output = kubectl.output(command).await;
+        let printed = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(printed.contains(expected) && output.status.success() == (expected != "no"), "{command}: {output:?}");
+    }
+}

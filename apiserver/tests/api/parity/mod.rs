@@ -3,6 +3,7 @@
 pub mod compare;
 mod generated;
 pub mod peer;
+mod role_sets;
 mod sequences;
 pub mod steps;
 
@@ -24,7 +25,7 @@ macro_rules! case_files {
 }
 
 case_files! {
-    admission_registration alpha_groups alpha_pods apply auth autoscaling cluster_settings core_kinds custom_objects
+    admission_registration alpha_groups alpha_pods apply auth authorization autoscaling cluster_settings core_kinds custom_objects
     definitions devices jobs networking plugins pod_spec pods quotas requests storage workloads
 }
 

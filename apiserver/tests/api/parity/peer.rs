@@ -1,9 +1,10 @@
 //! One of the two servers.
 
-use http::Request;
+use http::{HeaderMap, HeaderName, Request};
 use http_body_util::BodyExt;
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use serde_json::Value;
+use trireme_schema::json::Json;
 
 pub struct Peer(pub kube::Client);
 
@@ -16,6 +17,22 @@ impl Peer {
         config.proxy_url = None;
         let _ = rustls::crypto::ring::default_provider().install_default();
         Some(Self(config.try_into().expect("a client")))
+    }
+
+    /// The same server for another user. `who` has the values of the `Impersonate-*` headers.
+    pub fn impersonating(&self, who: &Value) -> Self {
+        let (client, mut headers) = (self.0.clone(), HeaderMap::new());
+        for (field, values) in who.entries() {
+            for value in values.texts().chain(values.as_str()) {
+                headers.append(HeaderName::try_from(format!("impersonate-{field}")).unwrap(), value.parse().unwrap());
+            }
+        }
+        let send = move |mut request: Request<kube::client::Body>| {
+            request.headers_mut().extend(headers.clone());
+            let client = client.clone();
+            async move { client.send(request).await }
+        };
+        Self(kube::Client::new(tower::service_fn(send), "default"))
     }
 
     /// The code and the body of the answer. `types` are those of the request's body and of the answer.

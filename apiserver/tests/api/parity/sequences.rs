@@ -14,7 +14,7 @@ const SEQUENCES: usize = 300;
 const WRITES_PER_SEQUENCE: usize = 8;
 
 /// A linear congruential generator. The numbers of `rand` may change with its version, and the recorded answers depend on them.
-struct Dice(u64);
+pub struct Dice(pub u64);
 
 impl Dice {
     fn below(&mut self, limit: usize) -> usize {
@@ -27,7 +27,7 @@ impl Dice {
     }
 
     /// One of the values that a template of `cases/sequences.yaml` allows.
-    fn sample(&mut self, template: &Value) -> Value {
+    pub fn sample(&mut self, template: &Value) -> Value {
         match template {
             Value::Object(_) if template.has("one") => {
                 let chosen = self.pick(template["one"].items());
@@ -86,7 +86,7 @@ fn verbs_of(kind: &Value, part: &str) -> &'static [(&'static str, &'static str)]
     }
 }
 
-fn digest(answer: &Value) -> String {
+pub fn digest(answer: &Value) -> String {
     // Kubernetes prints a duplicate Service port with the field names of its internal Go type.
     let mut answer = answer.clone();
     answer

@@ -53,9 +53,15 @@ impl Session {
     }
 
     async fn send(&mut self, step: &Value) -> (u16, Value) {
+        let other = step.get("as").map(|who| self.peer.impersonating(who));
+        let sender = other.as_ref().unwrap_or(&self.peer);
+        if other.is_some() && std::env::var_os("TRIREME_RECORD").is_some() {
+            // kube-apiserver follows changes of roles with a delay.
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
         if let Some((method, path)) = step["request"].text().split_once(' ') {
             let types = (step["type"].as_str().unwrap_or(JSON), step["accept"].as_str().unwrap_or(JSON));
-            return self.peer.send(method, path, types, &step["body"]).await;
+            return sender.send(method, path, types, &step["body"]).await;
         }
         if let Some(object) = step.get("create").or(step.get("use")) {
             (self.chosen, self.object) = (step.clone(), object.clone());
@@ -84,7 +90,7 @@ impl Session {
             _ => (step[verb].clone(), ""),
         };
         let path = format!("{path}?{}&{query}", step["query"].text());
-        self.peer.send(method, &path, (body_type, if verb == "table" { TABLE } else { JSON }), &body).await
+        sender.send(method, &path, (body_type, if verb == "table" { TABLE } else { JSON }), &body).await
     }
 
     fn api_version<'a>(&'a self, step: &'a Value) -> &'a str {

@@ -3,6 +3,7 @@
 pub mod examples;
 pub mod http;
 pub mod program;
+pub mod roles;
 pub mod store;
 
 use std::{

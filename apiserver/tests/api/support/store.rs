@@ -4,7 +4,7 @@ use std::{
     ops::ControlFlow,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -27,6 +27,8 @@ pub struct MemberStore {
     pub write_delay: Duration,
     /// The delay before the watch delivers each change.
     pub watch_delay: Arc<Mutex<Duration>>,
+    /// Read barriers that begin while this is set never end.
+    pub is_cut_off: AtomicBool,
     /// How many transactions have been sent.
     pub transactions: AtomicU64,
     /// How many read barriers have been asked for.
@@ -42,6 +44,7 @@ impl MemberStore {
             stopped_at: Mutex::new(None),
             write_delay,
             watch_delay: Arc::default(),
+            is_cut_off: AtomicBool::new(false),
             transactions: AtomicU64::new(0),
             barriers: AtomicU64::new(0),
             rows_read: AtomicU64::new(0),
@@ -77,6 +80,9 @@ impl Store for MemberStore {
     }
 
     async fn read_barrier(&self) -> Result<Revision, StoreError> {
+        if self.is_cut_off.load(Ordering::Relaxed) {
+            return std::future::pending().await;
+        }
         *self.stopped_at.lock() = None;
         self.barriers.fetch_add(1, Ordering::Relaxed);
         let revision = self.store.read_barrier().await;

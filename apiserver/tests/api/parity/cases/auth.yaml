@@ -64,7 +64,7 @@
 - create: { apiVersion: authorization.k8s.io/v1, kind: SelfSubjectRulesReview }
 - create: { apiVersion: authorization.k8s.io/v1, kind: SelfSubjectRulesReview, spec: { namespace: parity } }
   ignore: [status.nonResourceRules]
-  because: the paths are grouped differently
+  because: Kubernetes lists the rules in no fixed order
 - create: { apiVersion: authorization.k8s.io/v1, kind: SelfSubjectAccessReview, spec: { resourceAttributes: { verb: get, resource: pods } } }
 - try: {}
   wording: the message prints a Go struct
@@ -76,8 +76,6 @@
 - try: { metadata: null, spec: { user: ann, resourceAttributes: { fieldSelector: {}, labelSelector: { rawSelector: a, requirements: [{ key: "a b", operator: New }] } } } }
 - try: { metadata: null, spec: { user: ann, resourceAttributes: { fieldSelector: { requirements: [{ operator: In }] } } } }
 - create: { apiVersion: authorization.k8s.io/v1, kind: LocalSubjectAccessReview, spec: { user: ann, resourceAttributes: { namespace: parity } } }
-  ignore: [status.reason]
-  because: roles are not evaluated yet
 - try: { metadata: null, spec: { resourceAttributes: { namespace: null } } }
 - try: { spec: { resourceAttributes: null, nonResourceAttributes: {} } }
   wording: the message prints a Go struct

@@ -1,0 +1,106 @@
+//! Users can only grant what they may do themselves, unless they have the verb `escalate` or `bind` for the role.
+
+use async_trait::async_trait;
+use serde_json::{Value, json};
+use trireme_kinds::{
+    registry::Resource,
+    status::{Details, Status},
+};
+use trireme_schema::json::Json;
+use trireme_transport::identity::MASTERS;
+
+use super::plugin::{Draft, Plugin};
+use crate::{
+    authorization::{
+        Attributes,
+        rbac::{GROUP, Held, RoleRef, Rule, Rules, coverage, describe_missing},
+    },
+    work_pool::run_blocking,
+    write::Write,
+};
+
+pub struct EscalationCheck;
+
+#[async_trait]
+impl Plugin for EscalationCheck {
+    fn handles(&self, resource: &Resource) -> bool {
+        resource.group == GROUP
+    }
+
+    /// Changes nothing. As in Kubernetes, the check comes before validation.
+    async fn mutate(&self, write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+        if write.context.user.is_in(MASTERS) || draft.old.is_some_and(|old| checked_part(old) == checked_part(&draft.object)) {
+            Ok(())
+        } else if write.target.resource.plural.ends_with("bindings") {
+            check_binding(write, &draft.object).await
+        } else {
+            check_role(write, draft).await
+        }
+    }
+}
+
+/// The garbage collector must be able to change the owners and finalizers of any role. Labels count, because of aggregation.
+fn checked_part(object: &Value) -> [&Value; 6] {
+    ["rules", "aggregationRule", "roleRef", "subjects", "metadata.labels", "metadata.annotations"].map(|path| object.at(path))
+}
+
+async fn check_role(write: &Write<'_>, draft: &Draft<'_>) -> Result<(), Status> {
+    if may(write, "escalate", &write.target.resource.plural, write.name_in_path).await {
+        return Ok(());
+    }
+    check_rules(write, Rule::all_of(&draft.object)).await?;
+    // An aggregated role can get the rules of any other.
+    if draft.old.into_iter().chain([&draft.object]).any(|role| role.has("aggregationRule.clusterRoleSelectors")) {
+        let everything = json!({ "verbs": ["*"], "apiGroups": ["*"], "resources": ["*"], "nonResourceURLs": ["*"] });
+        if !coverage::covers(held(write).rules(), &[Rule::read(&everything)]) {
+            return Err(write.target.forbidden("must have cluster-admin privileges to use the aggregationRule"));
+        }
+    }
+    Ok(())
+}
+
+async fn check_binding(write: &Write<'_>, binding: &Value) -> Result<(), Status> {
+    // Validation refuses any other kind.
+    let Some(role) = RoleRef::of(binding) else { return Ok(()) };
+    if may(write, "bind", role.plural(), role.name()).await {
+        return Ok(());
+    }
+    let Some(rules) = write.server.rbac.rules_of(&role, namespace(write)) else {
+        let details = Details { name: role.name().into(), group: GROUP.into(), kind: role.plural().into(), ..Details::default() };
+        let message = format!("{}.{GROUP} {:?} not found", role.plural(), role.name());
+        return Err(Status { details: Some(details), ..Status::new(404, "NotFound", message) });
+    };
+    check_rules(write, rules).await
+}
+
+async fn check_rules(write: &Write<'_>, wanted: Rules) -> Result<(), Status> {
+    let (held, user) = (held(write), write.context.user.clone());
+    let find_refusal = move || {
+        let Some(missing) = coverage::missing(held.rules(), &wanted) else {
+            return Some(
+                "the role is too large to compare with your permissions; split it, or ask for `escalate` or `bind`".into(),
+            );
+        };
+        missing.first()?;
+        let (name, groups, missing) = (&user.name, coverage::quoted(&user.groups), coverage::describe(&missing));
+        let errors = describe_missing(&held.missing).map(|errors| format!("; resolution errors: [{errors}]")).unwrap_or_default();
+        Some(format!(
+            "user {name:?} (groups={groups}) is attempting to grant RBAC permissions not currently held:\n{missing}{errors}"
+        ))
+    };
+    run_blocking(find_refusal).await.map_or(Ok(()), |why: String| Err(write.target.forbidden(&why)))
+}
+
+async fn may(write: &Write<'_>, verb: &str, resource: &str, name: &str) -> bool {
+    let attributes =
+        Attributes { verb, group: GROUP, version: "*", resource, namespace: namespace(write), name, ..Attributes::default() };
+    write.server.authorize(&write.context.user, &attributes).await.is_allowed()
+}
+
+fn held(write: &Write<'_>) -> Held {
+    write.server.rbac.held_by(&write.context.user, namespace(write))
+}
+
+fn namespace<'a>(write: &'a Write<'_>) -> &'a str {
+    write.target.namespace.as_deref().unwrap_or_default()
+}

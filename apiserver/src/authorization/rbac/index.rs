@@ -1,0 +1,217 @@
+//! All roles, and all bindings by namespace and subject.
+//!
+//! Bindings refer to roles by name, so a change costs as much as the changed object is large, and a request as much as its user
+//! has roles. Neither depends on the number of other roles and bindings.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    sync::{Arc, LazyLock},
+};
+
+use parking_lot::RwLock;
+use trireme_schema::projection::Projection;
+
+use super::{
+    Grant, RoleRef, Rule, Rules,
+    binding::{Binding, GROUP, Subject},
+};
+use crate::{
+    cache::{FollowedChange, Follower},
+    user::UserInfo,
+};
+
+/// How many missing roles a message names.
+const MISSING_ROLES_LIMIT: usize = 16;
+/// The namespace of ClusterRoles and ClusterRoleBindings.
+const CLUSTER: &str = "";
+
+/// A serial number. Unlike a name, it is cheap to compare.
+type BindingId = u64;
+type GrantsBySubject = HashMap<Arc<str>, BTreeMap<BindingId, Grant>>;
+
+#[derive(Default)]
+pub struct RbacIndex(RwLock<Policy>);
+
+#[derive(Default)]
+struct Policy {
+    scopes: HashMap<Box<str>, Scope>,
+    last_id: BindingId,
+}
+
+/// The roles and bindings of one namespace, or of the cluster.
+#[derive(Default)]
+struct Scope {
+    roles: HashMap<Box<str>, Rules>,
+    bindings: HashMap<Box<str>, (BindingId, Arc<Binding>)>,
+    users: GrantsBySubject,
+    groups: GrantsBySubject,
+}
+
+/// The roles of a user in a namespace. Their rules are evaluated without a lock.
+#[derive(Default)]
+pub struct Held {
+    /// Each role once, with the first binding that gives it.
+    pub roles: Vec<(Grant, Rules)>,
+    /// An error for each role that is bound, but does not exist.
+    pub missing: BTreeSet<String>,
+}
+
+impl Held {
+    pub fn rules(&self) -> impl Iterator<Item = &Rule> {
+        self.roles.iter().flat_map(|(_, rules)| rules.iter())
+    }
+}
+
+impl RbacIndex {
+    pub fn held_by(&self, user: &UserInfo, namespace: &str) -> Held {
+        // A review can repeat a group any number of times.
+        let mut groups: Vec<&str> = user.groups.iter().map(String::as_str).collect();
+        groups.sort_unstable();
+        groups.dedup();
+        let (mut held, mut seen) = (Held::default(), BTreeSet::new());
+        let policy = self.0.read();
+        let (cluster, local) = policy.scopes_of(namespace);
+        for grant in [cluster, local].into_iter().flatten().flat_map(|scope| scope.grants(&user.name, &groups)) {
+            match resolve(&grant.binding.role, (cluster, local)) {
+                Some(rules) if seen.insert(rules.as_ptr()) => held.roles.push((grant.clone(), rules.clone())),
+                None if held.missing.len() < MISSING_ROLES_LIMIT => held.missing.extend([grant.binding.role.not_found()]),
+                _ => {}
+            }
+        }
+        held
+    }
+
+    /// The rules that a binding in a namespace would give.
+    pub fn rules_of(&self, role: &RoleRef, namespace: &str) -> Option<Rules> {
+        resolve(role, self.0.read().scopes_of(namespace)).cloned()
+    }
+
+    pub fn has_cluster_role_and_binding(&self, name: &str) -> bool {
+        self.0.read().scopes.get(CLUSTER).is_some_and(|scope| scope.roles.contains_key(name) && scope.bindings.contains_key(name))
+    }
+}
+
+fn resolve<'a>(role: &RoleRef, (cluster, local): (Option<&'a Scope>, Option<&'a Scope>)) -> Option<&'a Rules> {
+    match role {
+        RoleRef::ClusterRole(name) => cluster?.roles.get(name),
+        RoleRef::Role(name) => local?.roles.get(name),
+    }
+}
+
+impl Follower for RbacIndex {
+    fn follows(&self, segment: &str) -> bool {
+        segment
+            .strip_prefix(GROUP)
+            .is_some_and(|rest| ["/roles", "/rolebindings", "/clusterroles", "/clusterrolebindings"].contains(&rest))
+    }
+
+    fn apply(&self, changes: &[FollowedChange]) {
+        let updates: Vec<Update<'_>> = changes.iter().filter_map(Update::read).collect();
+        let mut policy = self.0.write();
+        updates.into_iter().for_each(|update| policy.apply(update));
+    }
+
+    fn replace(&self, objects: &[FollowedChange]) {
+        let mut policy = Policy::default();
+        objects.iter().filter_map(Update::read).for_each(|update| policy.apply(update));
+        std::mem::swap(&mut policy, &mut self.0.write());
+    }
+}
+
+/// A parsed change.
+struct Update<'a> {
+    namespace: &'a str,
+    name: &'a str,
+    object: Object,
+}
+
+/// `None` when it was deleted.
+enum Object {
+    Role(Option<Rules>),
+    Binding(Option<Binding>),
+}
+
+impl<'a> Update<'a> {
+    fn read(change: &'a FollowedChange) -> Option<Self> {
+        static FIELDS: LazyLock<Projection> = LazyLock::new(|| Projection::new(["rules", "roleRef", "subjects"]));
+        let (namespace, name) = if change.segment.contains("/cluster") {
+            (CLUSTER, change.path.as_str())
+        } else {
+            change.path.split_once('/').filter(|(namespace, _)| *namespace != CLUSTER)?
+        };
+        let value = change.object.as_ref().and_then(|object| FIELDS.parse(&object.json).ok());
+        let object = if change.segment.ends_with("bindings") {
+            Object::Binding(value.and_then(|binding| Binding::read(namespace, name, &binding)))
+        } else {
+            Object::Role(value.as_ref().map(Rule::all_of))
+        };
+        Some(Self { namespace, name, object })
+    }
+}
+
+impl Policy {
+    /// The scopes of the cluster and of the namespace.
+    fn scopes_of(&self, namespace: &str) -> (Option<&Scope>, Option<&Scope>) {
+        (self.scopes.get(CLUSTER), if namespace == CLUSTER { None } else { self.scopes.get(namespace) })
+    }
+
+    fn apply(&mut self, Update { namespace, name, object }: Update<'_>) {
+        let scope = self.scopes.entry(namespace.into()).or_default();
+        match object {
+            Object::Role(Some(rules)) => drop(scope.roles.insert(name.into(), rules)),
+            Object::Role(None) => drop(scope.roles.remove(name)),
+            Object::Binding(binding) => {
+                scope.remove_binding(name);
+                if let Some(binding) = binding {
+                    self.last_id += 1;
+                    scope.add_binding(name, self.last_id, Arc::new(binding));
+                }
+            }
+        }
+        if scope.roles.is_empty() && scope.bindings.is_empty() {
+            self.scopes.remove(namespace);
+        }
+    }
+}
+
+impl Scope {
+    /// One grant for each binding that names the user or one of the groups.
+    fn grants<'a>(&'a self, user: &str, groups: &[&str]) -> impl Iterator<Item = &'a Grant> + use<'a> {
+        let of_groups = groups.iter().filter_map(|group| self.groups.get(*group));
+        let mut grants: Vec<_> = self.users.get(user).into_iter().chain(of_groups).flatten().collect();
+        grants.sort_unstable_by_key(|(id, grant)| (**id, grant.subject));
+        grants.dedup_by_key(|(id, _)| **id);
+        grants.into_iter().map(|(_, grant)| grant)
+    }
+
+    fn table_of<'a>(&mut self, subject: &'a Subject) -> (&mut GrantsBySubject, &'a Arc<str>) {
+        match subject {
+            Subject::User(name) | Subject::ServiceAccount(name) => (&mut self.users, name),
+            Subject::Group(name) => (&mut self.groups, name),
+        }
+    }
+
+    fn add_binding(&mut self, name: &str, id: BindingId, binding: Arc<Binding>) {
+        for (position, subject) in binding.subjects.iter().enumerate() {
+            let (table, key) = self.table_of(subject);
+            table
+                .entry(key.clone())
+                .or_default()
+                .entry(id)
+                .or_insert_with(|| Grant { binding: binding.clone(), subject: position });
+        }
+        self.bindings.insert(name.into(), (id, binding));
+    }
+
+    fn remove_binding(&mut self, name: &str) {
+        let Some((id, binding)) = self.bindings.remove(name) else { return };
+        for subject in &binding.subjects {
+            let (table, key) = self.table_of(subject);
+            let Some(grants) = table.get_mut(key) else { continue };
+            grants.remove(&id);
+            if grants.is_empty() {
+                table.remove(key);
+            }
+        }
+    }
+}
