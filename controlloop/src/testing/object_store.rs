@@ -37,6 +37,7 @@ pub struct ObjectRequest {
 pub struct ObjectStore {
     pub objects: BTreeMap<ObjectPath, Value>,
     revision: u64,
+    issued_tokens: u64,
     /// All changes, ordered by revision.
     pub history: Vec<WatchEvent>,
     /// Fields that are added to new objects, by plural.
@@ -51,12 +52,20 @@ impl ObjectStore {
             ("GET", false) => self.get(&path),
             ("POST", true) => self.create_by_client(path, body),
             ("POST", false) if subresource == "binding" => self.bind(path, &body),
+            ("POST", false) if subresource == "token" => self.issue_token(&path, body),
             ("PUT", false) => self.replace(path, &subresource, body),
             ("PATCH", false) => self.patch(path, &body, strategy),
             ("DELETE", false) => self.delete(&path, &body),
             ("DELETE", true) => self.delete_collection(&path, &body),
             _ => Err((405, "MethodNotAllowed", format!("{method} {path:?}"))),
         }
+    }
+
+    fn issue_token(&mut self, account: &ObjectPath, mut request: Value) -> ApiResult {
+        self.get(account)?;
+        self.issued_tokens += 1;
+        request["status"] = json!({ "token": format!("token-{}", self.issued_tokens) });
+        Ok(request)
     }
 
     /// The path of an object in any namespace.

@@ -28,6 +28,7 @@ pub mod status;
 pub mod stop;
 pub mod sysctl;
 pub mod termination_message;
+pub mod tokens;
 pub mod tracked;
 pub mod worker;
 pub mod workers;

@@ -2,53 +2,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use k8s_openapi::{
     ByteString,
-    api::{
-        authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec},
-        core::v1::{ConfigMap, Pod, Secret, ServiceAccount, Volume},
-    },
+    api::core::v1::{ConfigMap, Pod, Secret, Volume},
 };
-use kube::{Api, Client, api::PostParams};
+use kube::{Api, Client};
 
-use crate::pod::model::{all_slots, spec};
+use crate::pod::{
+    model::{all_slots, spec},
+    tokens::{self, TokenKey, Tokens},
+};
+
+/// Nearly every pod mounts this ConfigMap next to a token, and it hardly ever changes. So it is read only with a new token.
+const ROOT_CA: &str = "kube-root-ca.crt";
 
 /// The content of what a pod refers to. `None` if the API has no object of that name.
 #[derive(Clone, Debug, Default)]
 pub struct ReferencedData {
     pub config_maps: BTreeMap<String, Option<Content>>,
     pub secrets: BTreeMap<String, Option<Content>>,
-    /// By audience and lifetime.
-    pub tokens: BTreeMap<TokenKey, Token>,
-}
-
-/// A token of the pod's service account.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Token {
-    pub text: String,
-    /// When to request another token.
-    pub renew_at: Timestamp,
-}
-
-impl Token {
-    /// A token is renewed after 80 % of its lifetime, but at the latest after a day (`pkg/kubelet/token/token_manager.go`).
-    fn new(text: String, issued_at: Timestamp, expires_at: Timestamp) -> Token {
-        let lifetime = expires_at.duration_since(issued_at).max(SignedDuration::ZERO);
-        let renew_after = (lifetime / 5 * 4).min(SignedDuration::from_hours(24));
-        Token { text, renew_at: issued_at.checked_add(renew_after).unwrap_or(issued_at) }
-    }
+    pub tokens: Tokens,
 }
 
 /// The entries of a ConfigMap or Secret.
 pub type Content = BTreeMap<String, Vec<u8>>;
-
-/// The audience and the lifetime of a service account token.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TokenKey {
-    pub audience: Option<String>,
-    pub seconds: i64,
-}
 
 /// The names of what a pod refers to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -60,6 +38,12 @@ pub struct References {
 
 /// Collects the references in a pod's volumes and in its containers' environments.
 pub fn references(pod: &Pod) -> References {
+    let mut found = environment_references(pod);
+    spec(pod).volumes.iter().flatten().for_each(|volume| found.add_volume(volume));
+    found
+}
+
+pub fn environment_references(pod: &Pod) -> References {
     let mut found = References::default();
     for slot in all_slots(pod) {
         for source in slot.container.env_from.iter().flatten() {
@@ -71,9 +55,6 @@ pub fn references(pod: &Pod) -> References {
             found.secrets.extend(from.secret_key_ref.as_ref().map(|reference| reference.name.clone()));
         }
     }
-    for volume in spec(pod).volumes.iter().flatten() {
-        found.add_volume(volume);
-    }
     found
 }
 
@@ -84,29 +65,38 @@ impl References {
         for source in volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten()) {
             self.config_maps.extend(source.config_map.as_ref().map(|source| source.name.clone()));
             self.secrets.extend(source.secret.as_ref().map(|source| source.name.clone()));
-            self.tokens.extend(source.service_account_token.as_ref().map(|token| TokenKey {
-                audience: token.audience.clone().filter(|audience| !audience.is_empty()),
-                seconds: token.expiration_seconds.unwrap_or(3600),
-            }));
+            self.tokens.extend(source.service_account_token.as_ref().map(TokenKey::of));
         }
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.config_maps.is_empty() && self.secrets.is_empty() && self.tokens.is_empty()
     }
 }
 
-/// Fetches everything that the pod refers to. If the API server does not answer, takes the content from `known`, the result of
+/// Fetches what the pod refers to. If the API server does not answer, takes the content from `known`, the result of
 /// the last call.
 ///
 /// # Errors
-/// If a request fails and the content was never fetched before.
-pub async fn fetch(client: &Client, pod: &Pod, known: &ReferencedData, now: Timestamp) -> Result<ReferencedData, String> {
-    let references = references(pod);
+/// If the request for a ConfigMap or a Secret fails, and it was never fetched before.
+pub async fn fetch(
+    client: &Client,
+    pod: &Pod,
+    references: References,
+    known: &ReferencedData,
+    now: Timestamp,
+) -> Result<ReferencedData, String> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let mut referenced = ReferencedData::default();
+    for key in references.tokens {
+        let token = tokens::current(client, pod, &key, &known.tokens, now).await;
+        referenced.tokens.insert(key, token);
+    }
+    let has_same_tokens = !known.tokens.is_empty() && referenced.tokens == known.tokens;
     let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
     for name in references.config_maps {
+        if let Some(Some(content)) = known.config_maps.get(&name).filter(|_| name == ROOT_CA && has_same_tokens)
+            && content.get("ca.crt").is_some_and(|pem| !pem.is_empty())
+        {
+            referenced.config_maps.insert(name, Some(content.clone()));
+            continue;
+        }
         let content = match config_maps.get_opt(&name).await {
             Ok(object) => object.map(config_map_content),
             Err(error) => known.config_maps.get(&name).cloned().ok_or_else(|| failed("configmap", &name, &error))?,
@@ -120,17 +110,6 @@ pub async fn fetch(client: &Client, pod: &Pod, known: &ReferencedData, now: Time
             Err(error) => known.secrets.get(&name).cloned().ok_or_else(|| failed("secret", &name, &error))?,
         };
         referenced.secrets.insert(name, content);
-    }
-    for key in references.tokens {
-        let known = known.tokens.get(&key);
-        let token = match known.filter(|token| now < token.renew_at) {
-            Some(token) => token.clone(),
-            None => match request_token(client, pod, &key, now).await {
-                Ok(token) => token,
-                Err(error) => known.cloned().ok_or_else(|| format!("failed to fetch token: {error}"))?,
-            },
-        };
-        referenced.tokens.insert(key, token);
     }
     Ok(referenced)
 }
@@ -148,44 +127,11 @@ fn raw(data: Option<BTreeMap<String, ByteString>>) -> Content {
     data.into_iter().flatten().map(|(key, value)| (key, value.0)).collect()
 }
 
-/// Requests a token of the pod's service account that is bound to the pod (KEP-1205).
-async fn request_token(client: &Client, pod: &Pod, key: &TokenKey, now: Timestamp) -> Result<Token, kube::Error> {
-    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), namespace);
-    let spec = spec(pod);
-    let account = spec.service_account_name.as_deref().unwrap_or("default");
-    let request = TokenRequest {
-        spec: Some(TokenRequestSpec {
-            audiences: key.audience.clone().map(|audience| vec![audience]),
-            expiration_seconds: Some(key.seconds),
-            bound_object_ref: Some(BoundObjectReference {
-                api_version: Some("v1".to_owned()),
-                kind: Some("Pod".to_owned()),
-                name: pod.metadata.name.clone(),
-                uid: pod.metadata.uid.clone(),
-            }),
-        }),
-        ..TokenRequest::default()
-    };
-    let answer = accounts.create_token_request(account, &PostParams::default(), &request).await?;
-    let status = answer.status.unwrap_or_default();
-    let expires_at = status.expiration_timestamp.map_or(now, |time| time.0);
-    Ok(Token::new(status.token.unwrap_or_default(), now, expires_at))
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn tokens_are_renewed_before_they_expire() {
-        let at = |second| Timestamp::from_second(second).unwrap();
-        assert_eq!(Token::new(String::new(), at(1000), at(1000 + 3600)).renew_at, at(1000 + 2880));
-        assert_eq!(Token::new(String::new(), at(1000), at(1000 + 1_000_000)).renew_at, at(1000 + 86400));
-        assert_eq!(Token::new(String::new(), at(1000), at(10)).renew_at, at(1000));
-    }
 
     #[test]
     fn every_reference_is_found() {

@@ -3,8 +3,9 @@
 
 use std::{
     collections::BTreeSet,
-    fs, io,
-    os::unix::fs::{PermissionsExt, symlink},
+    fs,
+    io::{self, Write},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt, chown, symlink},
     path::{Component, Path, PathBuf},
 };
 
@@ -58,7 +59,9 @@ pub fn write(
         if let Some(parent) = path.parent() {
             fs::create_dir_all(parent)?;
         }
-        fs::write(&path, &file.data)?;
+        // Containers see this folder, so the file must not be readable for others at any moment.
+        fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&path)?.write_all(&file.data)?;
+        chown(&path, file.owner, None)?;
         fs::set_permissions(&path, fs::Permissions::from_mode(file.mode))?;
     }
     prepare(&folder)?;
@@ -152,7 +155,10 @@ mod tests {
     use crate::volume::payload::File;
 
     fn payload(files: &[(&str, &str)]) -> Payload {
-        files.iter().map(|(path, data)| (PathBuf::from(path), File { data: data.as_bytes().to_vec(), mode: 0o640 })).collect()
+        files
+            .iter()
+            .map(|(path, data)| (PathBuf::from(path), File { data: data.as_bytes().to_vec(), mode: 0o640, owner: None }))
+            .collect()
     }
 
     fn at(second: i64) -> Timestamp {

@@ -3,12 +3,15 @@
 use std::{collections::BTreeMap, path::PathBuf};
 
 use k8s_openapi::api::core::v1::{
-    ConfigMapVolumeSource, DownwardAPIVolumeFile, KeyToPath, ProjectedVolumeSource, SecretVolumeSource, Volume, VolumeProjection,
+    ConfigMapVolumeSource, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolumeSource, SecretVolumeSource, Volume,
+    VolumeProjection,
 };
 
 use crate::pod::{
     downward_api::DownwardApi,
-    references::{Content, ReferencedData, TokenKey},
+    model::{all_slots, spec},
+    references::{Content, ReferencedData},
+    tokens::TokenKey,
 };
 
 /// A file of a volume.
@@ -17,6 +20,8 @@ pub struct File {
     pub data: Vec<u8>,
     /// Permission bits.
     pub mode: u32,
+    /// `None` for the agent's own user.
+    pub owner: Option<u32>,
 }
 
 /// The files of a volume, by their path in the volume.
@@ -73,7 +78,8 @@ fn select(
     };
     let default = bits(mode.unwrap_or(DEFAULT_MODE));
     let Some(items) = items.filter(|items| !items.is_empty()) else {
-        let file = |(key, data): (&String, &Vec<u8>)| (PathBuf::from(key), File { data: data.clone(), mode: default });
+        let file =
+            |(key, data): (&String, &Vec<u8>)| (PathBuf::from(key), File { data: data.clone(), mode: default, owner: None });
         return Ok(content.iter().map(file).collect());
     };
     let mut payload = Payload::new();
@@ -81,7 +87,7 @@ fn select(
         match content.get(&item.key) {
             Some(data) => {
                 let mode = item.mode.map_or(default, bits);
-                payload.insert(PathBuf::from(&item.path), File { data: data.clone(), mode });
+                payload.insert(PathBuf::from(&item.path), File { data: data.clone(), mode, owner: None });
             }
             None if object.optional => {}
             None if object.kind == "configmap" => {
@@ -102,7 +108,7 @@ fn downward_files(items: &[DownwardAPIVolumeFile], mode: Option<i32>, downward: 
             (None, None) => return Err(format!("downward API item {:?} has no source", item.path)),
         };
         let mode = bits(item.mode.or(mode).unwrap_or(DEFAULT_MODE));
-        payload.insert(PathBuf::from(&item.path), File { data: text.into_bytes(), mode });
+        payload.insert(PathBuf::from(&item.path), File { data: text.into_bytes(), mode, owner: None });
     }
     Ok(payload)
 }
@@ -133,15 +139,24 @@ fn projection_files(
         return downward_files(source.items.as_deref().unwrap_or_default(), mode, downward);
     }
     if let Some(source) = &projection.service_account_token {
-        let key = TokenKey {
-            audience: source.audience.clone().filter(|audience| !audience.is_empty()),
-            seconds: source.expiration_seconds.unwrap_or(3600),
-        };
-        let token = referenced.tokens.get(&key).ok_or("the service account token was not issued")?;
-        let file = File { data: token.text.clone().into_bytes(), mode: bits(mode.unwrap_or(DEFAULT_MODE)) };
+        let token = referenced.tokens.get(&TokenKey::of(source)).ok_or("the service account token was not requested")?.clone()?;
+        // Other users must not read the token, if it is known who needs it.
+        let owner = common_user(downward.pod);
+        let has_group = spec(downward.pod).security_context.as_ref().is_some_and(|context| context.fs_group.is_some());
+        let mode = if owner.is_some() || has_group { 0o600 } else { bits(mode.unwrap_or(DEFAULT_MODE)) };
+        let file = File { data: token.text.into_bytes(), mode, owner };
         return Ok([(PathBuf::from(&source.path), file)].into());
     }
     Err("projected volume source is not supported".to_owned())
+}
+
+/// The `runAsUser` of all containers, if they have the same one.
+fn common_user(pod: &Pod) -> Option<u32> {
+    let of_pod = spec(pod).security_context.as_ref().and_then(|context| context.run_as_user);
+    let slots = all_slots(pod).into_iter();
+    let mut users = slots.map(|slot| slot.container.security_context.as_ref().and_then(|context| context.run_as_user).or(of_pod));
+    let first = users.next()??;
+    u32::try_from(first).ok().filter(|_| users.all(|user| user == Some(first)))
 }
 
 fn bits(mode: i32) -> u32 {
@@ -150,11 +165,10 @@ fn bits(mode: i32) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::api::core::v1::Pod;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::{config::Capacity, pod::references::Token};
+    use crate::{config::Capacity, pod::tokens::Token};
 
     fn files(volume: Value) -> Result<Vec<(String, String, u32)>, String> {
         let pod: Pod = serde_json::from_value(json!({
@@ -166,9 +180,10 @@ mod tests {
         let content: Content = [("a.conf".to_owned(), b"1".to_vec()), ("b.conf".to_owned(), b"2".to_vec())].into();
         referenced.config_maps.insert("cm".to_owned(), Some(content.clone()));
         referenced.secrets.insert("s".to_owned(), Some(content));
-        referenced
-            .tokens
-            .insert(TokenKey { audience: None, seconds: 3600 }, Token { text: "jwt".to_owned(), renew_at: jiff::Timestamp::MAX });
+        referenced.tokens.insert(
+            TokenKey { audience: None, seconds: 3600 },
+            Ok(Token { text: "jwt".to_owned(), renew_at: jiff::Timestamp::MAX }),
+        );
         let capacity = Capacity { cpu_millis: 1000, memory_bytes: 1, ephemeral_storage_bytes: 1 };
         let downward = DownwardApi { pod: &pod, capacity, host_ips: &[[192, 0, 2, 1].into()], pod_ips: &[] };
         let mut volume = volume;

@@ -50,13 +50,14 @@ impl VolumeSetup<'_> {
     /// Creates all volumes, and updates those that exist. Blocking.
     ///
     /// # Errors
-    /// The first volume that fails.
+    /// The first volume that fails. The others are still updated, because their tokens would expire.
     pub fn set_up_all(&self, volumes: &[Volume]) -> Result<VolumePaths, VolumeError> {
         let one = |volume: &Volume| match self.set_up(volume) {
             Ok(path) => Ok((volume.name.clone(), path)),
             Err(message) => Err(VolumeError { volume: volume.name.clone(), message }),
         };
-        volumes.iter().map(one).collect()
+        let results: Vec<_> = volumes.iter().map(one).collect();
+        results.into_iter().collect()
     }
 
     fn set_up(&self, volume: &Volume) -> Result<PathBuf, String> {
@@ -95,6 +96,10 @@ impl VolumeSetup<'_> {
         if self.fs_group.is_some() {
             // The group must be able to read its files.
             files.values_mut().for_each(|file| file.mode |= 0o440);
+        }
+        if self.runtime_kind == RuntimeKind::Simulated {
+            // The agent may not be root.
+            files.values_mut().for_each(|file| file.owner = None);
         }
         let set_group = |folder: &Path| access.group.map_or(Ok(()), |group| chown_tree(folder, group));
         atomic::write(target, &files, self.now, set_group).map(|_| ())
@@ -171,7 +176,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::config::Capacity;
+    use crate::{
+        config::Capacity,
+        pod::tokens::{Token, TokenKey},
+    };
 
     const CAPACITY: Capacity = Capacity { cpu_millis: 1, memory_bytes: 1, ephemeral_storage_bytes: 1 };
 
@@ -256,5 +264,36 @@ mod tests {
         mount(Some(&data), &volume, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
         tear_down(&data_dir, "u").unwrap();
         assert!(data.join("photo").exists() && !pod_directory(&data_dir, "u").exists());
+    }
+
+    #[test]
+    #[ignore = "needs root to mount"]
+    fn only_the_users_of_a_pod_can_read_its_token() {
+        let token = Token { text: "jwt".to_owned(), renew_at: Timestamp::MAX };
+        let tokens = [(TokenKey { audience: None, seconds: 3600 }, Ok(token))].into();
+        let referenced = ReferencedData { tokens, ..ReferencedData::default() };
+        for (of_pod, of_second_container, fs_group, expected) in [
+            (None, None, None, (0o644, 0, 0)),
+            (Some(7), None, None, (0o600, 7, 0)),
+            (None, None, Some(9), (0o640, 0, 9)),
+            (Some(7), Some(7), Some(9), (0o640, 7, 9)),
+            (Some(7), Some(8), None, (0o644, 0, 0)),
+            (None, Some(8), None, (0o644, 0, 0)),
+        ] {
+            let folder = tempfile::tempdir().unwrap();
+            let data_dir = &folder.path().canonicalize().unwrap();
+            let pod: Pod = serde_json::from_value(json!({ "spec": {
+                "securityContext": { "runAsUser": of_pod, "fsGroup": fs_group },
+                "containers": [{ "name": "a" }, { "name": "b", "securityContext": { "runAsUser": of_second_container } }],
+                "volumes": [{ "name": "v", "projected": { "sources": [{ "serviceAccountToken": { "path": "token" } }] } }] } }))
+            .unwrap();
+            let downward = DownwardApi { pod: &pod, capacity: CAPACITY, host_ips: &[], pod_ips: &[] };
+            let (runtime_kind, now) = (RuntimeKind::Real, Timestamp::UNIX_EPOCH);
+            let setup = VolumeSetup { data_dir, uid: "u", downward, referenced: &referenced, fs_group, runtime_kind, now };
+            let paths = setup.set_up_all(pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()).unwrap();
+            let file = fs::metadata(paths["v"].join("token")).unwrap();
+            tear_down(data_dir, "u").unwrap();
+            assert_eq!((file.mode() & 0o777, file.uid(), file.gid()), expected);
+        }
     }
 }

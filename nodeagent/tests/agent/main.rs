@@ -5,3 +5,4 @@ mod lifecycle;
 mod nodes;
 mod streams;
 mod support;
+mod tokens;

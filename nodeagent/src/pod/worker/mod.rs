@@ -57,6 +57,7 @@ pub fn new(
         identity,
         referenced: Arc::default(),
         volumes: None,
+        volume_retry: None,
         handled,
         desired: receiver,
         wake: Arc::clone(&wake),
@@ -130,7 +131,8 @@ impl Worker {
 
     /// Waits for a change of the pod, or until `wake_at`.
     async fn wait(&mut self, wake_at: Option<Timestamp>) -> Result<(), Finished> {
-        let resync = self.agent.config.resync_interval;
+        let resync = self.agent.config.resync_interval.min(self.volume_retry.unwrap_or(Duration::MAX));
+        self.volume_retry = self.volume_retry.map(|pause| pause.saturating_mul(2));
         let until_wake =
             wake_at.map(|at| Duration::try_from(at.duration_since(self.agent.clock.now())).unwrap_or(Duration::ZERO));
         // One millisecond longer, so that `wake_at` has certainly passed.

@@ -20,6 +20,9 @@ use crate::{
     volume::setup::VolumePaths,
 };
 
+/// In a new namespace, a pod can arrive a moment before its service account and the root CA.
+const FIRST_VOLUME_RETRY: Duration = Duration::from_millis(250);
+
 impl Worker {
     /// Updates the files of volumes at regular intervals, so that running containers see changes.
     pub async fn refresh_volumes(&mut self, pod: &Arc<Pod>, observed: &ObservedPod) {
@@ -40,12 +43,13 @@ impl Worker {
     /// Fetches the ConfigMaps, Secrets and tokens of the pod, then makes or updates its volumes.
     async fn make_volumes(&mut self, pod: &Arc<Pod>, observed: &ObservedPod) -> Result<(), Waiting> {
         let failed = |reason: &str, message: String| Waiting { reason: reason.to_owned(), message };
-        if references::references(pod).is_empty() {
-            self.referenced = Arc::default();
-        } else {
-            let fetched = references::fetch(&self.agent.client, pod, &self.referenced, self.agent.clock.now()).await;
-            self.referenced = Arc::new(fetched.map_err(|message| failed("CreateContainerConfigError", message))?);
-        }
+        // An agent without a data folder makes no volumes.
+        let wanted = match self.agent.config.data_dir {
+            Some(_) => references::references(pod),
+            None => references::environment_references(pod),
+        };
+        let fetched = references::fetch(&self.agent.client, pod, wanted, &self.referenced, self.agent.clock.now()).await;
+        self.referenced = Arc::new(fetched.map_err(|message| failed("CreateContainerConfigError", message))?);
         let pod_ips = prepare::addresses(&self.agent, pod, observed);
         match prepare::volumes(&self.agent, pod, &self.referenced, pod_ips).await {
             Ok(paths) => {
@@ -113,8 +117,10 @@ impl Worker {
         tracked: &mut TrackedContainer,
     ) -> Result<Result<(), Waiting>, Interrupted> {
         if let Err(waiting) = self.make_volumes(pod, observed).await {
+            self.volume_retry.get_or_insert(FIRST_VOLUME_RETRY);
             return Ok(Err(waiting));
         }
+        self.volume_retry = None;
         let image = match self.interruptible(images::ensure(&self.agent, pod, slot, tracked)).await? {
             Ok(image) => image,
             Err(waiting) => return Ok(Err(waiting)),

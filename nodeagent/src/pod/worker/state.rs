@@ -48,6 +48,8 @@ pub(super) struct Worker {
     pub referenced: Arc<ReferencedData>,
     /// The paths of the volumes, and when they were last updated.
     pub volumes: Option<(VolumePaths, Instant)>,
+    /// The next pause while a container waits for its volumes. It doubles each time.
+    pub volume_retry: Option<Duration>,
     pub shutdown: CancellationToken,
 }
 
