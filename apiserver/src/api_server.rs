@@ -21,13 +21,16 @@ use crate::{
     cache::{CachedObject, Caches, ResourceCache},
     config::{ApiServerConfig, VersionInfo},
     discovery::aggregated::AggregatedDiscovery,
+    expiring_cache::ExpiringCache,
     flow_control::{FlowControl, Limits},
     metrics::Metrics,
     node_client::NodeClient,
     openapi::documents::Documents,
     read_barrier::ReadBarrier,
     security_config::SecurityConfig,
+    service_account::{key_ring::KeyRing, verified::VerifiedToken},
     service_cidr::ServiceCidrs,
+    store_error::status_of,
     stream_limit::OpenStreams,
     webhook_connections::WebhookClients,
     work_pool::WorkPool,
@@ -51,6 +54,8 @@ pub struct ApiServer {
     pub(crate) quota_queues: WriteQueues,
     pub(crate) metrics: Metrics,
     pub(crate) random: Mutex<StdRng>,
+    pub(crate) key_ring: KeyRing,
+    pub(crate) verified_tokens: ExpiringCache<Arc<VerifiedToken>>,
     pub(crate) service_cidrs: ServiceCidrs,
     pub(crate) bookmark_period: Duration,
     pub(crate) connection_age: Duration,
@@ -70,7 +75,10 @@ pub struct ApiServer {
 }
 
 impl ApiServer {
-    pub fn new(config: ApiServerConfig) -> Arc<Self> {
+    pub fn new(mut config: ApiServerConfig) -> Arc<Self> {
+        if config.security.api_audiences.is_empty() {
+            config.security.api_audiences = config.security.service_accounts.issuers().cloned().collect();
+        }
         let kinds = builtin::served(&config.runtime_config, &config.feature_gates);
         let rbac = Arc::new(RbacIndex::default());
         Arc::new(Self {
@@ -86,6 +94,8 @@ impl ApiServer {
             store: config.store,
             feature_gates: config.feature_gates,
             clock: config.clock,
+            key_ring: KeyRing::default(),
+            verified_tokens: ExpiringCache::default(),
             service_cidrs: config.service_cidrs,
             bookmark_period: config.bookmark_period,
             connection_age: config.connection_age,
@@ -134,6 +144,11 @@ impl ApiServer {
     /// A custom kind gets a new cache when its definition changes, so call this after waiting for a revision, not before.
     pub(crate) fn cache(&self, resource: &Resource) -> Result<Arc<ResourceCache>, Status> {
         self.caches.get(resource).ok_or_else(Status::unknown_path)
+    }
+
+    /// Waits until this master and its caches have every write that was acknowledged before the call.
+    pub(crate) async fn catch_up(&self) -> Result<(), Status> {
+        self.caches.read_barrier(&self.read_barrier).await.map(drop).map_err(|error| status_of(&error))
     }
 
     /// A random (version 4) UID.

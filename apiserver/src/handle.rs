@@ -17,7 +17,7 @@ use crate::{
     context::{ANONYMOUS, RequestContext},
     discovery,
     flow_control::{CallerClass, Seat},
-    health, keys,
+    health, key_routes, keys,
     metrics::RequestLabels,
     negotiate::{Accepted, MediaType, negotiate},
     request::ApiRequest,
@@ -81,6 +81,10 @@ impl ApiServer {
                 return respond::error_response(&store_error::status_of(&error));
             }
             return self.handle_resource(context, path, query, Request::from_parts(parts, request_body), labels).await;
+        }
+        if let Route::Keys(route) = &route {
+            let answer = Box::pin(key_routes::answer(&self, &context, route, &parts.method)).await;
+            return answer.unwrap_or_else(|status| respond::error_response(&status));
         }
         if parts.method != Method::GET && parts.method != Method::HEAD && route != Route::Other {
             return respond::error_response(&Status::method_not_allowed(

@@ -44,12 +44,22 @@ pub enum Reference {
 /// The objects that a pod with a node refers to, sorted and without duplicates. Empty for all other objects.
 pub fn find(resource: &Resource, object: &Value) -> Vec<Reference> {
     let has_node = object.pointer("/spec/nodeName").and_then(Value::as_str).is_some_and(|node| !node.is_empty());
-    let is_mirror = object["metadata"]["annotations"].get(MIRROR_ANNOTATION).is_some();
-    if !resource.is_core("pods") || !has_node || is_mirror {
+    if !resource.is_core("pods") || !has_node || is_mirror(object) {
         return Vec::new();
     }
+    of_spec(&object["spec"])
+}
+
+pub fn is_mirror(pod: &Value) -> bool {
+    pod["metadata"]["annotations"].get(MIRROR_ANNOTATION).is_some()
+}
+
+pub fn names_secret(spec: &Value) -> bool {
+    of_spec(spec).iter().any(|reference| matches!(reference, Reference::Secret(_)))
+}
+
+fn of_spec(spec: &Value) -> Vec<Reference> {
     let mut found = Found::default();
-    let spec = &object["spec"];
     items(&spec["imagePullSecrets"]).for_each(|secret| found.secret(&secret["name"]));
     for containers in ["initContainers", "containers", "ephemeralContainers"] {
         items(&spec[containers]).for_each(|container| found.environment(container));

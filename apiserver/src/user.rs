@@ -27,6 +27,11 @@ pub struct UserInfo {
 }
 
 impl UserInfo {
+    pub fn service_account(namespace: &str, name: &str) -> Self {
+        let groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
+        Self { name: format!("system:serviceaccount:{namespace}:{name}"), groups, ..Self::default() }.authenticated()
+    }
+
     /// Adds the group `system:authenticated`, unless the user is anonymous.
     pub fn authenticated(mut self) -> Self {
         if self.name != ANONYMOUS && !self.is_in(AUTHENTICATED) && !self.is_in(UNAUTHENTICATED) {

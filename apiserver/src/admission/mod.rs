@@ -15,6 +15,7 @@ mod priority_class;
 mod resource_quota;
 mod runtime_class;
 pub mod service;
+mod service_account;
 mod storage_protection;
 
 use serde_json::Value;
@@ -32,6 +33,7 @@ static PLUGINS: &[&dyn Plugin] = &[
     &limits_fence::LimitsFence,
     // The rules of single kinds.
     &limit_ranger::LimitRanger,
+    &service_account::ServiceAccount,
     &pod::PodDefaults,
     &device_admin::DeviceAdminAccess,
     &priority_class::SingleDefault,

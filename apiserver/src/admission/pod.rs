@@ -1,4 +1,4 @@
-//! Admission of pods: service account, priority, and default tolerations.
+//! Admission of pods: priority and default tolerations.
 
 use async_trait::async_trait;
 use serde_json::{Map, Value, json};
@@ -9,14 +9,13 @@ use trireme_kinds::{
 
 use super::plugin::{Draft, Plugin};
 use crate::{
-    ApiServer, keys,
+    ApiServer,
     write::{Target, Write},
 };
 
 /// How long a pod stays on a node that is not ready or not reachable, unless it has its own toleration.
 const TOLERATION_SECONDS: i64 = 300;
 const NOT_READY_TAINTS: &[&str] = &["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
-const DEFAULT_ACCOUNT: &str = "default";
 
 pub struct PodDefaults;
 
@@ -41,7 +40,6 @@ fn before_create(server: &ApiServer, target: &Target, pod: &mut Value) -> Result
         // Validation refuses a pod without a spec.
         return Ok(());
     };
-    add_service_account(server, target, spec)?;
     add_default_tolerations(spec);
     add_priority(server, target, spec)
 }
@@ -60,27 +58,6 @@ fn before_update(new: &mut Value, old: &Value) {
 
 fn text<'a>(spec: &'a Map<String, Value>, field: &str) -> &'a str {
     spec.get(field).and_then(Value::as_str).unwrap_or_default()
-}
-
-/// Sets the default service account. Any other account must exist.
-fn add_service_account(server: &ApiServer, target: &Target, spec: &mut Map<String, Value>) -> Result<(), Status> {
-    if text(spec, "serviceAccountName").is_empty() {
-        let deprecated = text(spec, "serviceAccount");
-        let name = if deprecated.is_empty() { DEFAULT_ACCOUNT } else { deprecated }.to_owned();
-        spec.insert("serviceAccountName".to_owned(), json!(name));
-    }
-    let name = text(spec, "serviceAccountName").to_owned();
-    spec.insert("serviceAccount".to_owned(), json!(name));
-    let namespace = target.namespace.as_deref().unwrap_or_default();
-    // A controller creates the default account, and may not have done so yet.
-    let is_present = name == DEFAULT_ACCOUNT
-        || server.builtin.get("", "v1", "serviceaccounts").is_none()
-        || server.cached("", "v1", "serviceaccounts", &keys::object_path(Some(namespace), &name)).is_some();
-    if is_present {
-        return Ok(());
-    }
-    let why = format!("error looking up service account {namespace}/{name}: serviceaccount \"{name}\" not found");
-    Err(Status::forbidden(&target.resource, &target.name, &why))
 }
 
 /// Adds tolerations for nodes that are not ready (Kubernetes' DefaultTolerationSeconds admission plugin).

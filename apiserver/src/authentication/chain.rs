@@ -6,6 +6,7 @@ use trireme_kinds::status::Status;
 use super::{
     authenticator::{Authenticated, Token, TokenAuthenticator, TokenError},
     bearer,
+    service_accounts::ServiceAccounts,
 };
 use crate::{ApiServer, context::RequestContext, expiring_cache::digest, user::ANONYMOUS};
 
@@ -14,7 +15,7 @@ const TOKEN_LIMIT_BYTES: usize = 64 * 1024;
 const INVALID: &str = "invalid bearer token";
 
 /// In the order of Kubernetes. The first that accepts a token wins.
-static AUTHENTICATORS: &[&dyn TokenAuthenticator] = &[];
+static AUTHENTICATORS: &[&dyn TokenAuthenticator] = &[&ServiceAccounts];
 
 impl ApiServer {
     /// `context` has the user of the connection. Removes all credentials from the headers.

@@ -17,6 +17,21 @@ pub enum PublicKey {
     P384(Vec<u8>),
 }
 
+impl PublicKey {
+    /// Reads a JSON Web Key (RFC 7517).
+    pub fn from_jwk(jwk: &Value) -> Option<Self> {
+        let bytes = |name: &str| decode(jwk[name].as_str()?);
+        let number = |name| Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect());
+        let point = || Some([vec![4], bytes("x")?, bytes("y")?].concat());
+        match (jwk["kty"].text(), jwk["crv"].text()) {
+            ("RSA", _) => Some(Self::Rsa { modulus: number("n")?, exponent: number("e")? }),
+            ("EC", "P-256") => point().map(Self::P256),
+            ("EC", "P-384") => point().map(Self::P384),
+            _ => None,
+        }
+    }
+}
+
 /// A token whose signature has not been checked yet.
 pub struct Jwt<'a> {
     pub header: Value,

@@ -4,3 +4,4 @@ pub mod authenticator;
 mod bearer;
 mod chain;
 pub mod jwt;
+mod service_accounts;

@@ -226,8 +226,8 @@ fn service_account(user: &str) -> Option<(&str, &str)> {
 fn with_implied_groups(mut user: UserInfo, mode: Mode) -> UserInfo {
     if matches!(mode, Mode::AssociatedNode | Mode::ArbitraryNode) {
         user.groups = vec![NODES.to_owned()];
-    } else if let Some((namespace, _)) = service_account(&user.name).filter(|_| user.groups.is_empty()) {
-        user.groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
+    } else if let Some((namespace, name)) = service_account(&user.name).filter(|_| user.groups.is_empty()) {
+        user.groups = UserInfo::service_account(namespace, name).groups;
     }
     let implied = if user.name == ANONYMOUS { UNAUTHENTICATED } else { AUTHENTICATED };
     if !user.is_in(implied) && !user.is_in(UNAUTHENTICATED) {

@@ -16,7 +16,18 @@ use crate::{
     router::{Query, Route},
 };
 
-const FIXED_PATHS: [&str; 8] = ["/apis", "/healthz", "/livez", "/metrics", "/openapi/v2", "/openapi/v3", "/readyz", "/version"];
+const FIXED_PATHS: [&str; 10] = [
+    "/.well-known/openid-configuration",
+    "/apis",
+    "/healthz",
+    "/livez",
+    "/metrics",
+    "/openapi/v2",
+    "/openapi/v3",
+    "/openid/v1/jwks",
+    "/readyz",
+    "/version",
+];
 
 /// Answers a request for a path that is neither a resource nor a health check.
 ///
@@ -43,7 +54,7 @@ pub fn answer(server: &ApiServer, route: &Route, parts: &Parts, query: &Query) -
         Route::GroupVersion { group, version } => {
             legacy::resource_list(&find(group)?, version).ok_or_else(Status::unknown_path)?
         }
-        Route::Health(_) | Route::Resource(_) | Route::Other => return Err(Status::unknown_path()),
+        Route::Health(_) | Route::Resource(_) | Route::Keys(_) | Route::Other => return Err(Status::unknown_path()),
     };
     Ok(Answer::Value { code: 200, value })
 }

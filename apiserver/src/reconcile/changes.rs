@@ -9,12 +9,18 @@ use crate::cache::{Filter, ObjectMap, ResourceCache, Subscription, TryNext};
 /// For a built-in kind, whose cache is never replaced.
 pub struct Changes {
     cache: Arc<ResourceCache>,
+    filter: Filter,
     subscription: Option<Subscription>,
 }
 
 impl Changes {
     pub fn of(cache: Arc<ResourceCache>) -> Self {
-        Self { cache, subscription: None }
+        Self::selected(cache, Filter::default())
+    }
+
+    /// Only changes of the selected objects end a wait.
+    pub fn selected(cache: Arc<ResourceCache>, filter: Filter) -> Self {
+        Self { cache, filter, subscription: None }
     }
 
     /// Returns when anything may have changed since the last call, and at once at the first call. Safe to cancel.
@@ -24,7 +30,7 @@ impl Changes {
         {
             while let TryNext::Delivery(_) = subscription.try_next() {}
         } else {
-            self.subscription = Some(self.cache.snapshot_and_subscribe(Filter::default(), Revision::default()).1);
+            self.subscription = Some(self.cache.snapshot_and_subscribe(self.filter.clone(), Revision::default()).1);
         }
     }
 

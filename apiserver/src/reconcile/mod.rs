@@ -7,6 +7,7 @@ mod quota_status;
 mod role_aggregation;
 mod service_cidrs;
 mod storage_protection;
+mod token_secrets;
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ impl ApiServer {
             role_aggregation::run(&self, &context),
             service_cidrs::run(&self, &context),
             storage_protection::run(&self, &context),
+            token_secrets::run(&self, &context),
         );
     }
 

@@ -26,7 +26,17 @@ pub enum Route {
         version: String,
     },
     Resource(ResourcePath),
+    Keys(KeyRoute),
     Other,
+}
+
+/// A path about the keys that sign tokens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyRoute {
+    Configuration,
+    KeySet,
+    Records,
+    Record(String),
 }
 
 /// `/livez`, `/readyz`, `/healthz`, or one check of it.
@@ -109,6 +119,10 @@ fn parse_segments(path: &str) -> Route {
         ["openapi", "v2"] => Route::OpenApiV2,
         ["openapi", "v3"] => Route::OpenApiV3Index,
         ["openapi", "v3", rest @ ..] => Route::OpenApiV3(rest.join("/")),
+        [".well-known", "openid-configuration"] => Route::Keys(KeyRoute::Configuration),
+        ["openid", "v1", "jwks"] => Route::Keys(KeyRoute::KeySet),
+        ["trireme", "v1", "signing-keys"] => Route::Keys(KeyRoute::Records),
+        ["trireme", "v1", "signing-keys", id] => Route::Keys(KeyRoute::Record((*id).to_owned())),
         ["api"] => Route::CoreVersions,
         ["api", version] => Route::GroupVersion { group: String::new(), version: (*version).to_owned() },
         ["api", version, rest @ ..] => resource("", version, rest),

@@ -9,3 +9,4 @@ mod pod_streams;
 mod proxy;
 mod scale;
 pub mod table;
+mod token;

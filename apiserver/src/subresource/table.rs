@@ -5,7 +5,7 @@ use futures::FutureExt;
 use http::Method;
 use trireme_kinds::registry::{Part, Resource};
 
-use super::{binding, eviction, handler::Handler, log, pod_streams, proxy, scale};
+use super::{binding, eviction, handler::Handler, log, pod_streams, proxy, scale, token};
 
 /// The methods by which a client can ask for an upgrade. SPDY clients use POST, WebSocket clients GET.
 static UPGRADES: &[Method] = &[Method::GET, Method::POST];
@@ -25,6 +25,7 @@ static SUBRESOURCES: &[(&str, &str, Handler)] = &[
     ("certificatesigningrequests", "approval", Handler::Part(Part::Approval)),
     ("namespaces", "finalize", Handler::Part(Part::Finalize)),
     ("nodes", "proxy", Handler::Proxy(|server, request, body| proxy::node(server, request, body).boxed())),
+    ("serviceaccounts", "token", Handler::Document(&[(Method::POST, |server, request| token::create(server, request).boxed())])),
     ("services", "proxy", Handler::Proxy(|server, request, body| proxy::service(server, request, body).boxed())),
     ("pods", "proxy", Handler::Proxy(|server, request, body| proxy::pod(server, request, body).boxed())),
     ("pods", "attach", Handler::Stream(UPGRADES, |server, request, _| pod_streams::attach(server, request).boxed())),

@@ -25,6 +25,7 @@ mod read_barriers;
 mod refusals;
 mod reviews;
 mod roles;
+mod service_accounts;
 mod service_addresses;
 mod services;
 mod storage_protection;

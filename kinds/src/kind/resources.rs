@@ -62,9 +62,7 @@ fn storage(kind: &Kind, row: &ResourceRow) -> Option<Arc<Storage>> {
 fn resource(row: &ResourceRow, rules: &Arc<Rules>, storage: Option<Arc<Storage>>) -> Resource {
     let (kind, facts) = (&rules.kind, row.facts);
     let (group, version) = split_api_version(row.api_version);
-    // Service accounts have no tokens yet.
-    let subresources: Vec<Subresource> =
-        facts.all("sub").map(|text| subresource(row, text)).filter(|subresource| subresource.name != "token").collect();
+    let subresources: Vec<Subresource> = facts.all("sub").map(|text| subresource(row, text)).collect();
     let scale = subresources.iter().any(|subresource| subresource.name == "scale").then(|| ScalePaths {
         spec_replicas: "spec.replicas".to_owned(),
         status_replicas: "status.replicas".to_owned(),

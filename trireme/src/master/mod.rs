@@ -10,6 +10,7 @@ mod master_leases;
 mod member;
 pub mod security;
 mod servers;
+mod token_settings;
 
 use std::{sync::Arc, time::Duration};
 

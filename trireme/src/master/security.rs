@@ -7,15 +7,22 @@ use clap::Args;
 use serde::Serialize;
 use trireme_apiserver::SecurityConfig;
 
+use super::token_settings::TokenSettings;
+
 // No flag has a default here, so that `trireme up` can tell which ones were given.
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct SecuritySettings {}
+pub struct SecuritySettings {
+    #[command(flatten)]
+    #[serde(flatten)]
+    tokens: TokenSettings,
+}
 
 impl SecuritySettings {
     /// Reads and checks the files that the settings name.
     pub fn load(&self) -> Result<SecurityConfig> {
         let mut config = SecurityConfig::default();
+        self.tokens.load(&mut config)?;
         Ok(config)
     }
 }

@@ -13,6 +13,8 @@ static MASKS: LazyLock<Vec<(Regex, &str)>> = LazyLock::new(|| {
         (r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", "UID"),
         (r"\b10\.(96\.[1-9]\d*|(9[7-9]|10\d|11[01])\.\d+)\.\d+", "ADDRESS"),
         (r"\b3(008[6-9]|009\d|0[1-9]\d\d|[12]\d\d\d)/(TCP|UDP|SCTP)", "PORT"),
+        (r"kube-api-access-\w{5}", "kube-api-access-RANDOM"),
+        (r"^eyJ[\w-]+\.[\w-]+\.[\w-]+$", "TOKEN"),
     ];
     masks.map(|(pattern, mask)| (Regex::new(pattern).unwrap(), mask)).into()
 });
@@ -54,6 +56,10 @@ fn mask(value: &mut Value) {
                     ("resourceVersion" | "continue", field) if !field.is_zero() => *field = "VERSION".into(),
                     ("name", field) if is_generated => *field = "GENERATED".into(),
                     ("nodePort" | "healthCheckNodePort", field) if field.int() > 30085 => *field = "PORT".into(),
+                    // Some builds of kube-apiserver put a second CA into the token volume.
+                    ("sources", Value::Array(sources)) => {
+                        sources.retain(|it| !it.at("configMap.name").text().ends_with("service-ca.crt"))
+                    }
                     // They are sorted by their times.
                     ("managedFields", Value::Array(entries)) => {
                         entries.sort_by_key(|entry| {

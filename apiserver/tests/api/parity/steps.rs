@@ -38,6 +38,7 @@ impl Session {
     pub async fn run(peer: Peer, steps: &[Value]) -> Vec<Value> {
         let (code, _) = peer.json("POST", "/api/v1/namespaces", &json!({ "metadata": { "name": "parity" } })).await;
         assert_eq!(code, 201, "the server must not have run any steps before");
+        // With a token volume, most steps that replace the containers of a pod would fail for the missing mount.
         let account = json!({ "metadata": { "name": "default" }, "automountServiceAccountToken": false });
         peer.json("POST", "/api/v1/namespaces/parity/serviceaccounts", &account).await;
         let mut session = Self { peer, chosen: Value::Null, object: Value::Null };

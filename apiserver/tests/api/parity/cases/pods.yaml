@@ -111,9 +111,7 @@
     kind: Pod
     metadata: { name: mirror, annotations: { kubernetes.io/config.mirror: a } }
     spec: { nodeName: node, containers: [{ name: c, image: i }] }
-  ignore: &account [spec.serviceAccount, spec.serviceAccountName]
-  because: &static Trireme has no static pods, and admits a mirror pod like any other
 - patch: { metadata: { annotations: null } }
 - { part: resize, patch: {} }
 - { part: ephemeralcontainers, patch: {} }
-- { delete: { gracePeriodSeconds: 0 }, ignore: *account, because: *static }
+- delete: { gracePeriodSeconds: 0 }
