@@ -84,7 +84,7 @@ fn parse_address(text: &Value) -> Option<IpAddr> {
 }
 
 /// The address of the agent in its Node object.
-fn agent_address(node: &Value) -> Option<SocketAddr> {
+pub fn agent_address(node: &Value) -> Option<SocketAddr> {
     let addresses = node.pointer("/status/addresses")?.as_array()?;
     let of_type = |wanted: &str| -> Option<IpAddr> {
         let mut matching = addresses.iter().filter(|address| address["type"] == wanted);

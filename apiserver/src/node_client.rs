@@ -11,7 +11,7 @@ use std::{
 
 use http::{HeaderValue, Request, Response, header};
 use hyper::body::Incoming;
-use rustls::pki_types::ServerName;
+use rustls::{client::verify_server_name, pki_types::ServerName, server::ParsedCertificate};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use trireme_transport::{identity::Identity, tcp::TcpConnection};
 
@@ -104,6 +104,12 @@ pub fn is_allowed(address: IpAddr, reach: NodeReach) -> bool {
     };
     let is_refused_loopback = address.is_loopback() && reach == NodeReach::Network;
     !(address.is_unspecified() || address.is_multicast() || is_link_local || is_refused_loopback)
+}
+
+/// Whether the agent's certificate has this address.
+pub fn is_certified_for(agent: &TlsStream<TcpConnection>, address: IpAddr) -> bool {
+    let certificate = agent.get_ref().1.peer_certificates().and_then(|chain| ParsedCertificate::try_from(chain.first()?).ok());
+    certificate.is_some_and(|certificate| verify_server_name(&certificate, &server_name(address)).is_ok())
 }
 
 pub fn server_name(address: IpAddr) -> ServerName<'static> {

@@ -9,6 +9,7 @@ mod escalation;
 mod limit_ranger;
 mod limits_fence;
 mod namespace;
+pub mod node_restriction;
 mod plugin;
 mod pod;
 mod priority_class;
@@ -27,6 +28,8 @@ use crate::write::{TransactionExtras, Write};
 
 /// In the order in which they run in each phase.
 static PLUGINS: &[&dyn Plugin] = &[
+    // First, so that the errors of the others tell a node nothing about objects that it may not read.
+    &node_restriction::NodeRestriction,
     // Where an object may be created.
     &namespace::NamespaceLifecycle,
     &definition::DefinitionLifecycle,

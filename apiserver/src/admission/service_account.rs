@@ -12,7 +12,7 @@ use trireme_schema::json::Json;
 use trireme_storage::model::Compare;
 
 use super::plugin::{Draft, Plugin};
-use crate::{ApiServer, keys, pod_references, service_account::POD_TOKEN_SECONDS, write::Write};
+use crate::{ApiServer, keys, references, service_account::POD_TOKEN_SECONDS, write::Write};
 
 const DEFAULT_ACCOUNT: &str = "default";
 const VOLUME_PREFIX: &str = "kube-api-access-";
@@ -29,9 +29,9 @@ impl Plugin for ServiceAccount {
 
     async fn mutate(&self, write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
         let admitted = match (draft.old, draft.part) {
-            (None, _) if pod_references::is_mirror(&draft.object) => check_mirror(&draft.object["spec"]),
+            (None, _) if references::is_mirror(&draft.object) => check_mirror(&draft.object["spec"]),
             (None, _) => admit_new(write, draft),
-            (Some(old), Part::EphemeralContainers) if !pod_references::is_mirror(old) => admit_ephemeral(write, draft, old),
+            (Some(old), Part::EphemeralContainers) if !references::is_mirror(old) => admit_ephemeral(write, draft, old),
             _ => Ok(()),
         };
         admitted.map_err(|why| Status::forbidden(&write.target.resource, &write.target.name, &why))
@@ -80,7 +80,7 @@ fn check_mirror(spec: &Value) -> Result<(), String> {
     let mut sources = spec["volumes"].items().iter().flat_map(|volume| volume.at("projected.sources").items());
     let forbidden = if !spec["serviceAccountName"].is_zero() {
         "reference service accounts"
-    } else if pod_references::names_secret(spec) {
+    } else if references::names_secret(spec) {
         "reference secrets"
     } else if sources.any(|source| source.has("serviceAccountToken")) {
         "use ServiceAccountToken volume projections"

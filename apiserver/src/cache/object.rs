@@ -19,7 +19,7 @@ use trireme_storage::model::Revision;
 
 use crate::{
     form::{self, Format},
-    pod_references::{self, Reference},
+    references::{self, Reference},
     stored_json::splice_revision,
 };
 
@@ -87,7 +87,7 @@ impl ObjectReader {
     pub fn new(resource: Arc<Resource>) -> Option<Self> {
         let storage = resource.storage.clone()?;
         let selectable = storage.selectable.iter().flat_map(|field| &field.paths).map(String::as_str);
-        let references = pod_references::PATHS.iter().copied().filter(|_| resource.is_core("pods"));
+        let references = references::paths(&resource).iter().copied();
         let projection = Projection::new(selectable.chain(references).chain(["apiVersion", "metadata.labels"]));
         Some(Self { resource, storage, projection })
     }
@@ -129,7 +129,7 @@ impl ObjectReader {
                 .map(|(key, value)| (key.as_str().into(), value.text().into()))
                 .collect(),
             fields: storage.selectable.iter().map(|field| field.read(object).into()).collect(),
-            references: pod_references::find(&self.resource, object).into(),
+            references: references::find(&self.resource, object).into(),
             storage,
         }
     }
@@ -177,6 +177,10 @@ impl CachedObject {
     /// The node of a pod that has one.
     pub fn node(&self) -> Option<&str> {
         self.field(NODE_FIELD).filter(|node| !node.is_empty())
+    }
+
+    pub fn references(&self) -> &[Reference] {
+        &self.summary.references
     }
 
     /// Whether this is a pod on a node that refers to an object.

@@ -190,6 +190,11 @@ impl ResourceCache {
         paths.any(|path| state.objects.get(path).is_some_and(|object| condition(object)))
     }
 
+    pub fn on_node(&self, node: &str) -> Vec<Arc<CachedObject>> {
+        let state = self.state.lock();
+        state.by_node.on(node).filter_map(|path| state.objects.get(path).cloned()).collect()
+    }
+
     /// All objects. `applied` must be the revision that all caches had reached **before** this call. The snapshot is complete up
     /// to it.
     pub fn snapshot(&self, applied: Revision) -> Snapshot {

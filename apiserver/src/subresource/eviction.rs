@@ -5,6 +5,7 @@ use trireme_kinds::status::Status;
 
 use crate::{
     ApiServer,
+    admission::node_restriction,
     answer::{Answer, success},
     decode_body, metadata,
     request::{ApiRequest, Persistence},
@@ -16,7 +17,7 @@ use crate::{
 /// refuses.
 ///
 /// # Errors
-/// 400, 404, 409, and errors of the store.
+/// 400, 403, 404, 409, and errors of the store.
 pub async fn evict(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
     let from_query = request.persistence()?;
     let eviction = decode_body::document(request, "policy/v1", "Eviction")?;
@@ -31,6 +32,8 @@ pub async fn evict(server: &ApiServer, request: &ApiRequest) -> Result<Answer, S
     if from_query == Persistence::DryRun {
         options.persistence = from_query;
     }
-    delete_object(Write::of(server, request)?, options).await?;
+    let write = Write::of(server, request)?;
+    node_restriction::check_eviction(&write).await?;
+    delete_object(write, options).await?;
     Ok(success(201, None))
 }

@@ -12,6 +12,7 @@ use trireme_schema::{
 
 use crate::{
     ApiServer,
+    admission::node_restriction,
     answer::Answer,
     decode_body, keys, metadata,
     request::ApiRequest,
@@ -32,6 +33,8 @@ const EXTENDED_SECONDS: i64 = 365 * 24 * 3600;
 pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
     let mut body = read(server, request)?;
     server.catch_up().await?;
+    node_restriction::check_token_request(server, request, &body["spec"]).await?;
+    body.set_if_zero("spec.audiences", server.security.api_audiences.clone());
     let account = find(server, "serviceaccounts", request.namespace.as_deref(), request.object_name()?)?;
     validate(&body, &account)?;
     let private = private_claims(server, &account, body.at("spec.boundObjectRef"))?;
@@ -50,7 +53,7 @@ pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<Answ
     Ok(Answer::Value { code: 201, value: body })
 }
 
-/// The TokenRequest in the body, with its defaults.
+/// The TokenRequest in the body, with its default lifetime.
 fn read(server: &ApiServer, request: &ApiRequest) -> Result<Value, Status> {
     let write = Write::of(server, request)?;
     let mut body = decode_body::document(request, API_VERSION, KIND)?;
@@ -61,7 +64,6 @@ fn read(server: &ApiServer, request: &ApiRequest) -> Result<Value, Status> {
     let object_type = &types::of_kind(API_VERSION, KIND).unwrap_or_default();
     FieldManager { subresource: "token", api_version: API_VERSION, kind: KIND, object_type, ..write.field_manager(Part::Main) }
         .update(None, &mut body);
-    body.set_if_zero("spec.audiences", server.security.api_audiences.clone());
     Ok(body)
 }
 

@@ -22,11 +22,12 @@ pub use self::plan::{Change, Current, Plan, Target, TransactionExtras, WriteKind
 use self::quota_turn::QuotaTurn;
 use crate::{
     ApiServer,
+    admission::node_restriction,
     answer::Answer,
     context::RequestContext,
     conversion::Converter,
     form::{self, Format},
-    keys, node_restriction,
+    keys,
     request::{ApiRequest, Persistence},
     store_error::status_of,
     stored_json::with_revision,
@@ -171,9 +172,8 @@ impl<'a> Write<'a> {
 
     /// Plans the write, and checks that the caller may do it.
     async fn plan(&self, current: Option<&Current>, modification: &mut dyn Modification) -> Result<EncodedPlan, Status> {
-        node_restriction::check_object(self.context, &self.target, current, modification.kind())?;
+        node_restriction::check_object(self, current, modification.kind())?;
         let mut plan = modification.plan(self, current).await?;
-        node_restriction::check_plan(self.context, &self.target, current, &plan)?;
         let resource = &self.target.resource;
         let (Some(converter), Some(stored_version), Change::Put(object)) =
             (self.converter(), other_stored_version(resource), &mut plan.change)

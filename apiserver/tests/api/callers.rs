@@ -65,8 +65,6 @@ async fn an_agent_can_only_write_its_own_pods() {
     let refused = patch_as(&server, &a, &format!("{PODS}/on-a/status"), labels).await;
     assert!(refused.code == 403 && refused.message().contains("cannot update labels"), "{}", refused.message());
     for (method, path) in [
-        (Method::POST, PODS.to_owned()),
-        (Method::POST, format!("{PODS}/on-a/eviction")),
         (Method::POST, format!("{PODS}/nowhere/binding")),
         (Method::PATCH, format!("{PODS}/on-a")),
         (Method::DELETE, PODS.to_owned()),

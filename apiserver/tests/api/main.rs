@@ -28,5 +28,6 @@ mod roles;
 mod service_accounts;
 mod service_addresses;
 mod services;
+mod stolen_node;
 mod storage_protection;
 mod support;

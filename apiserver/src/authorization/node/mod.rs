@@ -1,98 +1,168 @@
-//! What a node agent may do: read the pods of its node and the objects that they refer to (Kubernetes' Node authorizer).
-//! [`node_restriction`](crate::node_restriction) decides what it may write.
+//! Kubernetes' Node authorizer: a node agent may read what the pods of its node need, and write what belongs to its node. Where
+//! only the object tells whose it is, the admission plug-in `node_restriction` decides.
+
+mod graph;
 
 use trireme_api::selector::FieldSelector;
 
-use super::{Attributes, Decision};
-use crate::{ApiServer, keys, pod_references::Reference, user::UserInfo};
-
-const LEASE_NAMESPACE: &str = "kube-node-lease";
-
-/// Allows some verbs on some resources. `*` stands for all.
-struct Rule {
-    groups: &'static [&'static str],
-    /// `pods`, `pods/status`, `*`.
-    resources: &'static [&'static str],
-    verbs: &'static [&'static str],
-}
+use super::{attributes::Attributes, decision::Decision};
+use crate::{ApiServer, user::UserInfo};
 
 const READ: &[&str] = &["get", "list", "watch"];
+const WRITE: &[&str] = &["create", "update", "patch"];
 
-const NODE_RULES: &[Rule] = &[
-    // Unlike kubelets, node agents read all Nodes: they maintain the routes between the pods of all nodes, which is the job of a
-    // network plugin in Kubernetes.
-    Rule { groups: &[""], resources: &["nodes", "services"], verbs: READ },
-    // They also serve the cluster's DNS.
-    Rule { groups: &[""], resources: &["namespaces"], verbs: READ },
-    Rule { groups: &["discovery.k8s.io"], resources: &["endpointslices"], verbs: READ },
-    Rule { groups: &[""], resources: &["pods", "configmaps", "secrets"], verbs: READ },
-    Rule { groups: &[""], resources: &["endpoints", "serviceaccounts"], verbs: &["get"] },
-    Rule { groups: &["node.k8s.io"], resources: &["runtimeclasses"], verbs: READ },
-    Rule { groups: &[""], resources: &["serviceaccounts/token"], verbs: &["create"] },
-    Rule { groups: &[""], resources: &["nodes"], verbs: &["create", "update", "patch"] },
-    Rule { groups: &[""], resources: &["nodes/status", "pods/status"], verbs: &["update", "patch"] },
-    Rule { groups: &[""], resources: &["pods"], verbs: &["delete"] },
-    Rule { groups: &["", "events.k8s.io"], resources: &["events"], verbs: &["create", "update", "patch"] },
-    Rule { groups: &["coordination.k8s.io"], resources: &["leases"], verbs: &["get", "create", "update", "patch", "delete"] },
+/// What every node may do with all objects of a resource: group, resource, subresource and verbs.
+const RULES: &[(&str, &str, &str, &[&str])] = &[
+    // Kubelets may not read these three. A node agent also does the jobs of a network plug-in, of kube-proxy and of the DNS server.
+    ("", "nodes", "", READ),
+    ("", "namespaces", "", READ),
+    ("discovery.k8s.io", "endpointslices", "", READ),
+    ("", "nodes", "", WRITE),
+    ("", "nodes", "status", &["update", "patch"]),
+    ("", "pods", "", &["create", "delete"]),
+    ("", "pods", "status", &["update", "patch"]),
+    ("", "pods", "eviction", &["create"]),
+    ("", "services", "", READ),
+    ("", "endpoints", "", &["get"]),
+    ("", "events", "", WRITE),
+    ("events.k8s.io", "events", "", WRITE),
+    ("authentication.k8s.io", "tokenreviews", "", &["create"]),
+    ("authorization.k8s.io", "subjectaccessreviews", "", &["create"]),
+    ("authorization.k8s.io", "localsubjectaccessreviews", "", &["create"]),
+    ("certificates.k8s.io", "certificatesigningrequests", "", &["create", "get", "list", "watch"]),
+    ("certificates.k8s.io", "clustertrustbundles", "", READ),
+    ("certificates.k8s.io", "podcertificaterequests", "", &["create"]),
+    ("node.k8s.io", "runtimeclasses", "", READ),
+    ("resource.k8s.io", "resourceslices", "", &["create"]),
+    ("storage.k8s.io", "csidrivers", "", READ),
 ];
 
-/// How an object is related to a node.
-enum Relation<'a> {
-    /// The object is a pod of the node.
-    Pod(&'a str),
-    /// A pod of the node uses this service account.
-    ServiceAccount(&'a str),
-    /// A pod of the node refers to the object.
-    Referenced(Reference),
-}
-
+/// Never denies, so a role can give a node more.
 pub fn authorize(server: &ApiServer, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
-    let refuse = |why: &str| Decision::NoOpinion(why.to_owned());
-    let Some(node) = user.node_name() else { return refuse("") };
-    let Attributes { verb, group, resource, subresource, namespace, name, .. } = *attributes;
-    let is_resource = |listed: &&str| listed.split_once('/').unwrap_or((listed, "")) == (resource, subresource);
-    if !NODE_RULES
-        .iter()
-        .any(|rule| rule.groups.contains(&group) && rule.verbs.contains(&verb) && rule.resources.iter().any(is_resource))
-    {
-        return refuse("");
+    let Some(node) = user.node_name().filter(|_| attributes.url.is_none()) else { return Decision::NoOpinion(String::new()) };
+    let Attributes { group, resource, subresource, verb, .. } = *attributes;
+    if RULES.iter().any(|rule| (rule.0, rule.1, rule.2) == (group, resource, subresource) && rule.3.contains(&verb)) {
+        return Decision::ALLOW;
     }
-    let is_read = READ.contains(&verb);
-    let selector = FieldSelector::parse(attributes.field_selector).unwrap_or_default();
-    let relation = match resource {
-        "leases" if namespace != LEASE_NAMESPACE => {
-            return refuse(&format!("can only access leases in the \"{LEASE_NAMESPACE}\" system namespace"));
-        }
-        "leases" if !name.is_empty() && name != node => {
-            return refuse("can only access node lease with the same name as the requesting node");
-        }
-        "secrets" => Relation::Referenced(Reference::Secret(name.to_owned())),
-        "configmaps" => Relation::Referenced(Reference::ConfigMap(name.to_owned())),
-        "serviceaccounts" => Relation::ServiceAccount(name),
-        "pods" if verb != "get" && selector.required_value("spec.nodeName") == Some(node) => return Decision::ALLOW,
-        "pods" if is_read && name.is_empty() => return refuse("can only list/watch pods with spec.nodeName field selector"),
-        "pods" if is_read => Relation::Pod(name),
-        _ => return Decision::ALLOW,
-    };
-    match (namespace, name) {
-        ("", _) => refuse("can only read namespaced object of this type"),
-        (_, "") => refuse("No Object name found"),
-        _ if server.is_related(node, namespace, &relation) => Decision::ALLOW,
-        _ => refuse(&format!("no relationship found between node '{node}' and this object")),
-    }
+    NodeRequest { server, node, attributes }.check().map_or_else(Decision::NoOpinion, |()| Decision::ALLOW)
 }
 
-impl ApiServer {
-    fn is_related(&self, node: &str, namespace: &str, relation: &Relation<'_>) -> bool {
-        let Some(pods) = self.builtin.get("", "v1", "pods").and_then(|pods| self.caches.get(pods)) else { return false };
-        match relation {
-            Relation::Pod(name) => {
-                pods.object(&keys::object_path(Some(namespace), name)).is_some_and(|pod| pod.field("spec.nodeName") == Some(node))
+struct NodeRequest<'a> {
+    server: &'a ApiServer,
+    node: &'a str,
+    attributes: &'a Attributes<'a>,
+}
+
+/// The error is the reason that the client sees. It can be empty.
+type Checked = Result<(), String>;
+
+fn require(condition: bool, why: &str) -> Checked {
+    if condition { Ok(()) } else { Err(why.to_owned()) }
+}
+
+impl NodeRequest<'_> {
+    fn check(&self) -> Checked {
+        let Attributes { group, resource, subresource, verb, .. } = *self.attributes;
+        match (group, resource) {
+            ("", "pods") if subresource.is_empty() && READ.contains(&verb) => self.read_pods(),
+            ("", "secrets" | "configmaps") => self.read_namespaced(),
+            ("", "serviceaccounts") if (verb, subresource) == ("get", "") => self.read_namespaced(),
+            ("", "serviceaccounts") => self.create_token(),
+            ("", "persistentvolumeclaims") if subresource == "status" => {
+                require(matches!(verb, "update" | "patch"), "can only get/update/patch this type")?;
+                self.related()
             }
-            Relation::ServiceAccount(name) => {
-                pods.any_on_node(node, namespace, |pod| pod.field("spec.serviceAccountName") == Some(*name))
+            ("", "persistentvolumeclaims" | "persistentvolumes")
+            | ("resource.k8s.io", "resourceclaims")
+            | ("storage.k8s.io", "volumeattachments") => {
+                require(verb == "get", "can only get individual resources of this type")?;
+                require(subresource.is_empty(), "cannot get subresource")?;
+                self.related()
             }
-            Relation::Referenced(reference) => pods.any_on_node(node, namespace, |pod| pod.refers_to(reference)),
+            ("coordination.k8s.io", "leases") => {
+                let why = "can only access leases in the \"kube-node-lease\" system namespace";
+                self.named_after_node("node lease", require(self.attributes.namespace == "kube-node-lease", why))
+            }
+            ("storage.k8s.io", "csinodes") => {
+                self.named_after_node("CSINode", require(subresource.is_empty(), "cannot authorize CSINode subresources"))
+            }
+            ("resource.k8s.io", "resourceslices") => self.resource_slices(),
+            ("certificates.k8s.io", "podcertificaterequests") => self.pod_certificate_requests(),
+            _ => Err(String::new()),
         }
+    }
+
+    fn read_pods(&self) -> Checked {
+        // A get ignores selectors.
+        if self.attributes.verb != "get" {
+            if self.selects_node() {
+                return Ok(());
+            }
+            require(!self.attributes.name.is_empty(), "can only list/watch pods with spec.nodeName field selector")?;
+        }
+        self.related()
+    }
+
+    fn read_namespaced(&self) -> Checked {
+        require(READ.contains(&self.attributes.verb), "can only read resources of this type")?;
+        require(self.attributes.subresource.is_empty(), "cannot read subresource")?;
+        require(!self.attributes.namespace.is_empty(), "can only read namespaced object of this type")?;
+        self.related()
+    }
+
+    fn create_token(&self) -> Checked {
+        let Attributes { subresource, verb, name, .. } = *self.attributes;
+        require(verb == "create" && !name.is_empty(), "can only create tokens for individual service accounts")?;
+        require(subresource == "token", "can only create token subresource of serviceaccount")?;
+        self.related()
+    }
+
+    fn named_after_node(&self, kind: &str, rule_of_kind: Checked) -> Checked {
+        let Attributes { verb, name, .. } = *self.attributes;
+        if !matches!(verb, "get" | "create" | "update" | "patch" | "delete") {
+            return Err(format!("can only get, create, update, patch, or delete a {kind}"));
+        }
+        rule_of_kind?;
+        // The name of a new object is in the body.
+        if verb != "create" && name != self.node {
+            return Err(format!("can only access {kind} with the same name as the requesting node"));
+        }
+        Ok(())
+    }
+
+    fn resource_slices(&self) -> Checked {
+        const VERBS: &str = "get, watch, list, create, update, patch, delete, deletecollection";
+        require(self.attributes.subresource.is_empty(), "cannot authorize ResourceSlice subresources")?;
+        match self.attributes.verb {
+            "get" | "update" | "patch" | "delete" => self.related(),
+            "list" | "watch" | "deletecollection" => {
+                require(self.selects_node(), "can only list/watch/deletecollection resourceslices with nodeName field selector")
+            }
+            _ => Err(format!("only the following verbs are allowed for a ResourceSlice: {VERBS}")),
+        }
+    }
+
+    fn pod_certificate_requests(&self) -> Checked {
+        require(self.attributes.subresource.is_empty(), "nodes may not access the status subresource of PodCertificateRequests")?;
+        match self.attributes.verb {
+            "get" => self.related(),
+            "list" | "watch" => {
+                require(self.selects_node(), "can only list/watch podcertificaterequests with nodeName field selector")
+            }
+            verb => Err(format!("nodes may not {verb} podcertificaterequests")),
+        }
+    }
+
+    fn selects_node(&self) -> bool {
+        let selector = FieldSelector::parse(self.attributes.field_selector);
+        selector.is_ok_and(|selector| selector.required_value("spec.nodeName") == Some(self.node))
+    }
+
+    fn related(&self) -> Checked {
+        require(!self.attributes.name.is_empty(), "No Object name found")?;
+        if graph::is_related(self.server, self.node, self.attributes) {
+            return Ok(());
+        }
+        Err(format!("no relationship found between node '{}' and this object", self.node))
     }
 }

@@ -1,10 +1,16 @@
-//! The Secrets and ConfigMaps that a pod refers to (`VisitPodSecretNames` and `VisitPodConfigmapNames` in Kubernetes).
+//! What a pod refers to, and what a Node claims as its own. The cache keeps both beside each object, so that the rules for node
+//! agents need not parse objects.
+
+use std::{collections::BTreeSet, net::IpAddr};
 
 use serde_json::Value;
 use trireme_kinds::registry::Resource;
+use trireme_schema::json::Json;
 
+/// The annotation in which a node publishes its public key.
+const WIREGUARD_KEY_ANNOTATION: &str = "trireme.io/wireguard-key";
 /// The annotation of a mirror pod, which a node creates for a static pod. It must not give the node access to anything.
-const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
+pub const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
 
 /// The fields of a volume that name a Secret. Projected volumes have a list instead.
 const VOLUME_SECRETS: &[&str] = &[
@@ -20,8 +26,8 @@ const VOLUME_SECRETS: &[&str] = &[
     "/storageos/secretRef/name",
 ];
 
-/// The fields of a pod that [`find`] reads.
-pub const PATHS: &[&str] = &[
+const POD_PATHS: &[&str] = &[
+    "metadata.name",
     "metadata.annotations",
     "spec.nodeName",
     "spec.imagePullSecrets",
@@ -32,22 +38,49 @@ pub const PATHS: &[&str] = &[
     "spec.containers.env.valueFrom",
     "spec.ephemeralContainers.envFrom",
     "spec.ephemeralContainers.env.valueFrom",
+    "spec.serviceAccountName",
+    "spec.resourceClaims",
+    "status.resourceClaimStatuses",
+    "status.extendedResourceClaimStatus",
 ];
 
-/// An object in the pod's namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reference {
+    // Objects in the namespace of a pod.
     ConfigMap(String),
     Secret(String),
+    ServiceAccount(String),
+    VolumeClaim(String),
+    ResourceClaim(String),
+    // How other nodes reach a Node.
+    WireGuardKey(String),
+    Address(IpAddr),
 }
 
-/// The objects that a pod with a node refers to, sorted and without duplicates. Empty for all other objects.
-pub fn find(resource: &Resource, object: &Value) -> Vec<Reference> {
-    let has_node = object.pointer("/spec/nodeName").and_then(Value::as_str).is_some_and(|node| !node.is_empty());
-    if !resource.is_core("pods") || !has_node || is_mirror(object) {
-        return Vec::new();
+/// The fields that [`find`] reads.
+pub fn paths(resource: &Resource) -> &'static [&'static str] {
+    match (resource.group.as_ref(), resource.plural.as_ref()) {
+        ("", "pods") => POD_PATHS,
+        ("", "nodes") => &["metadata.annotations", "status.addresses"],
+        _ => &[],
     }
-    of_spec(&object["spec"])
+}
+
+/// The references of a Node, or of a pod with a node, sorted and without duplicates. Empty for all other objects.
+pub fn find(resource: &Resource, object: &Value) -> Vec<Reference> {
+    match (resource.group.as_ref(), resource.plural.as_ref()) {
+        ("", "pods") if !object.at("spec.nodeName").is_zero() && !is_mirror(object) => of_pod(object),
+        ("", "nodes") => Vec::from_iter(of_node(object)),
+        _ => Vec::new(),
+    }
+}
+
+pub fn of_node(node: &Value) -> BTreeSet<Reference> {
+    let internal = items(node.at("status.addresses")).filter(|address| address["type"] == "InternalIP");
+    let addresses = internal.filter_map(|address| address["address"].text().parse::<IpAddr>().ok());
+    let addresses = addresses.map(|address| address.to_canonical()).filter(|address| !address.is_loopback());
+    let key = given(&node.at("metadata.annotations")[WIREGUARD_KEY_ANNOTATION]);
+    addresses.map(Reference::Address).chain(key.map(Reference::WireGuardKey)).collect()
 }
 
 pub fn is_mirror(pod: &Value) -> bool {
@@ -58,6 +91,26 @@ pub fn names_secret(spec: &Value) -> bool {
     of_spec(spec).iter().any(|reference| matches!(reference, Reference::Secret(_)))
 }
 
+pub fn of_pod(pod: &Value) -> Vec<Reference> {
+    let (spec, status) = (&pod["spec"], &pod["status"]);
+    let mut references = of_spec(spec);
+    references.extend(given(&spec["serviceAccountName"]).map(Reference::ServiceAccount));
+    references.extend(items(&spec["volumes"]).filter_map(|volume| claim_name(pod, volume)).map(Reference::VolumeClaim));
+    let generated = items(&status["resourceClaimStatuses"]).chain([&status["extendedResourceClaimStatus"]]);
+    let claims = items(&spec["resourceClaims"]).chain(generated).filter_map(|claim| given(&claim["resourceClaimName"]));
+    references.extend(claims.map(Reference::ResourceClaim));
+    references.sort();
+    references.dedup();
+    references
+}
+
+/// The PersistentVolumeClaim of a pod's volume, if it has one.
+pub fn claim_name(pod: &Value, volume: &Value) -> Option<String> {
+    let generated = volume.get("ephemeral").map(|_| format!("{}-{}", pod.at("metadata.name").text(), volume["name"].text()));
+    generated.or_else(|| given(volume.at("persistentVolumeClaim.claimName")))
+}
+
+/// The Secrets and ConfigMaps in the spec of a pod.
 fn of_spec(spec: &Value) -> Vec<Reference> {
     let mut found = Found::default();
     items(&spec["imagePullSecrets"]).for_each(|secret| found.secret(&secret["name"]));
@@ -65,8 +118,6 @@ fn of_spec(spec: &Value) -> Vec<Reference> {
         items(&spec[containers]).for_each(|container| found.environment(container));
     }
     items(&spec["volumes"]).for_each(|volume| found.volume(volume));
-    found.references.sort();
-    found.references.dedup();
     found.references
 }
 

@@ -1,0 +1,113 @@
+//! What a node agent may write: the objects of its own node, and of these only the fields that give it no further rights
+//! (Kubernetes' NodeRestriction admission plugin). These rules also hold for a node that a role allows more.
+
+mod credentials;
+mod network_identity;
+mod node;
+mod pod;
+
+use async_trait::async_trait;
+use serde_json::Value;
+use trireme_kinds::{
+    registry::{Part, Resource},
+    status::Status,
+};
+use trireme_schema::json::Json;
+
+pub use self::{credentials::check_token_request, pod::check_eviction};
+use super::plugin::{Draft, Plugin};
+use crate::write::{Current, Write, WriteKind};
+
+/// The fields of a PersistentVolumeClaim that change when a node expands its volume.
+const EXPANSION_FIELDS: &[&str] = &[
+    "metadata.resourceVersion",
+    "metadata.managedFields",
+    "status.capacity",
+    "status.conditions",
+    "status.allocatedResources",
+    "status.allocatedResourceStatuses",
+];
+
+/// Whether the caller may write or delete this object at all. Runs before every write.
+///
+/// # Errors
+/// 403 with Kubernetes' message.
+pub fn check_object(write: &Write<'_>, current: Option<&Current>, kind: WriteKind) -> Result<(), Status> {
+    let Some(node) = write.context.user.node_name() else { return Ok(()) };
+    let target = &write.target;
+    let is_elsewhere = current.is_some_and(|current| current.value.at("spec.nodeName") != node);
+    let is_deletion = kind == WriteKind::Delete;
+    let other_name = |kind: &str| format!("can only access {kind} with the same name as the requesting node");
+    let why = match (target.resource.group.as_ref(), target.resource.plural.as_ref()) {
+        ("", "nodes") if target.name != node => format!("node \"{node}\" is not allowed to modify node \"{}\"", target.name),
+        ("", "pods") if is_elsewhere => {
+            let action = if is_deletion { "delete" } else { "update pod status for" };
+            format!("node \"{node}\" can only {action} pods with spec.nodeName set to itself")
+        }
+        ("", "persistentvolumeclaims") if is_deletion => "may only update PVC status".to_owned(),
+        ("coordination.k8s.io", "leases") if target.namespace.as_deref() != Some("kube-node-lease") => {
+            "can only access leases in the \"kube-node-lease\" system namespace".to_owned()
+        }
+        ("coordination.k8s.io", "leases") if target.name != node => other_name("node lease"),
+        ("storage.k8s.io", "csinodes") if target.name != node => other_name("CSINode"),
+        ("resource.k8s.io", "resourceslices") if is_elsewhere => other_slice(if is_deletion { "delete" } else { "update" }),
+        ("certificates.k8s.io", "podcertificaterequests") if is_deletion => "unexpected operation DELETE".to_owned(),
+        _ => return Ok(()),
+    };
+    Err(target.forbidden(&why))
+}
+
+fn other_slice(verb: &str) -> String {
+    format!("can only {verb} ResourceSlice with the same NodeName as the requesting node")
+}
+
+pub struct NodeRestriction;
+
+#[async_trait]
+impl Plugin for NodeRestriction {
+    fn handles(&self, resource: &Resource) -> bool {
+        matches!(
+            (resource.group.as_ref(), resource.plural.as_ref()),
+            ("", "nodes" | "pods" | "persistentvolumeclaims")
+                | ("resource.k8s.io", "resourceslices")
+                | ("certificates.k8s.io", "certificatesigningrequests" | "podcertificaterequests")
+        )
+    }
+
+    /// Changes nothing. It runs in this phase to see the object as the node sent it, and also the update that removes an object.
+    async fn mutate(&self, write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+        let Some(node) = write.context.user.node_name() else { return Ok(()) };
+        let new = &draft.object;
+        let refusal = match (write.target.resource.plural.as_ref(), draft.old) {
+            ("nodes", old) => match node::refusal(node, old, new) {
+                None => Box::pin(network_identity::refusal(write.server, node, old, new)).await?,
+                refusal => refusal,
+            },
+            ("pods", None) => pod::refusal_of_creation(write.server, node, new),
+            ("pods", Some(old)) if draft.part == Part::Status => pod::refusal_of_status(node, old, new),
+            ("pods", Some(_)) => {
+                Some(format!("unexpected operation \"UPDATE\", node \"{node}\" can only create and delete mirror pods"))
+            }
+            ("persistentvolumeclaims", Some(old)) if draft.part == Part::Status => refusal_of_claim_status(node, old, new),
+            ("persistentvolumeclaims", _) => Some("may only update PVC status".to_owned()),
+            ("resourceslices", None) if new.at("spec.nodeName") != node => Some(other_slice("create")),
+            ("certificatesigningrequests", None) => credentials::refusal_of_signing_request(node, new),
+            ("podcertificaterequests", None) => credentials::check_pod_certificate(write, node, &new["spec"]).err(),
+            ("podcertificaterequests", Some(_)) => Some("unexpected operation UPDATE".to_owned()),
+            _ => None,
+        };
+        refusal.map_or(Ok(()), |why| Err(write.target.forbidden(&why)))
+    }
+}
+
+fn refusal_of_claim_status(node: &str, old: &Value, new: &Value) -> Option<String> {
+    let other_fields = |claim: &Value| {
+        let mut claim = claim.clone();
+        for field in EXPANSION_FIELDS {
+            claim.remove_at(field);
+        }
+        claim
+    };
+    let why = || format!("node \"{node}\" is not allowed to update fields other than status.quantity and status.conditions");
+    (other_fields(old) != other_fields(new)).then(why)
+}
