@@ -43,7 +43,7 @@
 - try: { spec: { imagePullSecrets: [{ name: registry }, { name: listed }] } }
 - try: { spec: { containers: [{ name: c, image: i, env: [{ name: A, valueFrom: { secretKeyRef: { name: other, key: k } } }] }] } }
 - try: { spec: { initContainers: [&reading { name: r, image: i, envFrom: [{ secretRef: { name: other } }] }] } }
-- { part: ephemeralcontainers, patch: { spec: { ephemeralContainers: [*reading] } } }
+- { part: ephemeralcontainers, patch: { spec: { ephemeralContainers: [*reading] } }, differs: Kubernetes refuses it with 500 instead of 403 }
 - { part: ephemeralcontainers, patch: { spec: { ephemeralContainers: [{ name: e, image: i }] } } }
 
 # Token requests
