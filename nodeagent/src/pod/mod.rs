@@ -13,6 +13,7 @@ pub mod fixture;
 pub mod hooks;
 pub mod hosts;
 pub mod images;
+mod mirror;
 pub mod model;
 pub mod observed;
 pub mod plan;

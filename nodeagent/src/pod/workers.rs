@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures::StreamExt;
+use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, runtime::watcher};
 use tokio::{
@@ -21,6 +21,7 @@ use crate::{
     context::AgentContext,
     pod::{
         desired::{DesiredPod, Presence},
+        mirror,
         worker::{self, WorkerHandle},
     },
 };
@@ -88,6 +89,12 @@ struct Workers {
 impl Workers {
     fn on_update(&mut self, update: Update<Pod>) {
         match update {
+            Update::Present(pod) if mirror::is_mirror(&pod) => {
+                if pod.metadata.deletion_grace_period_seconds != Some(0) {
+                    let deleting = mirror::delete(self.agent.client.clone(), &pod);
+                    self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(deleting).map(drop));
+                }
+            }
             Update::Present(pod) => self.update_pod(pod),
             Update::Gone { uid, last_state, .. } => {
                 if let Some(worker) = self.workers.remove(&uid) {

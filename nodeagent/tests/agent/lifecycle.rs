@@ -141,6 +141,17 @@ async fn a_pods_phase_follows_its_containers_exit_codes() {
 }
 
 #[tokio::test]
+async fn a_mirror_pod_is_deleted_and_never_runs() {
+    let cluster = Cluster::start();
+    let mut pod = pod(json!({}));
+    pod["metadata"]["annotations"] = json!({ "kubernetes.io/config.mirror": "hash" });
+    cluster.api.put_at(POD, pod);
+    cluster.api.until_gone(POD).await;
+    let (_, runtime) = cluster.stop().await;
+    assert!(runtime.list_sandboxes().await.unwrap().is_empty());
+}
+
+#[tokio::test]
 async fn a_crashed_container_restarts_and_then_backs_off() {
     let cluster = Cluster::start();
     cluster.api.put_at(POD, pod(json!({})));
