@@ -16,7 +16,7 @@ use super::target::Target;
 #[derive(Debug, Args)]
 pub struct ApiArgs {
     /// Run only these loads. `create` selects all whose names start with `create-`. The others start with `get`, `update`,
-    /// `patch`, `delete`, `watch`, `list`, `heartbeat` and `memory`.
+    /// `patch`, `delete`, `watch`, `list`, `heartbeat`, `memory` and `roles`.
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub only: Vec<String>,
     /// How often each load runs. The report shows medians.
@@ -46,6 +46,9 @@ pub struct ApiArgs {
     /// How many clients list at once during `heartbeat`.
     #[arg(long, default_value_t = 100, value_parser = count())]
     pub listers: u32,
+    /// How many Roles, and how many RoleBindings, exist during the `roles` loads.
+    #[arg(long, default_value_t = 10_000, value_parser = count())]
+    pub roles: u32,
     /// Do not delete the namespace and its pods at the end.
     #[arg(long)]
     pub keep: bool,

@@ -42,6 +42,13 @@ impl Client {
         Ok(successful(path, response).await?.collect().await?.to_bytes())
     }
 
+    /// The status of a GET, which may fail.
+    pub async fn status_of(&mut self, path: &str) -> Result<StatusCode> {
+        let (parts, body) = self.request(Method::GET, path, Bytes::new()).await?.into_parts();
+        body.collect().await?;
+        Ok(parts.status)
+    }
+
     /// Starts a list or a watch.
     pub async fn stream(&mut self, path: &str) -> Result<Incoming> {
         successful(path, self.request(Method::GET, path, Bytes::new()).await?).await

@@ -4,6 +4,7 @@ pub mod args;
 mod client;
 mod lists;
 mod namespace;
+mod roles;
 mod target;
 mod verbs;
 mod watchers;
@@ -39,6 +40,8 @@ enum Work {
     Watch { watchers: u32 },
     List(Form),
     Heartbeat,
+    ReadWithRole,
+    Revoke,
 }
 
 /// All loads, in an order that creates each pod only once.
@@ -65,6 +68,9 @@ fn loads(args: &ApiArgs) -> Vec<Load> {
     }
     loads.retain(|load| args.clusters.names_processes() || !matches!(load.work, Work::Memory));
     loads.sort_by_key(|load| load.pods);
+    // Last, so that the roles do not count as memory of pods.
+    let with_roles = [("roles-get", Work::ReadWithRole), ("roles-revoke", Work::Revoke)];
+    loads.extend(with_roles.map(|(name, work)| Load { name: name.to_owned(), pods: 0, work }));
     loads
 }
 
@@ -130,6 +136,8 @@ async fn run_once(work: &Work, namespace: &Namespace, args: &ApiArgs) -> Result<
         Work::Verb { verb, clients } => verbs::run(namespace, verb, clients as usize, args.objects.into(), duration).await,
         Work::Watch { watchers } => watchers::run(namespace, watchers, duration).await,
         Work::List(form) => lists::run(namespace, form, args.lists.into()).await,
+        Work::ReadWithRole => roles::read(namespace, args.roles.into(), duration).await,
+        Work::Revoke => roles::revoke(namespace, args.roles.into(), duration).await,
         Work::Heartbeat => lists::run_with_heartbeats(namespace, args.listers as usize).await,
     }
 }

@@ -38,10 +38,11 @@ impl Collection {
 
     pub async fn create(&self, clients: Vec<Client>, numbers: Range<u64>) -> Result<Measurement> {
         self.end.set(numbers.end);
-        load::run_numbered(clients, numbers, async |client, number| {
-            client.send(Method::POST, &self.path, self.template.replacen("$NAME", &object_name(number), 1)).await.map(drop)
-        })
-        .await
+        load::run_numbered(clients, numbers, async |client, number| self.create_one(client, number).await).await
+    }
+
+    pub async fn create_one(&self, client: &mut Client, number: u64) -> Result<()> {
+        client.send(Method::POST, &self.path, self.template.replace("$NAME", &object_name(number))).await.map(drop)
     }
 
     pub async fn delete_all(&self, clients: Vec<Client>) -> Result<Measurement> {
@@ -87,7 +88,11 @@ pub struct Namespace {
     pub leases: Collection,
     /// They name a scheduler that does not exist, so they never run.
     pub pods: Collection,
-    service_accounts: Collection,
+    pub service_accounts: Collection,
+    /// They allow reading ConfigMaps.
+    roles: Collection,
+    /// Each gives the role with its number to the account with its number.
+    pub role_bindings: Collection,
 }
 
 impl Namespace {
@@ -101,7 +106,13 @@ impl Namespace {
         let spec = json!({ "holderIdentity": "node", "leaseDurationSeconds": 40, "renewTime": "2000-01-01T00:00:00.000000Z" });
         let lease = json!({ "metadata": metadata, "spec": spec });
         let core = |resource: &str| format!("/api/v1/namespaces/{name}/{resource}");
+        let rbac = |resource: &str| format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{name}/{resource}");
+        let rule = json!({ "apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list"] });
+        let (role, account) = (json!({ "kind": "Role", "name": "$NAME" }), json!({ "kind": "ServiceAccount", "name": "$NAME" }));
+        let binding = json!({ "metadata": metadata, "roleRef": role, "subjects": [account] });
         Ok(Self {
+            roles: Collection::new(rbac("roles"), &json!({ "metadata": metadata, "rules": [rule] }).to_string()),
+            role_bindings: Collection::new(rbac("rolebindings"), &binding.to_string()),
             config_maps: Collection::new(core("configmaps"), &config_map.to_string()),
             leases: Collection::new(format!("/apis/coordination.k8s.io/v1/namespaces/{name}/leases"), &lease.to_string()),
             pods: Collection::new(core("pods"), include_str!("pod.json")),
@@ -117,11 +128,17 @@ impl Namespace {
         self.pods.resize(&self.target, count).await
     }
 
+    pub async fn resize_roles(&self, count: u64) -> Result<()> {
+        self.roles.resize(&self.target, count).await?;
+        self.role_bindings.resize(&self.target, count).await
+    }
+
     /// Deletes the namespace, and then its objects, which a server without controllers would keep.
     pub async fn delete(&self) -> Result<()> {
         remark!("{}: deleting the namespace {}", self.target.name, self.name);
         self.target.client().await?.ensure_deleted(&format!("/api/v1/namespaces/{}", self.name)).await?;
-        for collection in [&self.config_maps, &self.leases, &self.pods, &self.service_accounts] {
+        for collection in [&self.config_maps, &self.leases, &self.pods, &self.service_accounts, &self.role_bindings, &self.roles]
+        {
             collection.resize(&self.target, 0).await?;
         }
         Ok(())

@@ -21,10 +21,13 @@ use crate::{
 /// Servers allow at least 100 requests at a time on one connection.
 const MAX_CLIENTS_PER_CONNECTION: usize = 64;
 
+#[derive(Clone)]
 pub struct Target {
     pub name: String,
     servers: Vec<Uri>,
     tls: ClientConfig,
+    /// Without the client's certificate, which a server would prefer to a token.
+    anonymous_tls: ClientConfig,
     headers: HeaderMap,
     pids: Vec<i32>,
 }
@@ -34,12 +37,22 @@ impl Target {
     pub async fn new(name: &str, config: &Config, servers: &[Uri], pids: &[i32]) -> Result<Self> {
         let servers = if servers.is_empty() { vec![config.cluster_url.clone()] } else { servers.to_vec() };
         let tls = config.rustls_client_config().with_context(|| format!("cannot load the certificates for {name}"))?;
+        let mut anonymous = config.clone();
+        anonymous.auth_info = Default::default();
+        let anonymous_tls = anonymous.rustls_client_config()?;
         let mut headers = authorization(config).await?;
         headers.insert(header::USER_AGENT, HeaderValue::from_static("trireme-bench"));
-        let target = Self { name: name.to_owned(), servers, tls, headers, pids: pids.to_vec() };
+        let target = Self { name: name.to_owned(), servers, tls, anonymous_tls, headers, pids: pids.to_vec() };
         // A wrong process ID must not show only after a long preparation.
         target.cpu_seconds()?;
         Ok(target)
+    }
+
+    /// The same cluster without credentials.
+    pub fn anonymous(&self) -> Self {
+        let mut target = Self { tls: self.anonymous_tls.clone(), ..self.clone() };
+        target.headers.remove(header::AUTHORIZATION);
+        target
     }
 
     /// Clients with a connection each, spread evenly over the servers. Each load connects again, because servers close old

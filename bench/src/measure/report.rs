@@ -24,13 +24,16 @@ pub enum Figure {
     DiskMebibytes,
     AnswerKibibytes,
     FailedLists,
+    /// The time that a server needs for authentication and authorization.
+    AccessCheckP50Microseconds,
+    AccessCheckP99Microseconds,
 }
 
 /// One run of one load against one target.
 pub type Figures = BTreeMap<Figure, f64>;
 
 /// The columns of the table, with their headings and numbers of decimals.
-const COLUMNS: [(Figure, &str, usize); 12] = [
+const COLUMNS: [(Figure, &str, usize); 14] = [
     (Figure::OperationsPerSecond, "OPS/S", 1),
     (Figure::P50Milliseconds, "P50 MS", 2),
     (Figure::P99Milliseconds, "P99 MS", 2),
@@ -43,6 +46,8 @@ const COLUMNS: [(Figure, &str, usize); 12] = [
     (Figure::DiskMebibytes, "DISK MIB", 0),
     (Figure::AnswerKibibytes, "KIB/OP", 0),
     (Figure::FailedLists, "FAILED", 0),
+    (Figure::AccessCheckP50Microseconds, "AUTH P50 US", 0),
+    (Figure::AccessCheckP99Microseconds, "AUTH P99 US", 0),
 ];
 
 /// The medians of one load against one target.
