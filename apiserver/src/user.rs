@@ -16,6 +16,8 @@ pub const ANONYMOUS: &str = "system:anonymous";
 pub const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 /// The user name of a node agent is this prefix and the name of its node.
 pub const NODE_USER_PREFIX: &str = "system:node:";
+/// The user name of a service account is this prefix and `NAMESPACE:NAME`.
+pub const ACCOUNT_USER_PREFIX: &str = "system:serviceaccount:";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UserInfo {
@@ -29,7 +31,7 @@ pub struct UserInfo {
 impl UserInfo {
     pub fn service_account(namespace: &str, name: &str) -> Self {
         let groups = vec!["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
-        Self { name: format!("system:serviceaccount:{namespace}:{name}"), groups, ..Self::default() }.authenticated()
+        Self { name: format!("{ACCOUNT_USER_PREFIX}{namespace}:{name}"), groups, ..Self::default() }.authenticated()
     }
 
     /// Adds the group `system:authenticated`, unless the user is anonymous.

@@ -2,10 +2,7 @@
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
-use trireme_kinds::{
-    registry::Resource,
-    status::{Details, Status},
-};
+use trireme_kinds::{registry::Resource, status::Status};
 use trireme_schema::json::Json;
 use trireme_transport::identity::MASTERS;
 
@@ -65,16 +62,17 @@ async fn check_binding(write: &Write<'_>, binding: &Value) -> Result<(), Status>
     if may(write, "bind", role.plural(), role.name()).await {
         return Ok(());
     }
-    let Some(rules) = write.server.rbac.rules_of(&role, namespace(write)) else {
-        let details = Details { name: role.name().into(), group: GROUP.into(), kind: role.plural().into(), ..Details::default() };
-        let message = format!("{}.{GROUP} {:?} not found", role.plural(), role.name());
-        return Err(Status { details: Some(details), ..Status::new(404, "NotFound", message) });
-    };
+    // Kubernetes' error has the name of the role, but the kind of the binding.
+    let not_found = || Status::not_found(&write.target.resource, role.name());
+    let rules = write.server.rbac.rules_of(&role, namespace(write)).ok_or_else(not_found)?;
     check_rules(write, rules).await
 }
 
 async fn check_rules(write: &Write<'_>, wanted: Rules) -> Result<(), Status> {
     let (held, user) = (held(write), write.context.user.clone());
+    // Here, too, Kubernetes names a missing role with the kind of the request.
+    let plural = &write.target.resource.plural;
+    let errors = held.missing.iter().filter_map(|error| Some(format!("{plural}.{}", error.split_once('.')?.1))).collect();
     let find_refusal = move || {
         let Some(missing) = coverage::missing(held.rules(), &wanted) else {
             return Some(
@@ -83,7 +81,7 @@ async fn check_rules(write: &Write<'_>, wanted: Rules) -> Result<(), Status> {
         };
         missing.first()?;
         let (name, groups, missing) = (&user.name, coverage::quoted(&user.groups), coverage::describe(&missing));
-        let errors = describe_missing(&held.missing).map(|errors| format!("; resolution errors: [{errors}]")).unwrap_or_default();
+        let errors = describe_missing(&errors).map(|errors| format!("; resolution errors: [{errors}]")).unwrap_or_default();
         Some(format!(
             "user {name:?} (groups={groups}) is attempting to grant RBAC permissions not currently held:\n{missing}{errors}"
         ))

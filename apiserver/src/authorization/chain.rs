@@ -12,7 +12,6 @@ use trireme_transport::identity::MASTERS;
 use super::{Attributes, Decision, decision::Reason, node, rbac::describe_missing};
 use crate::{
     ApiServer,
-    store_error::status_of,
     user::{ANONYMOUS, UserInfo},
 };
 
@@ -90,9 +89,9 @@ impl ApiServer {
     /// Waits until the caches have every acknowledged write.
     pub(super) async fn confirm_policy(&self) -> Result<(), Status> {
         let started = Instant::now();
-        let confirmed = timeout(CATCH_UP_TIMEOUT, self.caches.read_barrier(&self.read_barrier)).await;
+        let confirmed = timeout(CATCH_UP_TIMEOUT, self.catch_up()).await;
         let too_slow = |_| Status::unavailable("this master cannot confirm that its permissions are current");
-        confirmed.map_err(too_slow)?.map_err(|error| status_of(&error))?;
+        confirmed.map_err(too_slow)??;
         *self.policy_confirmed_at.lock() = Some(started);
         Ok(())
     }

@@ -12,7 +12,7 @@ use super::Attributes;
 use crate::{
     ApiServer,
     router::path::percent_decode,
-    user::{ANONYMOUS, AUTHENTICATED, NODE_USER_PREFIX, UNAUTHENTICATED, UserInfo},
+    user::{ACCOUNT_USER_PREFIX, ANONYMOUS, AUTHENTICATED, NODE_USER_PREFIX, UNAUTHENTICATED, UserInfo},
 };
 
 const HEADER_PREFIX: &str = "impersonate-";
@@ -218,7 +218,7 @@ fn node(user: &str) -> Option<&str> {
 
 /// The namespace and the name of a service account.
 fn service_account(user: &str) -> Option<(&str, &str)> {
-    let (namespace, name) = user.strip_prefix("system:serviceaccount:")?.split_once(':')?;
+    let (namespace, name) = user.strip_prefix(ACCOUNT_USER_PREFIX)?.split_once(':')?;
     (names::is_dns1123_label(namespace).is_empty() && names::is_dns1123_subdomain(name).is_empty()).then_some((namespace, name))
 }
 

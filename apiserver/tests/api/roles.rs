@@ -136,6 +136,21 @@ async fn a_request_cannot_do_more_than_it_was_authorized_for() {
 }
 
 #[tokio::test]
+async fn the_scheduler_has_only_its_default_role() {
+    let server = TestServer::start().await;
+    for (method, path, is_allowed) in [
+        (Method::POST, "namespaces/a/pods/p/binding", true),
+        (Method::POST, "namespaces/a/pods", false),
+        (Method::GET, "nodes", true),
+        (Method::GET, "secrets", false),
+        (Method::GET, "nodes/n1/proxy", false),
+    ] {
+        let reply = server.send_as(user("system:kube-scheduler"), method, &format!("/api/v1/{path}"), &[], "").await;
+        assert_eq!(reply.code != 403, is_allowed, "{path}");
+    }
+}
+
+#[tokio::test]
 async fn default_roles_are_restored_unless_they_opt_out() {
     let server = TestServer::start().await;
     let path = |object: &str| format!("{RBAC}/{object}");

@@ -6,9 +6,10 @@ use serde_json::Value;
 use trireme_api::field_paths::shortened;
 use trireme_schema::json::Json;
 
+use crate::user::ACCOUNT_USER_PREFIX;
+
 pub const GROUP: &str = "rbac.authorization.k8s.io";
 
-const ACCOUNT_PREFIX: &str = "system:serviceaccount:";
 /// The name of a role can have any length. Messages have only its start.
 const SHOWN_NAME_LIMIT_BYTES: usize = 256;
 
@@ -92,7 +93,7 @@ impl Subject {
             "Group" => Some(Self::Group(name.into())),
             "ServiceAccount" => {
                 let namespace = [subject["namespace"].text(), binding_namespace].into_iter().find(|text| !text.is_empty())?;
-                Some(Self::ServiceAccount(format!("{ACCOUNT_PREFIX}{namespace}:{name}").into()))
+                Some(Self::ServiceAccount(format!("{ACCOUNT_USER_PREFIX}{namespace}:{name}").into()))
             }
             _ => None,
         }
@@ -112,7 +113,7 @@ impl fmt::Display for Grant {
             Subject::User(name) => write!(f, "User {name:?}"),
             Subject::Group(name) => write!(f, "Group {name:?}"),
             Subject::ServiceAccount(user) => {
-                let (namespace, name) = user[ACCOUNT_PREFIX.len()..].rsplit_once(':').unwrap_or_default();
+                let (namespace, name) = user[ACCOUNT_USER_PREFIX.len()..].rsplit_once(':').unwrap_or_default();
                 write!(f, "ServiceAccount {:?}", format!("{name}/{namespace}"))
             }
         }

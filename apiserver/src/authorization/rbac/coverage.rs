@@ -9,7 +9,7 @@ use trireme_api::field_paths::shortened;
 
 use super::Rule;
 
-/// Roughly the number of short texts that may be compared. Granting the role `admin` needs less than a thousandth of it.
+/// Roughly the number of short texts that may be compared.
 const WORK_LIMIT: usize = 50_000_000;
 /// The work for a list apart from its entries.
 const WORK_PER_LIST: usize = 8;
