@@ -18,7 +18,7 @@ pub fn kinds() -> [Kind; 4] {
 }
 
 fn kind(name: &'static str) -> Kind {
-    Kind::new("rbac.authorization.k8s.io/v1", name).name_rule(names::is_path_segment_name).put_creates().without_effect()
+    Kind::new("rbac.authorization.k8s.io/v1", name).name_rule(names::is_path_segment_name).put_creates()
 }
 
 fn binding(name: &'static str) -> Kind {
