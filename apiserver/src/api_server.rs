@@ -17,6 +17,7 @@ use trireme_storage::store::Store;
 use uuid::Uuid;
 
 use crate::{
+    authentication::oidc::AuthenticationFile,
     authorization::rbac::RbacIndex,
     cache::{CachedObject, Caches, ResourceCache},
     config::{ApiServerConfig, VersionInfo},
@@ -118,6 +119,10 @@ impl ApiServer {
     pub fn start_caches(self: &Arc<Self>, shutdown: CancellationToken) -> JoinHandle<()> {
         self.register_metrics(|registry| self.security.files.register_metrics(registry));
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.security.files.clone().reload_periodically()));
+        if let Some(file) = self.security.authentication.file.clone() {
+            let refreshing = AuthenticationFile::refresh_keys_periodically(file, self.clock.clone());
+            tokio::spawn(shutdown.clone().run_until_cancelled_owned(refreshing));
+        }
         let server = self.clone();
         tokio::spawn(async move {
             server.caches.run(server.store.clone(), shutdown).await;

@@ -27,7 +27,7 @@ impl ApiServer {
         query: &Query,
     ) -> Result<RequestContext, Status> {
         let started = (!connection.is_in(MASTERS)).then(Instant::now);
-        let mut context = self.authenticate(connection, &mut parts.headers).await?;
+        let mut context = self.authenticate(connection, parts).await?;
         let request = RequestAttributes::new(&parts.method, parts.uri.path(), route, query);
         let attributes = request.get();
         if let Some(user) = self.impersonated(&context.user, &parts.headers, &attributes).await? {

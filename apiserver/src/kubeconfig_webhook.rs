@@ -1,6 +1,6 @@
 //! A webhook that a kubeconfig file describes: its current context has the URL, the authority and this server's credentials.
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Uri, header};
@@ -16,8 +16,8 @@ use trireme_transport::unverified_tls;
 use crate::{
     body::BoxError,
     watched_file::{self, FileError, WatchedFile, WatchedFiles},
-    webhook_connections::{Client, WebhookClients},
-    webhook_http::{self, Refused},
+    webhook_connections::Client,
+    webhook_http::{self, CONFIGURED_SERVERS, Refused},
 };
 
 /// For all tries together.
@@ -27,15 +27,13 @@ const UNSUPPORTED: [&str; 4] = ["exec", "auth-provider", "password", "proxy-url"
 
 pub struct KubeconfigWebhook {
     url: Uri,
-    server_name: String,
+    pub(crate) server_name: String,
     skips_verification: bool,
     // These four are empty if the kubeconfig has none.
     authority: WatchedFile<String>,
     certificate: WatchedFile<String>,
     key: WatchedFile<String>,
     token: WatchedFile<String>,
-    /// Not those of the server, which the webhooks of custom resources can keep busy.
-    dialer: WebhookClients,
     connections: Client,
 }
 
@@ -76,7 +74,6 @@ impl KubeconfigWebhook {
             certificate: pem(user, "client-certificate")?,
             key: pem(user, "client-key")?,
             token: file_or(&user["tokenFile"], user["token"].text().to_owned())?,
-            dialer: WebhookClients::default(),
             connections: Client::default(),
         };
         webhook.tls().map(|_| webhook)
@@ -124,11 +121,11 @@ impl KubeconfigWebhook {
             request.headers_mut().insert(header::AUTHORIZATION, HeaderValue::try_from(format!("Bearer {token}"))?);
         }
         let connect = async {
-            let stream = webhook_http::dial(&self.dialer, &self.url).await?;
+            let stream = webhook_http::dial(&CONFIGURED_SERVERS, &self.url).await?;
             if !has_tls {
                 return webhook_http::start(stream).await;
             }
-            let tls = std::sync::Arc::new(self.tls()?).into();
+            let tls = Arc::new(self.tls()?).into();
             webhook_http::start_tls(stream, &tls, &self.server_name).await
         };
         webhook_http::exchange(&self.connections, None, request, connect).await

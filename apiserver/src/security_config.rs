@@ -1,11 +1,17 @@
 //! The settings of authentication, authorization, audit and encryption.
 
-use crate::{service_account::config::ServiceAccountConfig, watched_file::WatchedFiles};
+use crate::{
+    authentication::config::AuthenticationConfig, review_status::AccessStatus, review_webhook::ReviewWebhook,
+    service_account::config::ServiceAccountConfig, watched_file::WatchedFiles,
+};
 
 #[derive(Default)]
 pub struct SecurityConfig {
     /// The files from which the other fields were loaded. The server reloads them when they change.
     pub files: WatchedFiles,
+    pub authentication: AuthenticationConfig,
+    /// Decides the requests that no other authorizer allows.
+    pub authorization_webhook: Option<ReviewWebhook<AccessStatus>>,
     /// A token must be meant for one of these audiences. If there are none, the server takes the issuers of its own tokens.
     pub api_audiences: Vec<String>,
     pub service_accounts: ServiceAccountConfig,

@@ -23,12 +23,7 @@ use trireme_transport::{
     tcp::TcpConnection,
 };
 
-use crate::{
-    ApiServer,
-    body::BodyError,
-    context::{ClientAddress, RequestContext},
-    respond,
-};
+use crate::{ApiServer, authentication::certificate, body::BodyError, context::ClientAddress, respond};
 
 /// How long running requests may take to finish when the server stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,8 +71,8 @@ impl ApiServer {
     ) {
         let Some(stream) = handshake(stream, peer, tls).await else { return };
         let client = Identity::of_client(stream.get_ref().1);
-        let context = client.as_ref().map_or_else(RequestContext::anonymous, RequestContext::from_certificate);
-        let expires_at = client.map(|client| client.expires_at);
+        let expires_at = client.as_ref().map(|client| client.expires_at);
+        let context = certificate::caller(stream.get_ref().1, client);
         let service = tower::ServiceBuilder::new()
             .map_request(move |mut request: http::Request<Incoming>| {
                 request.extensions_mut().insert(ClientAddress(peer));
@@ -89,10 +84,9 @@ impl ApiServer {
                     let (server, context) = (server.clone(), context.clone());
                     async move {
                         let is_expired = expires_at.is_some_and(|expires_at| expires_at < server.clock.now());
-                        let response = if is_expired {
-                            respond::error_response(&Status::unauthorized())
-                        } else {
-                            server.handle(context, request).await
+                        let response = match context.filter(|_| !is_expired) {
+                            Some(context) => server.handle(context, request).await,
+                            None => respond::error_response(&Status::unauthorized()),
                         };
                         Ok::<_, std::convert::Infallible>(response)
                     }

@@ -24,6 +24,10 @@ use crate::{
     webhook_connections::{Client, Sender, WebhookClients},
 };
 
+/// For the servers that flags name. Lookups block threads that the store needs, too, so all share one limit. The webhooks of custom
+/// resources have another one.
+pub static CONFIGURED_SERVERS: LazyLock<WebhookClients> = LazyLock::new(WebhookClients::default);
+
 /// An answer other than 2xx.
 #[derive(Debug, thiserror::Error)]
 #[error("the webhook answered {status}: {body}")]

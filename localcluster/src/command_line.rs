@@ -182,7 +182,12 @@ fn node(layout: &Layout, spec: &ClusterSpec, node: &NodeSpec) -> NodeCommandLine
 pub fn process_arguments(layout: &Layout, spec: &ClusterSpec, name: &str) -> Result<Vec<OsString>> {
     if let Some(found) = spec.masters.iter().find(|master| master.name == name) {
         let pool = spec.load_balancer_pool().map(|pool| ["--load-balancer-pool".into(), pool.into()]);
-        return Ok(master(layout, spec, found).arguments().into_iter().chain(pool.into_iter().flatten()).collect());
+        let security = layout.security().exists().then(|| ["--config".into(), layout.security().into()]);
+        return Ok(master(layout, spec, found)
+            .arguments()
+            .into_iter()
+            .chain(pool.into_iter().chain(security).flatten())
+            .collect());
     }
     let found = spec.nodes.iter().find(|node| node.name == name);
     let found = found.with_context(|| format!("this cluster has no process `{name}`"))?;

@@ -97,6 +97,11 @@ impl Layout {
         self.root.join("pki")
     }
 
+    /// The security settings of all masters, in the format of `--config`. It only exists if `up` was given some.
+    pub fn security(&self) -> PathBuf {
+        self.root.join("security.yaml")
+    }
+
     pub fn kubeconfig(&self) -> PathBuf {
         self.root.join("kubeconfig")
     }

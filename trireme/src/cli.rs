@@ -16,6 +16,7 @@ use trireme_terminal::OutputFormat;
 
 use crate::{
     logging::LogArgs,
+    master::security::SecuritySettings,
     settings::{MasterSettings, NodeSettings},
 };
 
@@ -30,7 +31,12 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Start a whole cluster on this machine, or resume it.
-    Up(UpArgs),
+    Up {
+        #[command(flatten)]
+        args: UpArgs,
+        #[command(flatten, next_help_heading = "Security (saved in security.yaml in the cluster's folder)")]
+        security: Box<SecuritySettings>,
+    },
     /// Stop the local cluster.
     Down(DownArgs),
     /// Show every master and node of the local cluster.

@@ -114,7 +114,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Command> {
 async fn dispatch(command: Command) -> Result<()> {
     let now = SystemClock.now();
     match command {
-        Command::Up(args) => up::run(args, now).await,
+        Command::Up { args, security } => up::run(args, &security, now).await,
         Command::Down(args) => down::run(args).await,
         Command::Status(args) => status::run(args).await,
         Command::Stop(args) => process_control::run(args, Action::Stop).await,

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     ffi::OsString,
     net::{IpAddr, SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Error, Result, bail};
@@ -225,9 +225,7 @@ impl Serialize for NodeLabel {
 /// flags.
 pub fn with_config_file(arguments: Vec<OsString>, command: &Command, depth: usize) -> Result<Vec<OsString>> {
     let Some(path) = config_path(&arguments) else { return Ok(arguments) };
-    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read the settings file {}", path.display()))?;
-    let settings: BTreeMap<String, serde_json::Value> =
-        serde_saphyr::from_str(&text).with_context(|| format!("{} is not a YAML file of settings", path.display()))?;
+    let settings = read_config_file(&path)?;
     let mut from_file = Vec::new();
     for (name, value) in settings {
         let known = command.get_arguments().find(|argument| argument.get_long() == Some(name.as_str()) && name != "config");
@@ -244,6 +242,23 @@ pub fn with_config_file(arguments: Vec<OsString>, command: &Command, depth: usiz
     }
     let (head, tail) = arguments.split_at(depth.min(arguments.len()));
     Ok(head.iter().cloned().chain(from_file).chain(tail.iter().cloned()).collect())
+}
+
+fn read_config_file(path: &Path) -> Result<BTreeMap<String, serde_json::Value>> {
+    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read the settings file {}", path.display()))?;
+    serde_saphyr::from_str(&text).with_context(|| format!("{} is not a YAML file of settings", path.display()))
+}
+
+/// The text of a settings file after adding those of `given` that have a value. `None` if they change nothing.
+pub fn changed_config_file(path: &Path, given: &impl Serialize) -> Result<Option<String>> {
+    let mut settings = if path.exists() { read_config_file(path)? } else { BTreeMap::new() };
+    let mut changes: BTreeMap<String, serde_json::Value> = serde_json::from_value(serde_json::to_value(given)?)?;
+    changes.retain(|name, value| !is_empty(value) && settings.get(name) != Some(value));
+    if changes.is_empty() {
+        return Ok(None);
+    }
+    settings.extend(changes);
+    Ok(Some(serde_saphyr::to_string(&settings)?))
 }
 
 fn config_path(arguments: &[OsString]) -> Option<PathBuf> {

@@ -30,9 +30,10 @@ use trireme_transport::{certificates, tls};
 
 use crate::{
     logging::{self, LogArgs},
+    master::security::SecuritySettings,
     parts::Part,
     progress::Progress,
-    settings::parse_api_switches,
+    settings::{changed_config_file, parse_api_switches},
     shutdown,
 };
 
@@ -42,21 +43,29 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Starts or resumes the cluster of a folder.
-pub async fn run(args: UpArgs, now: Timestamp) -> Result<()> {
+pub async fn run(args: UpArgs, security: &SecuritySettings, now: Timestamp) -> Result<()> {
     let layout = Layout::find(args.folder.data_dir.as_deref())?;
     layout.check_socket_path()?;
     parse_api_switches(&args.api_switches)?;
     for part in args.disable.iter().flatten() {
         part.parse::<Part>().map_err(Error::msg).context("--disable")?;
     }
+    security.load()?;
+    let new_security = changed_config_file(&layout.security(), security)?;
     let options = options(&args)?;
     if !layout.spec().exists() {
         layout.check_ours()?;
         layout.check_space()?;
     }
     let started = Instant::now();
-    let Some(lock) = Lock::take(&layout)? else { return start_missing_processes(&layout, &args, started).await };
+    let Some(lock) = Lock::take(&layout)? else {
+        ensure!(new_security.is_none(), "the cluster runs with other security settings; stop it with `trireme down` first");
+        return start_missing_processes(&layout, &args, started).await;
+    };
     let spec = open_cluster(&layout, &args, &options, now).await?;
+    if let Some(text) = new_security {
+        certificates::write_private(&layout.security(), text.as_bytes())?;
+    }
     if args.detach {
         // The detached supervisor takes the lock.
         drop(lock);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
+pub use super::token_error::TokenError;
 use crate::{ApiServer, expiring_cache::Digest, user::UserInfo};
 
 /// A bearer token to check. It has no `Debug`, so that it cannot end up in a log.
@@ -22,19 +23,9 @@ pub struct Authenticated {
     pub audiences: Option<Vec<String>>,
 }
 
-/// Why a token was refused. The texts are logged, and TokenReviews show them, so they must not contain the token.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum TokenError {
-    #[error("{0}")]
-    Invalid(String),
-    /// The server cannot check the token now. The client should send it again.
-    #[error("too many tokens are waiting to be checked")]
-    Busy,
-}
-
 #[async_trait]
 pub trait TokenAuthenticator: Sync {
-    /// The answer for a valid token, if it needs no parsing, no signature check and no waiting.
+    /// The answer for a valid token, if it needs neither a signature check nor waiting.
     fn recall(&self, server: &ApiServer, token: &Token<'_>) -> Option<Authenticated>;
 
     /// Runs when no authenticator recalls the token. `None` if the token is of another kind.

@@ -1,12 +1,13 @@
 //! Finds out who sends a request: by its client certificate, else by its token, else it is anonymous.
 
-use http::HeaderMap;
+use http::request::Parts;
 use trireme_kinds::status::Status;
 
 use super::{
     authenticator::{Authenticated, Token, TokenAuthenticator, TokenError},
     bearer,
     service_accounts::ServiceAccounts,
+    user_tokens::{BootstrapTokens, IdTokens, StaticTokens, WebhookTokens},
 };
 use crate::{ApiServer, context::RequestContext, expiring_cache::digest, user::ANONYMOUS};
 
@@ -15,21 +16,25 @@ const TOKEN_LIMIT_BYTES: usize = 64 * 1024;
 const INVALID: &str = "invalid bearer token";
 
 /// In the order of Kubernetes. The first that accepts a token wins.
-static AUTHENTICATORS: &[&dyn TokenAuthenticator] = &[&ServiceAccounts];
+static AUTHENTICATORS: &[&dyn TokenAuthenticator] =
+    &[&StaticTokens, &ServiceAccounts, &BootstrapTokens, &IdTokens, &WebhookTokens];
 
 impl ApiServer {
     /// `context` has the user of the connection. Removes all credentials from the headers.
-    pub(crate) async fn authenticate(&self, context: RequestContext, headers: &mut HeaderMap) -> Result<RequestContext, Status> {
-        let token = bearer::take_token(headers);
+    pub(crate) async fn authenticate(&self, context: RequestContext, request: &mut Parts) -> Result<RequestContext, Status> {
+        let token = bearer::take_token(&mut request.headers);
         if context.user.name != ANONYMOUS {
             return Ok(context);
         }
-        let Some(token) = token.map_err(|_| Status::unauthorized())? else { return Ok(context) };
+        let Some(token) = token.map_err(|_| Status::unauthorized())? else {
+            let is_allowed = self.security.authentication.allows_anonymous(request.uri.path());
+            return if is_allowed { Ok(context) } else { Err(Status::unauthorized()) };
+        };
         match self.authenticate_token(&token, &[]).await {
             Ok(Authenticated { user, .. }) => Ok(RequestContext { user, ..context }),
             Err(error) => {
-                tracing::debug!(%error, "refused a token");
-                Err(Status::unauthorized())
+                tracing::debug!(?error, "refused a token");
+                Err(error.into())
             }
         }
     }

@@ -69,6 +69,15 @@ impl<'a> Jwt<'a> {
     }
 }
 
+/// The claim `iss`. This skips all other claims, so it is cheap for any token.
+pub fn unverified_issuer(token: &str) -> Option<String> {
+    #[derive(serde::Deserialize)]
+    struct Claims {
+        iss: String,
+    }
+    serde_json::from_slice(&decode(token.split('.').nth(1)?)?).ok().map(|claims: Claims| claims.iss)
+}
+
 fn rsa_parameters(algorithm: &str) -> Option<&'static signature::RsaParameters> {
     Some(match algorithm {
         "RS256" => &signature::RSA_PKCS1_2048_8192_SHA256,

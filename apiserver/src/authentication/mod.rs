@@ -1,7 +1,14 @@
-//! Authentication by bearer tokens. Start with [`chain`]. Client certificates are checked once for each connection, in `serve`.
+//! Authentication by client certificates and bearer tokens. Start with [`chain`].
 
 pub mod authenticator;
 mod bearer;
+pub mod bootstrap_secret;
+pub mod certificate;
 mod chain;
+pub mod config;
 pub mod jwt;
+pub mod oidc;
 mod service_accounts;
+mod token_error;
+pub mod token_file;
+mod user_tokens;

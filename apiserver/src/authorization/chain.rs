@@ -1,4 +1,4 @@
-//! The authorizers in their order: the group `system:masters`, the Node authorizer, RBAC. They decide from the caches.
+//! The authorizers in their order: the group `system:masters`, the Node authorizer, RBAC, which decide from the caches, and the webhook.
 //!
 //! Invariant: a known user is only refused by caches that have every write which was acknowledged before the request.
 //! Invariant: a role gives no access to a resource later than [`STALE_POLICY_LIMIT`] after it was taken away.
@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 use trireme_kinds::status::Status;
 use trireme_transport::identity::MASTERS;
 
-use super::{Attributes, Decision, decision::Reason, node, rbac::describe_missing};
+use super::{Attributes, Decision, decision::Reason, node, rbac::describe_missing, webhook};
 use crate::{
     ApiServer,
     user::{ANONYMOUS, UserInfo},
@@ -45,7 +45,13 @@ impl ApiServer {
 
     /// Asks all authorizers once, with the caches as they are.
     pub(super) async fn decide(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
-        self.decide_from_caches(user, attributes)
+        match (self.decide_from_caches(user, attributes), &self.security.authorization_webhook) {
+            (undecided @ Decision::NoOpinion(_), Some(webhook)) => {
+                let answer = Box::pin(webhook::authorize(webhook, user, attributes, self.clock.now())).await;
+                undecided.or_else(|| answer)
+            }
+            (decision, _) => decision,
+        }
     }
 
     async fn decide_again(&self, user: &UserInfo, attributes: &Attributes<'_>, first: Decision) -> Decision {

@@ -6,6 +6,7 @@ mod decision;
 mod impersonation;
 mod node;
 pub mod rbac;
+mod webhook;
 
 pub use attributes::{Attributes, RequestAttributes, request_verb};
 pub use decision::Decision;

@@ -1,6 +1,7 @@
 //! Control loops that belong to the API itself. The leader runs them. They read the watch caches, so they need no informers.
 
 mod api_objects;
+mod bootstrap_tokens;
 mod changes;
 mod definitions;
 mod quota_status;
@@ -20,6 +21,7 @@ impl ApiServer {
     pub async fn reconcile(self: Arc<Self>, context: RequestContext) {
         tokio::join!(
             self.clone().reconcile_api(context.clone()),
+            bootstrap_tokens::run(&self, &context),
             quota_status::run(&self, &context),
             role_aggregation::run(&self, &context),
             service_cidrs::run(&self, &context),

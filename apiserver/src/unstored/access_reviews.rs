@@ -38,6 +38,10 @@ pub async fn rules(server: &ApiServer, request: &mut ApiRequest) -> Result<Answe
         status.set("incomplete", true);
         errors.insert("node authorizer does not support user rule resolution".to_owned());
     }
+    if server.security.authorization_webhook.is_some() {
+        status.set("incomplete", true);
+        errors.insert("webhook authorizer does not support user rule resolution".to_owned());
+    }
     if let Some(errors) = describe_missing(&errors) {
         status.set("evaluationError", errors);
     }

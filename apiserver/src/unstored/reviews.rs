@@ -4,7 +4,10 @@ use serde_json::{Value, json};
 use trireme_kinds::{registry::Part, status::Status, validation::Findings};
 use trireme_schema::json::{Json, time_text};
 
-use crate::{ApiServer, answer::Answer, decode_body, phases, request::ApiRequest, verbs::create::check_namespace, write::Write};
+use crate::{
+    ApiServer, answer::Answer, authentication::authenticator::TokenError, decode_body, phases, request::ApiRequest,
+    verbs::create::check_namespace, write::Write,
+};
 
 /// The valid review in the body.
 pub fn read(server: &ApiServer, request: &mut ApiRequest) -> Result<Value, Status> {
@@ -44,7 +47,8 @@ pub async fn token(server: &ApiServer, request: &mut ApiRequest) -> Result<Answe
             let audiences = found.audiences.unwrap_or_else(|| own.cloned().collect());
             json!({ "authenticated": true, "user": found.user.to_json(), "audiences": audiences })
         }
-        Err(error) => json!({ "user": {}, "error": error.to_string() }),
+        Err(TokenError::Invalid(why)) => json!({ "user": {}, "error": why }),
+        Err(busy) => return Err(busy.into()),
     };
     Ok(answer(review, status))
 }

@@ -2,12 +2,14 @@
 //!
 //! [`run`] lists the steps from the settings to a running master, and back.
 
+mod authentication_settings;
 mod certificates;
 mod etcd_group;
 mod leader;
 mod listeners;
 mod master_leases;
 mod member;
+mod path_flag;
 pub mod security;
 mod servers;
 mod token_settings;

@@ -1,13 +1,11 @@
 //! The settings of authentication, authorization, audit and encryption. Flags and files are those of kube-apiserver.
 
-use std::path::PathBuf;
-
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 use trireme_apiserver::SecurityConfig;
 
-use super::token_settings::TokenSettings;
+use super::{authentication_settings::AuthenticationSettings, token_settings::TokenSettings};
 
 // No flag has a default here, so that `trireme up` can tell which ones were given.
 #[derive(Clone, Debug, Args, Serialize)]
@@ -16,6 +14,9 @@ pub struct SecuritySettings {
     #[command(flatten)]
     #[serde(flatten)]
     tokens: TokenSettings,
+    #[command(flatten)]
+    #[serde(flatten)]
+    authentication: AuthenticationSettings,
 }
 
 impl SecuritySettings {
@@ -23,11 +24,7 @@ impl SecuritySettings {
     pub fn load(&self) -> Result<SecurityConfig> {
         let mut config = SecurityConfig::default();
         self.tokens.load(&mut config)?;
+        self.authentication.load(&mut config)?;
         Ok(config)
     }
-}
-
-/// The masters of `trireme up` can start in another folder.
-fn absolute(path: &str) -> std::io::Result<PathBuf> {
-    std::path::absolute(path)
 }

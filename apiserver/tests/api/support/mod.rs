@@ -308,7 +308,7 @@ impl WatchStream {
 /// The certificate authority of a test cluster.
 pub struct Authority {
     pub certificate: String,
-    issuer: Issuer<'static, KeyPair>,
+    pub issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {

@@ -37,8 +37,11 @@ impl Program {
     pub async fn kubectl() -> Self {
         // Python does not repeat a write if the server closes its connection at the same moment.
         let server = TestServer::configured(empty_store(), |config| config.connection_age = STEP_TIMEOUT).await.leading();
-        let authority = Authority::new();
-        let address = server.listen(&authority).await;
+        Self::kubectl_for(server, &Authority::new()).await
+    }
+
+    pub async fn kubectl_for(server: TestServer, authority: &Authority) -> Self {
+        let address = server.listen(authority).await;
         let (certificate, key) = authority.issue("admin", Some("system:masters"), &[], ExtendedKeyUsagePurpose::ClientAuth);
         let kubeconfig = format!(
             "apiVersion: v1\nkind: Config\ncurrent-context: t\ncontexts:\n- name: t\n  context: {{cluster: t, user: t}}\n\
