@@ -36,12 +36,8 @@ impl ApiServer {
     /// # Errors
     /// When a write fails. The call can be repeated.
     pub async fn bootstrap(self: &Arc<Self>, context: &RequestContext, masters: &[SocketAddr]) -> Result<(), BootstrapError> {
-        for name in NAMESPACES {
-            let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
-            self.create_if_missing(context, ("", "namespaces"), None, namespace).await?;
-        }
-        // Control loops need their roles, so these come early. The other objects do not depend on them.
-        let roles = self.restore_default_roles(context).await;
+        // The other objects do not depend on the roles.
+        let roles = self.bootstrap_roles(context).await;
         for (name, value, description) in [
             (
                 "system-cluster-critical",
@@ -66,7 +62,19 @@ impl ApiServer {
             .await
             .map_err(|status| BootstrapError { what: "servicecidrs/kubernetes".into(), status })?;
         ip_addresses::repair(self, context).await.map_err(|status| BootstrapError { what: "ipaddresses".into(), status })?;
-        roles.map_err(|status| BootstrapError { what: "the default roles".into(), status })
+        roles
+    }
+
+    /// The part of [`ApiServer::bootstrap`] that control loops need: the default roles, and their namespaces.
+    ///
+    /// # Errors
+    /// When a write fails. The call can be repeated.
+    pub async fn bootstrap_roles(&self, context: &RequestContext) -> Result<(), BootstrapError> {
+        for name in NAMESPACES {
+            let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
+            self.create_if_missing(context, ("", "namespaces"), None, namespace).await?;
+        }
+        self.restore_default_roles(context).await.map_err(|status| BootstrapError { what: "the default roles".into(), status })
     }
 
     /// The ServiceCIDR `kubernetes` shows the configured ranges. The only change that it allows is a second family.

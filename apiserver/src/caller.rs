@@ -11,6 +11,7 @@ use crate::{
     ApiServer,
     authorization::RequestAttributes,
     context::RequestContext,
+    loop_rights::report_denial,
     router::{Query, Route},
 };
 
@@ -37,7 +38,9 @@ impl ApiServer {
         if let Some(started) = started {
             self.metrics.access_checks.observe(started.elapsed().as_secs_f64());
         }
-        decision.into_result(|why| attributes.forbidden(&context.user.name, why))?;
+        decision
+            .into_result(|why| attributes.forbidden(&context.user.name, why))
+            .inspect_err(|status| report_denial(&context, status))?;
         Ok(context)
     }
 }

@@ -12,12 +12,22 @@ pub use crate::user::{ANONYMOUS, UNAUTHENTICATED};
 
 /// The user of the leader's scheduler.
 pub const SCHEDULER: &str = "system:kube-scheduler";
-/// The user of the leader's controllers.
+/// The user of what the leader's controllers share: their informers, and the writer of their events.
 pub const CONTROLLER_MANAGER: &str = "system:kube-controller-manager";
 
 /// The address from which a request came, as an extension of the request.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientAddress(pub SocketAddr);
+
+/// What a caller is. No credentials can make a client count as a control loop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Client,
+    /// The scheduler or a controller of this process.
+    ControlLoop,
+    /// A loop in `reconcile/` with an account. It writes without requests.
+    InternalLoop,
+}
 
 /// The identity of a caller, and the Raft term that it works for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,12 +35,13 @@ pub struct RequestContext {
     pub user: Arc<UserInfo>,
     /// The term in which the caller was started. The store refuses its writes in any other term.
     pub fence: Option<Term>,
+    pub origin: Origin,
     pub audit: AuditNotes,
 }
 
 impl RequestContext {
     pub fn of(user: impl Into<Arc<UserInfo>>) -> Self {
-        Self { user: user.into(), fence: None, audit: AuditNotes::default() }
+        Self { user: user.into(), fence: None, origin: Origin::Client, audit: AuditNotes::default() }
     }
 
     /// A caller that may do everything, for the binary's own tasks.
@@ -54,6 +65,21 @@ impl RequestContext {
     /// A caller that is known to be `user` in `groups`.
     pub fn authenticated(user: impl Into<String>, groups: impl IntoIterator<Item = String>) -> Self {
         Self::of(UserInfo { name: user.into(), groups: groups.into_iter().collect(), ..UserInfo::default() }.authenticated())
+    }
+
+    /// A control loop of this process, with the rights of `user`.
+    pub fn control_loop(user: &str) -> Self {
+        Self { origin: Origin::ControlLoop, ..Self::authenticated(user, []) }
+    }
+
+    /// The same with the rights of a service account in `kube-system`. It needs no token, so the account need not exist.
+    pub fn controller(account: &str) -> Self {
+        Self { origin: Origin::ControlLoop, ..Self::of(UserInfo::service_account("kube-system", account)) }
+    }
+
+    /// The caller for a loop in `reconcile/`, with the same fence.
+    pub(crate) fn for_loop(&self, account: &str) -> Self {
+        Self { origin: Origin::InternalLoop, fence: self.fence, ..Self::controller(account) }
     }
 
     /// The same caller, whose writes are valid only in `term`.

@@ -9,7 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use trireme_kinds::status::Status;
 use trireme_transport::identity::MASTERS;
 
-use crate::context::{CONTROLLER_MANAGER, RequestContext, SCHEDULER};
+use crate::context::{CONTROLLER_MANAGER, Origin, RequestContext, SCHEDULER};
 
 /// A class of callers that share a limit of requests, and threads for heavy work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -26,7 +26,7 @@ impl CallerClass {
 
     pub fn of(context: &RequestContext) -> Self {
         match context.user.name.as_str() {
-            // The leader's control loops are in the group of masters, too.
+            _ if context.origin != Origin::Client => Self::ControlLoops,
             SCHEDULER | CONTROLLER_MANAGER => Self::ControlLoops,
             _ if context.is_in(MASTERS) => Self::Masters,
             _ if context.node_name().is_some() => Self::Nodes,
@@ -178,6 +178,13 @@ fn too_many_requests() -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_of_a_controllers_account_does_not_lift_the_limits() {
+        let controller = RequestContext::controller("node-controller");
+        assert_eq!(CallerClass::of(&controller), CallerClass::ControlLoops);
+        assert_eq!(CallerClass::of(&RequestContext::of(controller.user)), CallerClass::Others);
+    }
 
     const LOW_LIMITS: Limits = Limits {
         requests_per_class: 3,

@@ -66,6 +66,7 @@ pub async fn plan_update_with_owners(write: &Write<'_>, mut new: Value, current:
 }
 
 async fn prepare_and_validate(write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    write.authorize_loop(if draft.old.is_some() { "update" } else { "create" }, draft.part).await?;
     admission::mutate(write, draft).await?;
     draft.warnings.extend(trireme_kinds::metadata::drop_repeated_owners(&mut draft.object));
     let (resource, context) = (&write.target.resource, context(write, draft.part));

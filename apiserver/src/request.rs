@@ -12,7 +12,7 @@ use trireme_kinds::{
 };
 
 use crate::{
-    context::{CONTROLLER_MANAGER, RequestContext, SCHEDULER},
+    context::{CONTROLLER_MANAGER, Origin, RequestContext, SCHEDULER},
     negotiate::Accepted,
     router::Query,
 };
@@ -79,6 +79,7 @@ impl ApiRequest {
             // Trireme's own clients send no user agent. They get the names of the programs that they replace.
             ("", SCHEDULER) => "kube-scheduler",
             ("", CONTROLLER_MANAGER) => "kube-controller-manager",
+            ("", _) if self.context.origin == Origin::ControlLoop => "kube-controller-manager",
             ("", _) if self.context.node_name().is_some() => "kubelet",
             ("", _) => "unknown",
             _ => shortened(product, managers::NAME_LIMIT_BYTES),

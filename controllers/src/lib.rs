@@ -27,7 +27,7 @@ mod tests;
 
 use std::sync::Arc;
 
-pub use context::{ControllerContext, ControllersConfig};
+pub use context::{AccountClients, ControllerContext, ControllersConfig};
 use futures::future::BoxFuture;
 use k8s_openapi::api::{apps::v1::ReplicaSet, core::v1::ReplicationController};
 use kube::Client;
@@ -42,26 +42,44 @@ use trireme_controlloop::{Informers, RecorderSink};
 struct ControllerEntry {
     /// The name in logs and events, as in Kubernetes.
     name: &'static str,
+    /// The service account in `kube-system` whose role limits the controller, as in Kubernetes.
+    account: &'static str,
     /// Registers event handlers at once and returns the controller, which runs until `shutdown` is cancelled.
     start: fn(ControllerContext) -> BoxFuture<'static, ()>,
 }
 
 const CONTROLLERS: &[ControllerEntry] = &[
-    ControllerEntry { name: deployment::NAME, start: deployment::start },
-    ControllerEntry { name: endpoint_slice::NAME, start: endpoint_slice::start },
-    ControllerEntry { name: endpoint_slice_mirroring::NAME, start: endpoint_slice_mirroring::start },
-    ControllerEntry { name: endpoints::NAME, start: endpoints::start },
-    ControllerEntry { name: event_ttl::NAME, start: event_ttl::start },
-    ControllerEntry { name: garbage_collector::NAME, start: garbage_collector::start },
-    ControllerEntry { name: load_balancer::NAME, start: load_balancer::start },
-    ControllerEntry { name: namespace::NAME, start: namespace::start },
-    ControllerEntry { name: node_ipam::NAME, start: node_ipam::start },
-    ControllerEntry { name: node_lifecycle::NAME, start: node_lifecycle::start },
-    ControllerEntry { name: node_lifecycle::taint_eviction::NAME, start: node_lifecycle::taint_eviction::start },
-    ControllerEntry { name: pod_gc::NAME, start: pod_gc::start },
-    ControllerEntry { name: service_account::NAME, start: service_account::start },
-    ControllerEntry { name: ReplicaSet::CONTROLLER_NAME, start: replica_set::start::<ReplicaSet> },
-    ControllerEntry { name: ReplicationController::CONTROLLER_NAME, start: replica_set::start::<ReplicationController> },
+    ControllerEntry { name: deployment::NAME, account: "deployment-controller", start: deployment::start },
+    ControllerEntry { name: endpoint_slice::NAME, account: "endpointslice-controller", start: endpoint_slice::start },
+    ControllerEntry {
+        name: endpoint_slice_mirroring::NAME,
+        account: "endpointslicemirroring-controller",
+        start: endpoint_slice_mirroring::start,
+    },
+    ControllerEntry { name: endpoints::NAME, account: "endpoint-controller", start: endpoints::start },
+    ControllerEntry { name: event_ttl::NAME, account: "event-ttl", start: event_ttl::start },
+    ControllerEntry { name: garbage_collector::NAME, account: "generic-garbage-collector", start: garbage_collector::start },
+    ControllerEntry { name: load_balancer::NAME, account: "service-controller", start: load_balancer::start },
+    ControllerEntry { name: namespace::NAME, account: "namespace-controller", start: namespace::start },
+    ControllerEntry { name: node_ipam::NAME, account: "node-controller", start: node_ipam::start },
+    ControllerEntry { name: node_lifecycle::NAME, account: "node-controller", start: node_lifecycle::start },
+    ControllerEntry {
+        name: node_lifecycle::taint_eviction::NAME,
+        account: "node-controller",
+        start: node_lifecycle::taint_eviction::start,
+    },
+    ControllerEntry { name: pod_gc::NAME, account: "pod-garbage-collector", start: pod_gc::start },
+    ControllerEntry { name: service_account::NAME, account: "service-account-controller", start: service_account::start },
+    ControllerEntry {
+        name: ReplicaSet::CONTROLLER_NAME,
+        account: "replicaset-controller",
+        start: replica_set::start::<ReplicaSet>,
+    },
+    ControllerEntry {
+        name: ReplicationController::CONTROLLER_NAME,
+        account: "replication-controller",
+        start: replica_set::start::<ReplicationController>,
+    },
 ];
 
 /// The names of all controllers.
@@ -70,7 +88,15 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 }
 
 /// Runs the controllers until `shutdown` is cancelled or one of them panics. Leaves no task behind.
-pub async fn run(client: Client, config: ControllersConfig, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
+///
+/// `client` fills the shared informers and writes events.
+pub async fn run(
+    client: Client,
+    client_of: AccountClients,
+    config: ControllersConfig,
+    clock: Arc<dyn Clock>,
+    shutdown: CancellationToken,
+) {
     // With a child token, dropping this future stops everything too.
     let shutdown = shutdown.child_token();
     let _cancel_on_drop = shutdown.clone().drop_guard();
@@ -84,7 +110,8 @@ pub async fn run(client: Client, config: ControllersConfig, clock: Arc<dyn Clock
             continue;
         }
         let context = ControllerContext {
-            client: client.clone(),
+            client: client_of(entry.account),
+            client_of: client_of.clone(),
             informers: informers.clone(),
             recorder: sink.recorder(entry.name),
             config: config.clone(),

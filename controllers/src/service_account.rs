@@ -35,6 +35,7 @@ const DESCRIPTION: (&str, &str) = (
 
 struct Controller {
     client: Client,
+    root_ca_client: Client,
     namespaces: Arc<Informer<Namespace>>,
     accounts: Arc<Informer<ServiceAccount>>,
     config_maps: Arc<Informer<ConfigMap>>,
@@ -47,6 +48,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let queue: Arc<WorkQueue<String>> = WorkQueue::new(NAME, context.seed);
     let controller = Arc::new(Controller {
         client: context.client,
+        root_ca_client: (context.client_of)("root-ca-cert-publisher"),
         namespaces: context.informers.get(),
         accounts: context.informers.get(),
         config_maps: context.informers.get(),
@@ -139,7 +141,7 @@ impl Controller {
     }
 
     async fn ensure_root_ca(&self, namespace: &str, pem: &str) -> Result<(), ControllerError> {
-        let api: Api<ConfigMap> = Api::namespaced(self.client.clone(), namespace);
+        let api: Api<ConfigMap> = Api::namespaced(self.root_ca_client.clone(), namespace);
         let wanted = root_ca_map(namespace, pem);
         let doing = || format!("writing ConfigMap {namespace}/{ROOT_CA}");
         match self.config_maps.get(&ObjectKey::new(namespace, ROOT_CA)) {

@@ -36,6 +36,7 @@ impl RunningController {
         let sink = RecorderSink::new(clock.clone());
         let context = ControllerContext {
             client: api.client(),
+            client_of: any_account(api.client()),
             informers: Informers::new(api.client(), tasks.clone(), shutdown.clone(), 1),
             recorder: sink.recorder(name),
             config,
@@ -78,4 +79,9 @@ pub fn with(mut object: Value, with: Value) -> Value {
 /// A node with the fields of `more`.
 pub fn node(name: &str, more: Value) -> Value {
     with(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": {}}), more)
+}
+
+/// The fake API knows no accounts.
+pub fn any_account(client: kube::Client) -> crate::AccountClients {
+    Arc::new(move |_| client.clone())
 }

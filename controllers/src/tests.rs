@@ -21,7 +21,13 @@ struct Cluster {
 fn start() -> Cluster {
     let api = FakeApi::default();
     let shutdown = CancellationToken::new();
-    let controllers = tokio::spawn(run(api.client(), ControllersConfig::default(), Arc::new(SystemClock), shutdown.clone()));
+    let controllers = tokio::spawn(run(
+        api.client(),
+        crate::testing::any_account(api.client()),
+        ControllersConfig::default(),
+        Arc::new(SystemClock),
+        shutdown.clone(),
+    ));
     Cluster { api, shutdown, controllers }
 }
 
@@ -149,7 +155,13 @@ async fn controllers_survive_an_unavailable_server_and_can_stop_meanwhile() {
         api.fail(method, "/api", 503, times);
     }
     let shutdown = CancellationToken::new();
-    let controllers = tokio::spawn(run(api.client(), ControllersConfig::default(), Arc::new(SystemClock), shutdown.clone()));
+    let controllers = tokio::spawn(run(
+        api.client(),
+        crate::testing::any_account(api.client()),
+        ControllersConfig::default(),
+        Arc::new(SystemClock),
+        shutdown.clone(),
+    ));
     let cluster = Cluster { api, shutdown, controllers };
     cluster.api.add(deployment(2, "RollingUpdate"));
     cluster.wait_until("running", |api| api.get("deployments", "web").unwrap()["status"]["availableReplicas"] == 2).await;

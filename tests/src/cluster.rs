@@ -35,6 +35,8 @@ const PORTS_PER_CLUSTER: u16 = 310;
 const LOCK_FILE: &str = "trireme-tests.lock";
 /// How many lines of each log a failed test prints.
 const LOG_LINES: usize = 15;
+/// A test fails if a master has logged this.
+const DENIAL: &str = "a control loop lacks a permission";
 
 /// What runs the pods of a test's cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -198,6 +200,13 @@ impl Cluster {
         self.layout().kubeconfig()
     }
 
+    /// The first line in a log about a request that the role of a control loop does not allow.
+    fn denied_control_loop(&self) -> Option<String> {
+        let names = self.layout().process_names();
+        let mut logs = names.iter().filter_map(|name| std::fs::read(self.layout().process_log(name)).ok());
+        logs.find_map(|log| String::from_utf8_lossy(&log).lines().find(|line| line.contains(DENIAL)).map(str::to_owned))
+    }
+
     /// The installed kubectl, against the balancer.
     pub fn kubectl(&self) -> Kubectl {
         Kubectl::installed(self.kubeconfig(), self.folder())
@@ -209,10 +218,15 @@ impl Drop for Cluster {
         if std::thread::panicking() {
             eprintln!("{}", self.local.last_log_lines(LOG_LINES));
         }
+        let denial = self.denied_control_loop();
         if let Err(error) = self.local.run(&["down", "--purge"])
             && self.folder().exists()
         {
             eprintln!("failed to delete {}: {error:#}", self.folder().display());
+        }
+        if let Some(line) = denial {
+            eprintln!("{line}");
+            assert!(std::thread::panicking(), "{DENIAL}");
         }
     }
 }

@@ -42,6 +42,7 @@ const SHORTEST_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const EXPIRY_CHECK_SECONDS: i64 = 10;
 
 pub async fn run(server: &ApiServer, context: &RequestContext) {
+    let context = &context.for_loop("resourcequota-controller");
     let Some(cache) = server.builtin.get("", "v1", "resourcequotas").and_then(|quotas| server.caches.get(quotas)) else { return };
     let (mut changes, mut counters) = (Changes::of(cache.clone()), HashMap::<Arc<str>, Counter>::new());
     loop {

@@ -36,6 +36,7 @@ struct Aggregate {
 }
 
 pub async fn run(server: &ApiServer, context: &RequestContext) {
+    let context = &context.for_loop("clusterrole-aggregation-controller");
     let Some(cache) = server.builtin.get(GROUP, "v1", "clusterroles").and_then(|roles| server.caches.get(roles)) else { return };
     loop {
         follow(server, context, &cache).await;

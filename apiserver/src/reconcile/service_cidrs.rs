@@ -27,6 +27,7 @@ const TERMINATING: [&str; 3] = [
 ];
 
 pub async fn run(server: &ApiServer, context: &RequestContext) {
+    let context = &context.for_loop("service-cidrs-controller");
     let Some(resource) = server.builtin.get("networking.k8s.io", "v1", "servicecidrs") else { return };
     let Some(mut changes) = server.caches.get(resource).map(Changes::of) else { return };
     let mut must_retry = false;

@@ -35,6 +35,11 @@ type Objects = Vec<Arc<CachedObject>>;
 pub async fn run(server: &ApiServer, context: &RequestContext) {
     let start = |cache: &Arc<ResourceCache>| {
         let (resource, protection) = (cache.resource().clone(), Protection::of(cache.resource())?);
+        let context = context.for_loop(match &*resource.plural {
+            "persistentvolumeclaims" => "pvc-protection-controller",
+            "persistentvolumes" => "pv-protection-controller",
+            _ => "volumeattributesclass-protection-controller",
+        });
         Some(Releaser { server, context, resource, protection, users: HashMap::new() }.run(Changes::of(cache.clone())))
     };
     let loops: Vec<_> = server.caches.catalogue().caches().filter_map(start).collect();
@@ -43,7 +48,7 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
 
 struct Releaser<'a> {
     server: &'a ApiServer,
-    context: &'a RequestContext,
+    context: RequestContext,
     resource: Arc<Resource>,
     protection: &'static Protection,
     /// By the path of a deleted object: the resource and the object that last used it. No search is needed until that one changes.
@@ -122,7 +127,7 @@ impl Releaser<'_> {
                 finalizers.retain(|finalizer| finalizer != self.protection.finalizer);
             }
         };
-        match Write::own(self.server, self.context, target).edit(Part::Main, &remove).await {
+        match Write::own(self.server, &self.context, target).edit(Part::Main, &remove).await {
             Err(status) if !matches!(status.code, 404 | 409) => Err(status),
             _ => Ok(()),
         }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use trireme_api::field::FieldError;
 use trireme_kinds::{
     metadata::{FOREGROUND, ORPHAN},
-    registry::{Deletion, Resource},
+    registry::{Deletion, Part, Resource},
     status::Status,
 };
 use trireme_schema::json::Json;
@@ -151,6 +151,7 @@ pub async fn delete(server: &ApiServer, request: &ApiRequest) -> Result<Answer, 
 /// # Errors
 /// As [`delete`].
 pub async fn delete_object(write: Write<'_>, options: DeleteOptions) -> Result<WriteOutcome, Status> {
+    write.authorize_loop("delete", Part::Main).await?;
     Write { persistence: options.persistence, ..write }.run(&mut DeleteObject { options }).await
 }
 

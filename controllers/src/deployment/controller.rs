@@ -9,9 +9,8 @@ use k8s_openapi::api::{
 };
 use kube::{
     Api, Client,
-    api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions},
+    api::{DeleteParams, PostParams, Preconditions},
 };
-use serde_json::json;
 use tracing::info;
 use trireme_controlloop::{
     Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
@@ -268,15 +267,8 @@ impl Controller {
         }
         current.status = Some(status);
         let doing = || format!("writing the status of deployment {deployment_name}");
-        let written = api.replace_status(deployment_name, &PostParams::default(), &current).await.doing(doing)?;
-        // Kubernetes stores the annotation together with the status. Other servers may not: they get a patch.
-        let noted = written.metadata.annotations.as_ref().and_then(|annotations| annotations.get(REVISION));
-        if revision.is_some() && noted != revision.as_ref() {
-            let patch = json!({"metadata": {"annotations": {REVISION: revision}}});
-            let patched = api.patch(deployment_name, &PatchParams::default(), &Patch::Merge(patch)).await;
-            patched.doing(|| format!("writing the revision of deployment {deployment_name}"))?;
-        }
-        Ok(())
+        // The server stores the annotation together with the status.
+        api.replace_status(deployment_name, &PostParams::default(), &current).await.map(drop).doing(doing)
     }
 }
 

@@ -206,7 +206,8 @@ impl Controller {
         });
         let api: Api<Service> = Api::namespaced(self.client.clone(), &key.namespace);
         let patch = Patch::Merge(json!({ "metadata": metadata }));
-        ignore_missing(api.patch(&key.name, &PatchParams::default(), &patch).await)
+        // Through the status, so that the controller needs no right to change the spec.
+        ignore_missing(api.patch_status(&key.name, &PatchParams::default(), &patch).await)
             .map(drop)
             .doing(|| format!("changing the finalizers of Service {key}"))
     }

@@ -153,7 +153,12 @@ impl ObjectStore {
         }
         let mut next = current.clone();
         match subresource {
-            "status" => next["status"] = body["status"].clone(),
+            "status" => {
+                next["status"] = body["status"].clone();
+                if let Some(annotations) = body["metadata"].get("annotations") {
+                    next["metadata"]["annotations"] = annotations.clone();
+                }
+            }
             "finalize" => next["spec"]["finalizers"] = body["spec"]["finalizers"].clone(),
             _ => {
                 next = body;

@@ -15,7 +15,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use trireme_api::{clock::Clock, ip_cidr::IpCidr};
-use trireme_apiserver::{ApiServer, RequestContext};
+use trireme_apiserver::{ApiServer, CONTROLLER_MANAGER, RequestContext};
 use trireme_consensus::{Consensus, Leadership};
 use trireme_controllers::{ControllersConfig, load_balancer::pool::AddressPool};
 use trireme_scheduler::SchedulerConfig;
@@ -28,6 +28,8 @@ use crate::{
 };
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How often the default roles are written before the loops start without some of them.
+const ROLE_ATTEMPTS: usize = 5;
 /// How often the cluster's first objects are checked, as often as Kubernetes checks its system namespaces.
 const FIRST_OBJECTS_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the leader checks which masters serve the API.
@@ -111,6 +113,11 @@ pub async fn run_while_leading(leader: Leader, mut leadership: watch::Receiver<L
             }
             continue;
         }
+        tokio::select! {
+            () = leader.ensure_roles(term) => {}
+            Ok(_) = leadership.wait_for(|now| now.leading() != Some(term)) => continue,
+            () = shutdown.cancelled() => return,
+        }
         info!(%term, "leading; starting the control loops");
         let stop = shutdown.child_token();
         let mut loops = leader.start(term, &stop);
@@ -139,12 +146,23 @@ pub async fn run_while_leading(leader: Leader, mut leadership: watch::Receiver<L
 }
 
 impl Leader {
+    /// A new or upgraded cluster lacks the roles of the loops. One role that cannot be written must not stop all loops.
+    async fn ensure_roles(&self, term: Term) {
+        let context = RequestContext::master("system:trireme").fenced(term);
+        for _ in 0..ROLE_ATTEMPTS {
+            let Err(error) = self.api_server.bootstrap_roles(&context).await else { return };
+            warn!(%error, "failed to write the roles of the control loops; retrying");
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
     /// Starts everything that only the leader runs, until `stop`.
     fn start(&self, term: Term, stop: &CancellationToken) -> JoinSet<()> {
-        let client = |user: &str| {
-            let context = RequestContext::master(user).fenced(term);
-            kube::Client::new(self.api_server.service(context), "default")
-        };
+        let api_server = self.api_server.clone();
+        let client = move |caller: RequestContext| kube::Client::new(api_server.service(caller.fenced(term)), "default");
+        let [shared, scheduler] =
+            [CONTROLLER_MANAGER, trireme_apiserver::SCHEDULER].map(|user| client(RequestContext::control_loop(user)));
+        let client_of = Arc::new(move |account: &str| client(RequestContext::controller(account)));
         let controllers = ControllersConfig {
             seed: term.0,
             pod_cidrs: self.ranges.pods.clone(),
@@ -156,8 +174,7 @@ impl Leader {
             disabled: self.disabled.iter().map(|part| part.name().to_owned()).collect(),
             ..ControllersConfig::default()
         };
-        let controlling =
-            trireme_controllers::run(client("system:kube-controller-manager"), controllers, self.clock.clone(), stop.clone());
+        let controlling = trireme_controllers::run(shared, client_of, controllers, self.clock.clone(), stop.clone());
         let mut loops = JoinSet::new();
         loops.spawn(keep_first_objects(self.api_server.clone(), self.consensus.clone(), term, self.advertise, stop.clone()));
         loops.spawn(controlling);
@@ -166,8 +183,7 @@ impl Leader {
         loops.spawn(async move { reconciling.await.unwrap_or_default() });
         if is_enabled(&self.disabled, SCHEDULER) {
             let config = SchedulerConfig { seed: term.0, ..SchedulerConfig::default() };
-            let client = client("system:kube-scheduler");
-            loops.spawn(trireme_scheduler::run(client, config, self.clock.clone(), stop.clone()));
+            loops.spawn(trireme_scheduler::run(scheduler, config, self.clock.clone(), stop.clone()));
         }
         loops
     }
