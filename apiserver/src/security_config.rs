@@ -1,8 +1,12 @@
 //! The settings of authentication, authorization, audit and encryption.
 
 use crate::{
-    authentication::config::AuthenticationConfig, review_status::AccessStatus, review_webhook::ReviewWebhook,
-    service_account::config::ServiceAccountConfig, watched_file::WatchedFiles,
+    authentication::config::AuthenticationConfig,
+    pod_security::PodSecurityConfig,
+    review_status::AccessStatus,
+    review_webhook::ReviewWebhook,
+    service_account::config::ServiceAccountConfig,
+    watched_file::{WatchedFile, WatchedFiles},
 };
 
 #[derive(Default)]
@@ -15,4 +19,5 @@ pub struct SecurityConfig {
     /// A token must be meant for one of these audiences. If there are none, the server takes the issuers of its own tokens.
     pub api_audiences: Vec<String>,
     pub service_accounts: ServiceAccountConfig,
+    pub pod_security: WatchedFile<PodSecurityConfig>,
 }

@@ -29,6 +29,7 @@ pub struct FileError {
 }
 
 /// The last valid content of a file. Clones share it.
+#[derive(Default)]
 pub struct WatchedFile<T>(Arc<RwLock<Arc<T>>>);
 
 impl<T> Clone for WatchedFile<T> {

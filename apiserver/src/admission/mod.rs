@@ -12,6 +12,8 @@ mod namespace;
 pub mod node_restriction;
 mod plugin;
 mod pod;
+mod pod_security;
+mod pod_security_labels;
 mod priority_class;
 mod resource_quota;
 mod runtime_class;
@@ -38,6 +40,8 @@ static PLUGINS: &[&dyn Plugin] = &[
     &limit_ranger::LimitRanger,
     &service_account::ServiceAccount,
     &pod::PodDefaults,
+    &pod_security::PodSecurity,
+    &pod_security_labels::PodSecurityLabels,
     &device_admin::DeviceAdminAccess,
     &priority_class::SingleDefault,
     &service::ServiceAllocator,
@@ -71,8 +75,7 @@ pub async fn finish(write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Stat
         plugin.allocate(write, draft).await?;
     }
     for plugin in plugins(write) {
-        let extras = plugin.validate(write, draft).await?;
-        draft.extras.extend(extras);
+        plugin.review(write, draft).await?;
     }
     Ok(())
 }

@@ -46,6 +46,13 @@ pub trait Plugin: Sync {
         Ok(TransactionExtras::default())
     }
 
+    /// Replaces [`Plugin::validate`] in a plug-in that also warns. It must not change the object.
+    async fn review(&self, write: &Write<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+        let extras = self.validate(write, draft).await?;
+        draft.extras.extend(extras);
+        Ok(())
+    }
+
     fn check_delete(&self, _write: &Write<'_>) -> Result<(), Status> {
         Ok(())
     }

@@ -18,7 +18,7 @@ mod kubectl;
 mod lists_and_watches;
 mod objects;
 mod parity;
-mod pod_certificates;
+mod pod_security;
 mod pod_streams;
 mod proxy;
 mod quotas;

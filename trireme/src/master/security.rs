@@ -1,11 +1,13 @@
 //! The settings of authentication, authorization, audit and encryption. Flags and files are those of kube-apiserver.
 
+use std::path::PathBuf;
+
 use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
-use trireme_apiserver::SecurityConfig;
+use trireme_apiserver::{PodSecurityConfig, SecurityConfig};
 
-use super::{authentication_settings::AuthenticationSettings, token_settings::TokenSettings};
+use super::{authentication_settings::AuthenticationSettings, path_flag::absolute, token_settings::TokenSettings};
 
 // No flag has a default here, so that `trireme up` can tell which ones were given.
 #[derive(Clone, Debug, Args, Serialize)]
@@ -17,6 +19,9 @@ pub struct SecuritySettings {
     #[command(flatten)]
     #[serde(flatten)]
     authentication: AuthenticationSettings,
+    /// An AdmissionConfiguration with the default levels and the exemptions of PodSecurity.
+    #[arg(long, env = "TRIREME_ADMISSION_CONTROL_CONFIG_FILE", value_name = "FILE", value_parser = absolute)]
+    admission_control_config_file: Option<PathBuf>,
 }
 
 impl SecuritySettings {
@@ -25,6 +30,9 @@ impl SecuritySettings {
         let mut config = SecurityConfig::default();
         self.tokens.load(&mut config)?;
         self.authentication.load(&mut config)?;
+        if let Some(path) = &self.admission_control_config_file {
+            config.pod_security = PodSecurityConfig::load(&config.files, path)?;
+        }
         Ok(config)
     }
 }

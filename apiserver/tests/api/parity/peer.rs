@@ -46,7 +46,10 @@ impl Peer {
         let request = request.header("user-agent", "parity/1").body(body.into_bytes().into()).expect("a request");
         let (parts, body) = self.0.send(request).await.expect("an answer").into_parts();
         let body = body.collect().await.expect("a body").to_bytes();
-        (parts.status.as_u16(), serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into()))
+        let mut body: Value = serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into());
+        let warnings = parts.headers.get_all("warning").iter().filter_map(|warning| warning.to_str().ok());
+        warnings.skip_while(|warning| !warning.contains("PodSecurity")).for_each(|warning| body.push("warnings", warning));
+        (parts.status.as_u16(), body)
     }
 
     pub async fn json(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {

@@ -56,8 +56,8 @@ impl Session {
     async fn send(&mut self, step: &Value) -> (u16, Value) {
         let other = step.get("as").map(|who| self.peer.impersonating(who));
         let sender = other.as_ref().unwrap_or(&self.peer);
-        if other.is_some() && std::env::var_os("TRIREME_RECORD").is_some() {
-            // kube-apiserver follows changes of roles with a delay.
+        if (other.is_some() || step.has("try")) && std::env::var_os("TRIREME_RECORD").is_some() {
+            // kube-apiserver follows changes of roles and namespaces with a delay.
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         if let Some((method, path)) = step["request"].text().split_once(' ') {
