@@ -89,6 +89,7 @@ pub use config::{ApiServerConfig, NodeClientConfig, NodeReach, VersionInfo};
 pub use context::{CONTROLLER_MANAGER, RequestContext, SCHEDULER};
 pub use kubeconfig_webhook::KubeconfigWebhook;
 pub use pod_security::PodSecurityConfig;
+pub use reconcile::certificates::signer::SignerConfig;
 pub use review_webhook::ReviewSettings;
 pub use security_config::SecurityConfig;
 pub use serve::ServeError;

@@ -25,6 +25,8 @@ pub struct MasterCommandLine {
     pub data_dir: PathBuf,
     /// The folder with this master's certificates.
     pub pki_dir: PathBuf,
+    /// The folder with the authority's key, for a master that signs certificates.
+    pub authority_dir: Option<PathBuf>,
     pub cluster_id: String,
     /// See [`initial_members`].
     pub initial_members: String,
@@ -85,6 +87,7 @@ impl MasterCommandLine {
                 ("--name", Some(self.name.clone().into())),
                 ("--data-dir", Some(self.data_dir.clone().into())),
                 ("--pki-dir", Some(self.pki_dir.clone().into())),
+                ("--authority-dir", self.authority_dir.clone().map(Into::into)),
                 ("--member-id", self.member_id.map(|id| id.to_string().into())),
                 ("--zone", Some(self.zone.clone().into())),
                 ("--cluster-id", Some(self.cluster_id.clone().into())),
@@ -138,6 +141,7 @@ fn master(layout: &Layout, spec: &ClusterSpec, master: &MasterSpec) -> MasterCom
         zone: master.zone.clone(),
         data_dir: layout.process(&master.name),
         pki_dir: layout.process_pki(&master.name),
+        authority_dir: Some(layout.pki()),
         cluster_id: spec.cluster_id.clone(),
         initial_members: initial_members(spec.masters.iter().map(|member| (member.name.as_str(), member.peer))),
         member_id: master.member_id,

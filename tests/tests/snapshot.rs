@@ -278,6 +278,7 @@ async fn three_masters_on_separate_machines_are_restored_one_by_one() {
             zone: format!("zone-{number}"),
             data_dir: place.path().join("data").join(name),
             pki_dir: authority.issue_master(name, "second", loopback).expect("the certificates can be issued"),
+            authority_dir: None,
             cluster_id: "second".to_owned(),
             initial_members: members.clone(),
             member_id: None,

@@ -43,7 +43,8 @@ pub struct MasterSettings {
     /// The folder with `ca.crt`, `api.crt`, `peer.crt` and `node-client.crt`, and their keys.
     #[arg(long, env = "TRIREME_PKI_DIR", value_name = "DIR")]
     pub pki_dir: PathBuf,
-    /// The folder with the authority's key, if it is on this machine. The master then renews its own certificates.
+    /// The folder with the authority's key, if it is on this machine. The master then renews its own certificates, and signs
+    /// approved CertificateSigningRequests.
     #[arg(long, env = "TRIREME_AUTHORITY_DIR", value_name = "DIR")]
     pub authority_dir: Option<PathBuf>,
     /// Where to serve the Kubernetes API. May be given more than once, or as a list.

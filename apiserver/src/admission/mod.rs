@@ -1,5 +1,6 @@
 //! Admission: defaults and checks that depend on other objects. Each plug-in is one file, and a line in [`PLUGINS`].
 
+mod certificate_signers;
 mod certificate_subject;
 mod claim_resize;
 mod default_class;
@@ -50,6 +51,7 @@ static PLUGINS: &[&dyn Plugin] = &[
     &storage_protection::StorageProtection,
     &claim_resize::ClaimResize,
     &runtime_class::RuntimeClass,
+    &certificate_signers::SignerRights,
     &certificate_subject::SubjectRestriction,
     // After every plug-in that can change a role.
     &escalation::EscalationCheck,

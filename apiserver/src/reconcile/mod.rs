@@ -2,6 +2,7 @@
 
 mod api_objects;
 mod bootstrap_tokens;
+pub mod certificates;
 mod changes;
 mod definitions;
 mod quota_status;
@@ -22,6 +23,7 @@ impl ApiServer {
         tokio::join!(
             self.clone().reconcile_api(context.clone()),
             bootstrap_tokens::run(&self, &context),
+            certificates::lifecycle::run(&self, &context),
             quota_status::run(&self, &context),
             role_aggregation::run(&self, &context),
             service_cidrs::run(&self, &context),

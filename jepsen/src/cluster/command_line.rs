@@ -45,6 +45,7 @@ pub fn member(shape: &Shape, layout: &Layout, members: &[Member], member: &Membe
             zone: member.zone.clone(),
             data_dir: member.folder.clone(),
             pki_dir: layout.pki().join(&member.name),
+            authority_dir: None,
             cluster_id: CLUSTER_ID.to_owned(),
             initial_members: masters(members),
             member_id: None,

@@ -12,6 +12,7 @@ mod member;
 mod path_flag;
 pub mod security;
 mod servers;
+mod signer;
 mod token_settings;
 
 use std::{sync::Arc, time::Duration};

@@ -22,6 +22,9 @@ pub struct SecuritySettings {
     /// An AdmissionConfiguration with the default levels and the exemptions of PodSecurity.
     #[arg(long, env = "TRIREME_ADMISSION_CONTROL_CONFIG_FILE", value_name = "FILE", value_parser = absolute)]
     admission_control_config_file: Option<PathBuf>,
+    /// The longest lifetime of a certificate for a CertificateSigningRequest [default: 8760h].
+    #[arg(long, env = "TRIREME_CLUSTER_SIGNING_DURATION", value_name = "DURATION", value_parser = signing_duration)]
+    pub cluster_signing_duration: Option<jiff::SignedDuration>,
 }
 
 impl SecuritySettings {
@@ -35,4 +38,9 @@ impl SecuritySettings {
         }
         Ok(config)
     }
+}
+
+fn signing_duration(text: &str) -> Result<jiff::SignedDuration, &'static str> {
+    let allowed = jiff::SignedDuration::from_secs(1)..=jiff::SignedDuration::from_hours(876_000);
+    text.parse().ok().filter(|duration| allowed.contains(duration)).ok_or("must be a duration from 1s to 876000h, such as 720h")
 }

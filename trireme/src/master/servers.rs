@@ -19,7 +19,7 @@ use trireme_transport::{
     tls::{ClientCertificates, reload_changed},
 };
 
-use super::{certificates::MasterCertificates, etcd_group::EtcdGroup};
+use super::{certificates::MasterCertificates, etcd_group::EtcdGroup, signer};
 use crate::{
     parts::{SCHEDULER, is_enabled},
     process_metrics::ProcessCollector,
@@ -128,8 +128,11 @@ impl Servers {
         });
     }
 
-    /// Puts new certificates into use, and renews them if the authority's key is on this machine.
+    /// Puts new certificates into use. If the authority's key is on this machine, also renews them and signs requests.
     pub fn update_certificates(&self, settings: &MasterSettings, certificates: &MasterCertificates, consensus: Arc<Consensus>) {
+        if let Some(config) = signer::config(settings, consensus.clone()) {
+            self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(self.api_server.clone().sign_certificates(config)));
+        }
         self.tasks.spawn(reload_changed(certificates.watched(consensus), self.shutdown.clone()));
         if let Some(authority) = settings.authority_dir.clone() {
             let renewing =
