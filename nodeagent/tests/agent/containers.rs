@@ -393,6 +393,17 @@ async fn a_pod_with_an_unsafe_sysctl_is_rejected() {
 }
 
 #[tokio::test]
+async fn a_pod_for_windows_is_rejected() {
+    let mut pod = pod(json!({}));
+    pod["spec"]["os"] = json!({ "name": "windows" });
+    let node = Node::start(runtime(), pod);
+    let rejected = node.api.until_at(POD, "failed", |pod| pod["status"]["phase"] == "Failed").await;
+    assert_eq!(rejected["status"]["reason"], "PodOSNotSupported");
+    assert_eq!(node.runtime.calls(), Vec::<String>::new());
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_pod_with_a_user_namespace_is_refused() {
     let mut pod = pod(json!({}));
     pod["spec"]["hostUsers"] = json!(false);

@@ -123,7 +123,12 @@ impl Worker {
     }
 
     async fn run_sandbox(&mut self, pod: &Pod, attempt: u32) -> Progress {
-        if let Some(forbidden) = sysctl::forbidden(pod, &self.agent.config.allowed_unsafe_sysctls) {
+        // PodSecurity does not ask a pod for Windows to drop its capabilities, so it must not run here.
+        let other_os = model::spec(pod).os.as_ref().filter(|os| os.name != "linux").map(|_| PodFailure {
+            reason: "PodOSNotSupported",
+            message: "Failed to admit pod as the OS field doesn't match node OS".to_owned(),
+        });
+        if let Some(forbidden) = other_os.or_else(|| sysctl::forbidden(pod, &self.agent.config.allowed_unsafe_sysctls)) {
             self.agent.recorder.pod(pod, EventKind::Warning, forbidden.reason, forbidden.message.clone());
             let message = format!("Pod was rejected: {}", forbidden.message);
             self.tracked.failure = Some(PodFailure { message, ..forbidden });
