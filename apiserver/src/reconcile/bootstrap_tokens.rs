@@ -20,6 +20,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const SIGNATURE_PREFIX: &str = "jws-kubeconfig-";
 
 pub async fn run(server: &ApiServer, context: &RequestContext) {
+    let [cleaner, signer] = ["token-cleaner", "bootstrap-signer"].map(|account| context.for_loop(account));
     while server.security.authentication.bootstrap_tokens.is_some() {
         let (mut signers, now) = (Vec::new(), server.clock.now());
         let secrets = server.all_cached("", "secrets", Some(NAMESPACE));
@@ -27,7 +28,7 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
             let secret = BootstrapSecret(cached.value());
             if now < secret.expires_at() {
                 signers.extend(secret.token_for("signing"));
-            } else if let Err(status) = delete(server, context, &cached).await {
+            } else if let Err(status) = delete(server, &cleaner, &cached).await {
                 tracing::debug!(%status, "failed to delete an expired bootstrap token; retrying");
             }
             tokio::task::yield_now().await;
@@ -39,7 +40,7 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
             data.extend(signers.iter().map(|token| (format!("{SIGNATURE_PREFIX}{}", token.id), token.sign(kubeconfig).into())));
             config_map.set("data", data);
         };
-        if let Err(status) = edit_cluster_info(server, context, &signed).await {
+        if let Err(status) = edit_cluster_info(server, &signer, &signed).await {
             tracing::debug!(%status, "failed to sign cluster-info; retrying");
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

@@ -15,7 +15,7 @@ use super::changes::Changes;
 use crate::{
     ApiServer,
     cache::{CachedObject, Filter, ResourceCache},
-    context::RequestContext,
+    context::{CONTROLLER_MANAGER, Origin, RequestContext},
     keys, metadata,
     router::Query,
     service_account::claims,
@@ -35,6 +35,12 @@ pub async fn run(server: &ApiServer, context: &RequestContext) {
     let (Some(secrets), Some(accounts)) = (cache("secrets"), cache("serviceaccounts")) else { return };
     let filter = Filter::parse(secrets.resource(), None, None, &Query::parse(Some(SELECTOR))).expect("the type is selectable");
     let (mut of_secrets, mut of_accounts) = (Changes::selected(secrets.clone(), filter.clone()), Changes::of(accounts.clone()));
+    // Kubernetes has no service account for this controller.
+    let context = &RequestContext {
+        origin: Origin::InternalLoop,
+        fence: context.fence,
+        ..RequestContext::control_loop(CONTROLLER_MANAGER)
+    };
     let mut controller = Controller { server, context, secrets, accounts, filter, handled: HashMap::new() };
     loop {
         tokio::select! {
