@@ -1,5 +1,7 @@
 //! `serviceaccounts/token`: issues a token that expires, and that can be bound to a pod, a Secret or a node.
 
+use std::sync::LazyLock;
+
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use trireme_api::field::FieldError;
@@ -7,6 +9,7 @@ use trireme_kinds::{registry::Part, status::Status};
 use trireme_schema::{
     json::{Json, time_text},
     managed::FieldManager,
+    projection::Projection,
     types,
 };
 
@@ -27,6 +30,11 @@ const KIND: &str = "TokenRequest";
 const LIFETIME: &str = "spec.expirationSeconds";
 const DEFAULT_SECONDS: i64 = 3600;
 const EXTENDED_SECONDS: i64 = 365 * 24 * 3600;
+
+/// All that a token needs of an object, which can be large.
+static CLAIMED_FIELDS: LazyLock<Projection> = LazyLock::new(|| {
+    Projection::new(["metadata.name", "metadata.namespace", "metadata.uid", "spec.serviceAccountName", "spec.nodeName"])
+});
 
 /// # Errors
 /// 400, 403, 404, 409 for the UID of another object, 422, and errors of the store.
@@ -148,7 +156,7 @@ fn all_claims(server: &ApiServer, body: &Value, mut private: Value, id: &str, no
 fn find(server: &ApiServer, plural: &str, namespace: Option<&str>, name: &str) -> Result<Value, Status> {
     let resource = server.builtin.get("", "v1", plural).ok_or_else(Status::unknown_path)?;
     let object = server.cache(resource)?.object(&keys::object_path(namespace, name));
-    object.map(|object| object.value()).ok_or_else(|| Status::not_found(resource, name))
+    object.and_then(|object| CLAIMED_FIELDS.parse(&object.json).ok()).ok_or_else(|| Status::not_found(resource, name))
 }
 
 fn conflict(kind: &str, name: &str, why: &str) -> Status {
