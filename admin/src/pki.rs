@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use trireme_localcluster::{
     args::LifetimeArgs,
     kubeconfig::{self, Server},
+    pki::API_SERVICE_ADDRESS,
 };
 use trireme_terminal::say;
 use trireme_transport::certificates::{Authority, CertificateChange, CertificateIssuer, FileChange, KeyFolder, write_private};
@@ -49,6 +50,9 @@ pub struct PkiMasterArgs {
     /// A DNS name at which others reach it. May be given more than once.
     #[arg(long = "dns-name", value_name = "NAME")]
     pub dns_names: Vec<String>,
+    /// The address at which pods reach the API: the first one in the masters' `--service-cidr`.
+    #[arg(long, value_name = "IP", default_value_t = API_SERVICE_ADDRESS)]
+    pub service_address: IpAddr,
     #[command(flatten)]
     pub lifetime: LifetimeArgs,
 }
@@ -111,7 +115,8 @@ fn create_master(args: &PkiMasterArgs, now: Timestamp) -> Result<()> {
     let _lock = KeyFolder::new(&args.authority_dir).lock()?;
     let folder = args.authority_dir.join(&args.name);
     let issuing = issuing(&authority, args.lifetime, now);
-    say_reissued(&issuing.master(&folder, &args.name, &args.cluster_id, &args.addresses, &args.dns_names)?);
+    let addresses = [args.addresses.as_slice(), &[args.service_address]].concat();
+    say_reissued(&issuing.master(&folder, &args.name, &args.cluster_id, &addresses, &args.dns_names)?);
     say_next_step(&folder, &args.name);
     Ok(())
 }

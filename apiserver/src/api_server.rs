@@ -135,6 +135,11 @@ impl ApiServer {
         self.caches.is_filled()
     }
 
+    /// Whether the server answers requests for objects. It does not while its data is corrupt or cannot be decrypted.
+    pub fn is_serving(&self) -> bool {
+        self.is_ready() && self.store.check_serving().is_ok()
+    }
+
     /// Lets other parts of the process add metrics to `/metrics`.
     pub fn register_metrics(&self, register: impl FnOnce(&mut prometheus_client::registry::Registry)) {
         self.metrics.register(register);

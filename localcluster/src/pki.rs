@@ -23,6 +23,8 @@ use crate::{
 
 /// The name of the administrator's certificate.
 const ADMIN: &str = "admin";
+/// The address of the `kubernetes` Service in the default range. Client libraries in pods connect to it, and not to a name.
+pub const API_SERVICE_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 96, 0, 1));
 
 /// Creates the authority, the certificates of every process and the kubeconfig, unless they exist and are still usable.
 pub fn issue(layout: &Layout, spec: &ClusterSpec, now: Timestamp) -> Result<()> {
@@ -37,6 +39,7 @@ pub fn issue(layout: &Layout, spec: &ClusterSpec, now: Timestamp) -> Result<()> 
             addresses.push(spec.bridge_address());
         }
         addresses.dedup();
+        addresses.push(API_SERVICE_ADDRESS);
         issuing.master(&layout.process_pki(&master.name), &master.name, &spec.cluster_id, &addresses, &[])?;
     }
     for node in &spec.nodes {

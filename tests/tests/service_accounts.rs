@@ -30,7 +30,8 @@ spec:
 /// Each request has a connection of its own, which may go to another master.
 const REQUESTS: &str = r#"cd /var/run/secrets/kubernetes.io/serviceaccount
 curl --silent --max-time 3 --http1.1 --cacert ca.crt -H "Authorization: Bearer $(cat token)" -H 'Connection: close' \
-    -o /dev/null -w '%{http_code} ' "https://kubernetes.default.svc/api/v1/namespaces/$(cat namespace)/pods?limit=[1-20]""#;
+    -o /dev/null -w '%{http_code} ' \
+    "https://{$KUBERNETES_SERVICE_HOST,kubernetes.default.svc}/api/v1/namespaces/$(cat namespace)/pods?limit=[1-10]""#;
 
 async fn wait_for_answers(kubectl: &Kubectl, code: u16) {
     until(&format!("20 requests in a row get {code}"), TIMEOUT, || async {
@@ -55,7 +56,9 @@ async fn wait_for_endpoints(kubectl: &Kubectl, count: usize) {
 async fn a_pod_calls_the_api_with_its_token_also_after_a_master_died() {
     isolated_network::enter();
     let cluster = Cluster::start(Pods::Real, 1);
-    let curl = image::programs_layer(&[("/usr/bin/curl", "usr/bin/curl")]).finish().expect("the layer can be finished");
+    let curl = image::programs_layer(&[("/usr/bin/curl", "usr/bin/curl")]);
+    // As in most images, the path of the token leads through a link.
+    let curl = curl.folder("run", 0o755).and_then(|layer| layer.symbolic_link("var/run", "/run")?.finish()).expect("a layer");
     image::load_built(&cluster, "example.test/client:1", &image::busybox().layer(curl));
     let kubectl = cluster.kubectl();
     kubectl.ok_with_input(&["apply", "-f", "-"], OBJECTS);

@@ -1,12 +1,12 @@
 //! The certificates of a master.
 
-use std::{path::Path, sync::Arc};
+use std::{net::IpAddr, path::Path, sync::Arc};
 
 use anyhow::{Context, Result};
 use rustls::{ClientConfig, ServerConfig};
 use trireme_consensus::{Consensus, PeerTls};
 use trireme_transport::{
-    certificates::{Credentials, NODE_CLIENT, TlsPaths, read_credentials},
+    certificates::{Certificate, Credentials, NODE_CLIENT, TlsPaths, read_credentials},
     tls::{ClientCertificates, LiveCertificate, WatchedFiles},
 };
 
@@ -32,6 +32,14 @@ impl MasterCertificates {
         let ca_pem = std::fs::read_to_string(ca).with_context(|| format!("cannot read {}", ca.display()))?;
         let (api, node_client) = (LiveCertificate::load(&api_paths)?, LiveCertificate::load(&node_client_paths)?);
         Ok(Self { ca_pem, api_paths, api, node_client_paths, node_client, peer_paths })
+    }
+
+    /// Certificates from earlier versions, or for another range of Services, lack the address of the `kubernetes` Service.
+    pub fn warn_unless_valid_for_pods(&self, address: IpAddr) {
+        let pem = std::fs::read_to_string(&self.api_paths.certificate).unwrap_or_default();
+        if Certificate::parse(&pem).is_ok_and(|certificate| !certificate.subject.addresses.contains(&address)) {
+            tracing::warn!(%address, "pods cannot verify this master's certificate; run `trireme pki master` again with this --service-address");
+        }
     }
 
     /// For the servers of both APIs.

@@ -92,7 +92,7 @@ impl ControlLoops {
     ) -> Self {
         let stop = CancellationToken::new();
         let api_server = servers.api_server.clone();
-        let is_ready = move || api_server.is_ready();
+        let is_ready = move || api_server.is_serving();
         let leader = Leader {
             api_server: servers.api_server.clone(),
             consensus: consensus.clone(),

@@ -54,12 +54,14 @@ impl ServersConfig {
         // Nodes are on loopback only if the whole cluster shares this machine.
         let reach = if settings.advertise_api.ip().is_loopback() { NodeReach::Loopback } else { NodeReach::Network };
         let scheduler = is_enabled(&settings.disable, SCHEDULER).then_some("scheduler");
+        let service_cidrs: ServiceCidrs = settings.service_cidr.parse().context("--service-cidr")?;
+        certificates.warn_unless_valid_for_pods(service_cidrs.kubernetes_service());
         let mut security = settings.security.load()?;
         security.service_accounts.root_ca = Some(certificates.ca_pem.clone());
         Ok(Self {
             advertise_api: settings.advertise_api,
             cluster_id: settings.cluster_id.clone(),
-            service_cidrs: settings.service_cidr.parse().context("--service-cidr")?,
+            service_cidrs,
             served: parse_api_switches(&settings.api_switches)?,
             components: ["controller-manager", "etcd-0"].into_iter().chain(scheduler).collect(),
             node_client: NodeClientConfig { tls: certificates.node_client_tls()?, reach },

@@ -12,7 +12,7 @@ use trireme_apiserver::{LEGACY_ISSUER, SecurityConfig, SigningKey};
 #[serde(rename_all = "kebab-case")]
 pub struct TokenSettings {
     /// The issuer of service account tokens. Repeat it to accept former issuers [default: the URL of the API in pods]
-    #[arg(long, value_name = "URL", value_parser = issuer)]
+    #[arg(long, value_name = "URL", value_delimiter = ',', value_parser = issuer)]
     service_account_issuer: Vec<String>,
     /// The API accepts tokens for these audiences [default: the issuers]
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
