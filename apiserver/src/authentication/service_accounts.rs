@@ -9,7 +9,7 @@ use trireme_schema::json::Json;
 
 use super::{
     authenticator::{Authenticated, Token, TokenAuthenticator, TokenError},
-    jwt::{Jwt, PublicKey},
+    jwt::{Jwt, PublicKey, unverified_issuer},
 };
 use crate::{
     ApiServer,
@@ -52,7 +52,7 @@ async fn verify(server: &ApiServer, token: &Token<'_>, now: Timestamp) -> Result
     }
     let is_own = |issuer: &str| issuer == LEGACY_ISSUER || server.security.service_accounts.issuers().any(|own| own == issuer);
     // Parsed claims can be large, so they are not kept while an unknown caller waits for the store.
-    let own = Jwt::parse(token.text).filter(|jwt| is_own(jwt.claims["iss"].text()));
+    let own = unverified_issuer(token.text).filter(|issuer| is_own(issuer)).and_then(|_| Jwt::parse(token.text));
     let Some(key_id) = own.map(|jwt| jwt.header["kid"].text().to_owned()) else { return Ok(None) };
     let key = PublicKey::from_jwk(&find_key(server, &key_id, now).await?.value["jwk"]);
     let jwt = Jwt::parse(token.text).filter(|jwt| key.is_some_and(|key| jwt.is_signed_by(&key)));

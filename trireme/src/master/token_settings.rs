@@ -8,6 +8,8 @@ use jiff::SignedDuration;
 use serde::Serialize;
 use trireme_apiserver::{LEGACY_ISSUER, SecurityConfig, SigningKey};
 
+use super::path_flag::absolute;
+
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct TokenSettings {
@@ -21,7 +23,7 @@ pub struct TokenSettings {
     #[arg(long, value_name = "URL", value_parser = https_url)]
     service_account_jwks_uri: Option<String>,
     /// A private key that signs tokens: RSA or P-256, in PEM [default: each master makes its own keys]
-    #[arg(long, value_name = "FILE", value_parser = |path: &str| std::path::absolute(path))]
+    #[arg(long, value_name = "FILE", value_parser = absolute)]
     service_account_signing_key_file: Option<PathBuf>,
     /// The longest lifetime that a client can ask for a token, such as 24h
     #[arg(long, value_name = "DURATION")]
