@@ -22,6 +22,7 @@ use crate::{
     cache::{CachedObject, Caches, ResourceCache},
     config::{ApiServerConfig, VersionInfo},
     discovery::aggregated::AggregatedDiscovery,
+    encryption::EncryptedStore,
     expiring_cache::ExpiringCache,
     flow_control::{FlowControl, Limits},
     metrics::Metrics,
@@ -41,6 +42,8 @@ use crate::{
 /// The Kubernetes API over a [`Store`].
 pub struct ApiServer {
     pub(crate) store: Arc<dyn Store>,
+    /// The same store, for questions about its keys.
+    pub(crate) encrypted: EncryptedStore,
     pub(crate) read_barrier: Arc<ReadBarrier>,
     /// The built-in resources. The catalogue of the caches also has the custom ones.
     pub(crate) builtin: Registry,
@@ -82,6 +85,8 @@ impl ApiServer {
         }
         let kinds = builtin::served(&config.runtime_config, &config.feature_gates);
         let rbac = Arc::new(RbacIndex::default());
+        let encrypted = EncryptedStore::new(config.store, config.security.encryption.clone());
+        let store: Arc<dyn Store> = Arc::new(encrypted.clone());
         Arc::new(Self {
             builtin: Registry::new(&kinds),
             caches: Caches::new(kinds, config.watch_history, vec![rbac.clone()]),
@@ -91,8 +96,9 @@ impl ApiServer {
             quota_queues: WriteQueues::default(),
             metrics: Metrics::default(),
             random: Mutex::new(StdRng::from_seed(config.random_seed)),
-            read_barrier: ReadBarrier::new(config.store.clone()),
-            store: config.store,
+            read_barrier: ReadBarrier::new(store.clone()),
+            store,
+            encrypted,
             feature_gates: config.feature_gates,
             clock: config.clock,
             key_ring: KeyRing::default(),
@@ -123,9 +129,11 @@ impl ApiServer {
             let refreshing = AuthenticationFile::refresh_keys_periodically(file, self.clock.clone());
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(refreshing));
         }
+        self.register_metrics(|registry| registry.register_collector(Box::new(self.security.encryption.clone())));
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.encrypted.clone().count_objects()));
         let server = self.clone();
         tokio::spawn(async move {
-            server.caches.run(server.store.clone(), shutdown).await;
+            server.caches.run(server.store.clone(), &server.security.encryption.is_stalled, shutdown).await;
             server.shutdown.cancel();
         })
     }
@@ -138,6 +146,11 @@ impl ApiServer {
     /// Whether the server answers requests for objects. It does not while its data is corrupt or cannot be decrypted.
     pub fn is_serving(&self) -> bool {
         self.is_ready() && self.store.check_serving().is_ok()
+    }
+
+    /// True while the server does not serve, because it cannot read a stored object.
+    pub fn stalled(&self) -> tokio::sync::watch::Receiver<bool> {
+        self.security.encryption.is_stalled.subscribe()
     }
 
     /// Lets other parts of the process add metrics to `/metrics`.

@@ -2,6 +2,7 @@
 
 use crate::{
     authentication::config::AuthenticationConfig,
+    encryption::Encryption,
     pod_security::PodSecurityConfig,
     review_status::AccessStatus,
     review_webhook::ReviewWebhook,
@@ -16,6 +17,7 @@ pub struct SecurityConfig {
     pub authentication: AuthenticationConfig,
     /// Decides the requests that no other authorizer allows.
     pub authorization_webhook: Option<ReviewWebhook<AccessStatus>>,
+    pub encryption: Encryption,
     /// A token must be meant for one of these audiences. If there are none, the server takes the issuers of its own tokens.
     pub api_audiences: Vec<String>,
     pub service_accounts: ServiceAccountConfig,

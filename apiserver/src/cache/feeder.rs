@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use tokio::sync::watch::Sender;
 use tokio_util::sync::CancellationToken;
 use trireme_storage::{
     model::{Event, EventBatch, EventKind, Revision},
@@ -20,15 +21,17 @@ use crate::{
 };
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Each attempt reads most of the store, and an administrator has to act first.
+const STALLED_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Caches {
     /// Fills the caches and applies every change of the store to them until `shutdown` is cancelled. Retries after errors of the
-    /// store.
-    pub async fn run(&self, store: Arc<dyn Store>, shutdown: CancellationToken) {
+    /// store. Sets `is_stalled` while a value cannot be read.
+    pub async fn run(&self, store: Arc<dyn Store>, is_stalled: &Sender<bool>, shutdown: CancellationToken) {
         loop {
             let fed = tokio::select! {
                 () = shutdown.cancelled() => return,
-                fed = self.feed(&store) => fed,
+                fed = self.feed(&store, is_stalled) => fed,
             };
             match fed {
                 Ok(never) => match never {},
@@ -40,17 +43,24 @@ impl Caches {
                 Err(StoreError::Compacted { .. }) => {
                     tracing::info!("the store compacted events that the watch cache has not seen; refilling the cache");
                 }
+                Err(StoreError::Failed(error)) => {
+                    if !is_stalled.send_replace(true) {
+                        tracing::error!(error, "failed to read the store; not serving objects until that works again");
+                        self.freeze();
+                    }
+                }
                 Err(error) => tracing::warn!(%error, "failed to watch the store; refilling the watch cache"),
             }
+            let delay = if *is_stalled.borrow() { STALLED_RETRY_DELAY } else { RETRY_DELAY };
             tokio::select! {
                 () = shutdown.cancelled() => return,
-                () = tokio::time::sleep(RETRY_DELAY) => {}
+                () = tokio::time::sleep(delay) => {}
             }
         }
     }
 
     /// Fills the caches, then applies the events of the store until its watch fails.
-    async fn feed(&self, store: &Arc<dyn Store>) -> Result<Infallible, StoreError> {
+    async fn feed(&self, store: &Arc<dyn Store>, is_stalled: &Sender<bool>) -> Result<Infallible, StoreError> {
         let at = store.revision();
         self.fill(store, at).await?;
         let mut watch = store.watch(at.next()).await?;
@@ -58,9 +68,18 @@ impl Caches {
         let target = store.revision();
         loop {
             if !self.is_filled() && self.applied() >= target {
+                is_stalled.send_replace(false);
                 self.filled.send_replace(true);
             }
             self.apply(store, watch.next().await?).await?;
+        }
+    }
+
+    /// Ends every watch, so that clients turn to other masters. The objects stay, because none of them was deleted.
+    fn freeze(&self) {
+        self.filled.send_replace(false);
+        for cache in self.catalogue().caches() {
+            cache.replace(cache.snapshot(self.applied()).objects, self.applied());
         }
     }
 

@@ -134,6 +134,10 @@ impl<'a> Write<'a> {
                 continue;
             }
             let mut planned = planned?;
+            // This is how users finish the rotation of an encryption key.
+            if planned.is_unchanged && server.encrypted.has_old_key(&key).await.map_err(|error| status_of(&error))? {
+                planned.is_unchanged = false;
+            }
             let seen = current.as_ref().map_or(Revision::default(), |current| current.revision);
             if planned.is_unchanged || self.persistence == Persistence::DryRun {
                 return planned.into_outcome(&target.resource, seen);

@@ -10,6 +10,7 @@ mod conversion;
 mod custom_resources;
 mod discovery;
 mod dry_run;
+mod encryption;
 mod every_kind;
 mod fuzz;
 mod hostile_clients;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use tokio::{
     sync::watch,
     task::JoinSet,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
@@ -34,6 +34,8 @@ const ROLE_ATTEMPTS: usize = 5;
 const FIRST_OBJECTS_INTERVAL: Duration = Duration::from_secs(60);
 /// How often the leader checks which masters serve the API.
 const MASTERS_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a leader waits for a missing encryption key before it lets another master try.
+const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How much longer the prefix of a node's pod range may be than that of the whole range, as in Kubernetes.
 const MAX_NODE_BITS: u8 = 16;
 
@@ -96,6 +98,7 @@ fn check_size(range: IpCidr) -> Result<()> {
 
 /// Runs the loops whenever this master leads, until `shutdown`.
 pub async fn run_while_leading(leader: Leader, mut leadership: watch::Receiver<Leadership>, shutdown: CancellationToken) {
+    let mut stalled = leader.api_server.stalled();
     loop {
         let leading = leadership.borrow_and_update().leading();
         let Some(term) = leading else {
@@ -105,6 +108,10 @@ pub async fn run_while_leading(leader: Leader, mut leadership: watch::Receiver<L
             }
             continue;
         };
+        if *stalled.borrow() {
+            let Some(()) = shutdown.run_until_cancelled(leader.recover_or_hand_over()).await else { return };
+            continue;
+        }
         // Writes of earlier loops in this term may still take effect. The scheduler must know them before it counts resources.
         if let Err(error) = leader.consensus.wait_for_earlier_writes().await {
             warn!(%term, %error, "failed to confirm the writes of earlier control loops; retrying");
@@ -124,6 +131,8 @@ pub async fn run_while_leading(leader: Leader, mut leadership: watch::Receiver<L
         let ignores_loss = planted_bug!("fence/ignored") || planted_bug!("binding/twice");
         let failed = tokio::select! {
             _ = leadership.wait_for(|now| now.leading() != Some(term)), if !ignores_loss => None,
+            // The loops would miss the heartbeats of all nodes.
+            _ = stalled.wait_for(|is_stalled| *is_stalled) => None,
             () = shutdown.cancelled() => None,
             Some(ended) = loops.join_next() => Some(ended),
         };
@@ -153,6 +162,23 @@ impl Leader {
             let Err(error) = self.api_server.bootstrap_roles(&context).await else { return };
             warn!(%error, "failed to write the roles of the control loops; retrying");
             sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// The leadership moves in the order of the ids, so that it reaches a master with the missing key if there is one.
+    async fn recover_or_hand_over(&self) {
+        let has_recovered = timeout(STALL_TIMEOUT, self.api_server.stalled().wait_for(|is_stalled| !is_stalled)).await.is_ok();
+        let (own, mut others) = (self.consensus.member_id(), self.consensus.status().members);
+        others.retain(|other| other.voter && other.member_id != own);
+        others.sort_by_key(|other| (other.member_id < own, other.member_id));
+        for other in others {
+            if has_recovered || self.consensus.leadership_now().leading().is_none() {
+                return;
+            }
+            match self.consensus.transfer_leadership(other.member_id).await {
+                Ok(()) => return,
+                Err(error) => warn!(%error, "failed to hand the leadership over; retrying"),
+            }
         }
     }
 

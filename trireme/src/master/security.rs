@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::Args;
 use serde::Serialize;
-use trireme_apiserver::{PodSecurityConfig, SecurityConfig};
+use trireme_apiserver::{Encryption, PodSecurityConfig, SecurityConfig};
 
 use super::{authentication_settings::AuthenticationSettings, path_flag::absolute, token_settings::TokenSettings};
 
@@ -25,6 +25,9 @@ pub struct SecuritySettings {
     /// The longest lifetime of a certificate for a CertificateSigningRequest [default: 8760h].
     #[arg(long, env = "TRIREME_CLUSTER_SIGNING_DURATION", value_name = "DURATION", value_parser = signing_duration)]
     pub cluster_signing_duration: Option<jiff::SignedDuration>,
+    /// An EncryptionConfiguration with the keys for Secrets and other objects at rest.
+    #[arg(long, value_name = "FILE", value_parser = absolute)]
+    encryption_provider_config: Option<PathBuf>,
 }
 
 impl SecuritySettings {
@@ -35,6 +38,9 @@ impl SecuritySettings {
         self.authentication.load(&mut config)?;
         if let Some(path) = &self.admission_control_config_file {
             config.pod_security = PodSecurityConfig::load(&config.files, path)?;
+        }
+        if let Some(path) = &self.encryption_provider_config {
+            config.encryption = Encryption::load(&config.files, path).context("--encryption-provider-config")?;
         }
         Ok(config)
     }

@@ -231,6 +231,17 @@ impl TestServer {
         }
     }
 
+    /// Waits until the metrics have this line.
+    pub async fn until_metric(&self, line: &str) {
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
+        while let Some(text) = Some(self.api.metrics_text()).filter(|text| text.lines().all(|found| found != line)) {
+            let name = line.split([' ', '{']).next().unwrap_or_default();
+            let similar: Vec<_> = text.lines().filter(|found| found.starts_with(name)).collect();
+            assert!(tokio::time::Instant::now() < deadline, "{line} is not in {similar:?}");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     /// Defines `widgets.example.com` on a leading server, and waits until it is served. Returns the path of the definition.
     pub async fn define_widgets(&self, schema: Value, versions: &[&str]) -> String {
         let version = |name: &&str| json!({ "name": name, "served": true, "storage": *name == versions[0], "schema": { "openAPIV3Schema": schema } });
