@@ -129,6 +129,7 @@ impl ApiServer {
             let refreshing = AuthenticationFile::refresh_keys_periodically(file, self.clock.clone());
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(refreshing));
         }
+        self.security.auditor.iter().for_each(|auditor| self.register_metrics(|registry| auditor.register_metrics(registry)));
         self.register_metrics(|registry| registry.register_collector(Box::new(self.security.encryption.clone())));
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.encrypted.clone().count_objects()));
         let server = self.clone();
@@ -151,6 +152,13 @@ impl ApiServer {
     /// True while the server does not serve, because it cannot read a stored object.
     pub fn stalled(&self) -> tokio::sync::watch::Receiver<bool> {
         self.security.encryption.is_stalled.subscribe()
+    }
+
+    /// Waits, for a few seconds at most, until the audit events are written.
+    pub async fn flush_audit_events(&self) {
+        if let Some(auditor) = &self.security.auditor {
+            auditor.flush().await;
+        }
     }
 
     /// Lets other parts of the process add metrics to `/metrics`.

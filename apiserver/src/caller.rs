@@ -9,8 +9,9 @@ use trireme_transport::identity::MASTERS;
 
 use crate::{
     ApiServer,
-    authorization::RequestAttributes,
-    context::RequestContext,
+    audit::Trail,
+    authorization::{Decision, RequestAttributes},
+    context::{RefusedCertificate, RequestContext},
     loop_rights::report_denial,
     router::{Query, Route},
 };
@@ -26,17 +27,34 @@ impl ApiServer {
         parts: &mut Parts,
         route: &Route,
         query: &Query,
+        mut trail: Option<&mut Trail>,
     ) -> Result<RequestContext, Status> {
         let started = (!connection.is_in(MASTERS)).then(Instant::now);
-        let mut context = self.authenticate(connection, parts).await?;
+        let mut authenticated = match parts.extensions.get() {
+            Some(RefusedCertificate) => Err(Status::unauthorized()),
+            None => self.authenticate(connection, parts).await,
+        };
         let request = RequestAttributes::new(&parts.method, parts.uri.path(), route, query);
         let attributes = request.get();
-        if let Some(user) = self.impersonated(&context.user, &parts.headers, &attributes).await? {
+        if let Some(trail) = &mut trail {
+            trail.begin(parts, &attributes, authenticated.as_mut().ok());
+        }
+        let mut context = authenticated?;
+        if let Some((user, constraint)) = self.impersonated(&context.user, &parts.headers, &attributes).await? {
+            if let Some(trail) = trail {
+                trail.note_impersonated(&user, constraint);
+            }
             context.user = Arc::new(user);
         }
         let decision = self.authorize(&context.user, &attributes).await;
         if let Some(started) = started {
             self.metrics.access_checks.observe(started.elapsed().as_secs_f64());
+        }
+        if context.audit.is_on() {
+            context.audit.annotate("authorization.k8s.io/reason", &decision.reason());
+            if !matches!(decision, Decision::Failed(_)) {
+                context.audit.annotate("authorization.k8s.io/decision", if decision.is_allowed() { "allow" } else { "forbid" });
+            }
         }
         decision
             .into_result(|why| attributes.forbidden(&context.user.name, why))

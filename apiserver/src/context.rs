@@ -29,6 +29,10 @@ pub enum Origin {
     InternalLoop,
 }
 
+/// An extension of the requests on a connection whose client certificate is malformed, or has expired since the handshake.
+#[derive(Clone, Copy, Debug)]
+pub struct RefusedCertificate;
+
 /// The identity of a caller, and the Raft term that it works for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestContext {

@@ -70,6 +70,7 @@ pub fn object(request: &mut ApiRequest) -> Result<Value, Status> {
     let resource = &request.resource;
     let Parsed { mut value, duplicates } = parse(request, (&resource.api_version, &resource.kind))?;
     let unknown = decode(resource, &mut value)?;
+    request.context.audit.note_object(&value);
     warn_or_refuse(field_errors(&unknown, &duplicates), validation, &mut request.warnings)
         .map_err(|errors| Status::bad_request(format!("{}: {errors}", cannot_be_handled(resource))))?;
     Ok(value)
@@ -102,6 +103,7 @@ pub fn document(request: &ApiRequest, api_version: &str, kind: &str) -> Result<V
     let mut value = parse(request, (api_version, kind))?.value;
     normalize(&types::of_kind(api_version, kind).unwrap_or_default(), &mut value)
         .map_err(|why| Status::bad_request(format!("{kind} in version \"v1\" cannot be handled as a {kind}: {why}")))?;
+    request.context.audit.note_object(&value);
     Ok(value)
 }
 

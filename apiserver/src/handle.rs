@@ -12,6 +12,8 @@ use crate::{
     ApiServer,
     action::Action,
     answer::Answer,
+    audit::Trail,
+    audit_notes::Level,
     authorization::rbac,
     body::{self, BodyError, RequestBody, ResponseBody},
     context::{ANONYMOUS, RequestContext},
@@ -49,11 +51,16 @@ impl ApiServer {
         let is_head = request.method() == Method::HEAD;
         let server = self.clone();
         let mut labels = RequestLabels::default();
-        let answered = AssertUnwindSafe(server.route(context, request, &mut labels)).catch_unwind().await;
-        let response = answered.unwrap_or_else(|_| {
+        let mut trail = Trail::new(&self, &request);
+        let answered = AssertUnwindSafe(server.route(context, request, &mut labels, trail.as_deref_mut())).catch_unwind().await;
+        let mut response = answered.unwrap_or_else(|_| {
+            trail.iter_mut().for_each(|trail| trail.note_panic());
             tracing::error!("a request handler panicked");
             respond::error_response(&Status::internal("This request caused the server to fail; see the server's log."))
         });
+        if let Some(trail) = trail {
+            response = Box::pin(trail.finish(response)).await;
+        }
         self.metrics.observe(&labels, response.status().as_u16(), started.elapsed());
         if is_head {
             // In HTTP/2, a body in the answer to a HEAD request is a protocol error.
@@ -67,11 +74,12 @@ impl ApiServer {
         context: RequestContext,
         request: Request<RequestBody>,
         labels: &mut RequestLabels,
+        trail: Option<&mut Trail>,
     ) -> Response<ResponseBody> {
         let route = router::parse(request.uri().path());
         let query = Query::parse(request.uri().query());
         let (mut parts, request_body) = request.into_parts();
-        let context = match self.admit_caller(context, &mut parts, &route, &query).await {
+        let context = match self.admit_caller(context, &mut parts, &route, &query, trail).await {
             Ok(context) => context,
             Err(status) => return respond::error_response(&status),
         };
@@ -138,6 +146,7 @@ impl ApiServer {
             now: self.clock.now(),
             accepts_gzip: respond::accepts_gzip(parts.headers.get(header::ACCEPT_ENCODING)),
             class: CallerClass::of(context),
+            is_recorded: context.audit.level() == Level::RequestResponse,
         }
     }
 
@@ -162,7 +171,8 @@ impl ApiServer {
             };
             let stream_request = StreamRequest { context, resource, path, query, parts, permit: permit.clone() };
             let answered = handler(&self, stream_request, request_body).await;
-            let response = answered.unwrap_or_else(|status| respond::error_response(&status));
+            let mut response = answered.unwrap_or_else(|status| respond::error_response(&status));
+            response.extensions_mut().insert(Arc::downgrade(&permit));
             return response.map(|body| body::keeping(body, permit));
         }
         let seat = match self.flow_control.admit(&context).await {

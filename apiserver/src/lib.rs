@@ -10,6 +10,7 @@ mod action;
 mod admission;
 mod answer;
 mod api_server;
+mod audit;
 mod audit_notes;
 mod authentication;
 mod authorization;
@@ -83,6 +84,7 @@ mod work_pool;
 mod write;
 
 pub use api_server::ApiServer;
+pub use audit::{AuditLogSettings, Auditor};
 pub use authentication::{oidc::AuthenticationFile, token_file::TokenFile};
 pub use body::{BodyError, BoxError, RequestBody, ResponseBody};
 pub use bootstrap::BootstrapError;

@@ -7,7 +7,7 @@ use flate2::{Compression, write::GzEncoder};
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use serde_json::Value;
 use trireme_kinds::{registry::Resource, status::Status};
-use trireme_schema::protobuf;
+use trireme_schema::{parse::SIZE_LIMIT_BYTES, protobuf};
 
 use crate::{
     ApiServer,
@@ -83,11 +83,12 @@ impl ApiServer {
         let size_bytes: usize = items.iter().map(Bytes::len).sum();
         let is_compressed = options.accepts_gzip && size_bytes > GZIP_MINIMUM_BYTES;
         let (list, encoding) = (ListBody::new(list, items, options), options.accepted.encoding);
+        let is_streamed = !options.is_recorded || size_bytes > SIZE_LIMIT_BYTES;
         let content_type = match encoding {
             _ if size_bytes <= HEAVY_BYTES => return document(200, list.into_document(), encoding),
-            Encoding::Json => "application/json",
-            Encoding::Protobuf => protobuf::MEDIA_TYPE,
-            Encoding::PrettyJson | Encoding::Yaml => {
+            Encoding::Json if is_streamed => "application/json",
+            Encoding::Protobuf if is_streamed => protobuf::MEDIA_TYPE,
+            _ => {
                 return self.work_pool.run(options.class, move || document(200, list.into_document(), encoding)).await;
             }
         };
@@ -201,7 +202,7 @@ fn to_yaml(json: &[u8]) -> Option<String> {
 
 /// The length of the body, as an extension of the response. Streams do not have it, and are never compressed.
 #[derive(Clone, Copy, Debug)]
-struct DocumentLength(usize);
+pub struct DocumentLength(pub usize);
 
 /// Whether an `Accept-Encoding` header allows gzip.
 pub fn accepts_gzip(accept_encoding: Option<&HeaderValue>) -> bool {

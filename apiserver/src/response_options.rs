@@ -13,4 +13,6 @@ pub struct ResponseOptions {
     pub accepts_gzip: bool,
     /// The caller's class, whose threads do heavy work.
     pub class: CallerClass,
+    /// Whether the audit log gets a copy, which needs the answer in one piece.
+    pub is_recorded: bool,
 }

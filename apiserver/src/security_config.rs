@@ -1,6 +1,7 @@
 //! The settings of authentication, authorization, audit and encryption.
 
 use crate::{
+    audit::Auditor,
     authentication::config::AuthenticationConfig,
     encryption::Encryption,
     pod_security::PodSecurityConfig,
@@ -17,6 +18,7 @@ pub struct SecurityConfig {
     pub authentication: AuthenticationConfig,
     /// Decides the requests that no other authorizer allows.
     pub authorization_webhook: Option<ReviewWebhook<AccessStatus>>,
+    pub auditor: Option<Auditor>,
     pub encryption: Encryption,
     /// A token must be meant for one of these audiences. If there are none, the server takes the issuers of its own tokens.
     pub api_audiences: Vec<String>,

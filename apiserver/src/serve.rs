@@ -16,14 +16,18 @@ use hyper_util::{
 use rand::RngExt;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use trireme_kinds::status::Status;
 use trireme_transport::{
     identity::Identity,
     serve::{accept, handshake},
     tcp::TcpConnection,
 };
 
-use crate::{ApiServer, authentication::certificate, body::BodyError, context::ClientAddress, respond};
+use crate::{
+    ApiServer,
+    authentication::certificate,
+    body::BodyError,
+    context::{ClientAddress, RefusedCertificate, RequestContext},
+};
 
 /// How long running requests may take to finish when the server stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -80,15 +84,15 @@ impl ApiServer {
             })
             .service_fn({
                 let server = self.clone();
-                move |request| {
+                move |mut request: http::Request<_>| {
                     let (server, context) = (server.clone(), context.clone());
                     async move {
                         let is_expired = expires_at.is_some_and(|expires_at| expires_at < server.clock.now());
-                        let response = match context.filter(|_| !is_expired) {
-                            Some(context) => server.handle(context, request).await,
-                            None => respond::error_response(&Status::unauthorized()),
-                        };
-                        Ok::<_, std::convert::Infallible>(response)
+                        let context = context.filter(|_| !is_expired).unwrap_or_else(|| {
+                            request.extensions_mut().insert(RefusedCertificate);
+                            RequestContext::anonymous()
+                        });
+                        Ok::<_, std::convert::Infallible>(server.handle(context, request).await)
                     }
                 }
             });

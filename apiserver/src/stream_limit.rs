@@ -19,6 +19,14 @@ pub struct OpenStreams(Mutex<HashMap<String, usize>>);
 pub struct StreamPermit {
     streams: Arc<OpenStreams>,
     caller: String,
+    kept: Mutex<Vec<Box<dyn Send>>>,
+}
+
+impl StreamPermit {
+    /// Drops a value when the stream ends.
+    pub fn keep(&self, value: impl Send + 'static) {
+        self.kept.lock().push(Box::new(value));
+    }
 }
 
 impl OpenStreams {
@@ -33,7 +41,7 @@ impl OpenStreams {
             return Err(Status::too_many_requests("Too many streams are open, please try again later.", 1));
         }
         open.insert(caller.to_owned(), own + 1);
-        Ok(Arc::new(StreamPermit { streams: self.clone(), caller: caller.to_owned() }))
+        Ok(Arc::new(StreamPermit { streams: self.clone(), caller: caller.to_owned(), kept: Mutex::default() }))
     }
 
     /// The number of open streams of all callers.

@@ -61,7 +61,7 @@ impl Mode {
 }
 
 impl ApiServer {
-    /// The user that the headers impersonate, if any.
+    /// The user that the headers impersonate, if any, and the verb that permits it if that is a constrained one.
     ///
     /// # Errors
     /// 403 for a caller that may not impersonate this user for this request, 400 for headers without a user.
@@ -70,10 +70,10 @@ impl ApiServer {
         caller: &UserInfo,
         headers: &HeaderMap,
         request: &Attributes<'_>,
-    ) -> Result<Option<UserInfo>, Status> {
+    ) -> Result<Option<(UserInfo, Option<&'static str>)>, Status> {
         let Some(wanted) = wanted_user(headers)? else { return Ok(None) };
         let mode = Box::pin(Attempt { server: self, caller, wanted: &wanted, request }.authorize()).await?;
-        Ok(Some(with_implied_groups(wanted, mode)))
+        Ok(Some((with_implied_groups(wanted, mode), (mode != Mode::Unconstrained).then(|| mode.verb()))))
     }
 }
 

@@ -48,6 +48,7 @@ impl Apply {
             DecodeError::Yaml(_) => Status::bad_request(format!("error decoding YAML: {error}")),
             _ => decode_body::decode_error(&error),
         })?;
+        request.context.audit.note_body(&configuration.value);
         let on_conflict = if request.query.flag("force") { OnConflict::Force } else { OnConflict::Refuse };
         Ok(Self { configuration, on_conflict, validation, part })
     }

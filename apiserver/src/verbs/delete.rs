@@ -59,6 +59,7 @@ impl DeleteOptions {
             });
         }
         let body = decode_body::parse(request, ("v1", KIND))?.value;
+        request.context.audit.note_body(&body);
         let mut options = Self::from_value(&body)?;
         if from_query == Persistence::DryRun {
             options.persistence = from_query;

@@ -76,6 +76,7 @@ impl Patch {
         }
         let validation = request.field_validation()?;
         let body = parse::parse_json(&request.body).map_err(|error| decode_body::decode_error(&error))?;
+        request.context.audit.note_body(&body.value);
         Ok(Self::Edit(Edit { algorithm, body, validation, part }))
     }
 }

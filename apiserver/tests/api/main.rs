@@ -1,6 +1,7 @@
 //! Tests of an API server over a store in memory. They are one program, because linking takes longer than most of them.
 
 mod apply;
+mod audit;
 mod authentication;
 mod bootstrap;
 mod callers;

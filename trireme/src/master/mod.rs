@@ -2,6 +2,7 @@
 //!
 //! [`run`] lists the steps from the settings to a running master, and back.
 
+mod audit_settings;
 mod authentication_settings;
 mod certificates;
 mod etcd_group;

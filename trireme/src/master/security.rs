@@ -7,7 +7,10 @@ use clap::Args;
 use serde::Serialize;
 use trireme_apiserver::{Encryption, PodSecurityConfig, SecurityConfig};
 
-use super::{authentication_settings::AuthenticationSettings, path_flag::absolute, token_settings::TokenSettings};
+use super::{
+    audit_settings::AuditSettings, authentication_settings::AuthenticationSettings, path_flag::absolute,
+    token_settings::TokenSettings,
+};
 
 // No flag has a default here, so that `trireme up` can tell which ones were given.
 #[derive(Clone, Debug, Args, Serialize)]
@@ -26,8 +29,11 @@ pub struct SecuritySettings {
     #[arg(long, env = "TRIREME_CLUSTER_SIGNING_DURATION", value_name = "DURATION", value_parser = signing_duration)]
     pub cluster_signing_duration: Option<jiff::SignedDuration>,
     /// An EncryptionConfiguration with the keys for Secrets and other objects at rest.
-    #[arg(long, value_name = "FILE", value_parser = absolute)]
+    #[arg(long, env = "TRIREME_ENCRYPTION_PROVIDER_CONFIG", value_name = "FILE", value_parser = absolute)]
     encryption_provider_config: Option<PathBuf>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub audit: AuditSettings,
 }
 
 impl SecuritySettings {
@@ -42,6 +48,7 @@ impl SecuritySettings {
         if let Some(path) = &self.encryption_provider_config {
             config.encryption = Encryption::load(&config.files, path).context("--encryption-provider-config")?;
         }
+        config.auditor = self.audit.load(&config.files)?;
         Ok(config)
     }
 }

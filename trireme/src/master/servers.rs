@@ -58,6 +58,9 @@ impl ServersConfig {
         certificates.warn_unless_valid_for_pods(service_cidrs.kubernetes_service());
         let mut security = settings.security.load()?;
         security.service_accounts.root_ca = Some(certificates.ca_pem.clone());
+        if let Some(auditor) = &mut security.auditor {
+            settings.security.audit.start_backends(auditor, &security.files, &settings.name)?;
+        }
         Ok(Self {
             advertise_api: settings.advertise_api,
             cluster_id: settings.cluster_id.clone(),
@@ -148,6 +151,7 @@ impl Servers {
         self.shutdown.cancel();
         self.tasks.close();
         self.tasks.wait().await;
+        self.api_server.flush_audit_events().await;
     }
 }
 

@@ -395,14 +395,18 @@ impl TestServer {
     pub async fn with_pod_on_node(authority: &Authority, agent: SocketAddr) -> Self {
         let tls = authority.client_config("kube-apiserver-kubelet-client", None);
         let server = Self::reaching_nodes(NodeClientConfig { tls, reach: NodeReach::Loopback }).await;
-        server.post("/api/v1/nodes", &json!({ "metadata": { "name": "n1" } })).await;
-        server.set_agent_address(agent).await;
+        server.add_pod_on_node(agent).await;
+        server
+    }
+
+    pub async fn add_pod_on_node(&self, agent: SocketAddr) {
+        self.post("/api/v1/nodes", &json!({ "metadata": { "name": "n1" } })).await;
+        self.set_agent_address(agent).await;
         let containers = json!([{ "name": "a", "image": "i" }, { "name": "b", "image": "i" }]);
         let pod = json!({ "metadata": { "name": "p" }, "spec": { "nodeName": "n1", "containers": containers } });
-        assert_eq!(server.post("/api/v1/namespaces/default/pods", &pod).await.code, 201);
+        assert_eq!(self.post("/api/v1/namespaces/default/pods", &pod).await.code, 201);
         let status = json!({ "status": { "phase": "Running", "podIP": "10.1.0.7" } });
-        assert_eq!(server.patch("/api/v1/namespaces/default/pods/p/status", "merge", &status).await.code, 200);
-        server
+        assert_eq!(self.patch("/api/v1/namespaces/default/pods/p/status", "merge", &status).await.code, 200);
     }
 
     /// Writes the address of its agent to the Node `n1`, as the agent itself does.
