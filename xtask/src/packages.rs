@@ -67,7 +67,6 @@ const PACKAGES: &[Package] = &[
     package("dnsmasq-base", Content::Program("dnsmasq"), Purpose::Bench, "the DNS server is compared with it"),
     package("etcd-server", Content::Program("etcd"), Purpose::BenchStore, "the store is compared with it"),
     package("git", Content::Program("git"), Purpose::Test, "lists the project's files"),
-    package("openssl", Content::Program("openssl"), Purpose::Test, "to request certificates"),
     package("etcd-client", Content::Program("etcdctl"), Purpose::Test, "etcdctl, to use the store"),
     package("e2fsprogs", Content::Program("mkfs.ext4"), Purpose::Test, "masters get small disks, which are filled"),
     package("libfaketime", Content::Library("faketime/libfaketimeMT.so.1"), Purpose::Test, "masters are shown another time"),
