@@ -27,22 +27,26 @@ impl TokenAuthenticator for ServiceAccounts {
         let verified = server.verified_tokens.get(&token.digest, now)?;
         server.key_ring.recently_trusted(&verified.key_id, now)?;
         let audiences = verified.check_claims(token.audiences, now).ok()?;
-        verified.has_its_objects(server, now).then(|| Authenticated { user: verified.user.clone(), audiences })
+        has_its_objects(server, &verified, now).then(|| Authenticated { user: verified.user.clone(), audiences })
     }
 
     async fn authenticate(&self, server: &ApiServer, token: &Token<'_>) -> Result<Option<Authenticated>, TokenError> {
         let now = server.clock.now();
         let Some(verified) = verify(server, token, now).await? else { return Ok(None) };
         let audiences = verified.check_claims(token.audiences, now).map_err(TokenError::Invalid)?;
-        if !verified.has_its_objects(server, now) {
+        if !has_its_objects(server, &verified, now) {
             // Another master may have issued the token a moment ago.
             server.catch_up().await.map_err(unavailable)?;
-            if !verified.has_its_objects(server, now) {
+            if !has_its_objects(server, &verified, now) {
                 return Err(TokenError::Invalid("service account token has been invalidated".to_owned()));
             }
         }
         Ok(Some(Authenticated { user: verified.user.clone(), audiences }))
     }
+}
+
+fn has_its_objects(server: &ApiServer, token: &VerifiedToken, now: Timestamp) -> bool {
+    token.has_its_objects(|plural, path| server.cached("", "v1", plural, path), now)
 }
 
 /// `None` for a token of another issuer.

@@ -4,6 +4,7 @@
 pub mod claims;
 pub mod config;
 pub mod key_ring;
+mod key_store;
 pub mod signing_key;
 pub mod verified;
 

@@ -12,7 +12,7 @@ use trireme_schema::{json::Json, projection::Projection};
 
 use super::claims::{self, LEGACY_ISSUER};
 use crate::{
-    ApiServer,
+    cache::CachedObject,
     expiring_cache::{Digest, digest},
     keys,
     user::UserInfo,
@@ -87,13 +87,14 @@ impl VerifiedToken {
         }
     }
 
-    /// Whether the caches still have the account and the bound object.
-    pub fn has_its_objects(&self, server: &ApiServer, now: Timestamp) -> bool {
-        self.dependencies.iter().all(|dependency| self.is_present(server, dependency, now))
+    /// Whether the account and the bound object still exist. `find` gets the plural and the path of each.
+    pub fn has_its_objects(&self, find: impl Fn(&str, &str) -> Option<Arc<CachedObject>>, now: Timestamp) -> bool {
+        self.dependencies
+            .iter()
+            .all(|needed| find(needed.plural, &needed.path).is_some_and(|cached| self.fits(&cached, needed, now)))
     }
 
-    fn is_present(&self, server: &ApiServer, dependency: &Dependency, now: Timestamp) -> bool {
-        let Some(cached) = server.cached("", "v1", dependency.plural, &dependency.path) else { return false };
+    fn fits(&self, cached: &CachedObject, dependency: &Dependency, now: Timestamp) -> bool {
         if dependency.checked_revision.load(Ordering::Relaxed) == cached.revision.0 {
             return true;
         }
