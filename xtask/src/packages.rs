@@ -81,6 +81,7 @@ const PACKAGES: &[Package] = &[
     package("redis-tools", Content::Program("redis-cli"), Purpose::Test, "the guestbook's images contain Redis"),
     package("php-cli", Content::Program("php"), Purpose::Test, "the guestbook's images contain PHP"),
     package("iptables", Content::Program("iptables"), Purpose::Test, "tests add the rules of other programs with it"),
+    package("openssl", Content::Program("openssl"), Purpose::Test, "tests make keys and certificate requests with it"),
     package("procps", Content::Program("sysctl"), Purpose::Test, "tests configure their networks with sysctl"),
     package("apache2-bin", Content::Program("apache2"), Purpose::Test, "the guestbook's images contain Apache"),
     package("python3-venv", Content::Library("ensurepip/__init__.py"), Purpose::Test, "installs the Python clients of the API"),
