@@ -1,5 +1,6 @@
 //! Every write of an object: read it, plan the change, and write it if nobody else has changed it in the meantime.
 
+mod node_scope;
 mod plan;
 pub mod queues;
 mod quota_turn;
@@ -22,7 +23,6 @@ pub use self::plan::{Change, Current, Plan, Target, TransactionExtras, WriteKind
 use self::quota_turn::QuotaTurn;
 use crate::{
     ApiServer,
-    admission::node_restriction,
     answer::Answer,
     context::RequestContext,
     conversion::Converter,
@@ -176,7 +176,7 @@ impl<'a> Write<'a> {
 
     /// Plans the write, and checks that the caller may do it.
     async fn plan(&self, current: Option<&Current>, modification: &mut dyn Modification) -> Result<EncodedPlan, Status> {
-        node_restriction::check_object(self, current, modification.kind())?;
+        node_scope::check(&self.context.user, &self.target, current, modification.kind())?;
         let mut plan = modification.plan(self, current).await?;
         let resource = &self.target.resource;
         let (Some(converter), Some(stored_version), Change::Put(object)) =

@@ -1,5 +1,6 @@
 //! What a node agent may write: the objects of its own node, and of these only the fields that give it no further rights
-//! (Kubernetes' NodeRestriction admission plugin). These rules also hold for a node that a role allows more.
+//! (Kubernetes' NodeRestriction admission plugin). These rules also hold for a node that a role allows more. Before them,
+//! `write/node_scope.rs` refuses the objects of other nodes.
 
 mod credentials;
 mod network_identity;
@@ -16,7 +17,7 @@ use trireme_schema::json::Json;
 
 pub use self::{credentials::check_token_request, pod::check_eviction};
 use super::plugin::{Draft, Plugin};
-use crate::write::{Current, Write, WriteKind};
+use crate::write::Write;
 
 /// The fields of a PersistentVolumeClaim that change when a node expands its volume.
 const EXPANSION_FIELDS: &[&str] = &[
@@ -27,39 +28,6 @@ const EXPANSION_FIELDS: &[&str] = &[
     "status.allocatedResources",
     "status.allocatedResourceStatuses",
 ];
-
-/// Whether the caller may write or delete this object at all. Runs before every write.
-///
-/// # Errors
-/// 403 with Kubernetes' message.
-pub fn check_object(write: &Write<'_>, current: Option<&Current>, kind: WriteKind) -> Result<(), Status> {
-    let Some(node) = write.context.user.node_name() else { return Ok(()) };
-    let target = &write.target;
-    let is_elsewhere = current.is_some_and(|current| current.value.at("spec.nodeName") != node);
-    let is_deletion = kind == WriteKind::Delete;
-    let other_name = |kind: &str| format!("can only access {kind} with the same name as the requesting node");
-    let why = match (target.resource.group.as_ref(), target.resource.plural.as_ref()) {
-        ("", "nodes") if target.name != node => format!("node \"{node}\" is not allowed to modify node \"{}\"", target.name),
-        ("", "pods") if is_elsewhere => {
-            let action = if is_deletion { "delete" } else { "update pod status for" };
-            format!("node \"{node}\" can only {action} pods with spec.nodeName set to itself")
-        }
-        ("", "persistentvolumeclaims") if is_deletion => "may only update PVC status".to_owned(),
-        ("coordination.k8s.io", "leases") if target.namespace.as_deref() != Some("kube-node-lease") => {
-            "can only access leases in the \"kube-node-lease\" system namespace".to_owned()
-        }
-        ("coordination.k8s.io", "leases") if target.name != node => other_name("node lease"),
-        ("storage.k8s.io", "csinodes") if target.name != node => other_name("CSINode"),
-        ("resource.k8s.io", "resourceslices") if is_elsewhere => other_slice(if is_deletion { "delete" } else { "update" }),
-        ("certificates.k8s.io", "podcertificaterequests") if is_deletion => "unexpected operation DELETE".to_owned(),
-        _ => return Ok(()),
-    };
-    Err(target.forbidden(&why))
-}
-
-fn other_slice(verb: &str) -> String {
-    format!("can only {verb} ResourceSlice with the same NodeName as the requesting node")
-}
 
 pub struct NodeRestriction;
 
@@ -90,7 +58,9 @@ impl Plugin for NodeRestriction {
             }
             ("persistentvolumeclaims", Some(old)) if draft.part == Part::Status => refusal_of_claim_status(node, old, new),
             ("persistentvolumeclaims", _) => Some("may only update PVC status".to_owned()),
-            ("resourceslices", None) if new.at("spec.nodeName") != node => Some(other_slice("create")),
+            ("resourceslices", None) if new.at("spec.nodeName") != node => {
+                Some("can only create ResourceSlice with the same NodeName as the requesting node".to_owned())
+            }
             ("certificatesigningrequests", None) => credentials::refusal_of_signing_request(node, new),
             ("podcertificaterequests", None) => credentials::check_pod_certificate(write, node, &new["spec"]).err(),
             ("podcertificaterequests", Some(_)) => Some("unexpected operation UPDATE".to_owned()),
