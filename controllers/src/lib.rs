@@ -6,6 +6,7 @@
 
 mod context;
 pub mod deployment;
+mod disruption;
 pub mod endpoint_slice;
 pub mod endpoint_slice_mirroring;
 pub mod endpoints;

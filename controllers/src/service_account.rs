@@ -51,7 +51,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         root_ca_client: (context.client_of)("root-ca-cert-publisher"),
         namespaces: context.informers.get(),
         accounts: context.informers.get(),
-        config_maps: context.informers.get(),
+        config_maps: context.informers.named(ROOT_CA),
         root_ca: context.config.root_ca,
     });
     let added = queue.clone();
@@ -69,11 +69,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         }
     });
     let added = queue.clone();
-    controller.config_maps.on_change(move |change| {
-        if name(&change.object().metadata) == ROOT_CA {
-            added.add(namespace(&change.object().metadata).to_owned());
-        }
-    });
+    controller.config_maps.on_change(move |change| added.add(namespace(&change.object().metadata).to_owned()));
     let (workers, shutdown) = (context.config.workers, context.shutdown);
     Box::pin(async move {
         tokio::select! {

@@ -182,8 +182,8 @@ impl<K: Watched> Informer<K> {
     }
 
     /// Keeps the cache up to date while it is polled.
-    async fn run(self: Arc<Self>, api: Api<K>, retry: Retry) {
-        let mut updates = std::pin::pin!(follow(api, watcher::Config::default(), retry));
+    async fn run(self: Arc<Self>, api: Api<K>, config: watcher::Config, retry: Retry) {
+        let mut updates = std::pin::pin!(follow(api, config, retry));
         while let Some(update) = updates.next().await {
             match update {
                 Update::Present(object) => self.update(|cache| cache.apply(object)),
@@ -195,12 +195,6 @@ impl<K: Watched> Informer<K> {
             }
         }
     }
-}
-
-/// A separate informer for the objects that `api` selects, and the future that keeps it up to date.
-pub fn informer<K: Watched>(api: Api<K>, retry: Retry) -> (Arc<Informer<K>>, impl Future<Output = ()> + Send) {
-    let informer = Informer::new();
-    (informer.clone(), informer.run(api, retry))
 }
 
 /// The shared informers of the process. There is one for each kind, which starts when it is first requested.
@@ -219,22 +213,25 @@ impl Informers {
         Informers { client, by_kind: Arc::default(), tasks, shutdown, seed }
     }
 
+    /// A separate informer of the objects with one name, in all namespaces.
+    pub fn named<K: Watched>(&self, name: &str) -> Arc<Informer<K>> {
+        self.start(watcher::Config::default().fields(&format!("metadata.name={name}")), self.seed)
+    }
+
+    fn start<K: Watched>(&self, config: watcher::Config, seed: u64) -> Arc<Informer<K>> {
+        let informer = Informer::new();
+        let run = informer.clone().run(Api::all(self.client.clone()), config, Retry::new(&K::kind(&()), seed));
+        self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(run));
+        informer
+    }
+
     /// The informer of a kind over all namespaces.
     pub fn get<K: Watched>(&self) -> Arc<Informer<K>> {
         let mut by_kind = self.by_kind.lock();
         let position = by_kind.len() as u64;
-        let any = by_kind.entry(TypeId::of::<K>()).or_insert_with(|| {
-            let retry = Retry::new(&K::kind(&()), self.seed.wrapping_add(position));
-            let (informer, run) = informer(Api::<K>::all(self.client.clone()), retry);
-            let shutdown = self.shutdown.clone();
-            self.tasks.spawn(async move {
-                tokio::select! {
-                    () = shutdown.cancelled() => {}
-                    () = run => {}
-                }
-            });
-            informer
-        });
+        let any = by_kind
+            .entry(TypeId::of::<K>())
+            .or_insert_with(|| self.start::<K>(watcher::Config::default(), self.seed.wrapping_add(position)));
         match any.clone().downcast::<Informer<K>>() {
             Ok(informer) => informer,
             Err(_) => unreachable!("each informer is stored under the type id of its kind"),

@@ -3,17 +3,14 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use k8s_openapi::api::{
-    apps::v1::{Deployment, ReplicaSet},
-    core::v1::Pod,
-};
+use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
 use kube::{
     Api, Client,
     api::{DeleteParams, PostParams, Preconditions},
 };
 use tracing::info;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
     claim::{claim, selector_is_empty, selector_matches, sort_candidates},
     error::{Doing, is_already_exists, is_conflict, is_namespace_terminating, is_not_found, message},
     meta::{controller_of, is_deleting, name, namespace, uid},
@@ -38,7 +35,7 @@ struct Controller {
     client: Client,
     deployments: Arc<Informer<Deployment>>,
     replica_sets: Arc<Informer<ReplicaSet>>,
-    pods: Arc<Informer<Pod>>,
+    pods: Arc<Informer<PodSummary>>,
     queue: Arc<WorkQueue<ObjectKey>>,
     recorder: Recorder,
     clock: Arc<dyn trireme_api::clock::Clock>,
@@ -115,7 +112,7 @@ impl Controller {
     }
 
     /// With the Recreate strategy, a Deployment waits until its last old pod is deleted.
-    fn pod_deleted(&self, pod: &Pod) {
+    fn pod_deleted(&self, pod: &PodSummary) {
         let Some(reference) = controller_of(&pod.metadata).filter(|reference| reference.kind == "ReplicaSet") else { return };
         let set = self.replica_sets.get(&ObjectKey::new(namespace(&pod.metadata), reference.name.clone()));
         let owner = set.filter(|set| uid(&set.metadata) == reference.uid).and_then(|set| self.owner_of(&set));

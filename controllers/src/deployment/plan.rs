@@ -6,12 +6,12 @@ use jiff::Timestamp;
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentStatus, ReplicaSet, ReplicaSetSpec},
-        core::v1::{Pod, PodTemplateSpec},
+        core::v1::PodTemplateSpec,
     },
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use trireme_controlloop::{
-    ControllerError,
+    ControllerError, PodSummary,
     claim::controller_reference,
     meta::{controller_of, is_deleting, is_finished, name, uid},
 };
@@ -39,7 +39,7 @@ pub struct Observed<'a> {
     /// The ReplicaSets that it owns, after adoption.
     pub replica_sets: Vec<Arc<ReplicaSet>>,
     /// The pods of these ReplicaSets, also those that are being deleted. Only the Recreate strategy uses them.
-    pub pods: Vec<Arc<Pod>>,
+    pub pods: Vec<Arc<PodSummary>>,
     pub now: Timestamp,
 }
 
@@ -211,7 +211,7 @@ impl<'a> Planner<'a> {
     /// Whether pods of another template may still run. Pods that are being deleted may.
     fn has_old_pods(&self) -> bool {
         let new_uid = self.sets.new.as_ref().map(|new| uid(&new.set.metadata));
-        let is_old = |pod: &Arc<Pod>| controller_of(&pod.metadata).map(|owner| owner.uid.as_str()) != new_uid;
+        let is_old = |pod: &Arc<PodSummary>| controller_of(&pod.metadata).map(|owner| owner.uid.as_str()) != new_uid;
         self.sets.old.iter().any(|set| set.actual() > 0) || self.observed.pods.iter().any(|pod| is_old(pod) && !is_finished(pod))
     }
 

@@ -4,12 +4,12 @@ use std::{cell::Cell, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::{
-    core::v1::{Node, Pod, Service},
+    core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
 };
 use parking_lot::Mutex;
 use trireme_controlloop::{
-    Change, ControllerError, Informer, Next, ObjectKey, WorkQueue,
+    Change, ControllerError, Informer, Next, ObjectKey, PodSummary, WorkQueue,
     meta::{is_deleting, namespace, uid},
     run_workers,
 };
@@ -35,7 +35,7 @@ const NODE_RECHECK_DELAY: Duration = Duration::from_secs(2);
 
 struct Controller {
     services: Arc<Informer<Service>>,
-    pods: Arc<Informer<Pod>>,
+    pods: Arc<Informer<PodSummary>>,
     selected: Arc<SelectedPods>,
     nodes: Arc<Informer<Node>>,
     slices: Arc<Informer<EndpointSlice>>,
@@ -47,7 +47,7 @@ struct Controller {
 /// Starts the controller.
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let queue = WorkQueue::new(NAME, context.seed);
-    let pods: Arc<Informer<Pod>> = context.informers.get();
+    let pods: Arc<Informer<PodSummary>> = context.informers.get();
     let slices: Arc<Informer<EndpointSlice>> = context.informers.get();
     let changed = queue.clone();
     let controller = Arc::new(Controller {

@@ -1,9 +1,9 @@
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::core::v1::Service;
 use proptest::prelude::*;
 use serde_json::Value;
-use trireme_controlloop::meta::name;
+use trireme_controlloop::{PodSummary, meta::name};
 
 use super::{
     super::service_endpoints::{MAX_ENDPOINTS_PER_SLICE, NodeLocation, desired, template},
@@ -31,7 +31,7 @@ fn applied(existing: &[Arc<EndpointSlice>], plan: &Plan, next_name: &mut usize) 
 }
 
 /// Pods with addresses that sort like the numbers.
-fn pods(numbers: impl IntoIterator<Item = usize>) -> Vec<Arc<Pod>> {
+fn pods(numbers: impl IntoIterator<Item = usize>) -> Vec<Arc<PodSummary>> {
     let one =
         |number: usize| pod(&format!("p{number:04}"), &format!("10.1.{}.{}", number / 100, 100 + number % 100), Value::Null);
     numbers.into_iter().map(one).collect()

@@ -4,13 +4,16 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use k8s_openapi::{
     api::{
-        core::v1::{Pod, Service},
+        core::v1::Service,
         discovery::v1::{Endpoint, EndpointConditions, EndpointHints, ForNode, ForZone},
     },
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
 };
 use trireme_api::ip_family::IpFamily;
-use trireme_controlloop::meta::{is_deleting, is_ready, name, uid};
+use trireme_controlloop::{
+    PodSummary,
+    meta::{is_deleting, is_ready, name, uid},
+};
 
 use super::plan::{Desired, MANAGED_BY, SERVICE_NAME, SliceGroup, SliceTemplate};
 use crate::{
@@ -30,11 +33,16 @@ pub struct NodeLocation {
 
 /// The endpoints that a Service should have. `locate` returns `None` for a node that does not exist. Its pods have no endpoints,
 /// unless the Service publishes all pods.
-pub fn desired(service: &Service, pods: &[Arc<Pod>], locate: impl Fn(&str) -> Option<NodeLocation>) -> Desired {
+pub fn desired(service: &Service, pods: &[Arc<PodSummary>], locate: impl Fn(&str) -> Option<NodeLocation>) -> Desired {
     families(service).into_iter().flat_map(|family| desired_in(service, pods, family, &locate)).collect()
 }
 
-fn desired_in(service: &Service, pods: &[Arc<Pod>], family: IpFamily, locate: impl Fn(&str) -> Option<NodeLocation>) -> Desired {
+fn desired_in(
+    service: &Service,
+    pods: &[Arc<PodSummary>],
+    family: IpFamily,
+    locate: impl Fn(&str) -> Option<NodeLocation>,
+) -> Desired {
     let mut desired = Desired::new();
     let preference = Preference::of(service);
     for pod in pods {
@@ -124,7 +132,7 @@ mod tests {
         (node == "node").then(|| NodeLocation { zone: Some("zone-a".to_owned()) })
     }
 
-    fn endpoints(service: &Service, pods: &[Arc<Pod>]) -> Vec<Endpoint> {
+    fn endpoints(service: &Service, pods: &[Arc<PodSummary>]) -> Vec<Endpoint> {
         desired(service, pods, zone_a).into_values().flat_map(BTreeMap::into_values).collect()
     }
 
@@ -171,7 +179,7 @@ mod tests {
         let both = json!({"status": {"podIPs": [{"ip": "10.1.0.1"}, {"ip": "fd00::1"}]}});
         let pods = [pod("a", "10.1.0.1", both), pod("b", "10.1.0.2", Value::Null)];
         let dual = service(json!({"spec": {"ipFamilies": ["IPv4", "IPv6"]}}));
-        let counts = |service: &Service, pods: &[Arc<Pod>]| {
+        let counts = |service: &Service, pods: &[Arc<PodSummary>]| {
             let desired = desired(service, pods, zone_a);
             desired.iter().map(|(group, endpoints)| (group.family, endpoints.len())).collect::<Vec<_>>()
         };

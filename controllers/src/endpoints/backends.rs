@@ -8,12 +8,12 @@ use std::{
 
 use jiff::Timestamp;
 use k8s_openapi::{
-    api::core::v1::{ObjectReference, Pod, Service, ServicePort},
+    api::core::v1::{ObjectReference, Service, ServicePort},
     apimachinery::pkg::{apis::meta::v1::ObjectMeta, util::intstr::IntOrString},
 };
 use trireme_api::ip_family::IpFamily;
 use trireme_controlloop::{
-    ObjectKey,
+    ObjectKey, PodSummary,
     meta::{is_deleting, is_finished, name, namespace, ready_condition, uid},
 };
 
@@ -63,7 +63,7 @@ pub fn families(service: &Service) -> Vec<IpFamily> {
 }
 
 /// The pod's address of this family; `None` if it has none or has finished.
-pub fn address(pod: &Pod, family: IpFamily, terminating: Terminating) -> Option<IpAddr> {
+pub fn address(pod: &PodSummary, family: IpFamily, terminating: Terminating) -> Option<IpAddr> {
     if is_finished(pod) || (terminating == Terminating::Excluded && is_deleting(&pod.metadata)) {
         return None;
     }
@@ -73,14 +73,14 @@ pub fn address(pod: &Pod, family: IpFamily, terminating: Terminating) -> Option<
 }
 
 /// The pod's host name in the DNS domain of its Service.
-pub fn hostname(service: &Service, pod: &Pod) -> Option<String> {
+pub fn hostname(service: &Service, pod: &PodSummary) -> Option<String> {
     let spec = pod.spec.as_ref()?;
     let in_domain = spec.subdomain.as_deref() == Some(name(&service.metadata));
     spec.hostname.clone().filter(|hostname| in_domain && !hostname.is_empty())
 }
 
 /// The reference to the pod that endpoints carry.
-pub fn target(pod: &Pod) -> ObjectReference {
+pub fn target(pod: &PodSummary) -> ObjectReference {
     ObjectReference {
         kind: Some("Pod".to_owned()),
         namespace: Some(namespace(&pod.metadata).to_owned()),
@@ -100,7 +100,7 @@ pub struct TargetPort {
 }
 
 /// The ports of the pod that the Service sends traffic to. Named ports that the pod does not have are left out.
-pub fn target_ports(service: &Service, pod: &Pod) -> Vec<TargetPort> {
+pub fn target_ports(service: &Service, pod: &PodSummary) -> Vec<TargetPort> {
     let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
     let of_port = |port: &ServicePort| {
         let protocol = port.protocol.clone().unwrap_or_else(|| "TCP".to_owned());
@@ -118,7 +118,7 @@ pub fn target_ports(service: &Service, pod: &Pod) -> Vec<TargetPort> {
 }
 
 /// The number of a container port by its name. Sidecars (restartable init containers) count too.
-fn named_port(pod: &Pod, wanted: &str, protocol: &str) -> Option<i32> {
+fn named_port(pod: &PodSummary, wanted: &str, protocol: &str) -> Option<i32> {
     let spec = pod.spec.as_ref()?;
     let sidecars = spec.init_containers.iter().flatten().filter(|init| init.restart_policy.as_deref() == Some("Always"));
     let mut ports = spec.containers.iter().chain(sidecars).flat_map(|container| container.ports.iter().flatten());
@@ -158,7 +158,7 @@ pub struct TriggerTimes {
 
 impl TriggerTimes {
     /// The time of the earliest change since the last reconcile of this Service: its creation, or a change of a pod's readiness.
-    pub fn observe(&mut self, key: &ObjectKey, service: &Service, pods: &[Arc<Pod>]) -> Option<Timestamp> {
+    pub fn observe(&mut self, key: &ObjectKey, service: &Service, pods: &[Arc<PodSummary>]) -> Option<Timestamp> {
         let created = service.metadata.creation_timestamp.as_ref().map(|time| (String::new(), time.0));
         let changed = pods.iter().filter_map(|pod| {
             let at = ready_condition(pod)?.last_transition_time.as_ref()?.0;
@@ -198,7 +198,7 @@ pub mod samples {
         crate::testing::with(base, more)
     }
 
-    pub fn pod(name: &str, ip: &str, more: Value) -> Arc<Pod> {
+    pub fn pod(name: &str, ip: &str, more: Value) -> Arc<PodSummary> {
         Arc::new(serde_json::from_value(pod_json(name, ip, more)).unwrap())
     }
 
@@ -222,7 +222,8 @@ mod tests {
 
     #[test]
     fn ports_are_resolved_for_each_pod() {
-        let numbers = |pod: &Pod| target_ports(&service(Value::Null), pod).iter().map(|port| port.port).collect::<Vec<_>>();
+        let numbers =
+            |pod: &PodSummary| target_ports(&service(Value::Null), pod).iter().map(|port| port.port).collect::<Vec<_>>();
         assert_eq!(numbers(&pod("a", "10.1.0.1", Value::Null)), [8080, 9090]);
         assert_eq!(numbers(&pod("a", "10.1.0.1", json!({"spec": {"containers": [{"name": "c"}]}}))), [8080]);
     }

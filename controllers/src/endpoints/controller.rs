@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 use k8s_openapi::{
-    api::core::v1::{Endpoints, Pod, Service},
+    api::core::v1::{Endpoints, Service},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kube::{
@@ -14,7 +14,7 @@ use kube::{
 };
 use parking_lot::Mutex;
 use trireme_controlloop::{
-    Change, ControllerError, Informer, Next, ObjectKey, WorkQueue,
+    Change, ControllerError, Informer, Next, ObjectKey, PodSummary, WorkQueue,
     error::{Doing, is_namespace_terminating, is_not_found},
     meta::{is_deleting, uid},
     run_workers,
@@ -39,7 +39,7 @@ const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 struct Controller {
     client: Client,
     services: Arc<Informer<Service>>,
-    pods: Arc<Informer<Pod>>,
+    pods: Arc<Informer<PodSummary>>,
     selected: Arc<SelectedPods>,
     endpoints: Arc<Informer<Endpoints>>,
     queue: Arc<WorkQueue<ObjectKey>>,
@@ -49,7 +49,7 @@ struct Controller {
 /// Starts the controller.
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let queue = WorkQueue::new(NAME, context.seed);
-    let pods: Arc<Informer<Pod>> = context.informers.get();
+    let pods: Arc<Informer<PodSummary>> = context.informers.get();
     let changed = queue.clone();
     let controller = Arc::new(Controller {
         client: context.client,
@@ -91,7 +91,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
 }
 
 /// The Endpoints that a Service with these pods should have, based on the current ones.
-fn desired(service: &Service, pods: &[Arc<Pod>], current: Option<&Endpoints>, trigger: Option<Timestamp>) -> Endpoints {
+fn desired(service: &Service, pods: &[Arc<PodSummary>], current: Option<&Endpoints>, trigger: Option<Timestamp>) -> Endpoints {
     let mut subsets = subsets(service, pods);
     let capacity = truncate(&mut subsets);
     let mut metadata = match current {

@@ -7,11 +7,11 @@ use std::{
     time::Duration,
 };
 
-use k8s_openapi::api::core::v1::{Pod, Service};
+use k8s_openapi::api::core::v1::Service;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use trireme_controlloop::{
-    Change, Informer, ObjectKey,
+    Change, Informer, ObjectKey, PodSummary,
     meta::{is_deleting, is_finished, is_ready, name, namespace},
 };
 
@@ -25,7 +25,7 @@ pub const BATCH_INTERVAL: Duration = Duration::from_millis(250);
 struct Selection {
     selector: BTreeMap<String, String>,
     /// By name.
-    pods: BTreeMap<String, Arc<Pod>>,
+    pods: BTreeMap<String, Arc<PodSummary>>,
     last_write: Option<Instant>,
 }
 
@@ -47,7 +47,7 @@ fn label_key(namespace: &str, (key, value): (&String, &String)) -> String {
 }
 
 impl Selections {
-    fn insert(&mut self, service: ObjectKey, selector: BTreeMap<String, String>, pods: BTreeMap<String, Arc<Pod>>) {
+    fn insert(&mut self, service: ObjectKey, selector: BTreeMap<String, String>, pods: BTreeMap<String, Arc<PodSummary>>) {
         let last_write = self.by_service.get(&service).and_then(|former| former.last_write);
         self.remove(&service);
         // Many selectors have a label in common, such as `app`. With the rarest one, each pod has few candidates.
@@ -70,16 +70,16 @@ impl Selections {
     }
 
     /// The Services that may select the pod.
-    fn candidates(&self, pod: &Pod) -> impl Iterator<Item = &ObjectKey> {
+    fn candidates(&self, pod: &PodSummary) -> impl Iterator<Item = &ObjectKey> {
         let labels = pod.metadata.labels.iter().flatten();
         labels.filter_map(|label| self.by_label.get(&label_key(namespace(&pod.metadata), label))).flatten()
     }
 }
 
 /// Whether both versions of a pod have the same endpoints. Most changes of a pod are of no interest to its Services.
-fn has_same_endpoints(old: &Pod, new: &Pod) -> bool {
-    let addresses = |pod: &Pod| pod.status.as_ref().map(|status| (status.pod_ip.clone(), status.pod_ips.clone()));
-    let state = |pod: &Pod| (is_ready(pod), is_deleting(&pod.metadata), is_finished(pod));
+fn has_same_endpoints(old: &PodSummary, new: &PodSummary) -> bool {
+    let addresses = |pod: &PodSummary| pod.status.as_ref().map(|status| (status.pod_ip.clone(), status.pod_ips.clone()));
+    let state = |pod: &PodSummary| (is_ready(pod), is_deleting(&pod.metadata), is_finished(pod));
     old.metadata.uid == new.metadata.uid
         && state(old) == state(new)
         && node_of(old) == node_of(new)
@@ -89,7 +89,7 @@ fn has_same_endpoints(old: &Pod, new: &Pod) -> bool {
 impl SelectedPods {
     /// Subscribes to changes of pods. Calls `changed` with each Service whose endpoints have changed, and how long to wait before its
     /// next reconcile.
-    pub fn follow(pods: &Informer<Pod>, changed: impl Fn(ObjectKey, Duration) + Send + Sync + 'static) -> Arc<Self> {
+    pub fn follow(pods: &Informer<PodSummary>, changed: impl Fn(ObjectKey, Duration) + Send + Sync + 'static) -> Arc<Self> {
         let selected = Arc::new(Self::default());
         let followed = selected.clone();
         pods.on_change(move |change| followed.apply(change).into_iter().for_each(|(service, delay)| changed(service, delay)));
@@ -97,7 +97,7 @@ impl SelectedPods {
     }
 
     /// Finds the pods of all these Services in one pass. Without it, the first reconcile of each looks at its whole namespace.
-    pub fn load(&self, services: &[Arc<Service>], all: &Informer<Pod>) {
+    pub fn load(&self, services: &[Arc<Service>], all: &Informer<PodSummary>) {
         let mut selections = self.selections.lock();
         for service in services {
             if let Some(selector) = selector(service) {
@@ -117,7 +117,7 @@ impl SelectedPods {
     }
 
     /// The pods that the Service selects, ordered by name; none without a selector.
-    pub fn pods_of(&self, key: &ObjectKey, service: &Service, all: &Informer<Pod>) -> Vec<Arc<Pod>> {
+    pub fn pods_of(&self, key: &ObjectKey, service: &Service, all: &Informer<PodSummary>) -> Vec<Arc<PodSummary>> {
         let Some(selector) = selector(service) else { return Vec::new() };
         // The lock is held while the cache is read, so that a change that the cache does not show yet is applied afterwards.
         let mut selections = self.selections.lock();
@@ -143,7 +143,7 @@ impl SelectedPods {
 
     /// Returns the affected Services. Services that no reconcile has asked for yet are left out, because their first reconcile is
     /// still queued.
-    fn apply(&self, change: &Change<Pod>) -> Vec<(ObjectKey, Duration)> {
+    fn apply(&self, change: &Change<PodSummary>) -> Vec<(ObjectKey, Duration)> {
         let pod = change.object();
         let name = name(&pod.metadata);
         let mut selections = self.selections.lock();
@@ -192,8 +192,8 @@ mod tests {
     type Changed = Arc<Mutex<Vec<ObjectKey>>>;
 
     /// An informer of pods, and the Services that were reported as changed.
-    fn follow(api: &FakeApi, shutdown: &CancellationToken) -> (Arc<Informer<Pod>>, Arc<SelectedPods>, Changed) {
-        let pods = Informers::new(api.client(), TaskTracker::new(), shutdown.clone(), 1).get::<Pod>();
+    fn follow(api: &FakeApi, shutdown: &CancellationToken) -> (Arc<Informer<PodSummary>>, Arc<SelectedPods>, Changed) {
+        let pods = Informers::new(api.client(), TaskTracker::new(), shutdown.clone(), 1).get::<PodSummary>();
         let changed = Changed::default();
         let reported = changed.clone();
         let selected = SelectedPods::follow(&pods, move |service, _| reported.lock().push(service));

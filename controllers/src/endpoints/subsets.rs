@@ -2,9 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use k8s_openapi::api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Pod, Service};
+use k8s_openapi::api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Service};
 use trireme_api::ip_family::IpFamily;
-use trireme_controlloop::meta::{is_ready, uid};
+use trireme_controlloop::{
+    PodSummary,
+    meta::{is_ready, uid},
+};
 
 use super::backends::{
     TargetPort, Terminating, address, families, hostname, is_headless, publishes_not_ready, target, target_ports,
@@ -20,7 +23,7 @@ type AddressId = (String, String);
 type Readiness = BTreeMap<AddressId, bool>;
 
 /// The subsets for a Service with these pods. Each address is in one subset for each set of ports it serves.
-pub fn subsets(service: &Service, pods: &[Arc<Pod>]) -> Vec<EndpointSubset> {
+pub fn subsets(service: &Service, pods: &[Arc<PodSummary>]) -> Vec<EndpointSubset> {
     let publishes = publishes_not_ready(service);
     let terminating = if publishes { Terminating::Included } else { Terminating::Excluded };
     // Endpoints have addresses of one family only, the Service's first.
@@ -156,7 +159,7 @@ mod tests {
     };
 
     /// Each subset as `ready|not ready|ports`.
-    fn shown(service: &Service, pods: &[Arc<Pod>]) -> Vec<String> {
+    fn shown(service: &Service, pods: &[Arc<PodSummary>]) -> Vec<String> {
         let ips = |list: &Option<Vec<EndpointAddress>>| {
             list.iter().flatten().map(|address| address.ip.rsplit('.').next().unwrap()).collect::<Vec<_>>().join(",")
         };

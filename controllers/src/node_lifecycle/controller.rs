@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use k8s_openapi::api::core::v1::{Node, Pod};
+use k8s_openapi::api::core::v1::Node;
 use parking_lot::Mutex;
-use trireme_controlloop::{Change, EventKind, ObjectKey, WorkQueue, meta::name, run_workers};
+use trireme_controlloop::{Change, EventKind, ObjectKey, PodSummary, WorkQueue, meta::name, run_workers};
 
 use super::{
     monitor::{Monitor, State},
@@ -21,7 +21,7 @@ pub const NAME: &str = "node-controller";
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let config = &context.config;
     let rates = Rates { primary: config.node_eviction_rate, secondary: config.secondary_node_eviction_rate };
-    let pods = context.informers.get::<Pod>();
+    let pods = context.informers.get::<PodSummary>();
     let monitor = Arc::new(Monitor {
         client: context.client,
         nodes: context.informers.get(),

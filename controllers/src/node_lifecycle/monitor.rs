@@ -8,11 +8,10 @@ use std::{
 };
 
 use futures::StreamExt;
-use jiff::Timestamp;
 use k8s_openapi::{
     api::{
         coordination::v1::Lease,
-        core::v1::{Node, NodeCondition, Pod},
+        core::v1::{Node, NodeCondition},
     },
     apimachinery::pkg::apis::meta::v1::Time,
 };
@@ -26,7 +25,7 @@ use tokio::time::Instant;
 use tracing::{debug, info, warn};
 use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
+    ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
     error::{Doing, is_conflict, is_not_found},
     meta::{self, name, uid},
 };
@@ -121,7 +120,7 @@ impl Monitor {
             .for_each_concurrent(CONCURRENT_REQUESTS, |node| self.mark_unknown(node))
             .await;
         let unknown = nodes.iter().filter(|node| unresponsive.contains(name(&node.metadata)) || is_unknown(node));
-        let pods: Vec<Arc<Pod>> =
+        let pods: Vec<Arc<PodSummary>> =
             unknown.flat_map(|node| self.index.pods(name(&node.metadata))).filter(|pod| meta::is_ready(pod)).collect();
         futures::stream::iter(&pods).for_each_concurrent(CONCURRENT_REQUESTS, |pod| self.mark_not_ready(pod)).await;
     }
@@ -195,11 +194,11 @@ impl Monitor {
     }
 
     /// This removes the pod from Endpoints. The node agent reports the true state when it is back.
-    async fn mark_not_ready(&self, pod: &Pod) {
+    async fn mark_not_ready(&self, pod: &PodSummary) {
         let key = ObjectKey::of(pod);
-        let api: Api<Pod> = Api::namespaced(self.client.clone(), &key.namespace);
-        match api.replace_status(&key.name, &PostParams::default(), &not_ready(pod, self.clock.now())).await {
-            Ok(_) => self.recorder.event(pod, EventKind::Warning, "NodeNotReady", "Node is not ready"),
+        let not_ready = json!({ "type": "Ready", "status": "False", "lastTransitionTime": Time(self.clock.now()) });
+        match pod.patch_status(&self.client, json!({ "conditions": [not_ready] })).await {
+            Ok(()) => self.recorder.event(pod, EventKind::Warning, "NodeNotReady", "Node is not ready"),
             Err(failure) if is_conflict(&failure) || is_not_found(&failure) => {
                 debug!(pod = %key, "the pod was changed or deleted")
             }
@@ -252,15 +251,4 @@ fn with_conditions(node: &Node, conditions: Vec<NodeCondition>) -> Node {
     let mut node = node.clone();
     node.status.get_or_insert_default().conditions = Some(conditions);
     node
-}
-
-fn not_ready(pod: &Pod, now: Timestamp) -> Pod {
-    let mut pod = pod.clone();
-    for condition in pod.status.iter_mut().flat_map(|status| status.conditions.iter_mut().flatten()) {
-        if condition.type_ == "Ready" {
-            condition.status = "False".to_owned();
-            condition.last_transition_time = Some(Time(now));
-        }
-    }
-    pod
 }

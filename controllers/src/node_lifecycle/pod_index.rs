@@ -5,24 +5,23 @@ use std::{
     sync::Arc,
 };
 
-use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
-use trireme_controlloop::{Change, Informer, ObjectKey};
+use trireme_controlloop::{Change, Informer, ObjectKey, PodSummary};
 
 /// The node the pod is bound to.
-pub fn node_of(pod: &Pod) -> Option<&str> {
+pub fn node_of(pod: &PodSummary) -> Option<&str> {
     pod.spec.as_ref()?.node_name.as_deref().filter(|name| !name.is_empty())
 }
 
 /// The pods of the cache, by node.
 pub struct PodIndex {
-    pods: Arc<Informer<Pod>>,
+    pods: Arc<Informer<PodSummary>>,
     by_node: Mutex<HashMap<String, BTreeSet<ObjectKey>>>,
 }
 
 impl PodIndex {
     /// Creates an index that follows the informer.
-    pub fn follow(pods: Arc<Informer<Pod>>) -> Arc<Self> {
+    pub fn follow(pods: Arc<Informer<PodSummary>>) -> Arc<Self> {
         let index = Arc::new(PodIndex { pods: pods.clone(), by_node: Mutex::default() });
         let listener = Arc::downgrade(&index);
         pods.on_change(move |change| {
@@ -33,7 +32,7 @@ impl PodIndex {
         index
     }
 
-    fn change(&self, change: &Change<Pod>) {
+    fn change(&self, change: &Change<PodSummary>) {
         let mut by_node = self.by_node.lock();
         let (before, after) = match change {
             Change::Added(pod) => (None, Some(pod)),
@@ -62,7 +61,7 @@ impl PodIndex {
     }
 
     /// The pods bound to the node.
-    pub fn pods(&self, node: &str) -> Vec<Arc<Pod>> {
+    pub fn pods(&self, node: &str) -> Vec<Arc<PodSummary>> {
         self.keys(node).iter().filter_map(|key| self.pods.get(key)).collect()
     }
 }

@@ -5,21 +5,17 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use jiff::Timestamp;
-use k8s_openapi::{
-    api::core::v1::{Node, Pod, PodCondition, Taint},
-    apimachinery::pkg::apis::meta::v1::Time,
-};
+use k8s_openapi::api::core::v1::{Node, Taint};
 use kube::{
     Api, Client,
-    api::{DeleteParams, PostParams, Preconditions},
+    api::{DeleteParams, Preconditions},
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::info;
 use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
     error::{Doing, is_conflict, is_not_found},
     meta::{is_deleting, name, uid},
     run_workers,
@@ -29,7 +25,7 @@ use super::{
     pod_index::{PodIndex, node_of},
     tolerations::{TolerationTime, toleration_time},
 };
-use crate::context::ControllerContext;
+use crate::{context::ControllerContext, disruption::disruption};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "taint-eviction-controller";
@@ -39,7 +35,7 @@ const REASON: &str = "TaintManagerEviction";
 struct Controller {
     client: Client,
     nodes: Arc<Informer<Node>>,
-    pods: Arc<Informer<Pod>>,
+    pods: Arc<Informer<PodSummary>>,
     index: Arc<PodIndex>,
     queue: Arc<WorkQueue<ObjectKey>>,
     /// The UID of each pod that will be evicted, and since when its toleration time runs.
@@ -50,7 +46,7 @@ struct Controller {
 
 /// Starts the controller.
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
-    let pods = context.informers.get::<Pod>();
+    let pods = context.informers.get::<PodSummary>();
     let controller = Arc::new(Controller {
         client: context.client,
         nodes: context.informers.get(),
@@ -94,22 +90,6 @@ fn evicting_taints(node: &Node) -> Vec<Taint> {
     taints.filter(|taint| taint.effect == "NoExecute").cloned().collect()
 }
 
-/// The pod with the condition that explains the eviction.
-fn with_disruption(pod: &Pod, now: Timestamp) -> Pod {
-    let mut pod = pod.clone();
-    let conditions = pod.status.get_or_insert_default().conditions.get_or_insert_default();
-    conditions.retain(|condition| condition.type_ != "DisruptionTarget");
-    conditions.push(PodCondition {
-        type_: "DisruptionTarget".to_owned(),
-        status: "True".to_owned(),
-        reason: Some("DeletionByTaintManager".to_owned()),
-        message: Some("Taint manager: deleting due to NoExecute taint".to_owned()),
-        last_transition_time: Some(Time(now)),
-        ..PodCondition::default()
-    });
-    pod
-}
-
 impl Controller {
     fn node_changed(&self, change: &Change<Node>) {
         let changed = match change {
@@ -138,7 +118,7 @@ impl Controller {
     }
 
     /// How long the pod may still stay; `None` if there is no limit.
-    fn remaining(&self, key: &ObjectKey, pod: &Pod) -> Option<Duration> {
+    fn remaining(&self, key: &ObjectKey, pod: &PodSummary) -> Option<Duration> {
         let node = node_of(pod).and_then(|node| self.nodes.get(&ObjectKey::new("", node)));
         let taints = node.map(|node| evicting_taints(&node)).unwrap_or_default();
         let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
@@ -162,13 +142,13 @@ impl Controller {
         }
     }
 
-    async fn evict(&self, key: &ObjectKey, pod: &Pod) -> Result<(), ControllerError> {
-        let api: Api<Pod> = Api::namespaced(self.client.clone(), &key.namespace);
+    async fn evict(&self, key: &ObjectKey, pod: &PodSummary) -> Result<(), ControllerError> {
+        let api: Api<PodSummary> = Api::namespaced(self.client.clone(), &key.namespace);
         info!(pod = %key, "evicting a pod from a tainted node");
-        let marked = api.replace_status(&key.name, &PostParams::default(), &with_disruption(pod, self.clock.now())).await;
-        match marked {
+        let status = disruption("DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint", self.clock.now());
+        match pod.patch_status(&self.client, status).await {
             Err(failure) if is_not_found(&failure) => return Ok(()),
-            outcome => outcome.map(drop).doing(|| format!("marking pod {key} as disrupted"))?,
+            outcome => outcome.doing(|| format!("marking pod {key} as disrupted"))?,
         }
         self.recorder.event(pod, EventKind::Normal, REASON, format!("Marking for deletion Pod {key}"));
         let only_this_one = Preconditions { uid: Some(uid(&pod.metadata).to_owned()), resource_version: None };

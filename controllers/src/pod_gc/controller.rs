@@ -3,26 +3,22 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::{StreamExt, future::BoxFuture};
-use jiff::Timestamp;
-use k8s_openapi::{
-    api::core::v1::{Node, Pod, PodCondition},
-    apimachinery::pkg::apis::meta::v1::Time,
-};
+use k8s_openapi::api::core::v1::Node;
 use kube::{
     Api, Client,
-    api::{DeleteParams, PostParams, Preconditions},
+    api::{DeleteParams, Preconditions},
 };
 use tokio::time::Instant;
 use tracing::{info, warn};
 use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    ControllerError, Informer, ObjectKey,
+    ControllerError, Informer, ObjectKey, PodSummary,
     error::{Doing, is_conflict, is_not_found},
     meta::{is_finished, name, uid},
 };
 
 use super::selection;
-use crate::{context::ControllerContext, node_lifecycle::node_of};
+use crate::{context::ControllerContext, disruption::disruption, node_lifecycle::node_of};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "pod-garbage-collector";
@@ -36,7 +32,7 @@ const CONCURRENT_DELETIONS: usize = 16;
 struct Collector {
     client: Client,
     nodes: Arc<Informer<Node>>,
-    pods: Arc<Informer<Pod>>,
+    pods: Arc<Informer<PodSummary>>,
     clock: Arc<dyn Clock>,
     /// How many finished pods may be kept (`--terminated-pod-gc-threshold`).
     threshold: usize,
@@ -70,7 +66,7 @@ impl Collector {
         let mut missing: HashMap<String, Instant> = HashMap::new();
         loop {
             let (pods, nodes) = (self.pods.list(), self.nodes.list());
-            let mut victims: Vec<(Arc<Pod>, DisruptionMessage)> = Vec::new();
+            let mut victims: Vec<(Arc<PodSummary>, DisruptionMessage)> = Vec::new();
             victims.extend(selection::surplus(&pods, self.threshold).into_iter().map(|pod| (pod, None)));
             victims.extend(selection::unscheduled(&pods).into_iter().map(|pod| (pod, None)));
             let out_of_service = selection::out_of_service(&pods, &nodes).into_iter();
@@ -89,8 +85,13 @@ impl Collector {
     }
 
     /// The pods of nodes that have been missing for the quarantine time. A live read confirms that the node is gone.
-    async fn orphaned(&self, pods: &[Arc<Pod>], nodes: &[Arc<Node>], missing: &mut HashMap<String, Instant>) -> Vec<Arc<Pod>> {
-        let mut by_node: HashMap<String, Vec<Arc<Pod>>> = HashMap::new();
+    async fn orphaned(
+        &self,
+        pods: &[Arc<PodSummary>],
+        nodes: &[Arc<Node>],
+        missing: &mut HashMap<String, Instant>,
+    ) -> Vec<Arc<PodSummary>> {
+        let mut by_node: HashMap<String, Vec<Arc<PodSummary>>> = HashMap::new();
         for pod in selection::orphaned(pods, nodes) {
             by_node.entry(node_of(&pod).unwrap_or_default().to_owned()).or_default().push(pod);
         }
@@ -112,14 +113,16 @@ impl Collector {
         orphaned
     }
 
-    async fn delete_pod(&self, pod: &Pod, message: DisruptionMessage) -> Result<(), ControllerError> {
+    async fn delete_pod(&self, pod: &PodSummary, message: DisruptionMessage) -> Result<(), ControllerError> {
         let key = ObjectKey::of(pod);
         info!(pod = %key, node = node_of(pod), "deleting the pod");
-        let api: Api<Pod> = Api::namespaced(self.client.clone(), &key.namespace);
+        let api: Api<PodSummary> = Api::namespaced(self.client.clone(), &key.namespace);
         if !is_finished(pod) {
-            match api.replace_status(&key.name, &PostParams::default(), &failed(pod, message, self.clock.now())).await {
+            let mut status = message.map(|message| disruption("DeletionByPodGC", message, self.clock.now())).unwrap_or_default();
+            status["phase"] = "Failed".into();
+            match pod.patch_status(&self.client, status).await {
                 Err(failure) if is_not_found(&failure) => return Ok(()),
-                outcome => outcome.map(drop).doing(|| format!("marking pod {key} as failed"))?,
+                outcome => outcome.doing(|| format!("marking pod {key} as failed"))?,
             }
         }
         let only_this_one = Preconditions { uid: Some(uid(&pod.metadata).to_owned()), resource_version: None };
@@ -128,26 +131,6 @@ impl Collector {
             outcome => outcome.map(drop).doing(|| format!("deleting pod {key}")),
         }
     }
-}
-
-/// The pod with the phase Failed and the condition that explains its deletion.
-fn failed(pod: &Pod, message: DisruptionMessage, now: Timestamp) -> Pod {
-    let mut pod = pod.clone();
-    let status = pod.status.get_or_insert_default();
-    status.phase = Some("Failed".to_owned());
-    if let Some(message) = message {
-        let conditions = status.conditions.get_or_insert_default();
-        conditions.retain(|condition| condition.type_ != "DisruptionTarget");
-        conditions.push(PodCondition {
-            type_: "DisruptionTarget".to_owned(),
-            status: "True".to_owned(),
-            reason: Some("DeletionByPodGC".to_owned()),
-            message: Some(message.to_owned()),
-            last_transition_time: Some(Time(now)),
-            ..PodCondition::default()
-        });
-    }
-    pod
 }
 
 #[cfg(test)]
@@ -178,7 +161,7 @@ mod tests {
         assert!(api.get("pods", "on-a").is_some());
         tokio::time::sleep(Duration::from_secs(62)).await;
         assert!(api.get("pods", "on-a").is_none() && api.get("pods", "on-b").is_some());
-        assert_eq!(api.requests().iter().filter(|request| request.starts_with("PUT")).count(), 1, "marked as failed once");
+        assert_eq!(api.requests().iter().filter(|request| request.starts_with("PATCH")).count(), 1, "marked as failed once");
         running.stop().await;
     }
 }

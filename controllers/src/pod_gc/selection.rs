@@ -2,8 +2,11 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use k8s_openapi::api::core::v1::{Node, Pod};
-use trireme_controlloop::meta::{is_deleting, is_finished, name};
+use k8s_openapi::api::core::v1::Node;
+use trireme_controlloop::{
+    PodSummary,
+    meta::{is_deleting, is_finished, name},
+};
 
 use crate::node_lifecycle::node_of;
 
@@ -11,8 +14,8 @@ use crate::node_lifecycle::node_of;
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// The oldest finished pods above the limit, without those that are already being deleted.
-pub fn surplus(pods: &[Arc<Pod>], threshold: usize) -> Vec<Arc<Pod>> {
-    let mut finished: Vec<&Arc<Pod>> = pods.iter().filter(|pod| is_finished(pod) && !is_deleting(&pod.metadata)).collect();
+pub fn surplus(pods: &[Arc<PodSummary>], threshold: usize) -> Vec<Arc<PodSummary>> {
+    let mut finished: Vec<&Arc<PodSummary>> = pods.iter().filter(|pod| is_finished(pod) && !is_deleting(&pod.metadata)).collect();
     let excess = finished.len().saturating_sub(threshold);
     finished.sort_by_cached_key(|pod| {
         let meta = &pod.metadata;
@@ -22,15 +25,15 @@ pub fn surplus(pods: &[Arc<Pod>], threshold: usize) -> Vec<Arc<Pod>> {
 }
 
 /// Terminating pods that were never bound to a node, so that no node agent confirms their end.
-pub fn unscheduled(pods: &[Arc<Pod>]) -> Vec<Arc<Pod>> {
+pub fn unscheduled(pods: &[Arc<PodSummary>]) -> Vec<Arc<PodSummary>> {
     pods.iter().filter(|pod| is_deleting(&pod.metadata) && node_of(pod).is_none()).cloned().collect()
 }
 
 /// Terminating pods on nodes that are not ready and out of service. Pods on other unreachable nodes stay, because they may still
 /// run.
-pub fn out_of_service(pods: &[Arc<Pod>], nodes: &[Arc<Node>]) -> Vec<Arc<Pod>> {
+pub fn out_of_service(pods: &[Arc<PodSummary>], nodes: &[Arc<Node>]) -> Vec<Arc<PodSummary>> {
     let off: HashSet<&str> = nodes.iter().filter(|node| is_off(node)).map(|node| name(&node.metadata)).collect();
-    let stuck = |pod: &&Arc<Pod>| is_deleting(&pod.metadata) && node_of(pod).is_some_and(|node| off.contains(node));
+    let stuck = |pod: &&Arc<PodSummary>| is_deleting(&pod.metadata) && node_of(pod).is_some_and(|node| off.contains(node));
     pods.iter().filter(stuck).cloned().collect()
 }
 
@@ -42,7 +45,7 @@ fn is_off(node: &Node) -> bool {
 }
 
 /// Pods that are bound to nodes that do not exist.
-pub fn orphaned(pods: &[Arc<Pod>], nodes: &[Arc<Node>]) -> Vec<Arc<Pod>> {
+pub fn orphaned(pods: &[Arc<PodSummary>], nodes: &[Arc<Node>]) -> Vec<Arc<PodSummary>> {
     let known: HashSet<&str> = nodes.iter().map(|node| name(&node.metadata)).collect();
     pods.iter().filter(|pod| node_of(pod).is_some_and(|node| !known.contains(node))).cloned().collect()
 }
@@ -53,7 +56,7 @@ mod tests {
 
     use super::*;
 
-    fn pod(name: &str, node: &str, phase: &str, deleting: bool) -> Arc<Pod> {
+    fn pod(name: &str, node: &str, phase: &str, deleting: bool) -> Arc<PodSummary> {
         let created = format!("2026-01-01T00:00:{:02}Z", 59 - name.len());
         let deleted = deleting.then_some("2026-01-01T01:00:00Z");
         let value = json!({"metadata": {"name": name, "creationTimestamp": created, "deletionTimestamp": deleted},
@@ -67,7 +70,7 @@ mod tests {
         Arc::new(serde_json::from_value(value).unwrap())
     }
 
-    fn names(pods: Vec<Arc<Pod>>) -> Vec<String> {
+    fn names(pods: Vec<Arc<PodSummary>>) -> Vec<String> {
         pods.iter().map(|pod| name(&pod.metadata).to_owned()).collect()
     }
 

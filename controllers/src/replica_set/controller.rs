@@ -10,7 +10,7 @@ use kube::{
 };
 use tracing::debug;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Expectations, Informer, Next, ObjectKey, Recorder, WorkQueue,
+    Change, ControllerError, EventKind, Expectations, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
     claim::{claim, selector_is_empty, selector_matches, sort_candidates},
     error::{Doing, is_conflict, is_namespace_terminating, is_not_found, message},
     meta::{self, controller_of, is_deleting, name, namespace, uid},
@@ -29,7 +29,7 @@ use crate::context::ControllerContext;
 struct Controller<O> {
     client: Client,
     owners: Arc<Informer<O>>,
-    pods: Arc<Informer<Pod>>,
+    pods: Arc<Informer<PodSummary>>,
     queue: Arc<WorkQueue<ObjectKey>>,
     expectations: Expectations,
     recorder: Recorder,
@@ -83,7 +83,7 @@ impl<O: ReplicaOwner> Controller<O> {
         self.queue.add(ObjectKey::of(&**change.object()));
     }
 
-    fn pod_changed(&self, change: &Change<Pod>) {
+    fn pod_changed(&self, change: &Change<PodSummary>) {
         match change {
             Change::Added(pod) if is_deleting(&pod.metadata) => self.pod_terminating(pod),
             Change::Added(pod) => match self.owner_of(pod) {
@@ -98,7 +98,7 @@ impl<O: ReplicaOwner> Controller<O> {
         }
     }
 
-    fn pod_updated(&self, old: &Pod, new: &Pod) {
+    fn pod_updated(&self, old: &PodSummary, new: &PodSummary) {
         let owner_changed =
             controller_of(&old.metadata).map(|owner| &owner.uid) != controller_of(&new.metadata).map(|owner| &owner.uid);
         let labels_changed = old.metadata.labels != new.metadata.labels;
@@ -120,7 +120,7 @@ impl<O: ReplicaOwner> Controller<O> {
         }
     }
 
-    fn pod_terminating(&self, pod: &Pod) {
+    fn pod_terminating(&self, pod: &PodSummary) {
         if let Some(owner) = self.owner_of(pod) {
             self.expectations.deletion_observed(uid(owner.meta()), uid(&pod.metadata));
             self.queue.add(ObjectKey::of(&*owner));
@@ -128,7 +128,7 @@ impl<O: ReplicaOwner> Controller<O> {
     }
 
     /// A pod without a controller may be adopted by any owner whose selector matches.
-    fn orphan_changed(&self, pod: &Pod) {
+    fn orphan_changed(&self, pod: &PodSummary) {
         if controller_of(&pod.metadata).is_some() {
             return;
         }
@@ -141,7 +141,7 @@ impl<O: ReplicaOwner> Controller<O> {
     }
 
     /// The owner the pod's controller reference names, if it is of this kind and still the same object.
-    fn owner_of(&self, pod: &Pod) -> Option<Arc<O>> {
+    fn owner_of(&self, pod: &PodSummary) -> Option<Arc<O>> {
         let reference = controller_of(&pod.metadata).filter(|reference| reference.kind == O::kind(&()))?;
         let owner = self.owners.get(&ObjectKey::new(namespace(&pod.metadata), reference.name.clone()))?;
         (owner.meta().uid.as_ref() == Some(&reference.uid)).then_some(owner)
@@ -162,7 +162,7 @@ impl<O: ReplicaOwner> Controller<O> {
         let candidates = controlled.into_iter().chain(self.pods.orphans_in(&key.namespace)).filter(|pod| meta::is_active(pod));
         let sorted = sort_candidates(owner_uid, is_deleting(owner.meta()), &selector, candidates);
         let owners_api: Api<O> = Api::namespaced(self.client.clone(), &key.namespace);
-        let pods_api: Api<Pod> = Api::namespaced(self.client.clone(), &key.namespace);
+        let pods_api: Api<PodSummary> = Api::namespaced(self.client.clone(), &key.namespace);
         let active = claim(owner, &owners_api, &pods_api, sorted).await?;
 
         let mut failure = None;
@@ -177,32 +177,34 @@ impl<O: ReplicaOwner> Controller<O> {
     }
 
     /// Creates or deletes pods; returns why it failed.
-    async fn manage_replicas(&self, owner: &O, pods: &Api<Pod>, active: &[Arc<Pod>]) -> Option<ReplicaFailure> {
+    async fn manage_replicas(&self, owner: &O, pods: &Api<PodSummary>, active: &[Arc<PodSummary>]) -> Option<ReplicaFailure> {
         let related = || {
             let parent = controller_of(owner.meta()).map(|parent| parent.uid.as_str());
             let siblings = parent.map(|parent| self.owners.controlled_by(parent)).unwrap_or_default();
             let of_siblings = siblings.iter().filter(|sibling| uid(sibling.meta()) != uid(owner.meta()));
-            let theirs: Vec<Arc<Pod>> = of_siblings.flat_map(|sibling| self.pods.controlled_by(uid(sibling.meta()))).collect();
+            let theirs: Vec<Arc<PodSummary>> =
+                of_siblings.flat_map(|sibling| self.pods.controlled_by(uid(sibling.meta()))).collect();
             count_by_node(theirs.iter().filter(|pod| meta::is_active(pod)).chain(active))
         };
         let wanted = usize::try_from(owner.replicas()).unwrap_or(0);
         let related = if active.len() > wanted { related() } else { Default::default() };
         match decide(owner.replicas(), active, &related, self.clock.now()) {
             Plan::Nothing => None,
-            Plan::Create(number) => self.create(owner, pods, number).await.map(ReplicaFailure::Create),
+            Plan::Create(number) => self.create(owner, number).await.map(ReplicaFailure::Create),
             Plan::Delete(victims) => self.delete(owner, pods, &victims).await.map(ReplicaFailure::Delete),
         }
     }
 
-    async fn create(&self, owner: &O, pods: &Api<Pod>, number: usize) -> Option<String> {
+    async fn create(&self, owner: &O, number: usize) -> Option<String> {
         let Some(template) = owner.template() else { return Some("the pod template is missing".into()) };
         let pod = pod_from_template(owner, template);
+        let pods = Api::namespaced(self.client.clone(), namespace(owner.meta()));
         let owner_uid = uid(owner.meta());
         self.expectations.expect_creations(owner_uid, number);
         let mut created = 0;
         let mut failure = None;
         for batch in slow_start_batches(number) {
-            let results = join_all((0..batch).map(|_| self.create_one(owner, pods, &pod))).await;
+            let results = join_all((0..batch).map(|_| self.create_one(owner, &pods, &pod))).await;
             for outcome in results {
                 match outcome {
                     Ok(()) => created += 1,
@@ -240,14 +242,14 @@ impl<O: ReplicaOwner> Controller<O> {
         }
     }
 
-    async fn delete(&self, owner: &O, pods: &Api<Pod>, victims: &[Arc<Pod>]) -> Option<String> {
+    async fn delete(&self, owner: &O, pods: &Api<PodSummary>, victims: &[Arc<PodSummary>]) -> Option<String> {
         let owner_uid = uid(owner.meta());
         self.expectations.expect_deletions(owner_uid, victims.iter().map(|pod| uid(&pod.metadata).to_owned()));
         let results = join_all(victims.iter().map(|pod| self.delete_one(owner, pods, pod))).await;
         results.into_iter().find_map(Result::err)
     }
 
-    async fn delete_one(&self, owner: &O, pods: &Api<Pod>, pod: &Pod) -> Result<(), String> {
+    async fn delete_one(&self, owner: &O, pods: &Api<PodSummary>, pod: &PodSummary) -> Result<(), String> {
         let (pod_name, pod_uid) = (name(&pod.metadata), uid(&pod.metadata));
         let only_this_one = Preconditions { uid: Some(pod_uid.to_owned()), resource_version: None };
         match pods.delete(pod_name, &DeleteParams::default().preconditions(only_this_one)).await {
@@ -273,7 +275,7 @@ impl<O: ReplicaOwner> Controller<O> {
         &self,
         owner: &O,
         api: &Api<O>,
-        active: &[Arc<Pod>],
+        active: &[Arc<PodSummary>],
         terminating: usize,
         failure: Option<&ReplicaFailure>,
     ) -> Result<(), ControllerError> {

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
+use trireme_controlloop::PodSummary;
 
 use super::ranking::rank_for_deletion;
 
@@ -16,12 +16,12 @@ pub enum Plan {
     Nothing,
     Create(usize),
     /// The pods to delete, the best candidates first.
-    Delete(Vec<Arc<Pod>>),
+    Delete(Vec<Arc<PodSummary>>),
 }
 
 /// Compares the desired `replicas` with the `active` pods. `related_on_node` counts, by node name, the active pods of all owners
 /// with the same parent (a Deployment's ReplicaSets): pods on a node with several of them are deleted first.
-pub fn decide(replicas: i32, active: &[Arc<Pod>], related_on_node: &HashMap<String, usize>, now: Timestamp) -> Plan {
+pub fn decide(replicas: i32, active: &[Arc<PodSummary>], related_on_node: &HashMap<String, usize>, now: Timestamp) -> Plan {
     let wanted = usize::try_from(replicas).unwrap_or(0);
     match active.len() {
         have if have < wanted => Plan::Create((wanted - have).min(BURST_PODS)),
@@ -58,8 +58,8 @@ mod tests {
 
     use super::*;
 
-    fn pods(count: usize) -> Vec<Arc<Pod>> {
-        (0..count).map(|_| Arc::new(Pod::default())).collect()
+    fn pods(count: usize) -> Vec<Arc<PodSummary>> {
+        (0..count).map(|_| Arc::new(PodSummary::default())).collect()
     }
 
     #[test]

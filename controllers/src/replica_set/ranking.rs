@@ -3,8 +3,7 @@
 use std::{cmp::Reverse, collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::Pod;
-use trireme_controlloop::meta;
+use trireme_controlloop::{PodSummary, meta};
 
 use crate::node_lifecycle::node_of;
 
@@ -18,7 +17,7 @@ const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 ///
 /// Kubernetes compares the UIDs of ready pods of the same magnitude before their restarts. That order is not transitive, so here
 /// restarts and age come first.
-pub fn rank_for_deletion(pods: &mut [Arc<Pod>], related_on_node: &HashMap<String, usize>, now: Timestamp) {
+pub fn rank_for_deletion(pods: &mut [Arc<PodSummary>], related_on_node: &HashMap<String, usize>, now: Timestamp) {
     pods.sort_by_cached_key(|pod| {
         let node = node_of(pod);
         let phase = match meta::phase(pod) {
@@ -46,7 +45,7 @@ pub fn rank_for_deletion(pods: &mut [Arc<Pod>], related_on_node: &HashMap<String
 }
 
 /// The number of these pods on each node.
-pub fn count_by_node<'a>(pods: impl IntoIterator<Item = &'a Arc<Pod>>) -> HashMap<String, usize> {
+pub fn count_by_node<'a>(pods: impl IntoIterator<Item = &'a Arc<PodSummary>>) -> HashMap<String, usize> {
     let mut counts = HashMap::new();
     for node in pods.into_iter().filter_map(|pod| node_of(pod)) {
         *counts.entry(node.to_owned()).or_insert(0) += 1;
@@ -54,12 +53,12 @@ pub fn count_by_node<'a>(pods: impl IntoIterator<Item = &'a Arc<Pod>>) -> HashMa
     counts
 }
 
-fn deletion_cost(pod: &Pod) -> i32 {
+fn deletion_cost(pod: &PodSummary) -> i32 {
     let cost = pod.metadata.annotations.as_ref().and_then(|annotations| annotations.get(DELETION_COST));
     cost.and_then(|cost| cost.parse().ok()).unwrap_or(0)
 }
 
-fn restarts(pod: &Pod) -> i32 {
+fn restarts(pod: &PodSummary) -> i32 {
     let statuses = pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
     statuses.map(|status| status.restart_count).max().unwrap_or(0)
 }
@@ -81,7 +80,7 @@ mod tests {
     use super::*;
 
     /// A running, ready, day-old pod on `n1`, changed by a merge patch.
-    fn pod(name: &str, change: Value) -> Arc<Pod> {
+    fn pod(name: &str, change: Value) -> Arc<PodSummary> {
         let mut value = json!({
             "metadata": {"name": name, "uid": name, "creationTimestamp": "2026-01-01T00:00:00Z"},
             "spec": {"nodeName": "n1", "containers": []},

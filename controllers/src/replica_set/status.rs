@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use jiff::Timestamp;
-use k8s_openapi::{api::core::v1::Pod, apimachinery::pkg::apis::meta::v1::LabelSelector};
-use trireme_controlloop::{claim::selector_matches, meta};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use trireme_controlloop::{PodSummary, claim::selector_matches, meta};
 
 use super::owner::{Condition, Counts, ReplicaOwner};
 
@@ -19,10 +19,10 @@ pub enum ReplicaFailure {
 }
 
 /// Counts the active pods.
-pub fn count<O: ReplicaOwner>(owner: &O, active: &[Arc<Pod>], terminating: usize, now: Timestamp) -> Counts {
+pub fn count<O: ReplicaOwner>(owner: &O, active: &[Arc<PodSummary>], terminating: usize, now: Timestamp) -> Counts {
     let labels = owner.template().and_then(|template| template.metadata.as_ref()).and_then(|meta| meta.labels.clone());
     let template = LabelSelector { match_labels: labels, match_expressions: None };
-    let of = |matches: &dyn Fn(&Pod) -> bool| clamp(active.iter().filter(|pod| matches(pod)).count());
+    let of = |matches: &dyn Fn(&PodSummary) -> bool| clamp(active.iter().filter(|pod| matches(pod)).count());
     Counts {
         replicas: clamp(active.len()),
         fully_labeled: of(&|pod| selector_matches(&template, pod.metadata.labels.as_ref())),
@@ -57,7 +57,7 @@ pub fn conditions(before: Vec<Condition>, failure: Option<&ReplicaFailure>, now:
 }
 
 /// How long until the next pod that is ready now becomes available.
-pub fn next_availability(active: &[Arc<Pod>], min_ready_seconds: i32, now: Timestamp) -> Option<Duration> {
+pub fn next_availability(active: &[Arc<PodSummary>], min_ready_seconds: i32, now: Timestamp) -> Option<Duration> {
     let next = active.iter().filter_map(|pod| meta::available_at(pod, min_ready_seconds)).filter(|at| *at > now).min()?;
     // A watch event may be slightly early, compared with the clock that stamped it.
     Duration::try_from(next.duration_since(now)).ok().map(|delay| delay + Duration::from_millis(50))
@@ -70,7 +70,7 @@ mod tests {
 
     use super::*;
 
-    fn pod(ready_since: Option<&str>, labels: serde_json::Value) -> Arc<Pod> {
+    fn pod(ready_since: Option<&str>, labels: serde_json::Value) -> Arc<PodSummary> {
         let conditions: Vec<_> = ready_since
             .map(|since| json!({"type": "Ready", "status": "True", "lastTransitionTime": since}))
             .into_iter()
