@@ -33,6 +33,7 @@ mod health;
 mod http_client;
 mod http_headers;
 mod http_upgrade;
+mod joined_writes;
 mod key_routes;
 mod keys;
 mod kubeconfig_webhook;

@@ -13,8 +13,12 @@ use hyper_util::{
     server::conn::auto,
     service::TowerToHyperService,
 };
+use jiff::Timestamp;
 use rand::RngExt;
-use tokio::net::TcpListener;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpListener,
+};
 use tokio_util::sync::CancellationToken;
 use trireme_transport::{
     identity::Identity,
@@ -27,6 +31,7 @@ use crate::{
     authentication::certificate,
     body::BodyError,
     context::{ClientAddress, RefusedCertificate, RequestContext},
+    joined_writes::JoinedWrites,
 };
 
 /// How long running requests may take to finish when the server stops.
@@ -41,6 +46,15 @@ const MAX_HEADER_BYTES: u32 = 1 << 20;
 pub enum ServeError {
     #[error("failed to get the address of the listener: {0}")]
     Listener(#[from] std::io::Error),
+}
+
+/// The other end of a connection.
+struct Client {
+    peer: SocketAddr,
+    /// `None` if its certificate is not accepted.
+    context: Option<RequestContext>,
+    /// The end of its certificate.
+    expires_at: Option<Timestamp>,
 }
 
 impl ApiServer {
@@ -77,6 +91,23 @@ impl ApiServer {
         let client = Identity::of_client(stream.get_ref().1);
         let expires_at = client.as_ref().map(|client| client.expires_at);
         let context = certificate::caller(stream.get_ref().1, client);
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        let client = Client { peer, context, expires_at };
+        // HTTP/1.1 can pass its stream to another task, in an upgrade.
+        if !is_http2 {
+            return self.serve_requests(stream, client, shutdown).await;
+        }
+        if let Err(error) = JoinedWrites::drive(stream, |stream| self.serve_requests(stream, client, shutdown)).await {
+            tracing::debug!(%peer, %error, "connection failed");
+        }
+    }
+
+    async fn serve_requests(
+        self: Arc<Self>,
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        Client { peer, context, expires_at }: Client,
+        shutdown: CancellationToken,
+    ) {
         let service = tower::ServiceBuilder::new()
             .map_request(move |mut request: http::Request<Incoming>| {
                 request.extensions_mut().insert(ClientAddress(peer));
@@ -92,7 +123,8 @@ impl ApiServer {
                             request.extensions_mut().insert(RefusedCertificate);
                             RequestContext::anonymous()
                         });
-                        Ok::<_, std::convert::Infallible>(server.handle(context, request).await)
+                        // Boxed, because hyper and tokio move the future several times.
+                        Ok::<_, std::convert::Infallible>(Box::pin(server.handle(context, request)).await)
                     }
                 }
             });
