@@ -1,21 +1,16 @@
 //! Lets the requests that a server has at hand share one read barrier of the store.
 //!
-//! The store shares barriers, too. But its threads have a higher priority, so they start one for the first request, before this
-//! server has read the others from their connections. Each barrier costs several times as much as a get.
-//!
 //! Invariant: a caller gets the result of a barrier that began after its call.
 
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tokio::{sync::oneshot, task::yield_now};
+use tokio::sync::oneshot;
 use trireme_storage::{
+    gather::gather,
     model::Revision,
     store::{Store, StoreError},
 };
-
-/// How often a barrier is put off because more callers have come in the meantime.
-const GATHERING_ROUNDS_LIMIT: usize = 4;
 
 type Caller = oneshot::Sender<Result<Revision, StoreError>>;
 
@@ -42,25 +37,16 @@ impl ReadBarrier {
     }
 
     async fn serve(self: Arc<Self>) {
-        while let Some(callers) = self.gather().await {
+        while let Some(callers) = self.next_callers().await {
             let result = self.store.read_barrier().await;
             // A caller may have given up.
             callers.into_iter().for_each(|caller| drop(caller.send(result.clone())));
         }
     }
 
-    /// Lets the other tasks run, which takes no time on an idle server. `None` if nobody waits.
-    async fn gather(&self) -> Option<Vec<Caller>> {
-        let count = || self.waiting.lock().as_ref().map_or(0, Vec::len);
-        for _ in 0..GATHERING_ROUNDS_LIMIT {
-            let before = count();
-            // In the first turn connections read their requests, and in the second these reach the barrier.
-            yield_now().await;
-            yield_now().await;
-            if count() == before {
-                break;
-            }
-        }
+    /// `None` if nobody waits.
+    async fn next_callers(&self) -> Option<Vec<Caller>> {
+        gather(|| self.waiting.lock().as_ref().map_or(0, Vec::len)).await;
         let mut waiting = self.waiting.lock();
         waiting.take_if(|callers| callers.is_empty());
         waiting.as_mut().map(std::mem::take)

@@ -2,10 +2,7 @@
 
 use std::sync::Arc;
 
-use tokio::{
-    net::TcpListener,
-    sync::{mpsc, watch},
-};
+use tokio::{net::TcpListener, sync::watch};
 use trireme_storage::store::StoreError;
 
 use crate::{
@@ -37,6 +34,7 @@ use crate::{
         leader_contact::LeaderContact,
         proposals::{ProposalQueues, Proposals},
         proposer::Proposer,
+        queue::proposal_queue,
         read::ReadBarrier,
         read_index::{OwnReadIndex, ReadIndexConfirmer},
         shared_call::{SharedCall, shared_call},
@@ -119,8 +117,8 @@ impl MemberBuilder {
 
     /// Starts what brings commands into the log and serves linearizable reads.
     pub fn start_requests(&self, commands: Commands) -> Requests {
-        let (own, own_queue) = mpsc::channel(QUEUED_PROPOSALS);
-        let (leader, leader_queue) = mpsc::channel(QUEUED_PROPOSALS);
+        let (own, own_queue) = proposal_queue(QUEUED_PROPOSALS);
+        let (leader, leader_queue) = proposal_queue(QUEUED_PROPOSALS);
         let proposer = Proposer {
             raft: self.context.raft.clone(),
             writer: self.log.writer().clone(),
@@ -139,12 +137,14 @@ impl MemberBuilder {
         self.tasks.spawn(|shutdown| forwarder.run(shutdown));
 
         let (shared, runner) = shared_call();
-        let read_index = OwnReadIndex { shared };
         let confirmer = ReadIndexConfirmer::new(self.context.clone(), self.timing.election_timeout_max * 2);
+        let read_index = OwnReadIndex { shared, confirmer: confirmer.clone() };
         self.tasks.spawn(|shutdown| runner.run(move || confirmer.clone().read_index(), shutdown));
         let (read_barrier, runner) = shared_call();
         let barrier = ReadBarrier {
             context: self.context.clone(),
+            folder: self.folder.ids().own,
+            log: self.log.clone(),
             own_read_index: read_index.clone(),
             applied: self.applied.clone(),
             request_timeout: self.timing.request_timeout,

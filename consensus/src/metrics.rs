@@ -73,8 +73,7 @@ impl Collector for GroupCollector {
         let leadership = *member.leadership.borrow();
         let committed = member.context.raft.data_metrics().borrow_watched().local_committed.map_or(0, |id| id.index);
         let applied = member.applied.borrow().last_index().unwrap_or(0);
-        let pending = (member.queues.own.max_capacity() - member.queues.own.capacity())
-            + (member.queues.leader.max_capacity() - member.queues.leader.capacity());
+        let pending = member.queues.own.waiting() + member.queues.leader.waiting();
         let size = signed(member.context.state_machine.size_bytes());
         let compacted = signed(member.context.state_machine.compacted_revision().0);
         let gauges = [

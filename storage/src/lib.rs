@@ -13,6 +13,7 @@ pub mod engine;
 mod event_hub;
 pub mod fail_point;
 pub mod format;
+pub mod gather;
 mod hash_history;
 mod history;
 mod layout;

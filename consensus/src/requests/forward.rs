@@ -24,6 +24,7 @@ use crate::{
     requests::{
         leader_contact::LeaderContact,
         pending::{PendingProposal, ProposalOutcome},
+        queue::ProposalReceiver,
     },
     transport::{FORWARD_MESSAGE_BYTES, Lane, ReconnectBackoff},
 };
@@ -45,7 +46,7 @@ struct Target {
 /// Forwards proposals to the leader.
 pub struct Forwarder {
     pub context: MemberContext,
-    pub queue: mpsc::Receiver<PendingProposal>,
+    pub queue: ProposalReceiver,
     pub contact: LeaderContact,
     pub applied: watch::Receiver<Applied>,
     /// The next proposal, while the leader is silent.
@@ -71,10 +72,7 @@ impl Forwarder {
                 tokio::select! {
                     () = shutdown.cancelled() => return,
                     changed = server.changed() => if changed.is_err() { return },
-                    pending = self.queue.recv() => match pending {
-                        Some(pending) => pending.refuse("no leader is known"),
-                        None => return,
-                    },
+                    pending = self.queue.next() => pending.refuse("no leader is known"),
                 }
                 continue;
             };
@@ -136,7 +134,7 @@ impl Forwarder {
             Ok(response) => response.into_inner(),
             Err(status) => {
                 // Nothing was sent, so the callers may try again.
-                while let Ok(pending) = self.queue.try_recv() {
+                while let Some(pending) = self.queue.try_next() {
                     pending.refuse("the leader cannot be reached");
                 }
                 return SessionEnd::Broken(status.to_string());
@@ -162,10 +160,9 @@ impl Forwarder {
             }
             tokio::select! {
                 () = shutdown.cancelled() => return SessionEnd::ShuttingDown,
-                pending = self.queue.recv(), if self.held.is_none() && stream.unanswered.len() < MAX_UNANSWERED => match pending {
-                    None => return SessionEnd::ShuttingDown,
-                    pending => self.held = pending,
-                },
+                pending = self.queue.next(), if self.held.is_none() && stream.unanswered.len() < MAX_UNANSWERED => {
+                    self.held = Some(pending);
+                }
                 () = tokio::time::sleep(SILENT_LEADER_POLL), if self.held.is_some() => {}
                 received = stream.receive_answers() => if let Err(reason) = received {
                     return SessionEnd::Broken(reason);
@@ -211,7 +208,7 @@ impl ForwardStream {
     ///
     /// # Errors
     /// Why the stream can no longer be used.
-    fn send(&mut self, first: PendingProposal, queue: &mut mpsc::Receiver<PendingProposal>) -> Result<(), String> {
+    fn send(&mut self, first: PendingProposal, queue: &mut ProposalReceiver) -> Result<(), String> {
         let (mut proposals, mut bytes) = (Vec::new(), 0);
         let mut next = Some(first);
         while let Some(PendingProposal { command, outcome, .. }) = next {
@@ -222,9 +219,7 @@ impl ForwardStream {
                 proposals.push(Forwarded { id: 0, command: command.clone() });
             }
             proposals.push(Forwarded { id: self.next_id, command });
-            next = (bytes < FORWARD_MESSAGE_BYTES && self.unanswered.len() < MAX_UNANSWERED)
-                .then(|| queue.try_recv().ok())
-                .flatten();
+            next = (bytes < FORWARD_MESSAGE_BYTES && self.unanswered.len() < MAX_UNANSWERED).then(|| queue.try_next()).flatten();
         }
         fail_point!("forward/send/before");
         self.outgoing.send(ForwardRequest { proposals }).map_err(|_| "the stream was closed".to_owned())

@@ -7,6 +7,7 @@ pub mod leader_contact;
 pub mod pending;
 pub mod proposals;
 pub mod proposer;
+pub mod queue;
 pub mod read;
 pub mod read_index;
 pub mod shared_call;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use openraft::type_config::async_runtime::watch::WatchReceiver;
 use prometheus_client::metrics::counter::Counter;
 use tokio::{
-    sync::{mpsc, oneshot, watch},
+    sync::{oneshot, watch},
     time::{Duration, Instant},
 };
 use tokio_util::sync::CancellationToken;
@@ -25,6 +25,7 @@ use crate::{
     requests::{
         admission::CommandAdmission,
         pending::{PendingProposal, ProposalOrder, ProposalOutcome},
+        queue::{ProposalSender, Wake},
     },
 };
 
@@ -36,9 +37,9 @@ const MAX_RETRY_DELAY: Duration = Duration::from_millis(80);
 #[derive(Clone)]
 pub struct ProposalQueues {
     /// For the log of this member, which must lead.
-    pub own: mpsc::Sender<PendingProposal>,
+    pub own: ProposalSender,
     /// For the leader, which must be another member.
-    pub leader: mpsc::Sender<PendingProposal>,
+    pub leader: ProposalSender,
 }
 
 /// Proposes the commands of this member's clients and of other members.
@@ -76,6 +77,8 @@ impl Proposals {
         let encoded = self.admission.encode(command)?;
         // The answer to a keep-alive holds all that it changed, so a member that takes no entries can still return it.
         let needs_entry = !matches!(command, Command::LeaseKeepAlive { .. });
+        // Leases and compaction must not wait for a busy server.
+        let wake = if matches!(command, Command::Transact(_)) { Wake::AfterGathering } else { Wake::Now };
         let deadline = Instant::now() + self.request_timeout;
         let mut server = self.context.raft.server_metrics();
         let mut delay = MIN_RETRY_DELAY;
@@ -88,7 +91,7 @@ impl Proposals {
             };
             let outcome = match refused {
                 Some(refused) => refused,
-                None => self.attempt(leader, encoded.clone()).await,
+                None => self.attempt(leader, encoded.clone(), wake).await,
             };
             let reason = match outcome {
                 ProposalOutcome::Applied { result, .. } if !needs_entry => return result,
@@ -115,14 +118,14 @@ impl Proposals {
         }
     }
 
-    async fn attempt(&self, leader: Option<MemberId>, command: Bytes) -> ProposalOutcome {
+    async fn attempt(&self, leader: Option<MemberId>, command: Bytes, wake: Wake) -> ProposalOutcome {
         let queue = match leader {
             None => return ProposalOutcome::Refused("no leader is known".to_owned()),
             Some(leader) if leader == self.context.id => &self.queues.own,
             Some(_) => &self.queues.leader,
         };
         let (outcome, answer) = oneshot::channel();
-        if queue.send(PendingProposal { command, order: ProposalOrder::Any, outcome }).await.is_err() {
+        if queue.send(PendingProposal { command, order: ProposalOrder::Any, outcome }, wake).await.is_err() {
             return ProposalOutcome::Refused("this member shuts down".to_owned());
         }
         answer.await.unwrap_or_else(|_| ProposalOutcome::Unknown("this member shut down before the answer".to_owned()))
@@ -140,7 +143,7 @@ impl Proposals {
             Ok(Some(refused)) => return refused,
             Err(error) => return ProposalOutcome::Refused(format!("the forwarded command cannot be decoded: {error}")),
         }
-        self.attempt(Some(self.context.id), command).await
+        self.attempt(Some(self.context.id), command, Wake::Now).await
     }
 
     /// Waits until every command that was queued on this member, which must lead, has an outcome.
@@ -149,7 +152,7 @@ impl Proposals {
         let command = codec::encode(&nothing).map_err(|error| StoreError::Failed(error.to_string()))?;
         let (outcome, answer) = oneshot::channel();
         let pending = PendingProposal { command: command.into(), order: ProposalOrder::AfterEarlier, outcome };
-        self.queues.own.send(pending).await.map_err(|_| shutting_down())?;
+        self.queues.own.send(pending, Wake::Now).await.map_err(|_| shutting_down())?;
         match answer.await.map_err(|_| shutting_down())? {
             ProposalOutcome::Applied { result, .. } => result.map(drop),
             ProposalOutcome::NoSpace => Err(StoreError::NoSpace),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use openraft::errors::{ClientWriteError, RaftError};
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use trireme_storage::fail_point;
 
@@ -15,7 +15,10 @@ use crate::{
         log_writer::Writer,
         types::{Proposal, TypeConfig},
     },
-    requests::pending::{PendingProposal, ProposalOrder, ProposalOutcome},
+    requests::{
+        pending::{PendingProposal, ProposalOrder, ProposalOutcome},
+        queue::ProposalReceiver,
+    },
 };
 
 /// A batch of this many commands is proposed at once.
@@ -25,13 +28,13 @@ const FULL_BATCH_COMMANDS: usize = 256;
 /// did not fit.
 fn take_batch(
     first: PendingProposal,
-    queue: &mut mpsc::Receiver<PendingProposal>,
+    queue: &mut ProposalReceiver,
     limits: &Limits,
 ) -> (Vec<PendingProposal>, Option<PendingProposal>) {
     let mut bytes = first.command.len();
     let mut batch = vec![first];
     while batch.len() < limits.entry_commands {
-        let Ok(next) = queue.try_recv() else { break };
+        let Some(next) = queue.try_next() else { break };
         if bytes + next.command.len() > limits.entry_bytes || next.order == ProposalOrder::AfterEarlier {
             return (batch, Some(next));
         }
@@ -45,7 +48,7 @@ fn take_batch(
 pub struct Proposer {
     pub raft: Raft,
     pub writer: Writer,
-    pub queue: mpsc::Receiver<PendingProposal>,
+    pub queue: ProposalReceiver,
     pub limits: Limits,
     pub commit_timeout: Duration,
 }
@@ -63,19 +66,16 @@ impl Proposer {
             while in_flight.len() >= self.limits.entries_in_flight.max(1) {
                 in_flight.join_next().await;
             }
-            while in_flight.try_join_next().is_some() {}
             let first = match left_over.take() {
                 Some(pending) => pending,
-                None => match self.queue.recv().await {
-                    Some(pending) => pending,
-                    None => break,
-                },
+                None => self.queue.next().await,
             };
+            while in_flight.try_join_next().is_some() {}
             if first.order == ProposalOrder::AfterEarlier {
                 // Entries may overtake each other on their way to openraft. Once they have an outcome, they are in the log.
                 while in_flight.join_next().await.is_some() {}
             }
-            if self.queue.len() < FULL_BATCH_COMMANDS && !in_flight.is_empty() {
+            if self.queue.waiting() < FULL_BATCH_COMMANDS && !in_flight.is_empty() {
                 // Every entry costs each member a sync and several messages, so wait a moment to put more commands into this one.
                 let _ended_or_late = tokio::time::timeout(self.limits.linger, in_flight.join_next()).await;
             }
@@ -134,13 +134,14 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
+    use crate::requests::queue::{Wake, proposal_queue};
 
     fn pending(bytes: usize) -> PendingProposal {
         PendingProposal { command: Bytes::from(vec![0; bytes]), order: ProposalOrder::Any, outcome: oneshot::channel().0 }
     }
 
-    #[test]
-    fn an_entry_holds_waiting_commands_up_to_its_limits() {
+    #[tokio::test]
+    async fn an_entry_holds_waiting_commands_up_to_its_limits() {
         let limits = Limits { entry_bytes: 100, entry_commands: 4, ..Limits::default() };
         // Sizes of the waiting commands; how many of them go into the entry; whether one was taken that did not fit.
         let cases: [(&[usize], usize, bool); 6] = [
@@ -152,9 +153,9 @@ mod tests {
             (&[1, 1, 1, 1, 1, 1], 4, false),
         ];
         for (sizes, taken, left_over) in cases {
-            let (sender, mut queue) = mpsc::channel(10);
+            let (sender, mut queue) = proposal_queue(10);
             for size in &sizes[1..] {
-                sender.try_send(pending(*size)).map_err(|_| "full").unwrap();
+                sender.send(pending(*size), Wake::Now).await.unwrap();
             }
             let (batch, rest) = take_batch(pending(sizes[0]), &mut queue, &limits);
             assert_eq!((batch.len(), rest.is_some()), (taken, left_over), "{sizes:?}");

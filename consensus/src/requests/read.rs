@@ -12,7 +12,8 @@ use crate::{
     context::MemberContext,
     raft::{
         applied::{Applied, wait_applied},
-        wire::proto::{ReadIndexRequest, read_index_response},
+        log_store::LogStore,
+        wire::proto::{ReadIndexRequest, Reader, read_index_response},
     },
     requests::read_index::OwnReadIndex,
     transport::Lane,
@@ -25,6 +26,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 #[derive(Clone)]
 pub struct ReadBarrier {
     pub context: MemberContext,
+    /// The id of this member's data folder.
+    pub folder: u64,
+    pub log: LogStore,
     pub own_read_index: OwnReadIndex,
     pub applied: watch::Receiver<Applied>,
     /// How long a call of [`ReadBarrier::wait`] may take.
@@ -79,7 +83,8 @@ impl ReadBarrier {
             return self.own_read_index.get().await;
         }
         let mut client = self.context.channels.client(leader.id, &leader.address, Lane::Control);
-        let response = client.read_index(ReadIndexRequest {}).await.map_err(|status| status.to_string())?;
+        let reader = Some(Reader { member: self.context.id.0, folder: self.folder, voted_term: self.log.voted_term() });
+        let response = client.read_index(ReadIndexRequest { reader }).await.map_err(|status| status.to_string())?;
         match response.into_inner().outcome {
             Some(read_index_response::Outcome::Index(index)) => Ok(index),
             Some(read_index_response::Outcome::Refused(reason)) => Err(reason),

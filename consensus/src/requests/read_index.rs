@@ -22,7 +22,7 @@ use crate::{
     membership::rules::is_quorum,
     raft::{
         types::{StoredMembership, term_of},
-        wire::proto::VotedTermRequest,
+        wire::proto::{Reader, VotedTermRequest},
     },
     requests::shared_call::SharedCall,
     transport::Lane,
@@ -35,6 +35,7 @@ const MAX_OPEN_REQUESTS: usize = 8;
 #[derive(Clone)]
 pub struct OwnReadIndex {
     pub shared: SharedCall<Result<u64, String>>,
+    pub confirmer: ReadIndexConfirmer,
 }
 
 impl OwnReadIndex {
@@ -44,6 +45,18 @@ impl OwnReadIndex {
     /// Why this member has none.
     pub async fn get(&self) -> Result<u64, String> {
         self.shared.result().await.unwrap_or_else(|| Err("this member shuts down".to_owned()))
+    }
+
+    /// The read index for another member. Its request counts as its confirmation, so in a group of three nobody else is asked.
+    ///
+    /// # Errors
+    /// Why this member has none.
+    pub async fn get_for(&self, reader: Option<Reader>) -> Result<u64, String> {
+        let leader = self.confirmer.leader_state().await?;
+        if reader.is_some_and(|reader| leader.has_quorum_with(self.confirmer.context.id, reader)) {
+            return Ok(leader.committed);
+        }
+        self.get().await
     }
 }
 
@@ -60,6 +73,17 @@ struct LeaderState {
     term: u64,
     committed: u64,
     membership: Arc<StoredMembership>,
+}
+
+impl LeaderState {
+    /// Whether the leader and the reader are a quorum that had not voted in a later term when the reads began.
+    fn has_quorum_with(&self, leader: MemberId, reader: Reader) -> bool {
+        let (membership, id) = (self.membership.membership(), MemberId(reader.member));
+        // A member with another folder has forgotten its votes.
+        membership.get_node(&id).is_some_and(|member| member.folder == Some(reader.folder))
+            && reader.voted_term <= self.term
+            && is_quorum(membership.get_joint_config(), &BTreeSet::from([leader, id]))
+    }
 }
 
 impl ReadIndexConfirmer {
@@ -128,5 +152,38 @@ impl ReadIndexConfirmer {
                 let _ = confirm.send(id).await;
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::raft::types::Membership;
+
+    #[test]
+    fn a_reader_confirms_the_leader_only_as_a_part_of_a_quorum() {
+        let reader = Reader { member: 2, folder: 20, voted_term: 7 };
+        let cases: [(&str, &[&[u64]], Reader, bool); 7] = [
+            ("two of three", &[&[1, 2, 3]], reader, true),
+            ("a later vote", &[&[1, 2, 3]], Reader { voted_term: 8, ..reader }, false),
+            ("another folder", &[&[1, 2, 3]], Reader { folder: 21, ..reader }, false),
+            ("a learner", &[&[1, 3, 4]], reader, false),
+            ("two of five", &[&[1, 2, 3, 4, 5]], reader, false),
+            ("half of a joint membership", &[&[1, 2, 3], &[1, 3, 4]], reader, false),
+            ("a leader that is no voter", &[&[2, 3, 4]], reader, false),
+        ];
+        for (case, voters, reader, expected) in cases {
+            let members: BTreeMap<_, _> =
+                (1..=5).map(|id| (MemberId(id), Member { folder: Some(id * 10), ..Member::default() })).collect();
+            let voters = voters.iter().map(|ids| ids.iter().copied().map(MemberId).collect()).collect();
+            let membership = Arc::new(StoredMembership::new(None, Membership::new(voters, members).unwrap()));
+            assert_eq!(
+                LeaderState { term: 7, committed: 1, membership }.has_quorum_with(MemberId(1), reader),
+                expected,
+                "{case}"
+            );
+        }
     }
 }

@@ -24,8 +24,8 @@ pub struct GroupService {
 }
 
 impl GroupService {
-    pub async fn read_index(&self) -> proto::ReadIndexResponse {
-        let outcome = match self.read_index.get().await {
+    pub async fn read_index(&self, request: proto::ReadIndexRequest) -> proto::ReadIndexResponse {
+        let outcome = match self.read_index.get_for(request.reader).await {
             Ok(index) => Outcome::Index(index),
             Err(reason) => Outcome::Refused(reason),
         };

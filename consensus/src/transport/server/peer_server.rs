@@ -104,8 +104,8 @@ impl Peer for PeerServer {
         Ok(Response::new(self.services.forwarding.forward(request.into_inner())))
     }
 
-    async fn read_index(&self, _request: Request<proto::ReadIndexRequest>) -> Result<Response<proto::ReadIndexResponse>, Status> {
-        Ok(Response::new(self.services.group.read_index().await))
+    async fn read_index(&self, request: Request<proto::ReadIndexRequest>) -> Result<Response<proto::ReadIndexResponse>, Status> {
+        Ok(Response::new(self.services.group.read_index(request.into_inner()).await))
     }
 
     async fn status(&self, _request: Request<proto::StatusRequest>) -> Result<Response<proto::StatusResponse>, Status> {
