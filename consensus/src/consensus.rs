@@ -343,7 +343,8 @@ impl Store for Consensus {
             self.read_barrier().await?;
             return self.read_state(move |state_machine| state_machine.read_transaction(&transaction)).await;
         }
-        match self.requests.proposals.propose(&Command::Transact(transaction)).await? {
+        let proposals = &self.requests.proposals;
+        match proposals.propose(&proposals.admission.command_for(transaction)).await? {
             CommandReply::Transaction(result) => Ok(result),
             other => Err(unexpected(&other)),
         }

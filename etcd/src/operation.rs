@@ -150,6 +150,7 @@ pub fn accessed_ranges(transaction: &Transaction) -> Vec<KeyRange> {
         Operation::Delete { range, .. } => vec![range.clone()],
         Operation::Transaction(nested) => accessed_ranges(nested),
         Operation::Range(request) => vec![request.range.clone()],
+        Operation::NextRevision => Vec::new(),
     });
     compared.chain(ranges).collect()
 }
@@ -160,7 +161,7 @@ pub fn attached_leases(transaction: &Transaction) -> Vec<LeaseId> {
     let leases = operations.flat_map(|operation| match operation {
         Operation::Put { lease: PutLease::Set(lease), .. } => vec![*lease],
         Operation::Transaction(nested) => attached_leases(nested),
-        Operation::Put { .. } | Operation::Delete { .. } | Operation::Range(_) => Vec::new(),
+        Operation::Put { .. } | Operation::Delete { .. } | Operation::Range(_) | Operation::NextRevision => Vec::new(),
     });
     leases.collect()
 }

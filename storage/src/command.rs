@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The version of the commands that this binary knows. Raise it when you add a command or a field.
-pub const COMMAND_VERSION: u32 = 0;
+pub const COMMAND_VERSION: u32 = 1;
 
 /// A change for the state machine to apply. The proposer decides everything that depends on a clock or on random numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +48,7 @@ impl Command {
     /// stop, so a leader proposes a command only when every member knows it.
     pub fn since(&self) -> u32 {
         match self {
+            Self::Transact(transaction) if transaction.has_several_revisions() => 1,
             Self::Transact(_)
             | Self::Compact(_)
             | Self::LeaseGrant { .. }

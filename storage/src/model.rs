@@ -151,6 +151,10 @@ pub enum Operation {
     },
     Range(RangeRequest),
     Transaction(Box<Transaction>),
+    /// The changes after it get another revision, but still happen with the others or not at all. Only in `success` of the
+    /// outermost transaction, and only before puts without a lease and deletes. It has no result, and
+    /// [`TransactionResult::revision`] is the revision before it.
+    NextRevision,
 }
 
 impl Operation {
@@ -245,11 +249,15 @@ pub struct Transaction {
 }
 
 impl Transaction {
+    pub fn has_several_revisions(&self) -> bool {
+        self.success.contains(&Operation::NextRevision)
+    }
+
     /// True if the transaction changes nothing in either branch and has no fence. Then it does not need to go through the log.
     pub fn is_read_only(&self) -> bool {
         let reads = |operation: &Operation| match operation {
             Operation::Range(_) => true,
-            Operation::Put { .. } | Operation::Delete { .. } => false,
+            Operation::Put { .. } | Operation::Delete { .. } | Operation::NextRevision => false,
             Operation::Transaction(nested) => nested.is_read_only(),
         };
         self.fence.is_none() && self.success.iter().chain(&self.failure).all(reads)

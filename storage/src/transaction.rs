@@ -41,9 +41,12 @@ pub(crate) fn execute(overlay: &mut Overlay<'_>, term: Term, command: &Command) 
         Command::LeaseExpire { ids, deadline_ms } => expire_leases(&mut draft, ids, *deadline_ms),
     };
     match result {
-        Ok(reply) => {
+        Ok(mut reply) => {
             let changes = draft.into_changes();
             overlay.accept(changes);
+            if let (Command::Transact(transaction), CommandReply::Transaction(result)) = (command, &mut reply) {
+                result.responses.extend(run_later_revisions(overlay, branch(transaction, result.succeeded))?);
+            }
             Ok(Ok(reply))
         }
         Err(error @ (StoreError::Failed(_) | StoreError::NoSpace)) => Err(error),
@@ -120,7 +123,29 @@ fn run(
     branches: &mut impl Iterator<Item = bool>,
 ) -> Result<TransactionResult, StoreError> {
     let succeeded = branches.next().unwrap_or_else(|| unreachable!("every transaction that runs has a chosen branch"));
-    let operations = branch(transaction, succeeded);
+    let responses = run_operations(draft, branch(transaction, succeeded), branches)?;
+    Ok(TransactionResult { succeeded, revision: draft.revision(), responses })
+}
+
+/// Runs the operations after each [`Operation::NextRevision`]. Validation allows only those that cannot be refused, so an error
+/// means that the engine failed.
+fn run_later_revisions(overlay: &mut Overlay<'_>, operations: &[Operation]) -> Result<Vec<OperationResult>, StoreError> {
+    let mut responses = Vec::new();
+    for operations in operations.split(|operation| *operation == Operation::NextRevision).skip(1) {
+        let mut draft = Draft::new(overlay);
+        responses.extend(run_operations(&mut draft, operations, &mut std::iter::empty())?);
+        let changes = draft.into_changes();
+        overlay.accept(changes);
+    }
+    Ok(responses)
+}
+
+/// Runs the operations of one revision.
+fn run_operations(
+    draft: &mut Draft<'_, '_>,
+    operations: &[Operation],
+    branches: &mut impl Iterator<Item = bool>,
+) -> Result<Vec<OperationResult>, StoreError> {
     let mut responses = Vec::with_capacity(operations.len());
     for operation in operations {
         responses.push(match operation {
@@ -138,9 +163,10 @@ fn run(
             }
             Operation::Range(request) => OperationResult::Range(draft.range(request)?),
             Operation::Transaction(nested) => OperationResult::Transaction(run(draft, nested, branches)?),
+            Operation::NextRevision => break,
         });
     }
-    Ok(TransactionResult { succeeded, revision: draft.revision(), responses })
+    Ok(responses)
 }
 
 fn put(draft: &mut Draft<'_, '_>, key: &Bytes, value: &PutValue, lease: PutLease) -> Result<Option<KeyValue>, StoreError> {

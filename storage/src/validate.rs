@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::{
-    model::{KeyRange, Operation, Term, Transaction},
+    model::{KeyRange, LeaseId, Operation, PutLease, PutValue, Term, Transaction},
     planted_bug,
     store::StoreError,
 };
@@ -57,16 +57,28 @@ fn touched(operations: &[Operation], depth: usize) -> Result<Touched, StoreError
             Operation::Put { key, .. } if key.is_empty() => return Err(invalid("key is not provided")),
             Operation::Put { key, .. } => Touched { puts: BTreeSet::from([key.clone()]), deletes: Vec::new() },
             Operation::Delete { range, .. } => Touched { puts: BTreeSet::new(), deletes: vec![range.clone()] },
-            Operation::Range(_) => Touched::default(),
+            Operation::Range(_) | Operation::NextRevision => Touched::default(),
             Operation::Transaction(transaction) => branches(transaction, depth + 1)?,
         })?;
     }
     Ok(all)
 }
 
+fn can_be_refused(operation: &Operation) -> bool {
+    match operation {
+        Operation::Put { value, lease, .. } => *value == PutValue::Keep || *lease != PutLease::Set(LeaseId(0)),
+        Operation::Delete { .. } | Operation::NextRevision => false,
+        Operation::Range(_) | Operation::Transaction(_) => true,
+    }
+}
+
 fn branches(transaction: &Transaction, depth: usize) -> Result<Touched, StoreError> {
     if depth > MAX_NESTING {
         return Err(invalid("transactions are nested too deep"));
+    }
+    let mut later = transaction.success.iter().skip_while(|operation| **operation != Operation::NextRevision);
+    if transaction.failure.contains(&Operation::NextRevision) || later.any(|operation| depth > 0 || can_be_refused(operation)) {
+        return Err(invalid("only the last puts and deletes of a transaction can have revisions of their own"));
     }
     let mut both = touched(&transaction.success, depth)?;
     both.join_alternative(touched(&transaction.failure, depth)?);

@@ -58,6 +58,11 @@ impl Catalogue {
         self.caches.get(segment)
     }
 
+    /// Whether keys with this segment (`core/pods`) are objects.
+    pub fn has_segment(&self, segment: &str) -> bool {
+        self.caches.contains_key(segment)
+    }
+
     /// One cache for each stored kind.
     pub fn caches(&self) -> impl Iterator<Item = &Arc<ResourceCache>> {
         self.caches.values()

@@ -104,7 +104,10 @@ fn encrypt(providers: &Providers, transaction: &mut Transaction) -> Option<()> {
                 }
             }
             Operation::Transaction(nested) => encrypt(providers, nested)?,
-            Operation::Put { value: PutValue::Keep, .. } | Operation::Delete { .. } | Operation::Range(_) => {}
+            Operation::Put { value: PutValue::Keep, .. }
+            | Operation::Delete { .. }
+            | Operation::Range(_)
+            | Operation::NextRevision => {}
         }
     }
     Some(())

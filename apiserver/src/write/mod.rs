@@ -4,6 +4,7 @@ mod node_scope;
 mod plan;
 pub mod queues;
 mod quota_turn;
+mod revisions;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -149,7 +150,8 @@ impl<'a> Write<'a> {
                     continue;
                 }
             }
-            let transaction = planned.transaction(&key, seen, self.context);
+            let mut transaction = planned.transaction(&key, seen, self.context);
+            transaction.success = revisions::separate(&server.caches, transaction.success);
             let result = server.store.transact(transaction).await.map_err(|error| status_of(&error))?;
             if result.succeeded {
                 if let Some(turn) = quota_turn {

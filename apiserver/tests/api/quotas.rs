@@ -172,3 +172,22 @@ async fn a_node_cannot_falsify_the_count_of_pods() {
     add_quota(&server, json!({ "hard": { "pods": "5", "cpu": "5", "memory": "5" } })).await;
     until_used(&server, json!({ "pods": "1", "cpu": "2", "memory": "0" })).await;
 }
+
+/// Otherwise a watch that resumes after the event of one quota would skip those of the others.
+#[tokio::test]
+async fn quotas_that_one_write_charges_get_different_resource_versions() {
+    let server = TestServer::start().await.leading();
+    let names = ["a", "b", "c"];
+    for name in names {
+        server.post(QUOTAS, &json!({ "metadata": { "name": name }, "spec": { "hard": { "secrets": "5" } } })).await;
+        server.until(&format!("{QUOTAS}/{name}"), |quota| quota.has("status.hard")).await;
+    }
+    let created = server.post(SECRETS, &named("s")).await.json();
+    assert_eq!(server.get(&format!("{SECRETS}/s")).await.json(), created);
+    let mut versions = std::collections::HashSet::new();
+    for name in names {
+        let quota = server.get(&format!("{QUOTAS}/{name}")).await.json();
+        assert_eq!(quota.at("status.used.secrets"), "1");
+        assert!(versions.insert(quota.at("metadata.resourceVersion").clone()), "{quota}");
+    }
+}

@@ -3,7 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trireme_storage::{codec, command::Command, store::StoreError};
+use trireme_storage::{
+    codec,
+    command::Command,
+    model::{Operation, Transaction},
+    store::StoreError,
+};
 
 use crate::{
     config::{Commands, Limits},
@@ -39,10 +44,25 @@ impl CommandAdmission {
         self.budget.admit(encoded).ok_or(StoreError::Busy)
     }
 
+    fn is_known_to_all(&self, command: &Command) -> bool {
+        let needed = (self.commands.since)(command);
+        needed == 0 || needed <= group_command_version(&self.context.stored_membership())
+    }
+
+    /// The command for a transaction. During an upgrade from a version without [`Operation::NextRevision`], it has one revision.
+    pub fn command_for(&self, transaction: Transaction) -> Command {
+        let mut command = Command::Transact(transaction);
+        if !self.is_known_to_all(&command)
+            && let Command::Transact(transaction) = &mut command
+        {
+            transaction.success.retain(|operation| *operation != Operation::NextRevision);
+        }
+        command
+    }
+
     /// Why this member, which leads, does not propose a command now.
     pub fn refuse_as_leader(&self, command: &Command) -> Option<ProposalOutcome> {
-        let needed = (self.commands.since)(command);
-        if needed > 0 && needed > group_command_version(&self.context.stored_membership()) {
+        if !self.is_known_to_all(command) {
             return Some(ProposalOutcome::Refused("not every master knows this command yet; upgrade all of them".to_owned()));
         }
         self.disks.refuse(command)

@@ -2,18 +2,28 @@
 
 use std::time::Duration;
 
-use trireme_consensus::{Commands, ConsensusError, Limits, Timing};
+use trireme_consensus::{Commands, Consensus, ConsensusError, Limits, Timing};
 use trireme_storage::{
-    command::Command,
-    model::Revision,
+    command::{COMMAND_VERSION, Command},
+    model::{Operation, Revision, Transaction},
     store::{Store, StoreError},
 };
 
 use crate::cluster::{Cluster, Disk, converge, eventually, test_timing, write};
 
-/// The commands of a next version, in which compactions are new.
+const NEXT_VERSION: u32 = COMMAND_VERSION + 1;
+
+/// The commands of a next version, in which compactions and transactions with several revisions are new.
 fn next_version() -> Commands {
-    Commands { version: 1, since: |command| u32::from(matches!(command, Command::Compact(_))) }
+    let since = |command: &Command| if matches!(command, Command::Compact(_)) || command.since() > 0 { NEXT_VERSION } else { 0 };
+    Commands { version: NEXT_VERSION, since }
+}
+
+/// How many revisions a transaction gets that asks for two.
+async fn revisions_used(member: &Consensus) -> u64 {
+    let success = vec![Operation::put("a", ""), Operation::NextRevision, Operation::put("b", "")];
+    let first = member.transact(Transaction { success, ..Transaction::default() }).await.unwrap().revision;
+    member.revision().0 - first.0 + 1
 }
 
 /// A member that finds an unknown command in its log must stop.
@@ -37,17 +47,19 @@ async fn a_new_command_waits_until_every_member_knows_it() {
         assert!(matches!(&refused, Err(StoreError::Unavailable(why)) if why.contains("upgrade")), "{refused:?}");
     }
     write(&cluster.members[&first], "key", "other commands are accepted").await.unwrap();
+    assert_eq!(revisions_used(&cluster.members[&first]).await, 1);
 
     cluster.kill(last).await;
     cluster.commands.insert(last, next_version());
     cluster.restart(last).await.unwrap();
     eventually("the new command is used", || async { cluster.members[&last].compact(Revision(1)).await.ok() }).await;
+    assert_eq!(revisions_used(&cluster.members[&last]).await, 2);
     converge(&cluster).await;
 
     cluster.kill(last).await;
     cluster.commands.remove(&last);
     cluster.restart(last).await.unwrap();
     let removal = eventually("the old version is refused", || async { cluster.members[&last].removal() }).await;
-    assert!(matches!(removal, ConsensusError::TooOld { known: 0, needed: 1 }), "{removal:?}");
+    assert!(matches!(removal, ConsensusError::TooOld { known: COMMAND_VERSION, needed: NEXT_VERSION }), "{removal:?}");
     cluster.shutdown().await;
 }

@@ -197,6 +197,7 @@ impl Attempt<'_> {
                 }
                 Operation::Range(request) => OperationResult::Range(range(self.store, &self.values, self.revision(), request)?),
                 Operation::Transaction(nested) => OperationResult::Transaction(self.run(nested)?),
+                Operation::NextRevision => unreachable!("the model has the operations of etcd only"),
             });
         }
         Ok(TransactionResult { succeeded, revision: self.revision(), responses })
@@ -249,7 +250,7 @@ fn touched(operation: &Operation) -> (BTreeSet<&'static [u8]>, BTreeSet<&'static
     match operation {
         Operation::Put { key, .. } => (within(&|candidate| candidate == key.as_ref()), BTreeSet::new()),
         Operation::Delete { range, .. } => (BTreeSet::new(), within(&|candidate| range.contains(candidate))),
-        Operation::Range(_) => Default::default(),
+        Operation::Range(_) | Operation::NextRevision => Default::default(),
         Operation::Transaction(nested) => {
             let all = nested.success.iter().chain(&nested.failure).map(touched);
             all.fold(Default::default(), |sum, other| (&sum.0 | &other.0, &sum.1 | &other.1))

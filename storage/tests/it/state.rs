@@ -11,8 +11,8 @@ use trireme_storage::{
     log::RaftLog,
     metrics::StorageMetrics,
     model::{
-        EventBatch, EventKind, KeyRange, LeaseId, Operation, PutLease, PutValue, RangeContent, RangeRequest, RangeResult,
-        Revision, Term, Transaction,
+        Compare, EventBatch, EventKind, KeyRange, LeaseId, Operation, PutLease, PutValue, RangeContent, RangeRequest,
+        RangeResult, Revision, Term, Transaction,
     },
     rows::Row,
     state_machine::StateMachine,
@@ -314,7 +314,13 @@ fn malformed_transactions_are_rejected_completely() {
     refuse(vec![Operation::put("a", "1"), Operation::put("a", "2")], StoreError::DuplicateKey);
     refuse(vec![Operation::put("a", "1"), Operation::delete("a")], StoreError::DuplicateKey);
     let keep = Operation::Put { key: "b".into(), value: PutValue::Keep, lease: PutLease::Keep, return_previous: false };
-    refuse(vec![Operation::put("a", "1"), keep], StoreError::KeyNotFound);
+    refuse(vec![Operation::put("a", "1"), keep.clone()], StoreError::KeyNotFound);
+    refuse(vec![keep.clone(), Operation::NextRevision, Operation::put("a", "1")], StoreError::KeyNotFound);
+    let misplaced =
+        StoreError::InvalidTransaction("only the last puts and deletes of a transaction can have revisions of their own".into());
+    refuse(vec![Operation::put("a", "1"), Operation::NextRevision, keep], misplaced.clone());
+    let nested = Transaction { success: vec![Operation::NextRevision], ..Transaction::default() };
+    refuse(vec![Operation::Transaction(Box::new(nested))], misplaced);
     let deep = (0..20).fold(Transaction::default(), |inner, _| Transaction {
         success: vec![Operation::Transaction(Box::new(inner))],
         ..Transaction::default()
@@ -435,5 +441,17 @@ fn durations_are_reported_under_etcds_names() {
     for name in ["etcd_disk_wal_fsync_duration_seconds", "etcd_disk_backend_commit_duration_seconds"] {
         assert!(text.contains(&format!("{name}_count 1\n")), "{text}");
         assert!(text.contains(&format!("{name}_bucket{{le=\"8.192\"}} 1\n")), "{text}");
+    }
+}
+
+#[test]
+fn a_transaction_with_several_revisions_runs_completely_or_not_at_all() {
+    let store = LocalStore::in_memory().unwrap();
+    let success = vec![Operation::put("a", ""), Operation::put("b", ""), Operation::NextRevision, Operation::put("c", "")];
+    let create = Transaction { compares: vec![Compare::mod_revision("a", Revision(0))], success, ..Transaction::default() };
+    for expected in [(true, Revision(1), 3), (false, Revision(2), 0)] {
+        let Ok(CommandReply::Transaction(result)) = store.apply(Command::Transact(create.clone())) else { panic!("refused") };
+        assert_eq!((result.succeeded, result.revision, result.responses.len()), expected);
+        assert_eq!(all_events(store.state_machine()).iter().map(|batch| batch.events.len()).collect::<Vec<_>>(), [2, 1]);
     }
 }

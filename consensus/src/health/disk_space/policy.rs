@@ -34,7 +34,7 @@ impl SpaceEffect {
 fn has_put(transaction: &Transaction) -> bool {
     transaction.success.iter().chain(&transaction.failure).any(|operation| match operation {
         Operation::Put { .. } => true,
-        Operation::Delete { .. } | Operation::Range(_) => false,
+        Operation::Delete { .. } | Operation::Range(_) | Operation::NextRevision => false,
         Operation::Transaction(nested) => has_put(nested),
     })
 }
