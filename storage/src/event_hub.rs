@@ -9,7 +9,7 @@ use crate::model::{Event, EventBatch, Revision};
 
 const MAX_REVISIONS: usize = 8192;
 /// The maximum size of keys and values. The newest revision is kept even if it is larger.
-const MAX_BYTES: usize = 16 << 20;
+const MAX_BYTES: usize = 4 << 20;
 
 #[derive(Default)]
 struct Ring {
