@@ -22,8 +22,8 @@ const TEXT_LIMIT_BYTES: usize = 1024;
 const SHORTENED_LIST_ITEMS: usize = 64;
 /// Fewer than [`SHORTENED_LIST_ITEMS`], so that a client cannot push its real address out of the list.
 const FORWARDED_ADDRESSES_LIMIT: usize = 32;
-/// Otherwise a few thousand requests with long paths, which anybody can send, would rotate all logs away.
-const UNKNOWN_CALLER_LIMIT_BYTES: usize = 16 * 1024;
+/// Otherwise a few thousand requests with long paths or names, which anybody can send, would rotate all logs away.
+const FIELDS_LIMIT_BYTES: usize = 16 * 1024;
 
 pub struct Event {
     /// All but the two objects.
@@ -68,13 +68,27 @@ impl Event {
     pub fn set_status(&mut self, code: u16, status: &Value) {
         let mut summary = json!({ "metadata": {}, "code": code });
         ["status", "message", "reason", "details"].into_iter().for_each(|field| summary.copy_from(status, field));
+        // The error of a patch quotes the stored object.
+        if matches!(code, 400 | 422) && self.fields["verb"] == "patch" && self.fields.at("objectRef.resource") == "secrets" {
+            summary.remove_at("message");
+            summary.remove_at("details.causes");
+        }
         self.fields["responseStatus"] = summary;
     }
 
     pub fn line(&self) -> Bytes {
-        let fields = form::to_json(&self.fields);
-        if fields.len() > UNKNOWN_CALLER_LIMIT_BYTES && matches!(self.fields.at("user.username").text(), "" | ANONYMOUS) {
-            return self.shortened_line();
+        let mut fields = form::to_json(&self.fields);
+        if fields.len() > FIELDS_LIMIT_BYTES {
+            if matches!(self.fields.at("user.username").text(), "" | ANONYMOUS) {
+                return self.shortened_line();
+            }
+            // The objects and the command of an exec stay, or padding could hide what a user did.
+            let mut short = shortened(&self.fields);
+            if self.fields.at("objectRef.subresource") == "exec" {
+                short.copy_from(&self.fields, "requestURI");
+            }
+            short.set_entry("annotations", TRUNCATED_ANNOTATION, "true");
+            fields = form::to_json(&short);
         }
         let mut parts = vec![fields.strip_suffix(b"}").unwrap_or_default()];
         for (name, json) in [(",\"requestObject\":", &self.request_json), (",\"responseObject\":", &self.response_json)] {

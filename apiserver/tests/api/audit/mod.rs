@@ -178,3 +178,16 @@ async fn a_webhook_gets_the_same_events_after_an_outage() {
     let logged = audited.events(3).await;
     assert_eq!(received.lock()[FAILURES..].iter().flat_map(|list| list["items"].items().to_vec()).collect::<Vec<_>>(), logged);
 }
+
+#[tokio::test]
+async fn metadata_has_no_content_of_secrets_and_no_huge_names() {
+    let audited = Audited::start(&policy("level: Metadata"), |_| {}).await;
+    let (server, secrets, password) = (&audited.server, "/api/v1/namespaces/default/secrets", "aHVudGVyMjIy");
+    server.post(secrets, &json!({ "metadata": { "name": "s" }, "data": { "password": password } })).await;
+    let refused = server.patch(&format!("{secrets}/s"), "merge", &json!({ "data": { "new": "not base64" } })).await;
+    assert!(refused.message().contains(password));
+    server.post(MAPS, &json!({ "metadata": { "name": "x".repeat(1_000_000) } })).await;
+    for event in audited.events(3).await.iter().map(Value::to_string) {
+        assert!(!event.contains(password) && event.len() < 16_000, "{event:.2000}");
+    }
+}
