@@ -16,6 +16,8 @@ use crate::pod::{
 
 /// Nearly every pod mounts this ConfigMap next to a token, and it hardly ever changes. So it is read only with a new token.
 const ROOT_CA: &str = "kube-root-ca.crt";
+/// A master reads the pod for each of its tokens, so the work grows with the square of their number.
+const TOKENS_LIMIT: usize = 64;
 
 /// The content of what a pod refers to. `None` if the API has no object of that name.
 #[derive(Clone, Debug, Default)]
@@ -74,7 +76,7 @@ impl References {
 /// the last call.
 ///
 /// # Errors
-/// If the request for a ConfigMap or a Secret fails, and it was never fetched before.
+/// If the request for a ConfigMap or a Secret fails, and it was never fetched before, or the pod has too many tokens.
 pub async fn fetch(
     client: &Client,
     pod: &Pod,
@@ -82,8 +84,19 @@ pub async fn fetch(
     known: &ReferencedData,
     now: Timestamp,
 ) -> Result<ReferencedData, String> {
+    if references.tokens.len() > TOKENS_LIMIT {
+        return Err(format!("a pod can have at most {TOKENS_LIMIT} different service account tokens"));
+    }
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let mut referenced = ReferencedData::default();
+    let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
+    for name in references.secrets {
+        let content = match secrets.get_opt(&name).await {
+            Ok(object) => object.map(|secret| raw(secret.data)),
+            Err(error) => known.secrets.get(&name).cloned().ok_or_else(|| failed("secret", &name, &error))?,
+        };
+        referenced.secrets.insert(name, content);
+    }
     for key in references.tokens {
         let token = tokens::current(client, pod, &key, &known.tokens, now).await;
         referenced.tokens.insert(key, token);
@@ -102,14 +115,6 @@ pub async fn fetch(
             Err(error) => known.config_maps.get(&name).cloned().ok_or_else(|| failed("configmap", &name, &error))?,
         };
         referenced.config_maps.insert(name, content);
-    }
-    let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
-    for name in references.secrets {
-        let content = match secrets.get_opt(&name).await {
-            Ok(object) => object.map(|secret| raw(secret.data)),
-            Err(error) => known.secrets.get(&name).cloned().ok_or_else(|| failed("secret", &name, &error))?,
-        };
-        referenced.secrets.insert(name, content);
     }
     Ok(referenced)
 }

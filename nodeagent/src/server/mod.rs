@@ -41,6 +41,8 @@ use crate::context::AgentContext;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Everybody can connect without a certificate. Such clients must not use up the agent's file descriptors.
 const CONNECTIONS_WITHOUT_CERTIFICATE_LIMIT: usize = 128;
+/// Then such a connection takes no new requests, and after the same time again it ends. Silent ones would keep their places forever.
+const CONNECTION_WITHOUT_CERTIFICATE_AGE: Duration = Duration::from_secs(60);
 
 /// Serves until `shutdown`.
 pub async fn serve(agent: Arc<AgentContext>, listener: TcpListener, tls: Arc<rustls::ServerConfig>, shutdown: CancellationToken) {
@@ -64,15 +66,19 @@ async fn connection(
 ) {
     let Some(stream) = handshake(stream, peer, tls).await else { return };
     let certificate = Identity::of_client(stream.get_ref().1);
-    let Ok(_place) = certificate.is_none().then(|| places.try_acquire()).transpose() else { return };
+    let Ok(place) = certificate.is_none().then(|| places.try_acquire()).transpose() else { return };
     let routes = routes.layer(Extension(certificate));
     let mut builder = Builder::new(TokioExecutor::new());
-    // Closes connections that send no request.
+    // Limits the time for the headers of a request.
     builder.http1().timer(TokioTimer::new());
     let serving = builder.serve_connection_with_upgrades(TokioIo::new(stream), TowerToHyperService::new(routes));
     tokio::pin!(serving);
     tokio::select! {
         _ = serving.as_mut() => {}
+        () = tokio::time::sleep(CONNECTION_WITHOUT_CERTIFICATE_AGE), if place.is_some() => {
+            serving.as_mut().graceful_shutdown();
+            let _ = tokio::time::timeout(CONNECTION_WITHOUT_CERTIFICATE_AGE, serving).await;
+        }
         () = shutdown.cancelled() => {
             serving.as_mut().graceful_shutdown();
             // Requests are completed. Streams of logs end when the process exits.

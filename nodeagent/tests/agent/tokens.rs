@@ -83,3 +83,12 @@ async fn a_failed_request_is_repeated_soon_and_a_restarted_agent_asks_only_once(
     api.until("more updates of the volumes", |_| count("/settings") > before[2] + 3).await;
     assert_eq!(["/token", "/kube-root-ca.crt"].map(count), before[..2]);
 }
+
+#[tokio::test]
+async fn a_pod_with_too_many_tokens_says_why_it_does_not_start() {
+    let (api, folder) = (api_with_pod(600), tempfile::tempdir().unwrap());
+    let token = |number: u8| json!({ "serviceAccountToken": { "path": number.to_string(), "audience": number.to_string() } });
+    api.edit("pods", "p", |pod| pod["spec"]["volumes"][1]["projected"]["sources"] = (0..65).map(token).collect());
+    let _agent = start_agent(&api, &hollow_runtime(), folder.path(), Duration::from_millis(50));
+    api.until_at("/api/v1/namespaces/default/pods/p", "a reason", |pod| pod.to_string().contains("at most 64 different")).await;
+}
