@@ -5,6 +5,7 @@ use trireme_kinds::{registry::Part, status::Status};
 use crate::{
     authorization::Attributes,
     context::{Origin, RequestContext},
+    ownership::subresource_name,
     write::Write,
 };
 
@@ -22,20 +23,12 @@ impl Write<'_> {
         if context.origin != Origin::InternalLoop {
             return Ok(());
         }
-        let subresource = match part {
-            Part::Main => "",
-            Part::Status => "status",
-            Part::Approval => "approval",
-            Part::EphemeralContainers => "ephemeralcontainers",
-            Part::Finalize => "finalize",
-            Part::Resize => "resize",
-        };
         let attributes = Attributes {
             verb,
             group: &target.resource.group,
             version: &target.resource.version,
             resource: &target.resource.plural,
-            subresource,
+            subresource: subresource_name(part),
             namespace: target.namespace.as_deref().unwrap_or_default(),
             name: &target.name,
             ..Attributes::default()

@@ -54,7 +54,7 @@ impl Write<'_> {
     }
 }
 
-fn subresource_name(part: Part) -> &'static str {
+pub fn subresource_name(part: Part) -> &'static str {
     match part {
         Part::Main => "",
         Part::Status => "status",

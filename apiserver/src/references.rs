@@ -1,4 +1,4 @@
-//! What a pod refers to, and what a Node claims as its own. The cache keeps both beside each object, so that the rules for node
+//! What a pod or claim refers to, and what a Node claims as its own. The cache keeps both beside each object, so that the rules for node
 //! agents need not parse objects.
 
 use std::{collections::BTreeSet, net::IpAddr};
@@ -52,6 +52,8 @@ pub enum Reference {
     ServiceAccount(String),
     VolumeClaim(String),
     ResourceClaim(String),
+    /// The PersistentVolume of a claim.
+    Volume(String),
     // How other nodes reach a Node.
     WireGuardKey(String),
     Address(IpAddr),
@@ -62,15 +64,17 @@ pub fn paths(resource: &Resource) -> &'static [&'static str] {
     match (resource.group.as_ref(), resource.plural.as_ref()) {
         ("", "pods") => POD_PATHS,
         ("", "nodes") => &["metadata.annotations", "status.addresses"],
+        ("", "persistentvolumeclaims") => &["spec.volumeName"],
         _ => &[],
     }
 }
 
-/// The references of a Node, or of a pod with a node, sorted and without duplicates. Empty for all other objects.
+/// The references of a Node, a claim, or a pod with a node, sorted and without duplicates. Empty for all other objects.
 pub fn find(resource: &Resource, object: &Value) -> Vec<Reference> {
     match (resource.group.as_ref(), resource.plural.as_ref()) {
         ("", "pods") if !object.at("spec.nodeName").is_zero() && !is_mirror(object) => of_pod(object),
         ("", "nodes") => Vec::from_iter(of_node(object)),
+        ("", "persistentvolumeclaims") => vec![Reference::Volume(object.at("spec.volumeName").text().to_owned())],
         _ => Vec::new(),
     }
 }

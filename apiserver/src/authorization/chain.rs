@@ -19,6 +19,8 @@ use crate::{
 const STALE_POLICY_LIMIT: Duration = Duration::from_secs(10);
 /// How long a request waits for that confirmation. This is enough for an election.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The admin of a namespace can bind any number of large roles. Other requests run after this many comparisons.
+const COMPARISONS_PER_TURN: usize = 20_000;
 
 /// The default role that lets everyone read [`PUBLIC_URLS`], and its binding.
 const PUBLIC_ROLE: &str = "system:public-info-viewer";
@@ -45,7 +47,7 @@ impl ApiServer {
 
     /// Asks all authorizers once, with the caches as they are.
     pub(super) async fn decide(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
-        match (self.decide_from_caches(user, attributes), &self.security.authorization_webhook) {
+        match (self.decide_from_caches(user, attributes).await, &self.security.authorization_webhook) {
             (undecided @ Decision::NoOpinion(_), Some(webhook)) => {
                 let answer = Box::pin(webhook::authorize(webhook, user, attributes, self.clock.now())).await;
                 undecided.or_else(|| answer)
@@ -59,28 +61,44 @@ impl ApiServer {
         match caught_up {
             Err(status) => Decision::Failed(status),
             Ok(()) if first.is_allowed() => self.decide(user, attributes).await,
-            Ok(()) => Some(self.decide_from_caches(user, attributes)).filter(Decision::is_allowed).unwrap_or(first),
+            Ok(()) => Some(self.decide_from_caches(user, attributes).await).filter(Decision::is_allowed).unwrap_or(first),
         }
     }
 
-    fn decide_from_caches(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
+    async fn decide_from_caches(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
         if user.is_in(MASTERS) {
             return Decision::ALLOW;
         }
-        node::authorize(self, user, attributes).or_else(|| self.decide_by_roles(user, attributes))
+        match node::authorize(self, user, attributes) {
+            undecided @ Decision::NoOpinion(_) => {
+                let by_roles = self.decide_by_roles(user, attributes).await;
+                undecided.or_else(|| by_roles)
+            }
+            decision => decision,
+        }
     }
 
-    fn decide_by_roles(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
+    async fn decide_by_roles(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
         // A master must answer health checks before it has a leader, and so before it has roles.
         let is_public = attributes.verb == "get" && attributes.url.is_some_and(|url| PUBLIC_URLS.contains(&url));
         if is_public && !self.rbac.has_cluster_role_and_binding(PUBLIC_ROLE) {
             return Decision::ALLOW;
         }
         let held = self.rbac.held_by(user, attributes.namespace);
-        match held.roles.into_iter().find(|(_, rules)| rules.iter().any(|rule| rule.allows(attributes))) {
-            Some((grant, _)) => Decision::Allow(Reason::Rbac(grant)),
-            None => Decision::NoOpinion(describe_missing(&held.missing).map(|text| format!("RBAC: {text}")).unwrap_or_default()),
+        let mut comparisons = 0;
+        for (grant, rules) in held.roles {
+            for rule in rules.iter() {
+                if rule.allows(attributes) {
+                    return Decision::Allow(Reason::Rbac(grant));
+                }
+                comparisons += rule.verbs.len() + rule.groups.len() + rule.resources.len() + rule.names.len() + rule.urls.len();
+                if comparisons > COMPARISONS_PER_TURN {
+                    comparisons = 0;
+                    tokio::task::yield_now().await;
+                }
+            }
         }
+        Decision::NoOpinion(describe_missing(&held.missing).map(|text| format!("RBAC: {text}")).unwrap_or_default())
     }
 
     pub(super) fn is_policy_stale(&self) -> bool {

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use serde_json::Value;
+use serde_json::{Value, json};
 use trireme_kinds::{
     registry::{Part, Resource},
     status::Status,
@@ -71,6 +71,19 @@ struct Handled {
     account: Option<Arc<CachedObject>>,
 }
 
+/// The names and UIDs of accounts. An account can be large and have many Secrets, so a pass parses it once.
+#[derive(Default)]
+struct Identities(HashMap<(Arc<str>, u64), Value>);
+
+impl Identities {
+    fn of(&mut self, account: &CachedObject) -> &Value {
+        self.0.entry((account.path.clone(), account.revision.0)).or_insert_with(|| {
+            let uid = metadata::text(&account.value(), "uid").to_owned();
+            json!({ "metadata": { "name": account.name(), "namespace": account.namespace(), "uid": uid } })
+        })
+    }
+}
+
 impl Controller<'_> {
     /// A Secret that fails does not hold up the others.
     async fn pass(&mut self) -> Result<(), Status> {
@@ -80,9 +93,9 @@ impl Controller<'_> {
             // The cache of accounts must be at least as new as these Secrets, or one could be deleted wrongly.
             self.server.catch_up().await?;
         }
-        let mut result = Ok(());
+        let (mut result, mut identities) = (Ok(()), Identities::default());
         for secret in changed {
-            match self.handle(secret).await {
+            match self.handle(secret, &mut identities).await {
                 Ok(handled) => drop(self.handled.insert(handled.secret.path.clone(), handled)),
                 Err(status) => result = Err(status),
             }
@@ -103,13 +116,13 @@ impl Controller<'_> {
         known.is_some_and(|known| known.secret.revision == secret.revision && known.account.iter().all(is_current))
     }
 
-    async fn handle(&self, secret: Arc<CachedObject>) -> Result<Handled, Status> {
+    async fn handle(&self, secret: Arc<CachedObject>, identities: &mut Identities) -> Result<Handled, Status> {
         let (object, write) = (secret.value(), self.write(self.secrets.resource(), &secret));
         let [name, uid] = [ACCOUNT_NAME, ACCOUNT_UID].map(|key| object.at("metadata.annotations")[key].text());
         let account = self.accounts.object(&keys::object_path(secret.namespace(), name));
-        let account = account.filter(|account| uid.is_empty() || metadata::text(&account.value(), "uid") == uid);
+        let account = account.filter(|account| uid.is_empty() || metadata::text(identities.of(account), "uid") == uid);
         ignore_refusal(match &account {
-            Some(account) => self.fill(&write, &object, &account.value()).await,
+            Some(account) => self.fill(&write, &object, identities.of(account)).await,
             None => {
                 let unchanged = DeleteOptions { resource_version: Some(secret.revision.to_string()), ..DeleteOptions::default() };
                 delete_object(write, unchanged).await.map(drop)

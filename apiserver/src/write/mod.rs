@@ -155,7 +155,8 @@ impl<'a> Write<'a> {
             let result = server.store.transact(transaction).await.map_err(|error| status_of(&error))?;
             if result.succeeded {
                 if let Some(turn) = quota_turn {
-                    turn.end(result.revision).await;
+                    // Several quotas take several revisions.
+                    turn.end(server.store.revision()).await;
                 }
                 return planned.into_outcome(&target.resource, result.revision);
             }

@@ -223,3 +223,17 @@ async fn huge_roles_and_bindings_take_little_time() {
     assert_eq!(server.delete(&format!("{RBAC}/clusterrolebindings/many")).await.code, 200);
     assert!(started.elapsed() < Duration::from_secs(60));
 }
+
+#[tokio::test]
+async fn other_requests_run_while_large_roles_are_checked() {
+    let server = TestServer::start().await;
+    let large = format!("get core secrets {}", vec!["n"; 25_000].join(","));
+    server.grant_rules("ann", &[&large, &large, "list core pods"]).await;
+    server.grant_rules("bob", &["list core pods"]).await;
+    assert_eq!(code(&server, user("ann"), CACHED_PODS).await, 200);
+    tokio::select! {
+        biased;
+        _ = code(&server, user("ann"), CACHED_PODS) => panic!("bob had to wait for ann"),
+        code = code(&server, user("bob"), CACHED_PODS) => assert_eq!(code, 200),
+    }
+}

@@ -284,8 +284,9 @@ impl StateMachine {
 
     /// A lease and its keys.
     pub fn lease(&self, id: LeaseId) -> Option<(Lease, Vec<Bytes>)> {
-        let published = self.inner.published.read();
-        Some((published.leases.get(id)?, published.leases.keys(id).ok()?))
+        // The clone is cheap. Collecting many keys under the lock would delay writes.
+        let leases = self.inner.published.read().leases.clone();
+        Some((leases.get(id)?, leases.keys(id).ok()?))
     }
 
     /// Makes everything applied so far durable. Consensus calls it before it purges the log.

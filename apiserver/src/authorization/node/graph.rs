@@ -75,7 +75,8 @@ fn volumes(server: &ApiServer, pods: &ResourceCache, node: &str) -> impl Iterato
     }
     claims.into_iter().filter_map(|path| {
         let claim = server.cached("", "v1", "persistentvolumeclaims", &path)?;
-        let volume = server.cached("", "v1", "persistentvolumes", claim.value().at("spec.volumeName").text())?.value();
+        let [Reference::Volume(name)] = claim.references() else { return None };
+        let volume = server.cached("", "v1", "persistentvolumes", name)?.value();
         // The author of a claim can name any volume.
         (claim_of(&volume) == (claim.namespace()?, claim.name())).then_some(volume)
     })

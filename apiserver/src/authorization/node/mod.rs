@@ -93,12 +93,10 @@ impl NodeRequest<'_> {
     }
 
     fn read_pods(&self) -> Checked {
-        // A get ignores selectors.
+        // A get ignores selectors. Kubernetes also allows a watch by name. With a mirror pod of that name, a node could start one
+        // for a pod that is created later on another node.
         if self.attributes.verb != "get" {
-            if self.selects_node() {
-                return Ok(());
-            }
-            require(!self.attributes.name.is_empty(), "can only list/watch pods with spec.nodeName field selector")?;
+            return require(self.selects_node(), "can only list/watch pods with spec.nodeName field selector");
         }
         self.related()
     }
