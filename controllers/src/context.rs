@@ -24,6 +24,8 @@ pub struct ControllersConfig {
     pub pod_cidrs: Vec<IpCidr>,
     /// The addresses of Services of type LoadBalancer.
     pub load_balancer_pool: AddressPool,
+    /// Whether a cluster without a default StorageClass gets one for the built-in provisioner.
+    pub default_storage_class: bool,
     /// The prefix length of each node's pod CIDR (`--node-cidr-mask-size-ipv4`).
     pub node_cidr_prefix: u8,
     /// The same for IPv6 (`--node-cidr-mask-size-ipv6`).
@@ -51,6 +53,7 @@ impl Default for ControllersConfig {
             discovery_interval: Duration::from_secs(30),
             pod_cidrs: vec![IpCidr::PODS],
             load_balancer_pool: AddressPool::default(),
+            default_storage_class: false,
             node_cidr_prefix: 24,
             node_cidr_prefix_ipv6: 64,
             node_grace: Duration::from_secs(40),

@@ -4,27 +4,48 @@
 
 #![forbid(unsafe_code)]
 
+pub mod autoscaler;
 mod context;
+mod control_loop;
+pub mod cron_job;
+pub mod daemon_set;
+mod deadline;
 pub mod deployment;
 mod disruption;
+pub mod disruption_budget;
 pub mod endpoint_slice;
 pub mod endpoint_slice_mirroring;
 pub mod endpoints;
+pub mod ephemeral_volume;
 pub mod event_ttl;
 pub mod garbage_collector;
+mod int_or_percent;
+pub mod job;
 pub mod load_balancer;
+pub mod local_provisioner;
 pub mod namespace;
 pub mod node_ipam;
 pub mod node_lifecycle;
+mod pod_control;
 pub mod pod_gc;
 pub mod replica_set;
 pub mod replication_controller;
+mod revision_history;
 pub mod service_account;
+pub mod stateful_set;
+mod template_hash;
+pub mod ttl_after_finished;
+pub mod volume_binding;
+mod volume_step;
 
+#[cfg(test)]
+mod convergence;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod volume_tests;
 
 use std::sync::Arc;
 
@@ -50,6 +71,8 @@ struct ControllerEntry {
 }
 
 const CONTROLLERS: &[ControllerEntry] = &[
+    ControllerEntry { name: daemon_set::NAME, account: "daemon-set-controller", start: daemon_set::start },
+    ControllerEntry { name: autoscaler::NAME, account: "horizontal-pod-autoscaler", start: autoscaler::start },
     ControllerEntry { name: deployment::NAME, account: "deployment-controller", start: deployment::start },
     ControllerEntry { name: endpoint_slice::NAME, account: "endpointslice-controller", start: endpoint_slice::start },
     ControllerEntry {
@@ -58,9 +81,19 @@ const CONTROLLERS: &[ControllerEntry] = &[
         start: endpoint_slice_mirroring::start,
     },
     ControllerEntry { name: endpoints::NAME, account: "endpoint-controller", start: endpoints::start },
+    ControllerEntry { name: ephemeral_volume::NAME, account: "ephemeral-volume-controller", start: ephemeral_volume::start },
     ControllerEntry { name: event_ttl::NAME, account: "event-ttl", start: event_ttl::start },
     ControllerEntry { name: garbage_collector::NAME, account: "generic-garbage-collector", start: garbage_collector::start },
+    ControllerEntry { name: job::NAME, account: "job-controller", start: job::start },
+    ControllerEntry { name: cron_job::NAME, account: "cronjob-controller", start: cron_job::start },
+    ControllerEntry {
+        name: ttl_after_finished::NAME,
+        account: "ttl-after-finished-controller",
+        start: ttl_after_finished::start,
+    },
+    ControllerEntry { name: disruption_budget::NAME, account: "disruption-controller", start: disruption_budget::start },
     ControllerEntry { name: load_balancer::NAME, account: "service-controller", start: load_balancer::start },
+    ControllerEntry { name: local_provisioner::NAME, account: "local-volume-provisioner", start: local_provisioner::start },
     ControllerEntry { name: namespace::NAME, account: "namespace-controller", start: namespace::start },
     ControllerEntry { name: node_ipam::NAME, account: "node-controller", start: node_ipam::start },
     ControllerEntry { name: node_lifecycle::NAME, account: "node-controller", start: node_lifecycle::start },
@@ -71,6 +104,7 @@ const CONTROLLERS: &[ControllerEntry] = &[
     },
     ControllerEntry { name: pod_gc::NAME, account: "pod-garbage-collector", start: pod_gc::start },
     ControllerEntry { name: service_account::NAME, account: "service-account-controller", start: service_account::start },
+    ControllerEntry { name: stateful_set::NAME, account: "statefulset-controller", start: stateful_set::start },
     ControllerEntry {
         name: ReplicaSet::CONTROLLER_NAME,
         account: "replicaset-controller",
@@ -81,6 +115,7 @@ const CONTROLLERS: &[ControllerEntry] = &[
         account: "replication-controller",
         start: replica_set::start::<ReplicationController>,
     },
+    ControllerEntry { name: volume_binding::NAME, account: "persistent-volume-binder", start: volume_binding::start },
 ];
 
 /// The names of all controllers.

@@ -6,7 +6,17 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{LabelSelector, Time},
 };
 
-use crate::replica_set::{Condition, Counts, ReplicaOwner, non_zero};
+use crate::{
+    pod_control::{PodOwner, non_zero},
+    replica_set::{Condition, Counts, ReplicaOwner},
+};
+
+impl PodOwner for ReplicationController {
+    fn selector(&self) -> LabelSelector {
+        let labels = self.spec.as_ref().and_then(|spec| spec.selector.clone());
+        LabelSelector { match_labels: labels, match_expressions: None }
+    }
+}
 
 impl ReplicaOwner for ReplicationController {
     const CONTROLLER_NAME: &'static str = "replication-controller";
@@ -18,11 +28,6 @@ impl ReplicaOwner for ReplicationController {
 
     fn min_ready_seconds(&self) -> i32 {
         self.spec.as_ref().and_then(|spec| spec.min_ready_seconds).unwrap_or(0)
-    }
-
-    fn selector(&self) -> LabelSelector {
-        let labels = self.spec.as_ref().and_then(|spec| spec.selector.clone());
-        LabelSelector { match_labels: labels, match_expressions: None }
     }
 
     fn template(&self) -> Option<&PodTemplateSpec> {

@@ -15,10 +15,9 @@ use trireme_controlloop::{
     Change, ControllerError, Informer, Next, ObjectKey, WorkQueue,
     error::{Doing, is_already_exists, is_namespace_terminating, is_not_found},
     meta::{is_deleting, name, namespace},
-    run_workers,
 };
 
-use crate::context::ControllerContext;
+use crate::{context::ControllerContext, control_loop::ControlLoop};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "serviceaccount-controller";
@@ -47,12 +46,12 @@ struct Controller {
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let queue: Arc<WorkQueue<String>> = WorkQueue::new(NAME, context.seed);
     let controller = Arc::new(Controller {
-        client: context.client,
+        client: context.client.clone(),
         root_ca_client: (context.client_of)("root-ca-cert-publisher"),
         namespaces: context.informers.get(),
         accounts: context.informers.get(),
         config_maps: context.informers.named(ROOT_CA),
-        root_ca: context.config.root_ca,
+        root_ca: context.config.root_ca.clone(),
     });
     let added = queue.clone();
     controller.namespaces.on_change(move |change| {
@@ -70,20 +69,11 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     });
     let added = queue.clone();
     controller.config_maps.on_change(move |change| added.add(namespace(&change.object().metadata).to_owned()));
-    let (workers, shutdown) = (context.config.workers, context.shutdown);
-    Box::pin(async move {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = async {
-                tokio::join!(controller.namespaces.synced(), controller.accounts.synced(), controller.config_maps.synced());
-            } => {}
-        }
-        run_workers(queue, workers, shutdown, move |key| {
-            let controller = controller.clone();
-            async move { controller.reconcile(&key).await }
-        })
-        .await;
-    })
+    ControlLoop::new(&context, &controller, &queue)
+        .reads(&controller.namespaces)
+        .reads(&controller.accounts)
+        .reads(&controller.config_maps)
+        .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
 /// Whether objects can be created in the namespace.

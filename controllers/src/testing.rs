@@ -2,14 +2,36 @@
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
+use futures::{
+    FutureExt,
+    future::{BoxFuture, join_all},
+};
+use jiff::Timestamp;
 use serde_json::{Value, json};
-use tokio::task::JoinHandle;
+use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_api::clock::{Clock, SystemClock};
 use trireme_controlloop::{Informers, RecorderSink, testing::FakeApi};
 
 use crate::context::{ControllerContext, ControllersConfig};
+
+/// The function that starts a controller.
+pub type Start = fn(ControllerContext) -> BoxFuture<'static, ()>;
+
+/// Starts at 2026-01-01T00:00:00Z and follows the paused time of tokio.
+pub struct PausedClock(Instant);
+
+impl PausedClock {
+    pub fn start() -> Arc<dyn Clock> {
+        Arc::new(Self(Instant::now()))
+    }
+}
+
+impl Clock for PausedClock {
+    fn now(&self) -> Timestamp {
+        Timestamp::constant(1_767_225_600, 0) + self.0.elapsed()
+    }
+}
 
 /// A controller that runs.
 pub struct RunningController {
@@ -19,20 +41,20 @@ pub struct RunningController {
 }
 
 impl RunningController {
-    pub fn start(api: &FakeApi, name: &'static str, start: fn(ControllerContext) -> BoxFuture<'static, ()>) -> Self {
+    pub fn start(api: &FakeApi, name: &'static str, start: Start) -> Self {
         RunningController::start_with(api, name, start, |_| {})
     }
 
-    pub fn start_with(
-        api: &FakeApi,
-        name: &'static str,
-        start: fn(ControllerContext) -> BoxFuture<'static, ()>,
-        configure: impl FnOnce(&mut ControllersConfig),
-    ) -> Self {
+    pub fn start_with(api: &FakeApi, name: &'static str, start: Start, configure: impl FnOnce(&mut ControllersConfig)) -> Self {
         let mut config = ControllersConfig::default();
         configure(&mut config);
+        RunningController::start_all(api, name, &[start], config)
+    }
+
+    /// Several controllers that share their informers.
+    pub fn start_all(api: &FakeApi, name: &'static str, controllers: &[Start], config: ControllersConfig) -> Self {
         let (shutdown, tasks) = (CancellationToken::new(), TaskTracker::new());
-        let clock: Arc<dyn Clock> = Arc::new(SystemClock);
+        let clock = api.clock().unwrap_or_else(|| Arc::new(SystemClock));
         let sink = RecorderSink::new(clock.clone());
         let context = ControllerContext {
             client: api.client(),
@@ -44,7 +66,7 @@ impl RunningController {
             shutdown: shutdown.clone(),
             seed: 1,
         };
-        let task = tokio::spawn(start(context));
+        let task = tokio::spawn(join_all(controllers.iter().map(|start| start(context.clone()))).map(drop));
         tasks.spawn(sink.run(api.client(), shutdown.clone()));
         RunningController { shutdown, task, tasks }
     }

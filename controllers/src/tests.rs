@@ -9,7 +9,11 @@ use tokio_util::sync::CancellationToken;
 use trireme_api::clock::SystemClock;
 use trireme_controlloop::testing::{FakeApi, Stall};
 
-use crate::{ControllersConfig, run};
+use crate::{
+    ControllersConfig,
+    convergence::{Scenario, run_pods},
+    run,
+};
 
 /// All controllers on one fake API server. Time is paused, so waiting takes no time.
 struct Cluster {
@@ -289,7 +293,7 @@ async fn a_taken_name_is_a_collision_and_another_is_found() {
     let cluster = start();
     let api = &cluster.api;
     let spec: k8s_openapi::api::core::v1::PodTemplateSpec = serde_json::from_value(template("i:1")).unwrap();
-    let taken = format!("web-{}", crate::deployment::template_hash(&spec, None).unwrap());
+    let taken = format!("web-{}", crate::template_hash::template_hash(&spec, None).unwrap());
     let mut other = replica_set(&taken, 0);
     other["spec"]["selector"] = json!({"matchLabels": {"app": "other"}});
     api.add(other);
@@ -406,4 +410,18 @@ async fn a_namespace_is_emptied_and_then_finalized() {
     api.until("gone", |api| api.get("namespaces", "n").is_none()).await;
     assert!(["deployments", "replicasets", "pods", "configmaps"].iter().all(|plural| api.list(plural).is_empty()));
     cluster.stop().await;
+}
+
+#[test]
+fn a_replica_set_reaches_its_size_through_crashes() {
+    Scenario {
+        controllers: &[crate::replica_set::start::<k8s_openapi::api::apps::v1::ReplicaSet>],
+        setup: &|api| drop(api.add(replica_set("web", 3))),
+        events: &[&|api| api.edit("replicasets", "web", |set| set["spec"]["replicas"] = json!(2))],
+        world: &run_pods,
+        invariant: &|api| assert!(api.list("pods").len() <= 3),
+        end: &|api| json!([api.list("pods").len(), api.get("replicasets", "web").unwrap()["status"]["readyReplicas"]]),
+        duration: std::time::Duration::from_secs(60),
+    }
+    .ends_with(&json!([2, 2]));
 }

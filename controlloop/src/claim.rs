@@ -53,6 +53,8 @@ pub struct Claim<T> {
     pub adopt: Vec<Arc<T>>,
     /// Owned objects to release, because they no longer match.
     pub release: Vec<Arc<T>>,
+    /// A finalizer that objects get when they are adopted and lose when they are released.
+    pub finalizer: Option<&'static str>,
 }
 
 /// Decides for each candidate what to do. An owner that is being deleted neither adopts nor releases.
@@ -62,7 +64,7 @@ pub fn sort_candidates<T: Resource>(
     selector: &LabelSelector,
     candidates: impl IntoIterator<Item = Arc<T>>,
 ) -> Claim<T> {
-    let mut claim = Claim { owned: Vec::new(), adopt: Vec::new(), release: Vec::new() };
+    let mut claim = Claim { owned: Vec::new(), adopt: Vec::new(), release: Vec::new(), finalizer: None };
     for candidate in candidates {
         let meta = candidate.meta();
         let matches = selector_matches(selector, meta.labels.as_ref());
@@ -99,7 +101,7 @@ where
 {
     let mut owned = claim.owned;
     for object in claim.release {
-        release(owner, dependents, &object).await?;
+        release(owner, dependents, &object, claim.finalizer).await?;
     }
     if claim.adopt.is_empty() {
         return Ok(owned);
@@ -113,7 +115,10 @@ where
         return Ok(owned);
     }
     for object in claim.adopt {
-        let patch = json!({"metadata": {"uid": uid(object.meta()), "ownerReferences": [controller_reference(owner)]}});
+        let mut patch = json!({"metadata": {"uid": uid(object.meta()), "ownerReferences": [controller_reference(owner)]}});
+        if let Some(finalizer) = claim.finalizer {
+            patch["metadata"]["finalizers"] = json!([finalizer]);
+        }
         match dependents.patch(name(object.meta()), &PatchParams::default(), &Patch::Strategic(patch)).await {
             Ok(adopted) => owned.push(Arc::new(adopted)),
             Err(failure) if is_not_found(&failure) => {}
@@ -123,13 +128,18 @@ where
     Ok(owned)
 }
 
-async fn release<O, T>(owner: &O, dependents: &Api<T>, object: &T) -> Result<(), ControllerError>
+async fn release<O, T>(owner: &O, dependents: &Api<T>, object: &T, finalizer: Option<&str>) -> Result<(), ControllerError>
 where
     O: Resource<DynamicType = ()>,
     T: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug,
 {
-    let patch = json!({"metadata": {"uid": uid(object.meta()),
+    let mut patch = json!({"metadata": {"uid": uid(object.meta()),
         "ownerReferences": [{"$patch": "delete", "uid": uid(owner.meta())}]}});
+    if let Some(finalizer) = finalizer {
+        patch["metadata"]["$deleteFromPrimitiveList/finalizers"] = json!([finalizer]);
+        // The next owner may have added the same finalizer.
+        patch["metadata"]["resourceVersion"] = json!(object.meta().resource_version);
+    }
     match dependents.patch(name(object.meta()), &PatchParams::default(), &Patch::Strategic(patch)).await {
         Ok(_) => Ok(()),
         // The object was deleted, replaced (the UID differs), or released already.

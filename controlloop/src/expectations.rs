@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Expectations end after this time, in case a watch event was lost (Kubernetes' `ExpectationsTimeout`).
-const TIMEOUT: Duration = Duration::from_secs(5 * 60);
+pub const TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Debug)]
 struct Expected {
     /// The number of requested creations that were not observed yet.
-    creations: i64,
+    creations: usize,
     /// The UIDs of objects whose requested deletion was not observed yet.
     deletions: HashSet<String>,
     since: Instant,
@@ -28,22 +28,29 @@ pub struct Expectations {
 }
 
 impl Expectations {
-    /// Expects `count` creations for `owner`. Replaces earlier expectations.
+    /// Expects `count` more creations for `owner`.
     pub fn expect_creations(&self, owner: &str, count: usize) {
-        let creations = i64::try_from(count).unwrap_or(i64::MAX);
-        self.by_owner.lock().insert(owner.to_owned(), Expected { creations, deletions: HashSet::new(), since: Instant::now() });
+        self.raise(owner, |expected| expected.creations += count);
     }
 
-    /// Expects the deletion of the objects with these UIDs for `owner`. Replaces earlier expectations.
+    /// Also expects the deletion of the objects with these UIDs for `owner`.
     pub fn expect_deletions(&self, owner: &str, uids: impl IntoIterator<Item = String>) {
-        let deletions = uids.into_iter().collect();
-        self.by_owner.lock().insert(owner.to_owned(), Expected { creations: 0, deletions, since: Instant::now() });
+        self.raise(owner, |expected| expected.deletions.extend(uids));
+    }
+
+    fn raise(&self, owner: &str, add: impl FnOnce(&mut Expected)) {
+        let mut by_owner = self.by_owner.lock();
+        let open = by_owner.remove(owner).filter(|expected| expected.since.elapsed() <= TIMEOUT);
+        let (creations, deletions) = open.map(|open| (open.creations, open.deletions)).unwrap_or_default();
+        let mut expected = Expected { creations, deletions, since: Instant::now() };
+        add(&mut expected);
+        by_owner.insert(owner.to_owned(), expected);
     }
 
     /// A creation for `owner` was observed or has failed.
     pub fn creation_observed(&self, owner: &str) {
         if let Some(expected) = self.by_owner.lock().get_mut(owner) {
-            expected.creations -= 1;
+            expected.creations = expected.creations.saturating_sub(1);
         }
     }
 
@@ -58,7 +65,7 @@ impl Expectations {
     pub fn satisfied(&self, owner: &str) -> bool {
         match self.by_owner.lock().get(owner) {
             None => true,
-            Some(expected) => (expected.creations <= 0 && expected.deletions.is_empty()) || expected.since.elapsed() > TIMEOUT,
+            Some(expected) => (expected.creations == 0 && expected.deletions.is_empty()) || expected.since.elapsed() > TIMEOUT,
         }
     }
 

@@ -8,14 +8,14 @@ use std::{
 };
 
 use futures::StreamExt;
-use kube::{Api, Client, Resource, runtime::watcher};
+use kube::{Api, Client, Resource, api::ObjectMeta, runtime::watcher};
 use parking_lot::{Mutex, RwLock};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    meta::controller_of,
+    meta::{controller_of, namespace, uid},
     object_stream::{ObjectKey, Update, follow},
     retry::Retry,
 };
@@ -155,6 +155,15 @@ impl<K: Watched> Informer<K> {
     /// The objects of the namespace that have no controller reference.
     pub fn orphans_in(&self, namespace: &str) -> Vec<Arc<K>> {
         self.owned_by(&OwnerKey::Orphan(namespace.to_owned()))
+    }
+
+    /// The objects in the owner's namespace that it controls or that have no controller. Both are read at the same moment, so that
+    /// an object that is just being adopted is not missed.
+    pub fn claimable_by(&self, owner: &ObjectMeta) -> Vec<Arc<K>> {
+        let cache = self.cache.read();
+        let groups = [OwnerKey::Controller(uid(owner).to_owned()), OwnerKey::Orphan(namespace(owner).to_owned())];
+        let keys = groups.iter().filter_map(|group| cache.by_owner.get(group)).flatten();
+        keys.filter(|key| key.namespace == namespace(owner)).filter_map(|key| cache.objects.get(key).cloned()).collect()
     }
 
     fn owned_by(&self, owner: &OwnerKey) -> Vec<Arc<K>> {

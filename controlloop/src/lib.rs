@@ -7,17 +7,22 @@
 pub mod claim;
 pub mod client;
 pub mod discovery;
+pub mod disruption_budget;
 pub mod error;
 pub mod expectations;
 pub mod informer;
+pub mod local_volumes;
 pub mod meta;
 pub mod object_stream;
+pub mod placement;
+pub mod pod_claims;
 pub mod pod_summary;
 pub mod queue;
 pub mod recorder;
 pub mod retry;
 #[cfg(feature = "testing")]
 pub mod testing;
+pub mod volumes;
 
 pub use error::ControllerError;
 pub use expectations::Expectations;

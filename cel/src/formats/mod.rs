@@ -36,8 +36,8 @@ pub fn is_duration(text: &str) -> bool {
 }
 
 /// Only Go's notation, such as `1h30m`.
-pub fn is_go_duration(text: &str) -> bool {
-    time::parse_duration(text).is_some()
+pub fn parse_go_duration(text: &str) -> Option<jiff::SignedDuration> {
+    time::parse_duration(text).map(jiff::SignedDuration::from_nanos)
 }
 
 /// An absolute URL or an absolute path.

@@ -14,7 +14,6 @@ use trireme_controlloop::{
     claim::{claim, selector_is_empty, selector_matches, sort_candidates},
     error::{Doing, is_already_exists, is_conflict, is_namespace_terminating, is_not_found, message},
     meta::{controller_of, is_deleting, name, namespace, uid},
-    run_workers,
 };
 
 use super::{
@@ -24,9 +23,8 @@ use super::{
     progress::progress_deadline,
     replica_sets::PlannedReplicaSet,
     strategy::{Strategy, strategy},
-    template::same_template,
 };
-use crate::context::ControllerContext;
+use crate::{context::ControllerContext, control_loop::ControlLoop, template_hash::same_template};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "deployment-controller";
@@ -44,42 +42,23 @@ struct Controller {
 /// Starts the controller.
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let controller = Arc::new(Controller {
-        client: context.client,
+        client: context.client.clone(),
         deployments: context.informers.get(),
         replica_sets: context.informers.get(),
         pods: context.informers.get(),
         queue: WorkQueue::new(NAME, context.seed),
-        recorder: context.recorder,
-        clock: context.clock,
+        recorder: context.recorder.clone(),
+        clock: context.clock.clone(),
     });
-    let queue = controller.queue.clone();
-    controller.deployments.on_change(move |change| queue.add(ObjectKey::of(&**change.object())));
-    // Handlers hold weak references, because the controller owns the informers and these own the handlers.
-    let listener = Arc::downgrade(&controller);
-    controller.replica_sets.on_change(move |change| {
-        if let Some(controller) = listener.upgrade() {
-            controller.replica_set_changed(change);
-        }
-    });
-    let listener = Arc::downgrade(&controller);
-    controller.pods.on_change(move |change| {
-        if let (Some(controller), Change::Deleted(pod)) = (listener.upgrade(), change) {
-            controller.pod_deleted(pod);
-        }
-    });
-    let (workers, shutdown) = (context.config.workers, context.shutdown);
-    Box::pin(async move {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = async { tokio::join!(controller.deployments.synced(), controller.replica_sets.synced(), controller.pods.synced()); } => {}
-        }
-        let queue = controller.queue.clone();
-        run_workers(queue, workers, shutdown, move |key| {
-            let controller = controller.clone();
-            async move { controller.reconcile(&key).await }
+    ControlLoop::new(&context, &controller, &controller.queue)
+        .reconciles(&controller.deployments)
+        .on(&controller.replica_sets, Controller::replica_set_changed)
+        .on(&controller.pods, |controller, change| {
+            if let Change::Deleted(pod) = change {
+                controller.pod_deleted(pod);
+            }
         })
-        .await;
-    })
+        .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
 impl Controller {

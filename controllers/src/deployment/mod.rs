@@ -13,11 +13,8 @@ mod replica_sets;
 mod rolling_update;
 mod scaling;
 mod strategy;
-mod template;
 
 #[cfg(test)]
 mod simulation;
 
 pub use controller::{NAME, start};
-#[cfg(test)]
-pub(crate) use template::template_hash;

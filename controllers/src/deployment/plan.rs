@@ -27,8 +27,8 @@ use super::{
     rolling_update::{new_size, scale_down_old, scale_new},
     scaling::{scale, was_scaled},
     strategy::{Strategy, desired, strategy},
-    template::{POD_TEMPLATE_HASH, same_template, template_hash},
 };
+use crate::template_hash::{POD_TEMPLATE_HASH, same_template, template_hash};
 
 /// The longest name that Kubernetes allows for a ReplicaSet.
 const MAX_NAME_CHARACTERS: usize = 253;

@@ -14,7 +14,7 @@ use super::{
     replica_sets::{PlannedReplicaSet, ReplicaSets, sum},
     strategy::{desired, max_unavailable},
 };
-use crate::replica_set::non_zero;
+use crate::pod_control::non_zero;
 
 /// The seconds after which a rollout without progress has failed; `None` if there is no deadline.
 pub fn progress_deadline(deployment: &Deployment) -> Option<i32> {

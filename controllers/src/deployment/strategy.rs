@@ -5,6 +5,8 @@ use k8s_openapi::{
     apimachinery::pkg::util::intstr::IntOrString,
 };
 
+use crate::int_or_percent::{Rounding, scaled};
+
 /// How pods are replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strategy {
@@ -49,28 +51,6 @@ fn resolve_fenceposts(deployment: &Deployment) -> Option<(i32, i32)> {
     let unavailable =
         scaled(parameters.and_then(|rolling| rolling.max_unavailable.as_ref()).unwrap_or(&quarter), replicas, Rounding::Down);
     Some(if surge == 0 && unavailable == 0 { (0, 1) } else { (surge, unavailable) })
-}
-
-#[derive(Clone, Copy)]
-enum Rounding {
-    Up,
-    Down,
-}
-
-/// A number, or a percentage of `total`. Invalid values count as zero.
-fn scaled(value: &IntOrString, total: i32, rounding: Rounding) -> i32 {
-    match value {
-        IntOrString::Int(number) => (*number).max(0),
-        IntOrString::String(text) => {
-            let percent: i64 = text.strip_suffix('%').and_then(|number| number.parse().ok()).unwrap_or(0);
-            let hundredfold = percent.max(0).saturating_mul(i64::from(total.max(0)));
-            let rounded = match rounding {
-                Rounding::Up => hundredfold.saturating_add(99) / 100,
-                Rounding::Down => hundredfold / 100,
-            };
-            i32::try_from(rounded).unwrap_or(i32::MAX)
-        }
-    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use trireme_controlloop::{
     Change, ControllerError, Informer, Next, ObjectKey, PodSummary, WorkQueue,
     meta::{is_deleting, namespace, uid},
-    run_workers,
 };
 
 use super::{
@@ -21,6 +20,7 @@ use super::{
 };
 use crate::{
     context::ControllerContext,
+    control_loop::ControlLoop,
     endpoints::{
         backends::{TriggerTimes, selector},
         selected_pods::{BATCH_INTERVAL, SelectedPods},
@@ -55,34 +55,19 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         selected: SelectedPods::follow(&pods, move |service, delay| changed.add_after(service, delay)),
         pods,
         nodes: context.informers.get(),
-        writer: SliceWriter::new(context.client, slices.clone()),
+        writer: SliceWriter::new(context.client.clone(), slices.clone()),
         slices,
         queue,
         triggers: Mutex::default(),
     });
     register_handlers(&controller);
-    let (workers, shutdown) = (context.config.workers, context.shutdown);
-    Box::pin(async move {
-        let synced = async {
-            tokio::join!(
-                controller.services.synced(),
-                controller.pods.synced(),
-                controller.nodes.synced(),
-                controller.slices.synced()
-            );
-        };
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = synced => {}
-        }
-        controller.selected.load(&controller.services.list(), &controller.pods);
-        let queue = controller.queue.clone();
-        run_workers(queue, workers, shutdown, move |key| {
-            let controller = controller.clone();
-            async move { controller.reconcile(&key).await }
-        })
-        .await;
-    })
+    ControlLoop::new(&context, &controller, &controller.queue)
+        .reads(&controller.services)
+        .reads(&controller.pods)
+        .reads(&controller.nodes)
+        .reads(&controller.slices)
+        .before_work(|controller| controller.selected.load(&controller.services.list(), &controller.pods))
+        .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
 fn register_handlers(controller: &Arc<Controller>) {

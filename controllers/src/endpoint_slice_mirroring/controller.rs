@@ -14,12 +14,12 @@ use parking_lot::Mutex;
 use trireme_controlloop::{
     Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     meta::{is_deleting, namespace},
-    run_workers,
 };
 
 use super::mirrored::{MANAGER, MAX_ADDRESSES_PER_SUBSET, MAX_BYTES, desired, is_mirrored, needed_bytes, template};
 use crate::{
     context::ControllerContext,
+    control_loop::ControlLoop,
     endpoint_slice::{
         plan::{MANAGED_BY, Plan, SERVICE_NAME, plan},
         slice_writer::{CACHE_RECHECK_DELAY, SliceWriter},
@@ -46,38 +46,18 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let controller = Arc::new(Controller {
         services: context.informers.get(),
         endpoints: context.informers.get(),
-        writer: SliceWriter::new(context.client, slices.clone()),
+        writer: SliceWriter::new(context.client.clone(), slices.clone()),
         slices,
         mirrors: Mutex::default(),
         queue: WorkQueue::new(NAME, context.seed),
-        recorder: context.recorder,
+        recorder: context.recorder.clone(),
     });
     // Endpoints have the name of their Service, so that one key is enough for all three kinds.
-    let queue = controller.queue.clone();
-    controller.services.on_change(move |change| queue.add(ObjectKey::of(&**change.object())));
-    let queue = controller.queue.clone();
-    controller.endpoints.on_change(move |change| queue.add(ObjectKey::of(&**change.object())));
-    let follower = Arc::downgrade(&controller);
-    controller.slices.on_change(move |change| {
-        if let Some(controller) = follower.upgrade() {
-            controller.follow_slice(change);
-        }
-    });
-    let (workers, shutdown) = (context.config.workers, context.shutdown);
-    Box::pin(async move {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = async {
-                tokio::join!(controller.services.synced(), controller.endpoints.synced(), controller.slices.synced());
-            } => {}
-        }
-        let queue = controller.queue.clone();
-        run_workers(queue, workers, shutdown, move |key| {
-            let controller = controller.clone();
-            async move { controller.reconcile(&key).await }
-        })
-        .await;
-    })
+    ControlLoop::new(&context, &controller, &controller.queue)
+        .reconciles(&controller.services)
+        .reconciles(&controller.endpoints)
+        .on(&controller.slices, Controller::follow_slice)
+        .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
 /// The Service of a slice that this controller manages.

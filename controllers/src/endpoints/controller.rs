@@ -17,7 +17,6 @@ use trireme_controlloop::{
     Change, ControllerError, Informer, Next, ObjectKey, PodSummary, WorkQueue,
     error::{Doing, is_namespace_terminating, is_not_found},
     meta::{is_deleting, uid},
-    run_workers,
 };
 
 use super::{
@@ -25,7 +24,7 @@ use super::{
     selected_pods::SelectedPods,
     subsets::{Capacity, subsets, truncate},
 };
-use crate::context::ControllerContext;
+use crate::{context::ControllerContext, control_loop::ControlLoop};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "endpoint-controller";
@@ -52,7 +51,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let pods: Arc<Informer<PodSummary>> = context.informers.get();
     let changed = queue.clone();
     let controller = Arc::new(Controller {
-        client: context.client,
+        client: context.client.clone(),
         services: context.informers.get(),
         selected: SelectedPods::follow(&pods, move |service, delay| changed.add_after(service, delay)),
         pods,
@@ -60,34 +59,22 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         queue,
         triggers: Mutex::default(),
     });
-    let queue = controller.queue.clone();
-    controller.services.on_change(move |change| queue.add(ObjectKey::of(&**change.object())));
-    let queue = controller.queue.clone();
-    controller.endpoints.on_change(move |change| {
-        if let Change::Deleted(endpoints) = change {
-            queue.add(ObjectKey::of(&**endpoints));
-        }
-    });
-    let (workers, shutdown) = (context.config.workers, context.shutdown);
-    Box::pin(async move {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = async {
-                tokio::join!(controller.services.synced(), controller.pods.synced(), controller.endpoints.synced());
-            } => {}
-        }
-        controller.selected.load(&controller.services.list(), &controller.pods);
-        // Services may have been deleted while no controller ran.
-        for endpoints in controller.endpoints.list() {
-            controller.queue.add(ObjectKey::of(&*endpoints));
-        }
-        let queue = controller.queue.clone();
-        run_workers(queue, workers, shutdown, move |key| {
-            let controller = controller.clone();
-            async move { controller.reconcile(&key).await }
+    ControlLoop::new(&context, &controller, &controller.queue)
+        .reconciles(&controller.services)
+        .reads(&controller.pods)
+        .on(&controller.endpoints, |controller, change| {
+            if let Change::Deleted(endpoints) = change {
+                controller.queue.add(ObjectKey::of(&**endpoints));
+            }
         })
-        .await;
-    })
+        .before_work(|controller| {
+            controller.selected.load(&controller.services.list(), &controller.pods);
+            // Services may have been deleted while no controller ran.
+            for endpoints in controller.endpoints.list() {
+                controller.queue.add(ObjectKey::of(&*endpoints));
+            }
+        })
+        .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
 /// The Endpoints that a Service with these pods should have, based on the current ones.

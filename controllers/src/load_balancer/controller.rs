@@ -17,14 +17,13 @@ use serde_json::{Value, json};
 use trireme_controlloop::{
     ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_not_found},
-    run_workers,
 };
 
 use super::{
     allocations::Allocations,
     requested::{AddressRequest, current_addresses, ingress, wants_load_balancer},
 };
-use crate::context::ControllerContext;
+use crate::{context::ControllerContext, control_loop::ControlLoop};
 
 /// The controller's name in logs and events, as that of the cloud providers' controllers.
 pub const NAME: &str = "service-controller";
@@ -48,33 +47,22 @@ struct Controller {
 
 /// Starts the controller.
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
-    let pool = context.config.load_balancer_pool;
+    let pool = context.config.load_balancer_pool.clone();
     let controller = Arc::new(Controller {
-        client: context.client,
+        client: context.client.clone(),
         services: context.informers.get(),
         nodes: context.informers.get(),
         queue: WorkQueue::new(NAME, context.seed),
-        recorder: context.recorder,
+        recorder: context.recorder.clone(),
         has_pool: !pool.is_empty(),
         allocations: Mutex::new(Allocations::new(pool)),
         waiting: Mutex::default(),
     });
-    let queue = controller.queue.clone();
-    controller.services.on_change(move |change| queue.add(ObjectKey::of(&**change.object())));
-    let (workers, shutdown) = (context.config.workers, context.shutdown);
-    Box::pin(async move {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = async { tokio::join!(controller.services.synced(), controller.nodes.synced()); } => {}
-        }
-        controller.restore_allocations();
-        let queue = controller.queue.clone();
-        run_workers(queue, workers, shutdown, move |key| {
-            let controller = controller.clone();
-            async move { controller.reconcile(&key).await }
-        })
-        .await;
-    })
+    ControlLoop::new(&context, &controller, &controller.queue)
+        .reconciles(&controller.services)
+        .reads(&controller.nodes)
+        .before_work(Controller::restore_allocations)
+        .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
 fn has_finalizer(service: &Service) -> bool {

@@ -14,14 +14,13 @@ use trireme_controlloop::{
     error::{Doing, is_not_found},
     meta::{is_deleting, name},
     queue::back_off,
-    run_workers,
 };
 
 use super::{
     content::delete_all,
     deletion_report::{DeletionReport, conditions},
 };
-use crate::context::ControllerContext;
+use crate::{context::ControllerContext, control_loop::ControlLoop};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "namespace-controller";
@@ -55,9 +54,9 @@ struct Controller {
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let queue = WorkQueue::new(NAME, context.seed);
     let controller = Arc::new(Controller {
-        client: context.client,
+        client: context.client.clone(),
         namespaces: context.informers.get(),
-        clock: context.clock,
+        clock: context.clock.clone(),
         deletions: Mutex::default(),
         discovered: tokio::sync::Mutex::default(),
     });
@@ -69,18 +68,9 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
             added.add(ObjectKey::of(&**change.object()));
         }
     });
-    let (workers, shutdown) = (context.config.workers, context.shutdown);
-    Box::pin(async move {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = controller.namespaces.synced() => {}
-        }
-        run_workers(queue, workers, shutdown, move |key| {
-            let controller = controller.clone();
-            async move { controller.reconcile(&key).await }
-        })
-        .await;
-    })
+    ControlLoop::new(&context, &controller, &queue)
+        .reads(&controller.namespaces)
+        .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
 fn has_finalizer(namespace: &Namespace) -> bool {

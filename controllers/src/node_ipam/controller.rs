@@ -16,11 +16,10 @@ use trireme_controlloop::{
     Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_not_found},
     meta::{is_deleting, name, uid},
-    run_workers,
 };
 
 use super::allocator::Allocator;
-use crate::context::ControllerContext;
+use crate::{context::ControllerContext, control_loop::ControlLoop};
 
 /// The controller's name in logs and events, as kube-controller-manager's `--controllers` calls it.
 pub const NAME: &str = "node-ipam-controller";
@@ -43,32 +42,16 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let prefix = |range: &IpCidr| if range.is_ipv4() { config.node_cidr_prefix } else { config.node_cidr_prefix_ipv6 };
     let allocators = config.pod_cidrs.iter().map(|range| Allocator::new(*range, prefix(range))).collect();
     let controller = Arc::new(Controller {
-        client: context.client,
+        client: context.client.clone(),
         nodes: context.informers.get(),
         queue: WorkQueue::new(NAME, context.seed),
         allocators: Mutex::new(allocators),
-        recorder: context.recorder,
+        recorder: context.recorder.clone(),
     });
-    let listener = Arc::downgrade(&controller);
-    controller.nodes.on_change(move |change| {
-        if let Some(controller) = listener.upgrade() {
-            controller.node_changed(change);
-        }
-    });
-    let shutdown = context.shutdown;
-    Box::pin(async move {
-        // Allocate nothing before all existing subnets are known.
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = controller.nodes.synced() => {}
-        }
-        let queue = controller.queue.clone();
-        run_workers(queue, 1, shutdown, move |key| {
-            let controller = controller.clone();
-            async move { controller.reconcile(&key).await }
-        })
-        .await;
-    })
+    ControlLoop::new(&context, &controller, &controller.queue)
+        .on(&controller.nodes, Controller::node_changed)
+        .workers(1)
+        .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
 /// The pod CIDRs that the node has.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::Mutex;
-use trireme_controlloop::{Change, EventKind, ObjectKey, PodSummary, WorkQueue, meta::name, run_workers};
+use trireme_controlloop::{Change, EventKind, PodSummary, WorkQueue, meta::name};
 
 use super::{
     monitor::{Monitor, State},
     pod_index::PodIndex,
     zones::{Rates, Zones},
 };
-use crate::context::ControllerContext;
+use crate::{context::ControllerContext, control_loop::ControlLoop};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "node-controller";
@@ -23,41 +23,28 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let rates = Rates { primary: config.node_eviction_rate, secondary: config.secondary_node_eviction_rate };
     let pods = context.informers.get::<PodSummary>();
     let monitor = Arc::new(Monitor {
-        client: context.client,
+        client: context.client.clone(),
         nodes: context.informers.get(),
         leases: context.informers.get(),
         index: PodIndex::follow(pods.clone()),
         queue: WorkQueue::new(NAME, context.seed),
-        recorder: context.recorder,
-        clock: context.clock,
+        recorder: context.recorder.clone(),
+        clock: context.clock.clone(),
         grace: config.node_grace,
         startup_grace: config.node_startup_grace,
         state: Mutex::new(State::new(Zones::new(rates))),
     });
-    let listener = Arc::downgrade(&monitor);
-    monitor.nodes.on_change(move |change| {
-        if let Some(monitor) = listener.upgrade() {
-            record_node_event(&monitor, change);
-            monitor.queue.add(ObjectKey::of(&**change.object()));
-        }
+    let taint = ControlLoop::new(&context, &monitor, &monitor.queue)
+        .on(&monitor.nodes, record_node_event)
+        .reconciles(&monitor.nodes)
+        .reads(&monitor.leases)
+        .reads(&pods)
+        .run(|monitor, key| async move { monitor.taint(&key).await });
+    let watch = context.shutdown.run_until_cancelled_owned(async move {
+        tokio::join!(monitor.nodes.synced(), monitor.leases.synced(), pods.synced());
+        monitor.run().await;
     });
-    let (workers, shutdown) = (context.config.workers, context.shutdown);
     Box::pin(async move {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = async { tokio::join!(monitor.nodes.synced(), monitor.leases.synced(), pods.synced()); } => {}
-        }
-        let tainter = monitor.clone();
-        let taint = run_workers(monitor.queue.clone(), workers, shutdown.clone(), move |key| {
-            let tainter = tainter.clone();
-            async move { tainter.taint(&key).await }
-        });
-        let watch = async {
-            tokio::select! {
-                () = shutdown.cancelled() => {}
-                () = monitor.run() => {}
-            }
-        };
         tokio::join!(taint, watch);
     })
 }

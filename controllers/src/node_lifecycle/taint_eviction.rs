@@ -18,14 +18,13 @@ use trireme_controlloop::{
     Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
     error::{Doing, is_conflict, is_not_found},
     meta::{is_deleting, name, uid},
-    run_workers,
 };
 
 use super::{
     pod_index::{PodIndex, node_of},
     tolerations::{TolerationTime, toleration_time},
 };
-use crate::{context::ControllerContext, disruption::disruption};
+use crate::{context::ControllerContext, control_loop::ControlLoop, disruption::disruption};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "taint-eviction-controller";
@@ -48,40 +47,19 @@ struct Controller {
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let pods = context.informers.get::<PodSummary>();
     let controller = Arc::new(Controller {
-        client: context.client,
+        client: context.client.clone(),
         nodes: context.informers.get(),
         index: PodIndex::follow(pods.clone()),
         pods,
         queue: WorkQueue::new(NAME, context.seed),
         timers: Mutex::default(),
-        recorder: context.recorder,
-        clock: context.clock,
+        recorder: context.recorder.clone(),
+        clock: context.clock.clone(),
     });
-    let listener = Arc::downgrade(&controller);
-    controller.pods.on_change(move |change| {
-        if let Some(controller) = listener.upgrade() {
-            controller.queue.add(ObjectKey::of(&**change.object()));
-        }
-    });
-    let listener = Arc::downgrade(&controller);
-    controller.nodes.on_change(move |change| {
-        if let Some(controller) = listener.upgrade() {
-            controller.node_changed(change);
-        }
-    });
-    let (workers, shutdown) = (context.config.workers, context.shutdown);
-    Box::pin(async move {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = async { tokio::join!(controller.nodes.synced(), controller.pods.synced()); } => {}
-        }
-        let queue = controller.queue.clone();
-        run_workers(queue, workers, shutdown, move |key| {
-            let controller = controller.clone();
-            async move { controller.reconcile(&key).await }
-        })
-        .await;
-    })
+    ControlLoop::new(&context, &controller, &controller.queue)
+        .reconciles(&controller.pods)
+        .on(&controller.nodes, Controller::node_changed)
+        .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
 /// The taints of a node that evict pods.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Taint, Toleration};
+use trireme_controlloop::placement;
 
 /// How long a pod may stay on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,8 +17,9 @@ pub enum TolerationTime {
 /// tolerated, the pod must go at once. Otherwise the shortest matching toleration counts.
 pub fn toleration_time(taints: &[Taint], tolerations: &[Toleration]) -> TolerationTime {
     let mut shortest = TolerationTime::Unlimited;
-    for taint in taints.iter().filter(|taint| taint.effect == "NoExecute") {
-        let Some(used) = tolerations.iter().find(|toleration| tolerates(toleration, taint)) else {
+    for taint in taints.iter().filter(|taint| taint.effect == "NoExecute").filter_map(placement::Taint::new) {
+        let matches = |each: &&Toleration| placement::Toleration::new(each).is_some_and(|parsed| parsed.tolerates(&taint));
+        let Some(used) = tolerations.iter().find(matches) else {
             return TolerationTime::Limited(Duration::ZERO);
         };
         if let Some(seconds) = used.toleration_seconds {
@@ -29,19 +31,6 @@ pub fn toleration_time(taints: &[Taint], tolerations: &[Toleration]) -> Tolerati
         }
     }
     shortest
-}
-
-/// Whether the toleration matches the taint, by the rules in the API documentation of tolerations.
-fn tolerates(toleration: &Toleration, taint: &Taint) -> bool {
-    let text = |field: &Option<String>| field.clone().unwrap_or_default();
-    let (effect, key) = (text(&toleration.effect), text(&toleration.key));
-    let matching = (effect.is_empty() || effect == taint.effect) && (key.is_empty() || key == taint.key);
-    matching
-        && match text(&toleration.operator).as_str() {
-            "" | "Equal" => !key.is_empty() && text(&toleration.value) == text(&taint.value),
-            "Exists" => true,
-            _ => false,
-        }
 }
 
 #[cfg(test)]

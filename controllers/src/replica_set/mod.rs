@@ -8,8 +8,7 @@ mod owner;
 mod plan;
 mod ranking;
 mod status;
-mod template;
 
 pub use controller::start;
-pub(crate) use owner::non_zero;
 pub use owner::{Condition, Counts, ReplicaOwner};
+pub(crate) use ranking::rank_for_deletion;

@@ -2,16 +2,14 @@
 
 use jiff::Timestamp;
 use k8s_openapi::{
-    NamespaceResourceScope,
     api::{
         apps::v1::{ReplicaSet, ReplicaSetCondition, ReplicaSetStatus},
         core::v1::PodTemplateSpec,
     },
     apimachinery::pkg::apis::meta::v1::{LabelSelector, Time},
 };
-use kube::Resource;
-use serde::Serialize;
-use trireme_controlloop::informer::Watched;
+
+use crate::pod_control::{PodOwner, non_zero};
 
 /// The replica counts in an owner's status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,7 +37,7 @@ pub struct Condition {
 }
 
 /// A kind that owns a number of pods.
-pub trait ReplicaOwner: Watched + Resource<Scope = NamespaceResourceScope> + Serialize {
+pub trait ReplicaOwner: PodOwner {
     /// The controller's name in logs and events.
     const CONTROLLER_NAME: &'static str;
     /// Whether its status has `terminatingReplicas`.
@@ -47,13 +45,18 @@ pub trait ReplicaOwner: Watched + Resource<Scope = NamespaceResourceScope> + Ser
 
     fn replicas(&self) -> i32;
     fn min_ready_seconds(&self) -> i32;
-    fn selector(&self) -> LabelSelector;
     fn template(&self) -> Option<&PodTemplateSpec>;
     /// The counts in its current status.
     fn counts(&self) -> Counts;
     fn conditions(&self) -> Vec<Condition>;
     /// The same object with another status.
     fn with_status(&self, counts: Counts, conditions: Vec<Condition>) -> Self;
+}
+
+impl PodOwner for ReplicaSet {
+    fn selector(&self) -> LabelSelector {
+        self.spec.as_ref().map(|spec| spec.selector.clone()).unwrap_or_default()
+    }
 }
 
 impl ReplicaOwner for ReplicaSet {
@@ -66,10 +69,6 @@ impl ReplicaOwner for ReplicaSet {
 
     fn min_ready_seconds(&self) -> i32 {
         self.spec.as_ref().and_then(|spec| spec.min_ready_seconds).unwrap_or(0)
-    }
-
-    fn selector(&self) -> LabelSelector {
-        self.spec.as_ref().map(|spec| spec.selector.clone()).unwrap_or_default()
     }
 
     fn template(&self) -> Option<&PodTemplateSpec> {
@@ -123,9 +122,4 @@ impl ReplicaOwner for ReplicaSet {
         };
         ReplicaSet { status: Some(status), ..self.clone() }
     }
-}
-
-/// Kubernetes leaves these counts out if they are zero.
-pub(crate) fn non_zero(count: i32) -> Option<i32> {
-    (count != 0).then_some(count)
 }

@@ -6,9 +6,7 @@ use jiff::Timestamp;
 use trireme_controlloop::PodSummary;
 
 use super::ranking::rank_for_deletion;
-
-/// The most pods that one reconcile creates or deletes (Kubernetes' burst).
-pub const BURST_PODS: usize = 500;
+use crate::pod_control::BURST_PODS;
 
 /// What one reconcile does.
 #[derive(Debug)]
@@ -37,19 +35,6 @@ pub fn decide(replicas: i32, active: &[Arc<PodSummary>], related_on_node: &HashM
         }
         _ => Plan::Nothing,
     }
-}
-
-/// The sizes of the batches in which `count` pods are created: 1, 2, 4, … The caller stops at a batch with a failure, so that a
-/// pod that a quota or a webhook refuses is refused once and not five hundred times.
-pub fn slow_start_batches(count: usize) -> impl Iterator<Item = usize> {
-    let mut remaining = count;
-    let mut size = 1;
-    std::iter::from_fn(move || {
-        let batch = size.min(remaining);
-        remaining -= batch;
-        size *= 2;
-        (batch > 0).then_some(batch)
-    })
 }
 
 #[cfg(test)]
@@ -94,15 +79,6 @@ mod tests {
                 }
             }
             prop_assert_eq!(have, usize::try_from(replicas).unwrap());
-        }
-
-        #[test]
-        fn batches_double_and_add_up(count in 0_usize..2_000) {
-            let batches: Vec<usize> = slow_start_batches(count).collect();
-            prop_assert_eq!(batches.iter().sum::<usize>(), count);
-            for (index, batch) in batches.iter().enumerate() {
-                prop_assert!(*batch == 1 << index || index + 1 == batches.len());
-            }
         }
     }
 }

@@ -1,12 +1,13 @@
 //! The status of a replica owner, from its pods.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use trireme_controlloop::{PodSummary, claim::selector_matches, meta};
 
 use super::owner::{Condition, Counts, ReplicaOwner};
+use crate::pod_control::status_count;
 
 /// The only condition type that a replica owner has.
 const REPLICA_FAILURE: &str = "ReplicaFailure";
@@ -22,19 +23,15 @@ pub enum ReplicaFailure {
 pub fn count<O: ReplicaOwner>(owner: &O, active: &[Arc<PodSummary>], terminating: usize, now: Timestamp) -> Counts {
     let labels = owner.template().and_then(|template| template.metadata.as_ref()).and_then(|meta| meta.labels.clone());
     let template = LabelSelector { match_labels: labels, match_expressions: None };
-    let of = |matches: &dyn Fn(&PodSummary) -> bool| clamp(active.iter().filter(|pod| matches(pod)).count());
+    let of = |matches: &dyn Fn(&PodSummary) -> bool| status_count(active.iter().filter(|pod| matches(pod)).count());
     Counts {
-        replicas: clamp(active.len()),
+        replicas: status_count(active.len()),
         fully_labeled: of(&|pod| selector_matches(&template, pod.metadata.labels.as_ref())),
         ready: of(&meta::is_ready),
         available: of(&|pod| meta::is_available(pod, owner.min_ready_seconds(), now)),
-        terminating: O::REPORTS_TERMINATING.then(|| clamp(terminating)),
+        terminating: O::REPORTS_TERMINATING.then(|| status_count(terminating)),
         observed_generation: owner.meta().generation.unwrap_or(0),
     }
-}
-
-fn clamp(count: usize) -> i32 {
-    i32::try_from(count).unwrap_or(i32::MAX)
 }
 
 /// The conditions after a reconcile. A failure sets `ReplicaFailure`, a success removes it. If the condition is already set, it
@@ -56,19 +53,15 @@ pub fn conditions(before: Vec<Condition>, failure: Option<&ReplicaFailure>, now:
     before.into_iter().chain([condition]).collect()
 }
 
-/// How long until the next pod that is ready now becomes available.
-pub fn next_availability(active: &[Arc<PodSummary>], min_ready_seconds: i32, now: Timestamp) -> Option<Duration> {
-    let next = active.iter().filter_map(|pod| meta::available_at(pod, min_ready_seconds)).filter(|at| *at > now).min()?;
-    // A watch event may be slightly early, compared with the clock that stamped it.
-    Duration::try_from(next.duration_since(now)).ok().map(|delay| delay + Duration::from_millis(50))
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use k8s_openapi::api::apps::v1::ReplicaSet;
     use serde_json::json;
 
     use super::*;
+    use crate::pod_control::next_availability;
 
     fn pod(ready_since: Option<&str>, labels: serde_json::Value) -> Arc<PodSummary> {
         let conditions: Vec<_> = ready_since

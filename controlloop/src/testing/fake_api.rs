@@ -10,7 +10,8 @@ use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use kube::client::Body;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
+use trireme_api::clock::Clock;
 
 use super::{
     object_store::{ObjectRequest, ObjectStore, WatchEvent, is_on_node},
@@ -52,6 +53,7 @@ struct State {
 pub struct FakeApi {
     state: Arc<Mutex<State>>,
     changed: Arc<Notify>,
+    write_permits: Option<Arc<Semaphore>>,
 }
 
 /// Whether the watch events of a resource are held back.
@@ -62,6 +64,22 @@ pub enum Stall {
 }
 
 impl FakeApi {
+    /// A server that takes its timestamps from `clock`, and gives pods on a node a grace period when they are deleted.
+    pub fn with_clock(clock: Arc<dyn Clock>) -> Self {
+        let api = Self::default();
+        api.state.lock().store.clock = Some(clock);
+        api
+    }
+
+    pub fn clock(&self) -> Option<Arc<dyn Clock>> {
+        self.state.lock().store.clock.clone()
+    }
+
+    /// The same server, but each write of this handle's clients uses up a permit, or waits for one. Events need none.
+    pub fn with_write_permits(&self, permits: Arc<Semaphore>) -> Self {
+        Self { write_permits: Some(permits), ..self.clone() }
+    }
+
     pub fn client(&self) -> kube::Client {
         let api = self.clone();
         kube::Client::new(
@@ -227,6 +245,8 @@ impl FakeApi {
         let query = parts.uri.query().unwrap_or_default().to_owned();
         if parts.method == Method::GET {
             self.state.lock().reads.push(path.clone());
+        } else if let Some(permits) = self.write_permits.as_ref().filter(|_| !path.contains("/events")) {
+            permits.acquire().await.unwrap().forget();
         }
         if self.state.lock().is_down {
             return error(503, "ServiceUnavailable", "no master is available");

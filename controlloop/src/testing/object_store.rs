@@ -1,7 +1,9 @@
 //! The objects of the fake API server, and what its verbs do with them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
+use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 use trireme_api::clock::{Clock, SystemClock};
 
@@ -42,6 +44,8 @@ pub struct ObjectStore {
     pub history: Vec<WatchEvent>,
     /// Fields that are added to new objects, by plural.
     pub additions: BTreeMap<String, Value>,
+    /// Without a clock, timestamps are made up and pods have no grace period.
+    pub clock: Option<Arc<dyn Clock>>,
 }
 
 impl ObjectStore {
@@ -49,6 +53,8 @@ impl ObjectStore {
         let ObjectRequest { path, subresource, strategy, node, body } = request;
         match (method, path.name.is_empty()) {
             ("GET", true) => Ok(self.list(&path, &node)),
+            ("GET", false) if subresource == "scale" => self.get(&path).map(scale_of),
+            ("PUT", false) if subresource == "scale" => self.replace(path, &subresource, body).map(scale_of),
             ("GET", false) => self.get(&path),
             ("POST", true) => self.create_by_client(path, body),
             ("POST", false) if subresource == "binding" => self.bind(path, &body),
@@ -114,8 +120,10 @@ impl ObjectStore {
         object["apiVersion"] = json!(resource.group_version);
         object["metadata"]["uid"] = json!(format!("uid-{}", self.revision + 1));
         object["metadata"]["generation"] = json!(1);
-        object["metadata"]["creationTimestamp"] =
-            json!(format!("2026-01-01T00:{:02}:{:02}Z", self.revision / 60 % 60, self.revision % 60));
+        object["metadata"]["creationTimestamp"] = match &self.clock {
+            Some(clock) => json!(Time(clock.now())),
+            None => json!(format!("2026-01-01T00:{:02}:{:02}Z", self.revision / 60 % 60, self.revision % 60)),
+        };
         if !path.namespace.is_empty() {
             object["metadata"]["namespace"] = json!(path.namespace);
         }
@@ -159,6 +167,7 @@ impl ObjectStore {
                     next["metadata"]["annotations"] = annotations.clone();
                 }
             }
+            "scale" => next["spec"]["replicas"] = json!(body["spec"]["replicas"].as_i64().unwrap_or(0)),
             "finalize" => next["spec"]["finalizers"] = body["spec"]["finalizers"].clone(),
             _ => {
                 next = body;
@@ -222,8 +231,12 @@ impl ObjectStore {
             }
             object["metadata"]["finalizers"] = json!(finalizers);
         }
-        object["metadata"]["deletionTimestamp"] = json!("2026-01-02T00:00:00Z");
-        object["metadata"]["deletionGracePeriodSeconds"] = json!(0);
+        let grace = if self.clock.is_some() { grace_seconds(&object, options) } else { 0 };
+        if object["metadata"]["deletionGracePeriodSeconds"].as_i64().is_none_or(|earlier| grace < earlier) {
+            let end = self.clock.as_ref().map(|clock| json!(Time(clock.now() + SignedDuration::from_secs(grace))));
+            object["metadata"]["deletionTimestamp"] = end.unwrap_or_else(|| json!("2026-01-02T00:00:00Z"));
+            object["metadata"]["deletionGracePeriodSeconds"] = json!(grace);
+        }
         self.update(path.clone(), object)
     }
 
@@ -253,6 +266,20 @@ impl ObjectStore {
         self.history.push(WatchEvent { revision: self.revision, type_, path, object: object.clone() });
         Ok(object)
     }
+}
+
+/// Only pods that may run on a node have a grace period.
+fn grace_seconds(object: &Value, options: &Value) -> i64 {
+    let is_finished = matches!(object["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
+    if object["spec"]["nodeName"].is_string() && !is_finished { options["gracePeriodSeconds"].as_i64().unwrap_or(30) } else { 0 }
+}
+
+fn scale_of(object: Value) -> Value {
+    let labels = object["spec"]["selector"]["matchLabels"].as_object().into_iter().flatten();
+    let selector: Vec<String> = labels.map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default())).collect();
+    json!({"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": object["metadata"],
+        "spec": {"replicas": object["spec"]["replicas"]},
+        "status": {"replicas": object["status"]["replicas"].as_i64().unwrap_or(0), "selector": selector.join(",")}})
 }
 
 /// Whether a pod is on `node`. Always true without a node.

@@ -18,6 +18,10 @@ pub fn patch(target: &mut Value, change: &Value, field: &str, strategy: PatchStr
             for (name, value) in change {
                 if value.is_null() {
                     target.remove(name);
+                } else if let Some(list) = name.strip_prefix("$deleteFromPrimitiveList/") {
+                    if let (Some(Value::Array(items)), Value::Array(removed)) = (target.get_mut(list), value) {
+                        items.retain(|item| !removed.contains(item));
+                    }
                 } else {
                     patch(target.entry(name.clone()).or_insert(Value::Null), value, name, strategy);
                 }
@@ -33,6 +37,10 @@ pub fn patch(target: &mut Value, change: &Value, field: &str, strategy: PatchStr
             if strategy == PatchStrategy::Strategic && items.iter().all(|item| item["type"].is_string()) =>
         {
             for item in items {
+                if item["$patch"] == "delete" {
+                    target.retain(|existing| existing["type"] != item["type"]);
+                    continue;
+                }
                 match target.iter_mut().find(|existing| existing["type"] == item["type"]) {
                     Some(existing) => patch(existing, item, field, strategy),
                     None => target.push(item.clone()),

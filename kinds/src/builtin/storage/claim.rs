@@ -27,7 +27,6 @@ const RESIZE_STATES: &[&str] = &[
 
 pub fn kind() -> Kind {
     Kind::new("v1", "PersistentVolumeClaim")
-        .without_effect()
         .delete_returns_object()
         .defaults_of("core.v1.PersistentVolumeClaim", |claim| claim.set_default("status.phase", "Pending"))
         .defaults_of("core.v1.PersistentVolumeClaimSpec", |spec| spec.set_default("volumeMode", "Filesystem"))

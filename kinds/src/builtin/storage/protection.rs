@@ -24,14 +24,14 @@ static PROTECTIONS: [Protection; 3] = [
         users: &["pods"],
         used_by: claims_of,
     },
-    // Kubernetes waits until the volume's phase is no longer Bound. Nothing here releases a volume yet, so the claim decides.
+    // A volume is its own user until the binding controller releases it.
     Protection {
         group: "",
         plural: "persistentvolumes",
         finalizer: "kubernetes.io/pv-protection",
-        users: &["persistentvolumeclaims"],
-        used_by: |claim| {
-            Vec::from_iter((claim.at("status.phase") == "Bound").then(|| claim.at("spec.volumeName").text().to_owned()))
+        users: &["persistentvolumes"],
+        used_by: |volume| {
+            Vec::from_iter((volume.at("status.phase") == "Bound").then(|| volume.at("metadata.name").text().to_owned()))
         },
     },
     Protection {

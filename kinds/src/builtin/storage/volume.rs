@@ -24,7 +24,6 @@ const RENAMED_LABELS: &[(&str, &str)] = &[
 
 pub fn kind() -> Kind {
     Kind::new("v1", "PersistentVolume")
-        .without_effect()
         .delete_returns_object()
         .defaults(|volume| {
             volume.set_default("spec.persistentVolumeReclaimPolicy", "Retain");

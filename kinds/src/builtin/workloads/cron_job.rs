@@ -29,7 +29,6 @@ pub fn kind() -> Kind {
     ];
     let selector = replicas::selector_column("spec.jobTemplate.spec.selector", cells::selector);
     Kind::new("batch/v1", "CronJob")
-        .without_effect()
         .generation(&["spec"])
         .defaults_of("batch.v1.CronJobSpec", |spec| {
             spec.set_default("concurrencyPolicy", "Allow");

@@ -18,7 +18,6 @@ const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
 pub fn kind() -> Kind {
     Kind::new("apps/v1", "DaemonSet")
-        .without_effect()
         .generation(&["spec"])
         .defaults(defaults)
         .prepare_create(|set, _| set_template_generation(set, template_generation(set).max(1)))

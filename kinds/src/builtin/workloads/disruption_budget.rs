@@ -19,7 +19,6 @@ pub fn kind() -> Kind {
         })
     };
     Kind::new("policy/v1", "PodDisruptionBudget")
-        .without_effect()
         .put_needs_version()
         .name_rule(names::is_path_segment_name)
         .generation(&["spec"])

@@ -10,9 +10,10 @@ mod job;
 mod replica_set;
 mod replicas;
 mod replication_controller;
-mod schedule;
+pub mod schedule;
 mod stateful_set;
 
+pub use self::job::indexes as job_indexes;
 use crate::kind::Kind;
 
 pub(super) fn kinds() -> Vec<Kind> {

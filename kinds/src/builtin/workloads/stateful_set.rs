@@ -23,7 +23,6 @@ const IMMUTABLE: &[&str] = &["podManagementPolicy", "selector", "serviceName", "
 
 pub fn kind() -> Kind {
     Kind::new("apps/v1", "StatefulSet")
-        .without_effect()
         .name_rule(names::is_dns1123_label)
         .generation(&["spec"])
         .defaults_of("apps.v1.StatefulSetSpec", defaults)

@@ -18,7 +18,6 @@ pub fn kind() -> Kind {
         format!("{}/{}", scaler.at("spec.scaleTargetRef.kind").text(), scaler.at("spec.scaleTargetRef.name").text())
     };
     Kind::new("autoscaling/v2", "HorizontalPodAutoscaler")
-        .without_effect()
         .version("autoscaling/v1", v1::to_v2, v1::from_v2, &[])
         .defaults(set_defaults)
         .validate(validate)

@@ -1,6 +1,6 @@
 //! Job: runs pods until enough of them have succeeded.
 
-mod indexes;
+pub mod indexes;
 mod policies;
 pub mod spec;
 mod status;
@@ -24,7 +24,6 @@ const UID_LABEL: &str = "batch.kubernetes.io/controller-uid";
 
 pub fn kind() -> Kind {
     Kind::new("batch/v1", "Job")
-        .without_effect()
         .generation(&["spec"])
         .delete_orphans()
         .defaults(|job| defaults(job.place("spec")))

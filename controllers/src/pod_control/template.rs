@@ -6,14 +6,14 @@ use k8s_openapi::{
 };
 use trireme_controlloop::{claim::controller_reference, meta::name};
 
-use super::owner::ReplicaOwner;
+use super::owner::PodOwner;
 
 /// The longest name of a pod. If the owner's name and the dash are longer, the dash is left out, as in Kubernetes. The API server
 /// shortens the name to make room for its random suffix.
 const MAX_POD_NAME_BYTES: usize = 253;
 
 /// The pod to create: labels, annotations, finalizers and spec of the template, a generated name, and a controller reference.
-pub fn pod_from_template<O: ReplicaOwner>(owner: &O, template: &PodTemplateSpec) -> Pod {
+pub fn pod_from_template<O: PodOwner>(owner: &O, template: &PodTemplateSpec) -> Pod {
     let from = template.metadata.clone().unwrap_or_default();
     let owner_name = name(owner.meta());
     let prefix = if owner_name.len() < MAX_POD_NAME_BYTES { format!("{owner_name}-") } else { owner_name.to_owned() };
@@ -48,7 +48,7 @@ mod tests {
                 "spec": {"containers": [{"name": "c", "image": "i"}]}}},
         }))
         .unwrap();
-        let pod = pod_from_template(&owner, owner.template().unwrap());
+        let pod = pod_from_template(&owner, owner.spec.as_ref().unwrap().template.as_ref().unwrap());
         assert_eq!(
             serde_json::to_value(pod).unwrap(),
             json!({"apiVersion": "v1", "kind": "Pod",

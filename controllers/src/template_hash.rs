@@ -1,4 +1,4 @@
-//! Compares pod templates, and computes the hash in a ReplicaSet's name.
+//! Compares pod templates, and computes the hash in the name of a ReplicaSet or ControllerRevision.
 
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 use serde_json::Value;

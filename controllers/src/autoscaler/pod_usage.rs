@@ -1,0 +1,86 @@
+//! Sorts the pods of a workload by whether their metric can be trusted, and sums what they use and request.
+
+use std::{collections::HashMap, sync::Arc};
+
+use jiff::{SignedDuration, Timestamp};
+use trireme_controlloop::{
+    PodSummary,
+    meta::{is_deleting, name, phase, ready_condition},
+};
+
+use super::metric::{Metric, PodSample, Source, Target};
+
+/// Kubernetes' `--horizontal-pod-autoscaler-cpu-initialization-period`.
+const CPU_INITIALIZATION: SignedDuration = SignedDuration::from_mins(5);
+/// Kubernetes' `--horizontal-pod-autoscaler-initial-readiness-delay`.
+const INITIAL_READINESS_DELAY: SignedDuration = SignedDuration::from_secs(30);
+
+#[derive(Clone, Copy, Default)]
+pub struct PodGroup {
+    pub count: f64,
+    /// Only summed for a target in percent.
+    pub requested: f64,
+}
+
+#[derive(Default)]
+pub struct PodUsage {
+    pub measured: PodGroup,
+    /// By the `measured` pods.
+    pub used: f64,
+    pub starting: PodGroup,
+    pub without_metric: PodGroup,
+}
+
+impl PodUsage {
+    pub fn of(
+        metric: &Metric,
+        pods: &[Arc<PodSummary>],
+        samples: &HashMap<String, PodSample>,
+        now: Timestamp,
+    ) -> Result<Self, String> {
+        let (mut usage, target) = (Self::default(), metric.target());
+        let is_cpu = matches!(metric.source, Source::Resource { name: "cpu", .. });
+        for pod in pods.iter().filter(|pod| !is_deleting(&pod.metadata) && phase(pod) != "Failed") {
+            let group = match samples.get(name(&pod.metadata)) {
+                _ if phase(pod) == "Pending" => &mut usage.starting,
+                None => &mut usage.without_metric,
+                Some(sample) if is_cpu && includes_start(sample, pod, now).unwrap_or(true) => &mut usage.starting,
+                Some(sample) => {
+                    usage.used += sample.amount as f64;
+                    &mut usage.measured
+                }
+            };
+            group.count += 1.0;
+            if let (Source::Resource { name, container }, Some(Target::Utilization(_))) = (metric.source, target) {
+                group.requested += request(pod, name, container)?;
+            }
+        }
+        Ok(usage)
+    }
+}
+
+/// Whether the sample may include the CPU time that the pod needed to start. `None` if its status does not tell.
+fn includes_start(sample: &PodSample, pod: &PodSummary, now: Timestamp) -> Option<bool> {
+    let (started, ready) = (pod.status.as_ref()?.start_time.as_ref()?.0, ready_condition(pod)?);
+    let (is_unready, changed) = (ready.status == "False", ready.last_transition_time.as_ref().map_or(started, |time| time.0));
+    if now.duration_since(started) < CPU_INITIALIZATION {
+        return Some(is_unready || sample.since? < changed);
+    }
+    // An older pod counts unless it has never been ready. The load may be the reason why it is not ready now.
+    Some(is_unready && changed.duration_since(started) < INITIAL_READINESS_DELAY)
+}
+
+/// The request of one container, or else of the whole pod with its sidecars.
+fn request(pod: &PodSummary, resource: &str, only: Option<&str>) -> Result<f64, String> {
+    let (pod_name, Some(spec)) = (name(&pod.metadata), &pod.spec) else { return Ok(0.0) };
+    if let (None, Some(amount)) = (only, spec.resources.request_millis(resource)) {
+        return Ok(amount as f64);
+    }
+    let sidecars = spec.init_containers.iter().flatten().filter(|init| init.restart_policy.as_deref() == Some("Always"));
+    let mut sum = None;
+    for container in spec.containers.iter().chain(sidecars).filter(|container| only.is_none_or(|only| *container.name == *only)) {
+        let missing = || format!("missing request for {resource} in container {} of Pod {pod_name}", container.name);
+        *sum.get_or_insert(0.0) += container.resources.request_millis(resource).ok_or_else(missing)? as f64;
+    }
+    sum.ok_or_else(|| format!("container {} not found in Pod {pod_name}", only.unwrap_or_default()))
+}

@@ -1,0 +1,7 @@
+//! The masters' half of the built-in provisioner, whose volumes are folders on one node. It creates, expands and deletes their
+//! PersistentVolumes. [`trireme_controlloop::local_volumes`] describes the half of the nodes.
+
+mod controller;
+mod plan;
+
+pub use controller::{NAME, start};

@@ -1,0 +1,55 @@
+//! The claims that a pod uses. A pod without claims needs no allocation for them.
+
+use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, PodSpec};
+use serde::{Deserialize, de::IgnoredAny};
+
+use crate::object_stream::ObjectKey;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PodClaim {
+    /// A claim that is created for the pod. Has the name of the pod's volume.
+    Ephemeral(String),
+    Named(String),
+}
+
+impl PodClaim {
+    pub fn key(&self, namespace: &str, pod: &str) -> ObjectKey {
+        match self {
+            Self::Ephemeral(volume) => ObjectKey::new(namespace, format!("{pod}-{volume}")),
+            Self::Named(name) => ObjectKey::new(namespace, name),
+        }
+    }
+}
+
+/// Can be decoded from `spec.volumes`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "Option<Vec<VolumeFields>>")]
+pub struct PodClaims(pub Box<[PodClaim]>);
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct VolumeFields {
+    name: String,
+    persistent_volume_claim: Option<PersistentVolumeClaimVolumeSource>,
+    ephemeral: Option<IgnoredAny>,
+}
+
+impl From<Option<Vec<VolumeFields>>> for PodClaims {
+    fn from(volumes: Option<Vec<VolumeFields>>) -> Self {
+        let claims = volumes.into_iter().flatten().filter_map(|volume| match volume.persistent_volume_claim {
+            Some(source) => Some(PodClaim::Named(source.claim_name)),
+            None => volume.ephemeral.map(|_| PodClaim::Ephemeral(volume.name)),
+        });
+        Self(claims.collect())
+    }
+}
+
+impl PodClaims {
+    pub fn of(spec: &PodSpec) -> Self {
+        let claims = spec.volumes.iter().flatten().filter_map(|volume| match &volume.persistent_volume_claim {
+            Some(source) => Some(PodClaim::Named(source.claim_name.clone())),
+            None => volume.ephemeral.as_ref().map(|_| PodClaim::Ephemeral(volume.name.clone())),
+        });
+        Self(claims.collect())
+    }
+}
