@@ -9,12 +9,15 @@ use std::{
 };
 
 use trireme_api::selector::LabelSelector;
+use trireme_controlloop::placement::LabelMap;
 
 use crate::{
-    constraints::{LabelMap, Namespaces},
+    budgets::Budgets,
+    constraints::Namespaces,
     node::{NodeIndex, NodeSpec, NodeState},
     pod::PodInfo,
     pod_index::{ClassIndex, ControllerIndex, TermIndex},
+    volumes::view::StorageView,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -30,9 +33,11 @@ pub struct Cluster {
     /// The nodes that have an object, alternating between the zones.
     order: Vec<NodeIndex>,
     order_is_stale: bool,
+    pub budgets: Budgets,
     pub(crate) classes: ClassIndex,
     pub(crate) controllers: ControllerIndex,
     pub(crate) terms: TermIndex,
+    pub storage: StorageView,
     /// The number of nodes that have each image.
     image_nodes: HashMap<Arc<str>, usize>,
     namespaces: Namespaces,
@@ -117,6 +122,7 @@ impl Cluster {
     pub(crate) fn assign_at(&mut self, pod: &Arc<PodInfo>, index: NodeIndex) {
         let Some(node) = self.slots[index].as_mut() else { return };
         node.add(pod);
+        self.storage.add_user(pod, &node.name);
         self.assigned.insert(Arc::clone(&pod.uid), index);
         self.classes.add(pod, index);
         self.controllers.add(pod, index);
@@ -136,6 +142,7 @@ impl Cluster {
         let node = self.slots[index].as_mut()?;
         let pod = node.pods.get(uid).map(Arc::clone)?;
         node.remove(&pod);
+        self.storage.remove_user(&pod, &node.name);
         self.classes.remove(&pod, index);
         self.controllers.remove(&pod, index);
         self.terms.remove(&pod, index);

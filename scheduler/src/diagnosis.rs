@@ -41,6 +41,8 @@ impl ReasonCounts {
 pub struct Diagnosis {
     pub nodes: usize,
     pub reasons: ReasonCounts,
+    /// Replaces `reasons` if the pod's claims rule out all nodes.
+    claim_obstacle: Option<String>,
     /// The filters that rejected nodes. Another attempt makes sense after an event that may change their result.
     pub plugins: BTreeSet<Plugin>,
     /// Nodes that may fit once other pods are preempted.
@@ -50,6 +52,10 @@ pub struct Diagnosis {
 impl Diagnosis {
     pub fn new(nodes: usize) -> Self {
         Self { nodes, ..Self::default() }
+    }
+
+    pub fn of_claims(nodes: usize, obstacle: &str) -> Self {
+        Self { claim_obstacle: Some(obstacle.to_owned()), plugins: [Plugin::VolumeBinding].into(), ..Self::new(nodes) }
     }
 
     pub fn add_rejection(&mut self, node: NodeIndex, rejection: Rejection) {
@@ -73,7 +79,10 @@ impl Diagnosis {
         if self.nodes == 0 {
             return "no nodes available to schedule pods".to_owned();
         }
-        let filtering = self.reasons.message(self.nodes);
+        let filtering = match &self.claim_obstacle {
+            Some(obstacle) => format!("0/{} nodes are available: {obstacle}.", self.nodes),
+            None => self.reasons.message(self.nodes),
+        };
         preemption.map_or(filtering.clone(), |text| format!("{filtering} preemption: {text}"))
     }
 }

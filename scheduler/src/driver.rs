@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use tokio::{task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use trireme_api::clock::Clock;
-use trireme_controlloop::{RecorderSink, Update, object_stream::follow, retry::Retry};
+use trireme_controlloop::{RecorderSink, Update, error::message, object_stream::follow, retry::Retry, volumes::VolumeWrite};
 
 use crate::{
     config::SchedulerConfig,
@@ -31,7 +31,10 @@ const QUEUE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 enum WriteResult {
     Bound(Arc<str>),
     BindingFailed(Arc<str>),
-    Reported,
+    /// Has the writes that were not made, and the reason.
+    VolumeWritesFailed(Arc<str>, Vec<VolumeWrite>, String),
+    /// The core need not know the result.
+    Done,
 }
 
 /// Schedules pods until `shutdown` is cancelled. API errors do not end it: broken watches are retried with back-off, and failed
@@ -57,6 +60,10 @@ fn watch_all(client: &Client, seed: u64) -> BoxStream<'static, ObjectUpdate> {
     stream::select_all([
         watch(client, seed, ObjectUpdate::Node),
         watch(client, seed, ObjectUpdate::Pod),
+        watch(client, seed, ObjectUpdate::Claim),
+        watch(client, seed, ObjectUpdate::Volume),
+        watch(client, seed, ObjectUpdate::StorageClass),
+        watch(client, seed, ObjectUpdate::Budget),
         watch(client, seed, ObjectUpdate::Namespace),
         watch(client, seed, ObjectUpdate::Service),
     ])
@@ -69,6 +76,20 @@ where
 {
     let retry = Retry::new(&K::kind(&()), seed);
     follow(Api::<K>::all(client.clone()), watcher::Config::default(), retry).map(wrap).boxed()
+}
+
+async fn write_volumes(writer: ApiWriter, uid: Arc<str>, mut writes: Vec<VolumeWrite>) -> WriteResult {
+    while let Some(write) = writes.last() {
+        let why = match AssertUnwindSafe(writer.write_volume(write)).catch_unwind().await {
+            Ok(result) => result.err().map(|error| message(&error)),
+            Err(_) => Some("internal error".to_owned()),
+        };
+        if let Some(why) = why {
+            return WriteResult::VolumeWritesFailed(uid, writes, why);
+        }
+        writes.pop();
+    }
+    WriteResult::Done
 }
 
 struct Driver {
@@ -144,6 +165,8 @@ impl Driver {
                     WriteResult::BindingFailed(Arc::clone(&pod.uid))
                 });
             }
+            Action::BindVolumes { pod, writes } => drop(self.writes.spawn(write_volumes(writer, Arc::clone(&pod.uid), writes))),
+            Action::ReportVolumes { pod, message } => writer.record_failure(&pod, message),
             Action::ReportUnschedulable { pod, message, preemption, no_longer_nominated } => {
                 tracing::debug!(pod = pod.full_name(), message, "no node fits");
                 let report = self.reports.update(&pod.uid, message, self.clock.now());
@@ -155,7 +178,7 @@ impl Driver {
                     for other in &no_longer_nominated {
                         writer.clear_nomination(other).await;
                     }
-                    WriteResult::Reported
+                    WriteResult::Done
                 });
             }
         }
@@ -165,7 +188,10 @@ impl Driver {
         match result {
             Ok(WriteResult::Bound(uid)) => self.reports.remove(&uid),
             Ok(WriteResult::BindingFailed(uid)) => self.core.on_binding_failed(&uid, self.now()),
-            Ok(WriteResult::Reported) => {}
+            Ok(WriteResult::VolumeWritesFailed(uid, writes, why)) => {
+                self.core.on_volume_writes_failed(&uid, &writes, &why, self.now())
+            }
+            Ok(WriteResult::Done) => {}
             Err(error) => tracing::error!(%error, "a write task failed"),
         }
     }

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod budgets;
 pub mod cluster;
 pub mod config;
 pub mod constraints;
@@ -18,9 +19,12 @@ pub mod preemption;
 pub mod queue;
 pub mod queueing_hints;
 pub mod reports;
+mod resize;
 pub mod resources;
 pub mod schedule;
 pub mod scheduler_core;
+pub mod volumes;
+mod waiting_pods;
 mod writer;
 
 pub use config::SchedulerConfig;

@@ -6,9 +6,13 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1 as core;
+use trireme_controlloop::{
+    local_volumes,
+    meta::annotation,
+    placement::{HostPort, LabelMap, Taint, TaintEffect},
+};
 
 use crate::{
-    constraints::{HostPort, LabelMap, Taint, TaintEffect},
     pod::{PodInfo, normalized_image},
     resources::{Resources, parse_amounts},
 };
@@ -17,7 +21,8 @@ use crate::{
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The label that names the node itself.
 pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
-const REGION_LABEL: &str = "topology.kubernetes.io/region";
+/// The label that names a node's region.
+pub const REGION_LABEL: &str = "topology.kubernetes.io/region";
 /// Cordoned nodes have this taint in addition to `spec.unschedulable`.
 const UNSCHEDULABLE_TAINT: &str = "node.kubernetes.io/unschedulable";
 
@@ -32,6 +37,8 @@ pub struct NodeSpec {
     pub unschedulable: bool,
     pub allocatable: Resources,
     pub max_pods: i64,
+    /// Whether the built-in provisioner can create volumes on the node.
+    pub has_volume_directory: bool,
     /// The size in bytes of each image on the node, by each of its names.
     pub images: BTreeMap<Arc<str>, i64>,
 }
@@ -54,6 +61,7 @@ impl NodeSpec {
             unschedulable: spec.and_then(|spec| spec.unschedulable).unwrap_or(false),
             allocatable: Resources::allocatable(&amounts),
             max_pods: amounts.get("pods").map_or(0, |pods| pods.value()),
+            has_volume_directory: annotation(&node.metadata, local_volumes::DIRECTORY).is_some(),
             images,
         }
     }
@@ -67,13 +75,13 @@ impl NodeSpec {
     /// The first taint that the pod does not tolerate, without those that are only preferences.
     pub fn untolerated_taint(&self, pod: &PodInfo) -> Option<&Taint> {
         let hard = self.taints.iter().filter(|taint| taint.effect != TaintEffect::PreferNoSchedule);
-        hard.into_iter().find(|taint| !pod.tolerations.iter().any(|toleration| toleration.tolerates(taint)))
+        hard.into_iter().find(|taint| !taint.is_tolerated_by(&pod.tolerations))
     }
 
     /// Whether the node is not cordoned, or the pod tolerates that.
     pub fn is_schedulable_for(&self, pod: &PodInfo) -> bool {
         let cordon = Taint { key: UNSCHEDULABLE_TAINT.to_owned(), value: String::new(), effect: TaintEffect::NoSchedule };
-        !self.unschedulable || pod.tolerations.iter().any(|toleration| toleration.tolerates(&cordon))
+        !self.unschedulable || cordon.is_tolerated_by(&pod.tolerations)
     }
 }
 

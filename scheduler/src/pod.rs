@@ -5,13 +5,19 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as core;
 use trireme_api::{
-    pod_resources::{is_sidecar, pod_requests},
+    pod_resources::pod_requests,
     selector::{LabelSelector, Operator, Requirement},
+};
+use trireme_controlloop::{
+    ObjectKey,
+    placement::{HostPort, LabelMap, NodeAffinity, Toleration, host_ports},
+    pod_claims::PodClaims,
 };
 
 use crate::{
     config::DEFAULT_SCHEDULER_NAME,
-    constraints::{AffinityTerm, HostPort, LabelMap, NodeAffinity, Toleration, selector_with},
+    constraints::{AffinityTerm, selector_with},
+    resize::effective_spec,
     resources::Resources,
 };
 
@@ -124,6 +130,7 @@ pub struct PodInfo {
     pub scored_cpu_milli: i64,
     pub scored_memory_bytes: i64,
     pub host_ports: Vec<HostPort>,
+    pub claims: PodClaims,
     pub required_node: Option<Arc<str>>,
     pub node_affinity: NodeAffinity,
     pub tolerations: Vec<Toleration>,
@@ -145,7 +152,7 @@ impl PodInfo {
     /// Returns `None` if the object has no spec, namespace, name or uid, which stored pods always have.
     pub fn new(pod: &core::Pod) -> Option<Self> {
         let meta = &pod.metadata;
-        let spec = pod.spec.as_ref()?;
+        let spec = &*effective_spec(pod, pod.spec.as_ref()?);
         let namespace = meta.namespace.as_deref()?;
         let labels = meta.labels.clone().unwrap_or_default();
         let created = meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
@@ -166,6 +173,7 @@ impl PodInfo {
             scored_cpu_milli,
             scored_memory_bytes,
             host_ports: host_ports(spec),
+            claims: PodClaims::of(spec),
             required_node: spec.node_name.as_deref().filter(|name| !name.is_empty()).map(Into::into),
             node_affinity: NodeAffinity::new(spec),
             tolerations: spec.tolerations.iter().flatten().filter_map(Toleration::new).collect(),
@@ -188,6 +196,10 @@ impl PodInfo {
 
     pub fn labels(&self) -> &LabelMap {
         &self.class.labels
+    }
+
+    pub fn claim_keys(&self) -> impl Iterator<Item = ObjectKey> {
+        self.claims.0.iter().map(|claim| claim.key(self.namespace(), &self.name))
     }
 
     /// `namespace/name`.
@@ -216,21 +228,33 @@ fn scored_requests(spec: &core::PodSpec) -> (i64, i64) {
     (requests.cpu_milli, requests.memory_bytes)
 }
 
-fn host_ports(spec: &core::PodSpec) -> Vec<HostPort> {
-    let sidecars = spec.init_containers.iter().flatten().filter(|container| is_sidecar(container));
-    let ports = spec.containers.iter().chain(sidecars).flat_map(|container| container.ports.iter().flatten());
-    let given =
-        |text: &Option<String>, default: &str| text.clone().filter(|text| !text.is_empty()).unwrap_or_else(|| default.to_owned());
-    ports
-        .filter_map(|port| {
-            let number = port.host_port.filter(|number| *number > 0)?;
-            Some(HostPort { port: number, protocol: given(&port.protocol, "TCP"), address: given(&port.host_ip, "0.0.0.0") })
-        })
-        .collect()
-}
-
 /// The image's name, with `:latest` added if it has neither a tag nor a digest.
 pub fn normalized_image(name: &str) -> Arc<str> {
     let last = name.rsplit('/').next().unwrap_or(name);
     if last.contains(':') || name.contains('@') { name.into() } else { format!("{name}:latest").into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn during_a_resize_the_highest_request_counts() {
+        for (desired, allocated, actual, reason, expected) in [
+            ("1", "2", "2", "", 2000),
+            ("1", "1", "2", "", 2000),
+            ("10", "2", "2", "Deferred", 10_000),
+            ("9", "3", "2", "Infeasible", 3000),
+        ] {
+            let container = json!({ "name": "c", "allocatedResources": { "cpu": allocated }, "resources": { "requests": { "cpu": actual } } });
+            let pod = json!({
+                "metadata": { "namespace": "n", "name": "p", "uid": "u", "generation": 2 },
+                "spec": { "containers": [{ "name": "c", "resources": { "requests": { "cpu": desired } } }] },
+                "status": { "containerStatuses": [container], "conditions": [{ "type": "PodResizePending", "reason": reason }] },
+            });
+            assert_eq!(PodInfo::new(&serde_json::from_value(pod).unwrap()).unwrap().requests.cpu_milli, expected);
+        }
+    }
 }

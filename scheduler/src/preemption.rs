@@ -13,21 +13,22 @@ use crate::{
 };
 
 /// The search stops after this many nodes with possible victims, or after a tenth of all nodes if that is more (Kubernetes'
-/// `minCandidateNodesAbsolute`).
+/// `minCandidateNodesAbsolute`). It goes on while all of them violate a disruption budget.
 const MIN_CANDIDATES: usize = 100;
 
 /// A node, and the pods to delete there.
 #[derive(Clone, Debug)]
 pub struct PreemptionPlan {
     pub node: Arc<str>,
-    /// Never empty. The most important pod comes first.
+    /// Never empty.
     pub victims: Vec<Arc<PodInfo>>,
 }
 
 /// The order of plans, with the best one first: see [`cost`].
 type Cost = (i32, i64, usize, Reverse<Timestamp>);
 
-/// Finds the plan with the lowest [`cost`]. The search changes the cluster temporarily and restores it.
+/// Finds the plan that violates disruption budgets least, and among those the one with the lowest [`cost`].
+/// The search changes the cluster temporarily and restores it.
 ///
 /// # Errors
 /// The reason why there is no plan. It follows `preemption:` in the pod's message.
@@ -41,18 +42,24 @@ pub fn find_plan(pod: &PodInfo, cluster: &mut Cluster, diagnosis: &Diagnosis) ->
     let mut reasons = ReasonCounts::default();
     reasons.add_times("Preemption is not helpful for scheduling", diagnosis.nodes - diagnosis.preemptible.len());
     let enough = MIN_CANDIDATES.max(diagnosis.nodes / 10);
-    let mut candidates: Vec<(NodeIndex, Vec<Arc<PodInfo>>)> = Vec::new();
+    let mut candidates: Vec<(usize, NodeIndex, Vec<Arc<PodInfo>>)> = Vec::new();
+    let mut keeps_budgets = false;
     for &index in &diagnosis.preemptible {
         match find_victims(pod, cluster, index) {
-            Ok(victims) => candidates.push((index, victims)),
+            Ok(victims) => {
+                let mut exceeds_budget = cluster.budgets.trial();
+                let violations = victims.iter().filter(|victim| exceeds_budget(victim)).count();
+                keeps_budgets |= violations == 0;
+                candidates.push((violations, index, victims));
+            }
             Err(texts) => texts.into_iter().for_each(|text| reasons.add(text)),
         }
-        if candidates.len() == enough {
+        if candidates.len() >= enough && keeps_budgets {
             break;
         }
     }
-    let best = candidates.into_iter().min_by_key(|(_, victims)| cost(victims));
-    let plan = best.and_then(|(index, victims)| {
+    let best = candidates.into_iter().min_by_key(|(violations, _, victims)| (*violations, cost(victims)));
+    let plan = best.and_then(|(_, index, victims)| {
         let (node, _) = cluster.node(index)?;
         Some(PreemptionPlan { node: Arc::clone(&node.name), victims })
     });
@@ -92,6 +99,10 @@ fn find_victims(
     lower.sort_by(|left, right| {
         (Reverse(left.priority), left.started, &left.uid).cmp(&(Reverse(right.priority), right.started, &right.uid))
     });
+    // Pods that a budget protects are the first to be spared.
+    let mut exceeds_budget = cluster.budgets.trial();
+    let (mut lower, unprotected): (Vec<_>, Vec<_>) = lower.into_iter().partition(move |other| exceeds_budget(other));
+    lower.extend(unprotected);
     for other in &lower {
         let removed = cluster.unassign(&other.uid);
         assert!(removed.is_some(), "the pods of a node are assigned to it");

@@ -1,6 +1,8 @@
 //! Which events may help an unschedulable pod, for each filter that rejected nodes (Kubernetes' queueing hints, KEP-4247). In
 //! doubt the answer is yes: an unnecessary attempt costs little, a pod that waits without reason costs much.
 
+use trireme_controlloop::ObjectKey;
+
 use crate::{
     constraints::{AffinityTerm, Namespaces},
     node::NodeSpec,
@@ -26,6 +28,10 @@ pub enum ClusterEvent<'a> {
         new: &'a PodInfo,
     },
     NamespaceLabelsChanged,
+    /// A claim, or the volume that is reserved for it.
+    ClaimChanged(&'a ObjectKey),
+    /// A StorageClass, or a volume that any claim can take.
+    StorageOfferChanged,
 }
 
 /// Whether `plugin`, which rejected nodes for the pod, may accept one after the event.
@@ -48,6 +54,12 @@ pub fn may_help(event: ClusterEvent<'_>, pod: &PodInfo, plugin: Plugin, namespac
             }
         }
         ClusterEvent::NamespaceLabelsChanged => plugin == Plugin::InterPodAffinity,
+        ClusterEvent::ClaimChanged(claim) => {
+            matches!(plugin, Plugin::VolumeRestrictions | Plugin::VolumeBinding | Plugin::VolumeZone)
+                && claim.namespace == pod.namespace()
+                && pod.claim_keys().any(|own| own == *claim)
+        }
+        ClusterEvent::StorageOfferChanged => plugin == Plugin::VolumeBinding,
     }
 }
 
@@ -62,7 +74,10 @@ fn node_may_help(name: &str, old: Option<&NodeSpec>, new: &NodeSpec, pod: &PodIn
         Plugin::NodeName => is_new && pod.required_node.as_deref() == Some(name),
         Plugin::TaintToleration => new.untolerated_taint(pod).is_none() && changed(|old, new| old.taints != new.taints),
         Plugin::NodeAffinity => pod.node_affinity.matches(name, &new.labels) && changed(|old, new| old.labels != new.labels),
-        Plugin::NodePorts => is_new,
+        Plugin::NodePorts | Plugin::VolumeRestrictions => is_new,
+        Plugin::VolumeBinding | Plugin::VolumeZone => {
+            changed(|old, new| old.labels != new.labels || old.has_volume_directory != new.has_volume_directory)
+        }
         Plugin::NodeResourcesFit => {
             !new.allocatable.any_below(&pod.requests)
                 && changed(|old, new| old.allocatable.any_below(&new.allocatable) || old.max_pods < new.max_pods)
@@ -77,6 +92,7 @@ fn deletion_may_help(deleted: &PodInfo, pod: &PodInfo, plugin: Plugin, namespace
     match plugin {
         // Even a pod without requests counts towards the node's maximum number of pods.
         Plugin::NodeResourcesFit => true,
+        Plugin::VolumeRestrictions => deleted.namespace() == pod.namespace() && !deleted.claims.0.is_empty(),
         Plugin::NodePorts => deleted.host_ports.iter().any(|port| pod.host_ports.iter().any(|wanted| wanted.conflicts(port))),
         Plugin::PodTopologySpread => is_counted(pod, deleted),
         Plugin::InterPodAffinity => {

@@ -40,6 +40,9 @@ impl ScheduleAlgorithm {
     /// assign the pod to its node ([`Cluster::assign`]) before it schedules the next one.
     pub fn schedule(&mut self, pod: &PodInfo, cluster: &Cluster) -> Decision {
         let filters = Filters::new(pod, cluster);
+        if let Some(obstacle) = filters.claim_obstacle() {
+            return Decision::Unschedulable(Diagnosis::of_claims(cluster.nodes_in_order().len(), obstacle));
+        }
         let nominated = cluster.nominated_node(&pod.uid).filter(|index| passes(&filters, cluster, *index));
         let feasible = match nominated {
             Some(index) => vec![index],

@@ -13,6 +13,7 @@ use trireme_api::clock::Clock;
 use trireme_controlloop::{
     EventDetails, EventKind, Recorder,
     error::{is_conflict, is_not_found},
+    volumes::VolumeWrite,
 };
 
 use crate::{config::SchedulerConfig, pod::PodInfo, preemption::PreemptionPlan, reports::UnschedulableReport};
@@ -94,9 +95,17 @@ impl ApiWriter {
         Ok(())
     }
 
+    pub async fn write_volume(&self, write: &VolumeWrite) -> Result<(), kube::Error> {
+        write.send(&self.client).await
+    }
+
+    pub fn record_failure(&self, pod: &PodInfo, message: String) {
+        self.record(self.recorder.now(), pod, EventKind::Warning, "FailedScheduling", "Scheduling", message);
+    }
+
     /// Writes an event and the pod's status: why no node fits, and with a plan the node to which the pod is nominated.
     pub async fn report_unschedulable(&self, pod: &PodInfo, report: &UnschedulableReport, plan: Option<&PreemptionPlan>) {
-        self.record(self.recorder.now(), pod, EventKind::Warning, "FailedScheduling", "Scheduling", report.message.clone());
+        self.record_failure(pod, report.message.clone());
         if report.must_update_status || plan.is_some() {
             let mut status = json!({ "conditions": [{
                 "type": "PodScheduled",

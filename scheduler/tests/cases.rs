@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use common::{NodeCase, PodCase, set_node};
 use serde::Deserialize;
+use trireme_controlloop::placement::LabelMap;
 use trireme_scheduler::{
     cluster::Cluster,
-    constraints::LabelMap,
     preemption::{PreemptionPlan, find_plan},
     schedule::{Decision, ScheduleAlgorithm},
 };
@@ -18,6 +18,8 @@ use trireme_scheduler::{
 struct Case {
     name: String,
     nodes: Vec<NodeCase>,
+    #[serde(default)]
+    budgets: Vec<trireme_controlloop::disruption_budget::DisruptionBudget>,
     /// The selectors of services in the default namespace, by name.
     #[serde(default)]
     services: BTreeMap<String, LabelMap>,
@@ -83,6 +85,7 @@ fn run_step(step: &Step, cluster: &mut Cluster, algorithm: &mut ScheduleAlgorith
 fn run_case(case: &Case, seed: u64) {
     let mut cluster = Cluster::new();
     case.nodes.iter().for_each(|node| set_node(&mut cluster, node));
+    case.budgets.iter().for_each(|budget| cluster.budgets.set(budget));
     case.namespaces.iter().for_each(|(name, labels)| cluster.set_namespace(name, labels.clone()));
     case.services.iter().for_each(|(name, selector)| cluster.set_service("default", name, selector));
     for pod in case.pods.iter().flat_map(PodCase::infos) {

@@ -8,12 +8,16 @@ mod node_resources;
 mod normalize;
 mod rejection;
 mod topology_spread;
+mod volume_filters;
 
-pub use self::rejection::{Plugin, Rejection, RejectionCode};
 use self::{
     inter_pod_affinity::AffinityFilter,
     normalize::{normalize, normalize_reversed},
     topology_spread::SpreadFilter,
+};
+pub use self::{
+    rejection::{Plugin, Rejection, RejectionCode},
+    volume_filters::VolumeFilter,
 };
 use crate::{
     cluster::Cluster,
@@ -24,19 +28,31 @@ use crate::{
 /// All filters for one pod. What they need from the cluster is computed once, not for each node.
 pub struct Filters<'a> {
     pod: &'a PodInfo,
+    volumes: VolumeFilter<'a>,
     spread: SpreadFilter<'a>,
     affinity: AffinityFilter<'a>,
 }
 
 impl<'a> Filters<'a> {
     pub fn new(pod: &'a PodInfo, cluster: &'a Cluster) -> Self {
-        Self { pod, spread: SpreadFilter::new(pod, cluster), affinity: AffinityFilter::new(pod, cluster) }
+        Self {
+            pod,
+            volumes: VolumeFilter::new(pod, &cluster.storage),
+            spread: SpreadFilter::new(pod, cluster),
+            affinity: AffinityFilter::new(pod, cluster),
+        }
+    }
+
+    /// Why the pod's claims rule out all nodes. [`Self::check`] must not be asked then.
+    pub fn claim_obstacle(&self) -> Option<&str> {
+        self.volumes.obstacle.as_deref()
     }
 
     /// Runs the filters in Kubernetes' order until one rejects the node.
     pub fn check(&self, node: &NodeState, spec: &NodeSpec) -> Result<(), Rejection> {
         node_filters::check(self.pod, node, spec)?;
         node_resources::check(self.pod, node, spec)?;
+        self.volumes.check(&node.name, spec)?;
         self.spread.check(spec)?;
         self.affinity.check(spec)
     }

@@ -1,9 +1,10 @@
 //! Filters and scores that need only the pod and one node: NodeUnschedulable, NodeName, TaintToleration, NodeAffinity and
 //! NodePorts.
 
+use trireme_controlloop::placement::{TaintEffect, Toleration};
+
 use super::rejection::{Plugin, Rejection, RejectionCode};
 use crate::{
-    constraints::{TaintEffect, Toleration},
     node::{NodeSpec, NodeState},
     pod::PodInfo,
 };

@@ -1,0 +1,153 @@
+//! VolumeRestrictions, VolumeBinding and VolumeZone: a node must reach the volumes of a pod's bound claims, and must find or get
+//! a volume for each claim that waits for its first consumer.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use k8s_openapi::api::storage::v1::StorageClass;
+use kube::ResourceExt;
+use trireme_controlloop::{
+    local_volumes,
+    meta::{annotation, name},
+    volumes::{Claim, ClaimExt, ClassExt, SELECTED_NODE, Volume, VolumeExt, VolumeWrite, storage_bytes},
+};
+
+use super::rejection::{
+    Plugin, Rejection,
+    RejectionCode::{Unschedulable, UnschedulableAndUnresolvable},
+};
+use crate::{
+    node::NodeSpec,
+    pod::PodInfo,
+    volumes::{
+        topology::{Candidates, PlacedVolume},
+        view::StorageView,
+    },
+};
+
+const USED_BY_POD: &str =
+    "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod";
+const USED_ON_NODE: &str =
+    "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOnce access mode already in-use on another node";
+/// The claims of a pod share this limit. Without it, a pod with thousands of claims would list all free volumes for each.
+const MAX_CANDIDATE_VOLUMES: usize = 500_000;
+
+struct UnboundClaim<'a> {
+    claim: &'a Claim,
+    candidates: Candidates<'a>,
+    /// `None` if the claim cannot get a new volume.
+    provisioning_class: Option<&'a StorageClass>,
+}
+
+/// Empty for a pod without claims.
+#[derive(Default)]
+pub struct VolumeFilter<'a> {
+    /// Why no node fits, whatever it is like.
+    pub obstacle: Option<String>,
+    /// Whether another pod has a claim that only one may use.
+    is_excluded: bool,
+    /// For each claim that is in use and limited to one node, the nodes that use it.
+    single_nodes: Vec<&'a HashMap<Arc<str>, usize>>,
+    bound: Vec<PlacedVolume<'a>>,
+    /// The smallest comes first, so that it does not take the only volume that fits a larger one.
+    unbound: Vec<UnboundClaim<'a>>,
+}
+
+impl<'a> VolumeFilter<'a> {
+    pub fn new(pod: &PodInfo, storage: &'a StorageView) -> Self {
+        let mut filter = Self::default();
+        let mut seen = HashSet::new();
+        let added = pod.claims.0.iter().try_for_each(|used| {
+            let claim = storage.usable_claim(pod, used)?;
+            if seen.insert(name(&claim.metadata)) {
+                filter.add(claim, storage, MAX_CANDIDATE_VOLUMES / pod.claims.0.len())
+            } else {
+                Ok(())
+            }
+        });
+        filter.obstacle = added.err();
+        filter.unbound.sort_by_cached_key(|unbound| storage_bytes(unbound.claim.requests()));
+        filter
+    }
+
+    fn add(&mut self, claim: &'a Claim, storage: &'a StorageView, max_candidates: usize) -> Result<(), String> {
+        let class = claim.class().and_then(|class| storage.classes.get(class)).filter(|class| class.waits_for_consumer());
+        let mut modes = claim.access_modes();
+        match (claim.volume_name(), class) {
+            (Some(name), _) if claim.phase() == "Bound" => {
+                let volume = storage.volumes.get(name).ok_or_else(|| format!("persistentvolume {name:?} not found"))?;
+                modes = volume.access_modes();
+                self.bound.push(PlacedVolume::new(volume));
+            }
+            (None, Some(class)) => {
+                let (candidates, provisioning_class) = match storage.volumes.reserved_for(claim) {
+                    Some(volume) => (Candidates::new([volume]), None),
+                    None if annotation(&claim.metadata, SELECTED_NODE).is_some() => (Candidates::default(), Some(class)),
+                    None => (Candidates::new(storage.volumes.available_for(claim).take(max_candidates)), Some(class)),
+                };
+                self.unbound.push(UnboundClaim { claim, candidates, provisioning_class });
+            }
+            _ => return Err("pod has unbound immediate PersistentVolumeClaims".to_owned()),
+        }
+        if let Some(nodes) = storage.users(claim) {
+            self.is_excluded |= claim.access_modes().iter().any(|mode| mode == "ReadWriteOncePod");
+            self.single_nodes.extend(modes.iter().all(|mode| mode == "ReadWriteOnce").then_some(nodes));
+        }
+        Ok(())
+    }
+
+    pub fn check(&self, node: &str, spec: &NodeSpec) -> Result<(), Rejection> {
+        let reject = |plugin, reason: &'static str| Err(Rejection::new(plugin, UnschedulableAndUnresolvable, reason));
+        if self.is_excluded {
+            Err(Rejection::new(Plugin::VolumeRestrictions, Unschedulable, USED_BY_POD))
+        } else if !self.bound.iter().all(|volume| volume.has_affinity_to(node, &spec.labels)) {
+            reject(Plugin::VolumeBinding, "node(s) didn't match PersistentVolume's node affinity")
+        } else if !self.unbound.is_empty() && self.choose_volumes(node, spec).is_none() {
+            reject(Plugin::VolumeBinding, "node(s) didn't find available persistent volumes to bind")
+        } else if !self.bound.iter().all(|volume| volume.is_in_zone_of(&spec.labels)) {
+            reject(Plugin::VolumeZone, "node(s) had no available volume zone")
+        } else if !self.single_nodes.iter().all(|nodes| nodes.contains_key(node)) {
+            reject(Plugin::VolumeRestrictions, USED_ON_NODE)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// If the node fits: each unbound claim with its volume, or without one if it needs a new one.
+    fn choose_volumes(&self, node: &str, spec: &NodeSpec) -> Option<Vec<(&'a Claim, Option<&'a Volume>)>> {
+        let mut taken = HashSet::new();
+        let choices = self.unbound.iter().map(|UnboundClaim { claim, candidates, provisioning_class }| {
+            let volume = candidates.best_for(node, &spec.labels, |volume| !taken.contains(name(&volume.metadata)));
+            taken.extend(volume.map(|volume| name(&volume.metadata)));
+            let may_select = annotation(&claim.metadata, SELECTED_NODE).is_none_or(|selected| selected == node);
+            let fits = volume.is_some() || may_select && provisioning_class.is_some_and(|class| can_provision(class, spec));
+            fits.then_some((*claim, volume))
+        });
+        choices.collect()
+    }
+
+    /// What the binding controller and the provisioners need to bind the claims for a node that has passed [`Self::check`].
+    /// `None` if all claims are bound.
+    pub fn writes(&self, node: &str, spec: &NodeSpec) -> Option<Vec<VolumeWrite>> {
+        let choices = self.choose_volumes(node, spec).filter(|choices| !choices.is_empty())?;
+        let writes = choices.into_iter().filter_map(|(claim, volume)| match volume {
+            Some(volume) => volume.claim_key().is_none().then(|| VolumeWrite::Volume(volume.bound_to(claim).into())),
+            None => {
+                let mut claim = Box::new(claim.clone());
+                let earlier = claim.annotations_mut().insert(SELECTED_NODE.to_owned(), node.to_owned());
+                earlier.is_none().then_some(VolumeWrite::Claim(claim))
+            }
+        });
+        Some(writes.collect())
+    }
+}
+
+fn can_provision(class: &StorageClass, node: &NodeSpec) -> bool {
+    match class.provisioner.as_str() {
+        "kubernetes.io/no-provisioner" => false,
+        local_volumes::PROVISIONER if !node.has_volume_directory => false,
+        _ => class.allows_node(&node.labels),
+    }
+}

@@ -1,0 +1,97 @@
+//! Pods that have their place on a node, and are bound to it once their claims are bound. They hold no task and no request
+//! meanwhile, so a slow provisioner delays no other pod.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use trireme_controlloop::{
+    ObjectKey,
+    meta::{annotation, name},
+    volumes::{ClaimExt, SELECTED_NODE},
+};
+
+use crate::{cluster::Cluster, pod::PodInfo, volumes::topology::PlacedVolume};
+
+/// After this time an event says what the pod waits for.
+const NOTICE_AFTER: Duration = Duration::from_secs(10);
+/// After this time the pod loses its place (Kubernetes' `bindTimeoutSeconds`).
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+#[derive(Clone, Debug)]
+pub struct WaitingPod {
+    pub pod: Arc<PodInfo>,
+    pub node: Arc<str>,
+    pub since: Duration,
+}
+
+impl WaitingPod {
+    /// The name of a claim that the pod still waits for.
+    ///
+    /// # Errors
+    /// Why the pod must be scheduled again.
+    pub fn unbound_claim<'a>(&self, cluster: &'a Cluster, now: Duration) -> Result<Option<&'a str>, String> {
+        let (node, storage) = (&*self.node, &cluster.storage);
+        let found = cluster.node_named(node).and_then(|index| cluster.node(index));
+        let (_, spec) = found.ok_or_else(|| format!("node {node:?} not found"))?;
+        let mut unbound = None;
+        for used in &self.pod.claims.0 {
+            let claim = storage.usable_claim(&self.pod, used)?;
+            let is_selected = annotation(&claim.metadata, SELECTED_NODE) == Some(node);
+            match claim.volume_name().map(|volume| storage.volumes.get(volume)) {
+                Some(Some(volume)) if !PlacedVolume::new(volume).has_affinity_to(node, &spec.labels) => {
+                    return Err(format!("pv {:?} node affinity doesn't match node {node:?}", name(&volume.metadata)));
+                }
+                Some(Some(_)) if claim.phase() == "Bound" => {}
+                None if !is_selected && storage.volumes.reserved_for(claim).is_none() => {
+                    return Err(format!("provisioning failed for PVC {:?}", name(&claim.metadata)));
+                }
+                _ => unbound = Some(name(&claim.metadata)),
+            }
+        }
+        if unbound.is_some() && now >= self.since + TIMEOUT { Err("context deadline exceeded".to_owned()) } else { Ok(unbound) }
+    }
+
+    fn alarms(&self) -> [(Duration, Arc<str>); 2] {
+        [NOTICE_AFTER, TIMEOUT].map(|delay| (self.since + delay, Arc::clone(&self.pod.uid)))
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct WaitingPods {
+    by_uid: HashMap<Arc<str>, WaitingPod>,
+    by_claim: BTreeSet<(ObjectKey, Arc<str>)>,
+    alarms: BTreeSet<(Duration, Arc<str>)>,
+}
+
+impl WaitingPods {
+    pub fn add(&mut self, waiting: WaitingPod) {
+        self.by_claim.extend(waiting.pod.claim_keys().map(|claim| (claim, Arc::clone(&waiting.pod.uid))));
+        self.alarms.extend(waiting.alarms());
+        self.by_uid.insert(Arc::clone(&waiting.pod.uid), waiting);
+    }
+
+    pub fn remove(&mut self, uid: &str) -> Option<WaitingPod> {
+        let (uid, waiting) = self.by_uid.remove_entry(uid)?;
+        waiting.pod.claim_keys().for_each(|claim| _ = self.by_claim.remove(&(claim, Arc::clone(&uid))));
+        waiting.alarms().iter().for_each(|alarm| _ = self.alarms.remove(alarm));
+        Some(waiting)
+    }
+
+    pub fn using(&self, claim: &ObjectKey) -> Vec<WaitingPod> {
+        let entries = self.by_claim.range((claim.clone(), Arc::from(""))..).take_while(|(key, _)| key == claim);
+        entries.filter_map(|(_, uid)| self.by_uid.get(uid).cloned()).collect()
+    }
+
+    pub fn next_alarm(&self) -> Option<Duration> {
+        self.alarms.first().map(|(at, _)| *at)
+    }
+
+    /// A pod that is due for its notice or its timeout.
+    pub fn pop_alarm(&mut self, now: Duration) -> Option<WaitingPod> {
+        self.next_alarm().filter(|at| *at <= now)?;
+        self.by_uid.get(&self.alarms.pop_first()?.1).cloned()
+    }
+}
