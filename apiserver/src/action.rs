@@ -104,7 +104,7 @@ impl Action {
     }
 }
 
-fn not_allowed() -> Status {
+pub fn not_allowed() -> Status {
     Status::method_not_allowed("the server does not allow this method on the requested resource")
 }
 

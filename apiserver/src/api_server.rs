@@ -26,6 +26,10 @@ use crate::{
     expiring_cache::ExpiringCache,
     flow_control::{FlowControl, Limits},
     metrics::Metrics,
+    metrics_api::{
+        resources::{custom_resources, usage_kinds},
+        state::MetricsState,
+    },
     node_client::NodeClient,
     openapi::documents::Documents,
     read_barrier::ReadBarrier,
@@ -57,6 +61,7 @@ pub struct ApiServer {
     /// By namespace.
     pub(crate) quota_queues: WriteQueues,
     pub(crate) metrics: Metrics,
+    pub(crate) metrics_api: MetricsState,
     pub(crate) random: Mutex<StdRng>,
     pub(crate) key_ring: KeyRing,
     pub(crate) verified_tokens: ExpiringCache<Arc<VerifiedToken>>,
@@ -83,7 +88,8 @@ impl ApiServer {
         if config.security.api_audiences.is_empty() {
             config.security.api_audiences = config.security.service_accounts.issuers().cloned().collect();
         }
-        let kinds = builtin::served(&config.runtime_config, &config.feature_gates);
+        let mut kinds = builtin::served(&config.runtime_config, &config.feature_gates);
+        kinds.extend(config.node_client.iter().flat_map(|_| usage_kinds()));
         let rbac = Arc::new(RbacIndex::default());
         let encrypted = EncryptedStore::new(config.store, config.security.encryption.clone());
         let store: Arc<dyn Store> = Arc::new(encrypted.clone());
@@ -95,6 +101,7 @@ impl ApiServer {
             write_queues: WriteQueues::default(),
             quota_queues: WriteQueues::default(),
             metrics: Metrics::default(),
+            metrics_api: MetricsState::new(config.node_client.iter().flat_map(|_| custom_resources()).collect()),
             random: Mutex::new(StdRng::from_seed(config.random_seed)),
             read_barrier: ReadBarrier::new(store.clone()),
             store,

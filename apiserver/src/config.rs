@@ -15,7 +15,7 @@ pub struct ApiServerConfig {
     pub clock: Arc<dyn Clock>,
     /// The ranges of the Services' addresses.
     pub service_cidrs: ServiceCidrs,
-    /// How to connect to node agents. Without it, `pods/log` fails.
+    /// How to connect to node agents. Without it, `pods/log` fails, and the metrics APIs are not served.
     pub node_client: Option<NodeClientConfig>,
     pub security: SecurityConfig,
     /// The names under which `componentstatuses` lists the store and what the leader runs.

@@ -21,6 +21,7 @@ use crate::{
     flow_control::{CallerClass, Seat},
     health, key_routes, keys,
     metrics::RequestLabels,
+    metrics_api::{self, resources::CUSTOM_GROUP},
     negotiate::{Accepted, MediaType, negotiate},
     request::ApiRequest,
     respond,
@@ -30,6 +31,7 @@ use crate::{
     subresource::handler::StreamRequest,
     table::IncludeObject,
     verbs,
+    watch_socket::WatchSocket,
     work_pool::HEAVY_BYTES,
 };
 
@@ -87,6 +89,12 @@ impl ApiServer {
             // When the store has stopped serving, cached data may be wrong, too.
             if let Err(error) = self.store.check_serving() {
                 return respond::error_response(&store_error::status_of(&error));
+            }
+            if path.group == CUSTOM_GROUP && self.node_client.is_some() {
+                // The rest of the path has names that the client chooses.
+                *labels = RequestLabels::new("get", &ResourcePath { group: path.group.clone(), ..ResourcePath::default() });
+                let answer = Box::pin(metrics_api::custom::answer(&self, &context, &parts.method, &path, &query)).await;
+                return answer.unwrap_or_else(|status| respond::error_response(&status));
             }
             return self.handle_resource(context, path, query, Request::from_parts(parts, request_body), labels).await;
         }
@@ -158,7 +166,7 @@ impl ApiServer {
         request: Request<RequestBody>,
         labels: &mut RequestLabels,
     ) -> Response<ResponseBody> {
-        let (parts, request_body) = request.into_parts();
+        let (mut parts, request_body) = request.into_parts();
         let (resource, action, accepted, include) = match self.check(&context, &path, &query, &parts).await {
             Ok(checked) => checked,
             Err(status) => return respond::error_response(&status),
@@ -187,6 +195,7 @@ impl ApiServer {
         };
         let text = |name| parts.headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
         let (content_type, user_agent) = (text(header::CONTENT_TYPE), text(header::USER_AGENT).unwrap_or_default());
+        let socket = if matches!(action, Action::Watch) { WatchSocket::requested(&mut parts, &context) } else { None };
         drop(parts);
         let api_request = ApiRequest {
             warnings: resource.deprecation.iter().cloned().collect(),
@@ -204,7 +213,10 @@ impl ApiServer {
         let answered = self.read_and_run(action, request_body, api_request, seat, options.class);
         let answered = tokio::time::timeout(time_limit, answered).await;
         let timed_out = || Err(Status::timeout("Timeout: request did not complete within the allotted timeout"));
-        let (answer, warnings) = answered.unwrap_or_else(|_| (timed_out(), Vec::new()));
+        let (mut answer, warnings) = answered.unwrap_or_else(|_| (timed_out(), Vec::new()));
+        if let Some(socket) = socket {
+            answer = answer.and_then(|watch| socket.serve(&self, watch, accepted.encoding));
+        }
         if path.group == rbac::GROUP && !matches!(action, Action::Get | Action::List | Action::Watch) {
             // The next request to this master must find a permission revoked.
             let _ = self.caches.wait_for(self.store.revision()).await;

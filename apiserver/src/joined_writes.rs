@@ -16,6 +16,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// With the overhead of TLS records, this fits into the buffer of rustls.
 const JOINED_LIMIT_BYTES: usize = 63 * 1024;
+/// Unused bytes at the start of a buffer. Large buffers begin on a page, and rustls copies to byte 5 of its own. AMD Zen 3 copies 30
+/// times more slowly if the target is a few bytes further into its page than the source.
+const BUFFER_OFFSET_BYTES: usize = 512;
 
 /// A stream that ignores flushes. [`JoinedWrites::drive`] flushes it.
 pub struct JoinedWrites<S>(Arc<Mutex<Buffered<S>>>);
@@ -85,6 +88,9 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for JoinedWrites<S> {
         if buffered.unsent.len() == JOINED_LIMIT_BYTES {
             ready!(buffered.poll_send(context))?;
         }
+        if buffered.unsent.is_empty() {
+            buffered.unsent = new_buffer();
+        }
         let before = buffered.unsent.len();
         for part in parts {
             let room = JOINED_LIMIT_BYTES - buffered.unsent.len();
@@ -106,6 +112,13 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for JoinedWrites<S> {
         ready!(buffered.poll_send(context))?;
         Pin::new(&mut buffered.stream).poll_shutdown(context)
     }
+}
+
+fn new_buffer() -> BytesMut {
+    let mut buffer = BytesMut::with_capacity(BUFFER_OFFSET_BYTES + JOINED_LIMIT_BYTES);
+    buffer.resize(BUFFER_OFFSET_BYTES, 0);
+    buffer.advance(BUFFER_OFFSET_BYTES);
+    buffer
 }
 
 #[cfg(test)]

@@ -7,6 +7,9 @@ use serde_json::Value;
 use trireme_kinds::registry::Resource;
 use trireme_schema::json::Json;
 
+/// The label that names the node of a PersistentVolume of the built-in provisioner.
+pub const VOLUME_NODE_LABEL: &str = "local.trireme.io/node";
+
 /// The annotation in which a node publishes its public key.
 const WIREGUARD_KEY_ANNOTATION: &str = "trireme.io/wireguard-key";
 /// The annotation of a mirror pod, which a node creates for a static pod. It must not give the node access to anything.

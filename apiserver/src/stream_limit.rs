@@ -1,6 +1,6 @@
-//! Limits how many streams are open: commands, logs and proxied requests. They are not limited with other requests (see
-//! [`flow_control`](crate::flow_control)), because each can take hours and is hardly any work, but each needs memory and
-//! connections.
+//! Limits how many streams are open: commands, logs, proxied requests and watches over WebSocket. They are not limited with other
+//! requests (see [`flow_control`](crate::flow_control)), because each can take hours and is hardly any work, but each needs
+//! memory and connections.
 
 use std::{collections::HashMap, sync::Arc};
 

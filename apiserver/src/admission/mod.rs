@@ -11,8 +11,10 @@ mod limit_ranger;
 mod limits_fence;
 mod namespace;
 pub mod node_restriction;
+mod node_taint;
 mod plugin;
 mod pod;
+mod pod_resize;
 mod pod_security;
 mod pod_security_labels;
 mod priority_class;
@@ -40,7 +42,9 @@ static PLUGINS: &[&dyn Plugin] = &[
     // The rules of single kinds.
     &limit_ranger::LimitRanger,
     &service_account::ServiceAccount,
+    &node_taint::NodeTaint,
     &pod::PodDefaults,
+    &pod_resize::PodResize,
     &pod_security::PodSecurity,
     &pod_security_labels::PodSecurityLabels,
     &device_admin::DeviceAdminAccess,

@@ -30,7 +30,7 @@ impl Snapshot {
             if position % OBJECTS_PER_YIELD == OBJECTS_PER_YIELD - 1 {
                 tokio::task::yield_now().await;
             }
-            if !filter.matches(object) {
+            if !filter.selects_everything() && !filter.matches(object) {
                 continue;
             }
             if selected.len() == limit {

@@ -44,14 +44,20 @@ pub struct AggregatedDiscovery {
 
 impl AggregatedDiscovery {
     /// The document of `/api` or `/apis`, and its hash.
-    pub fn get(&mut self, catalogue: &Arc<Catalogue>, route: &Route, version: &'static str) -> (Bytes, String) {
+    pub fn get(
+        &mut self,
+        catalogue: &Arc<Catalogue>,
+        custom_metrics: &[Resource],
+        route: &Route,
+        version: &'static str,
+    ) -> (Bytes, String) {
         if self.catalogue.as_ptr() != Arc::as_ptr(catalogue) {
             *self = Self { catalogue: Arc::downgrade(catalogue), documents: HashMap::new() };
         }
         let is_core = *route == Route::CoreVersions;
         let make = || {
             let mut document = json!({ "kind": "APIGroupDiscoveryList", "apiVersion": format!("apidiscovery.k8s.io/{version}"), "metadata": {} });
-            let groups = groups::of(&catalogue.registry);
+            let groups = groups::of(&catalogue.registry, custom_metrics);
             document.set("items", Value::from_iter(groups.iter().filter(|group| group.name.is_empty() == is_core).map(group)));
             let text = document.to_string();
             let hash = format!("{:X}", Sha512::digest(&text));
@@ -81,6 +87,14 @@ fn resource(resource: &Resource) -> Value {
     entry.set("singularResource", resource.singular.as_str());
     entry.set("scope", if resource.scope == Scope::Namespaced { "Namespaced" } else { "Cluster" });
     entry.set("responseKind", response_kind(&resource.group, &resource.version, &resource.kind));
+    // A custom metric is a subresource of a resource that its group does not serve.
+    if let Some((parent, name)) = resource.plural.split_once('/') {
+        let subresource = json!({ "subresource": name, "responseKind": entry["responseKind"], "verbs": resource.verbs });
+        entry.push("subresources", subresource);
+        entry.set("resource", parent);
+        entry.set("responseKind", response_kind("", "", ""));
+        entry.set("verbs", json!([]));
+    }
     for Subresource { name, group, version, kind, verbs } in &resource.subresources {
         entry.push(
             "subresources",

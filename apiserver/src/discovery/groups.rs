@@ -15,8 +15,10 @@ pub struct Version<'a> {
     pub resources: Vec<&'a Resource>,
 }
 
-pub fn of(registry: &Registry) -> Vec<Group<'_>> {
-    let all: Vec<&Resource> = registry.iter().map(AsRef::as_ref).collect();
+/// The group of the `custom_metrics` hides custom kinds with the same group.
+pub fn of<'a>(registry: &'a Registry, custom_metrics: &'a [Resource]) -> Vec<Group<'a>> {
+    let is_visible = |resource: &&Resource| custom_metrics.first().is_none_or(|metric| metric.group != resource.group);
+    let all: Vec<&Resource> = registry.iter().map(AsRef::as_ref).filter(is_visible).chain(custom_metrics).collect();
     let mut groups: Vec<_> = all.chunk_by(|left, right| left.group == right.group).collect();
     groups.sort_by_cached_key(|group| Reverse(group.iter().map(|resource| resource.priority.0).max()));
     groups.into_iter().map(|group| Group { name: &group[0].group, versions: versions(group) }).collect()

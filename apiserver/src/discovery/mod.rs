@@ -35,11 +35,12 @@ const FIXED_PATHS: [&str; 10] = [
 /// 404 for an unknown group or version.
 pub fn answer(server: &ApiServer, route: &Route, parts: &Parts, query: &Query) -> Result<Answer, Status> {
     let catalogue = server.caches.catalogue();
+    let custom_metrics = &server.metrics_api.custom_resources;
     if let (Route::CoreVersions | Route::Groups, Some((version, content_type))) = (route, aggregated::negotiate(parts)) {
-        let (document, hash) = server.discovery.lock().get(&catalogue, route, version);
+        let (document, hash) = server.discovery.lock().get(&catalogue, custom_metrics, route, version);
         return entity_tag::unless_known(parts, &hash, || Ok(respond::bytes(document, content_type))).map(Answer::Response);
     }
-    let groups = || groups::of(&catalogue.registry);
+    let groups = || groups::of(&catalogue.registry, custom_metrics);
     let find = |name: &str| groups().into_iter().find(|group| group.name == name).ok_or_else(Status::unknown_path);
     let value = match route {
         Route::Root => json!({ "paths": paths(&groups()) }),

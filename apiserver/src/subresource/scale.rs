@@ -167,7 +167,7 @@ fn scale_of(paths: &ScalePaths, object: &Value) -> Value {
 }
 
 /// `app=web,tier in (a,b)`. A custom object has this text, and a ReplicationController has a plain map.
-fn selector_text(selector: &Value) -> String {
+pub fn selector_text(selector: &Value) -> String {
     match selector {
         Value::Object(labels) if labels.values().all(Value::is_string) => {
             LabelSelector::from_labels(labels.iter().map(|(key, value)| (key.as_str(), value.text()))).to_string()

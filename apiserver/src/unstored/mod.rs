@@ -7,7 +7,10 @@ mod reviews;
 use futures::{FutureExt, future::ready};
 use trireme_kinds::registry::Resource;
 
-use crate::subresource::{binding, handler::DocumentHandler};
+use crate::{
+    metrics_api::usage,
+    subresource::{binding, handler::DocumentHandler},
+};
 
 /// The plural, the verb, and its handler.
 static HANDLERS: &[(&str, &str, DocumentHandler)] = &[
@@ -15,6 +18,10 @@ static HANDLERS: &[(&str, &str, DocumentHandler)] = &[
     ("componentstatuses", "get", |server, request| components::get(server, request).boxed()),
     ("componentstatuses", "list", |server, request| components::list(server, request).boxed()),
     ("localsubjectaccessreviews", "create", |server, request| access_reviews::access(server, request).boxed()),
+    ("nodes", "get", |server, request| usage::get(server, request).boxed()),
+    ("nodes", "list", |server, request| usage::list(server, request).boxed()),
+    ("pods", "get", |server, request| usage::get(server, request).boxed()),
+    ("pods", "list", |server, request| usage::list(server, request).boxed()),
     ("selfsubjectaccessreviews", "create", |server, request| access_reviews::access(server, request).boxed()),
     ("selfsubjectreviews", "create", |server, request| ready(reviews::identity(server, request)).boxed()),
     ("selfsubjectrulesreviews", "create", |server, request| access_reviews::rules(server, request).boxed()),

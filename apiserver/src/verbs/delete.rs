@@ -156,8 +156,8 @@ pub async fn delete_object(write: Write<'_>, options: DeleteOptions) -> Result<W
     Write { persistence: options.persistence, ..write }.run(&mut DeleteObject { options }).await
 }
 
-struct DeleteObject {
-    options: DeleteOptions,
+pub struct DeleteObject {
+    pub options: DeleteOptions,
 }
 
 #[async_trait]

@@ -15,6 +15,9 @@ use crate::{ApiServer, keys};
 const TURNS_PER_PAUSE: u32 = 16;
 const PAUSE: Duration = Duration::from_millis(10);
 
+/// Evictions are charged to a disruption budget as other writes are to a quota.
+const CHARGED_KINDS: [&str; 2] = ["core/resourcequotas", "policy/poddisruptionbudgets"];
+
 pub struct QuotaTurn<'a> {
     server: &'a ApiServer,
     _guard: MutexGuard<'a, ()>,
@@ -25,7 +28,7 @@ pub struct QuotaTurn<'a> {
 impl<'a> QuotaTurn<'a> {
     /// `None` for a write that changes no quota.
     pub async fn take(server: &'a ApiServer, target: &Target, extras: &TransactionExtras) -> Option<Self> {
-        let is_quota = |key: &[u8]| keys::split(key).is_some_and(|(segment, _)| segment == "core/resourcequotas");
+        let is_quota = |key: &[u8]| keys::split(key).is_some_and(|(segment, _)| CHARGED_KINDS.contains(&segment));
         let is_charged = extras.compares.iter().any(|compare| matches!(&compare.range, KeyRange::One(key) if is_quota(key)));
         let namespace = target.namespace.as_deref().filter(|_| is_charged || target.resource.is_core("resourcequotas"))?;
         if let Some(guard) = server.quota_queues.try_take(namespace) {

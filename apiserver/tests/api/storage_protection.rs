@@ -34,7 +34,8 @@ async fn deleted_objects_stay_until_their_last_user_is_gone() {
         assert_eq!(server.post(path, &object).await.code, 201, "{path}");
     }
     let [pod, protected @ ..] = CHAIN.map(|(path, _)| format!("{path}/x"));
-    server.patch(&format!("{}/status", protected[0]), "merge", &json!({ "status": { "phase": "Bound" } })).await;
+    let volume_status = format!("{}/status", protected[1]);
+    server.patch(&volume_status, "merge", &json!({ "status": { "phase": "Bound" } })).await;
     for path in &protected {
         assert_eq!(server.delete(path).await.code, 200);
     }
@@ -43,6 +44,8 @@ async fn deleted_objects_stay_until_their_last_user_is_gone() {
         assert_eq!(server.get(path).await.code, 200, "{path}");
     }
     server.delete(&format!("{pod}?gracePeriodSeconds=0")).await;
+    server.until(&protected[0], |answer| answer["code"] == 404).await;
+    assert_eq!(server.patch(&volume_status, "merge", &json!({ "status": { "phase": "Released" } })).await.code, 200);
     for path in &protected {
         server.until(path, |answer| answer["code"] == 404).await;
     }

@@ -2,14 +2,15 @@
 //!
 //! A client asks for them with an HTTP request that upgrades its connection. [`remote_command`] serves `exec` and `attach`,
 //! [`port_forward`] the forwarding of ports; [`client`] is the other side, for the servers of container runtimes. Each works over
-//! SPDY/3.1 and WebSocket ([`spdy`], [`websocket`]) and hides the difference. [`output`] sends a log to a web page. Nothing here knows
-//! pods.
+//! SPDY/3.1 and WebSocket ([`spdy`], [`websocket`]) and hides the difference. [`output`] sends a log to a web page, [`events`] a
+//! watch. Nothing here knows pods.
 //!
 //! Every buffer has a limit: when one is full, its sender waits. A connection ends when its client has been silent for a minute
 //! ([`connection`]).
 
 pub mod client;
 mod connection;
+pub mod events;
 pub mod output;
 pub mod port_forward;
 mod reader;

@@ -9,7 +9,7 @@ use hyper::upgrade::OnUpgrade;
 use tokio::io::AsyncBufRead;
 
 use super::{
-    connection::{self, Frame},
+    connection::{self, Frame, FrameQueue},
     upgrade::{Refusal, asks_for, refuse, upgraded},
     websocket::{frames, handshake, messages::Messages},
     writer::{Framing, StreamWriter},
@@ -65,19 +65,27 @@ impl Session {
     /// # Errors
     /// If the connection breaks, or the client does not keep to the protocol.
     pub async fn serve(self, mut output: impl AsyncBufRead + Unpin) -> io::Result<()> {
-        let (input, sender, queue) = connection::split(upgraded(self.upgrade).await?, frames::ping());
-        let mut messages = Messages::new(input.without_silence_limit(), queue.clone());
-        let receive = async {
-            while messages.next().await?.is_some() {}
-            Ok(())
-        };
-        let work = async {
+        let work = |queue: FrameQueue| async move {
             // Tells the client that the output exists. It fails only when the connection is closed. Then this future is dropped.
             let _ = queue.send(Frame::More(self.encoding.data(OUTPUT, &[]))).await;
-            let _ = tokio::io::copy_buf(&mut output, &mut StreamWriter::new(OUTPUT, self.encoding, queue.clone())).await;
+            let _ = tokio::io::copy_buf(&mut output, &mut StreamWriter::new(OUTPUT, self.encoding, queue)).await;
         };
-        connection::run(receive, sender, queue.clone(), frames::close(), work).await
+        send_only(self.upgrade, work).await
     }
+}
+
+/// Runs a WebSocket until `work` has sent everything or the client leaves. Ignores the client's messages.
+pub(super) async fn send_only<Work: Future<Output = ()>>(
+    upgrade: OnUpgrade,
+    work: impl FnOnce(FrameQueue) -> Work,
+) -> io::Result<()> {
+    let (input, sender, queue) = connection::split(upgraded(upgrade).await?, frames::ping());
+    let mut messages = Messages::new(input.without_silence_limit(), queue.clone());
+    let receive = async {
+        while messages.next().await?.is_some() {}
+        Ok(())
+    };
+    connection::run(receive, sender, queue.clone(), frames::close(), work(queue)).await
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use trireme_schema::json::Json;
 
 pub use self::{credentials::check_token_request, pod::check_eviction};
 use super::plugin::{Draft, Plugin};
-use crate::write::Write;
+use crate::{references::VOLUME_NODE_LABEL, write::Write};
 
 /// The fields of a PersistentVolumeClaim that change when a node expands its volume.
 const EXPANSION_FIELDS: &[&str] = &[
@@ -29,6 +29,9 @@ const EXPANSION_FIELDS: &[&str] = &[
     "status.allocatedResourceStatuses",
 ];
 
+/// The annotations in which a node reports on the folder of a provisioned volume.
+const VOLUME_REPORTS: [&str; 2] = ["local.trireme.io/created", "local.trireme.io/emptied"];
+
 pub struct NodeRestriction;
 
 #[async_trait]
@@ -36,7 +39,7 @@ impl Plugin for NodeRestriction {
     fn handles(&self, resource: &Resource) -> bool {
         matches!(
             (resource.group.as_ref(), resource.plural.as_ref()),
-            ("", "nodes" | "pods" | "persistentvolumeclaims")
+            ("", "nodes" | "pods" | "persistentvolumeclaims" | "persistentvolumes")
                 | ("resource.k8s.io", "resourceslices")
                 | ("certificates.k8s.io", "certificatesigningrequests" | "podcertificaterequests")
         )
@@ -58,6 +61,7 @@ impl Plugin for NodeRestriction {
             }
             ("persistentvolumeclaims", Some(old)) if draft.part == Part::Status => refusal_of_claim_status(node, old, new),
             ("persistentvolumeclaims", _) => Some("may only update PVC status".to_owned()),
+            ("persistentvolumes", Some(old)) => refusal_of_volume(node, old, new),
             ("resourceslices", None) if new.at("spec.nodeName") != node => {
                 Some("can only create ResourceSlice with the same NodeName as the requesting node".to_owned())
             }
@@ -80,4 +84,18 @@ fn refusal_of_claim_status(node: &str, old: &Value, new: &Value) -> Option<Strin
     };
     let why = || format!("node \"{node}\" is not allowed to update fields other than status.quantity and status.conditions");
     (other_fields(old) != other_fields(new)).then(why)
+}
+
+fn refusal_of_volume(node: &str, old: &Value, new: &Value) -> Option<String> {
+    let other_fields = |volume: &Value| {
+        let mut annotations = volume.at("metadata.annotations").as_object().cloned().unwrap_or_default();
+        annotations.retain(|key, _| !VOLUME_REPORTS.contains(&key.as_str()));
+        let mut volume = volume.clone();
+        for field in ["metadata.resourceVersion", "metadata.managedFields", "metadata.annotations"] {
+            volume.remove_at(field);
+        }
+        (volume, annotations)
+    };
+    let is_allowed = old.at("metadata.labels")[VOLUME_NODE_LABEL] == node && other_fields(old) == other_fields(new);
+    (!is_allowed).then(|| format!("node \"{node}\" can only set {} on its own volumes", VOLUME_REPORTS.join(" and ")))
 }

@@ -6,7 +6,7 @@ mod graph;
 use trireme_api::selector::FieldSelector;
 
 use super::{attributes::Attributes, decision::Decision};
-use crate::{ApiServer, user::UserInfo};
+use crate::{ApiServer, references::VOLUME_NODE_LABEL, user::UserInfo};
 
 const READ: &[&str] = &["get", "list", "watch"];
 const WRITE: &[&str] = &["create", "update", "patch"];
@@ -72,6 +72,7 @@ impl NodeRequest<'_> {
                 require(matches!(verb, "update" | "patch"), "can only get/update/patch this type")?;
                 self.related()
             }
+            ("", "persistentvolumes") if subresource.is_empty() && self.is_for_provisioned_volumes() => Ok(()),
             ("", "persistentvolumeclaims" | "persistentvolumes")
             | ("resource.k8s.io", "resourceclaims")
             | ("storage.k8s.io", "volumeattachments") => {
@@ -99,6 +100,18 @@ impl NodeRequest<'_> {
             return require(self.selects_node(), "can only list/watch pods with spec.nodeName field selector");
         }
         self.related()
+    }
+
+    /// Kubelets may not do this. A node agent also creates and removes the folders of the built-in provisioner.
+    fn is_for_provisioned_volumes(&self) -> bool {
+        match self.attributes.verb {
+            "list" | "watch" => self.attributes.label_selector.split_once('=') == Some((VOLUME_NODE_LABEL, self.node)),
+            "patch" => {
+                let volume = self.server.cached("", "v1", "persistentvolumes", self.attributes.name);
+                volume.is_some_and(|volume| volume.value()["metadata"]["labels"][VOLUME_NODE_LABEL] == self.node)
+            }
+            _ => false,
+        }
     }
 
     fn read_namespaced(&self) -> Checked {

@@ -20,7 +20,7 @@ objects:
   - [here/serviceaccounts, { metadata: { name: other } }]
   - [storage/csidrivers, { metadata: { name: disks }, spec: { tokenRequests: [{ audience: disk-api }] } }]
   - - core/persistentvolumes
-    - metadata: { name: own-volume }
+    - metadata: { name: own-volume, labels: { local.trireme.io/node: a } }
       spec:
         <<: &volume { accessModes: [ReadWriteOnce], capacity: { storage: 1Gi } }
         claimRef: { namespace: default, name: data }
@@ -30,7 +30,7 @@ objects:
           nodeStageSecretRef: { namespace: kube-system, name: for-nodes }
           controllerPublishSecretRef: { namespace: kube-system, name: for-controller }
   - - core/persistentvolumes
-    - metadata: { name: other-volume }
+    - metadata: { name: other-volume, labels: { local.trireme.io/node: b } }
       spec:
         <<: *volume
         claimRef: { namespace: kube-system, name: data }
@@ -77,6 +77,18 @@ requests:
   - [GET here/persistentvolumeclaims, null, 403, can only get individual resources of this type]
   - [GET core/persistentvolumes/own-volume, null, 200, ""]
   - [GET core/persistentvolumes/other-volume, null, 403, no relationship found]
+  - ["GET core/persistentvolumes?labelSelector=local.trireme.io/node%3Da", null, 200, ""]
+  - ["GET core/persistentvolumes?labelSelector=local.trireme.io/node%3Db", null, 403, can only get individual]
+  - ["GET core/persistentvolumes?labelSelector=local.trireme.io/node!%3Da", null, 403, can only get individual]
+  - ["GET core/persistentvolumes/other-volume?labelSelector=local.trireme.io/node%3Da", null, 403, no relationship found]
+  - [GET core/persistentvolumes, null, 403, can only get individual]
+  - [PATCH core/persistentvolumes/own-volume, &emptied { metadata: { annotations: { local.trireme.io/emptied: x } } }, 200, ""]
+  - [PATCH core/persistentvolumes/other-volume, *emptied, 403, can only get individual]
+  - [PATCH core/persistentvolumes/own-volume, { metadata: { annotations: { other: x } } }, 403, can only set]
+  - [PATCH core/persistentvolumes/own-volume, { metadata: { labels: { local.trireme.io/node: b } } }, 403, can only set]
+  - [PATCH core/persistentvolumes/own-volume, { spec: { claimRef: { name: other } } }, 403, can only set]
+  - [PATCH core/persistentvolumes/own-volume/status, { status: { phase: Released } }, 403, can only get individual]
+  - [DELETE core/persistentvolumes/own-volume, null, 403, can only get individual]
   - [GET system/secrets/for-nodes, null, 404, ""]
   - [GET here/secrets/for-nodes, null, 403, no relationship found]
   - [GET system/secrets/for-controller, null, 403, no relationship found]

@@ -26,7 +26,8 @@ macro_rules! case_files {
 
 case_files! {
     admission_registration alpha_groups alpha_pods apply auth authorization autoscaling cluster_settings core_kinds custom_objects
-    definitions devices jobs networking plugins pod_security pod_spec pods quotas requests service_accounts storage workloads
+    definitions devices evictions jobs networking plugins pod_security pod_spec pods quotas requests resize service_accounts
+    storage workloads
 }
 
 async fn check_file(name: &str) {

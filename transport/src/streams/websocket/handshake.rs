@@ -12,10 +12,7 @@ use crate::streams::upgrade::{Refusal, listed, refuse, switching_protocols};
 ///
 /// # Errors
 /// The response to a request that is not a valid handshake, or that names only other subprotocols.
-pub(in crate::streams) fn accept<T: Copy>(
-    headers: &HeaderMap,
-    supported: &[(&'static str, T)],
-) -> Result<(Response<()>, T), Refusal> {
+pub(in crate::streams) fn accept<T: Copy>(headers: &HeaderMap, supported: &[(&str, T)]) -> Result<(Response<()>, T), Refusal> {
     if headers.get(SEC_WEBSOCKET_VERSION).is_none_or(|version| version != "13") {
         let mut refusal = refuse(StatusCode::BAD_REQUEST, "missing or bad WebSocket Version");
         refusal.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
@@ -35,8 +32,10 @@ pub(in crate::streams) fn accept<T: Copy>(
     let mut response = switching_protocols("websocket");
     let accept = HeaderValue::try_from(derive_accept_key(key.as_bytes())).expect("base64 is a valid header");
     response.headers_mut().insert(SEC_WEBSOCKET_ACCEPT, accept);
-    if !name.is_empty() {
-        response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(name));
+    if !name.is_empty()
+        && let Ok(name) = HeaderValue::from_str(name)
+    {
+        response.headers_mut().insert(SEC_WEBSOCKET_PROTOCOL, name);
     }
     Ok((response, protocol))
 }

@@ -1,8 +1,5 @@
 # Where the answers to the steps of generated.rs differ, beside how messages print structs, diffs and unset values.
 minimal:
-  - kinds: [Node]
-    ignore: [spec.taints]
-    because: the node controller sets the taint not-ready from the node's conditions, not admission
   - kinds: [Job]
     ignore: [metadata.managedFields]
     because: nobody owns the labels that a job inherits from its template
