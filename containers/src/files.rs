@@ -19,20 +19,39 @@ const FOLDER: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O
 /// ones.
 const MAX_DEPTH: usize = 32;
 
+/// Runs work on a thread that may block.
+///
+/// # Errors
+/// If the work fails or panics.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+    tokio::task::spawn_blocking(work).await?
+}
+
 /// Replaces a file atomically: after a crash it has the old content or the new, never a part.
 ///
 /// # Errors
 /// If the disk fails. The old content stays.
 pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace(path, |file| file.write_all(bytes).and_then(|()| file.sync_data()))
+}
+
+/// Like [`write_atomically`], but does not wait for the disk: after a crash of the machine, the file may be empty. For facts about
+/// running processes, which such a crash ends too.
+///
+/// # Errors
+/// If the disk fails. The old content stays.
+pub fn write_unsynced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace(path, |file| file.write_all(bytes))
+}
+
+fn replace(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let temporary = path.with_file_name(format!(
         ".{}.{}",
         path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default(),
         uuid::Uuid::new_v4()
     ));
     let write = || {
-        let mut file = File::create(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_data()?;
+        fill(&mut File::create(&temporary)?)?;
         fs::rename(&temporary, path)
     };
     write().inspect_err(|_| drop(fs::remove_file(&temporary)))
@@ -85,7 +104,7 @@ fn empty(folder: &OwnedFd, top: &OwnedFd, depth: usize) -> io::Result<usize> {
     Ok(moved)
 }
 
-fn enter(parent: &OwnedFd, name: &Path) -> io::Result<OwnedFd> {
+pub(crate) fn enter(parent: &OwnedFd, name: &Path) -> io::Result<OwnedFd> {
     openat2(parent, name, OpenHow::new().flags(FOLDER).resolve(ResolveFlag::RESOLVE_NO_XDEV)).map_err(|error| match error {
         Errno::EXDEV => {
             let path = fs::read_link(descriptor(parent)).unwrap_or_default().join(name);
@@ -95,7 +114,8 @@ fn enter(parent: &OwnedFd, name: &Path) -> io::Result<OwnedFd> {
     })
 }
 
-fn descriptor(descriptor: &OwnedFd) -> PathBuf {
+/// A path that leads exactly to the file of the descriptor.
+pub fn descriptor(descriptor: &impl AsRawFd) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", descriptor.as_raw_fd()))
 }
 

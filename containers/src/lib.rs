@@ -20,3 +20,4 @@ pub mod runtime;
 pub mod sysctl;
 #[cfg(feature = "testing")]
 pub mod testing;
+pub mod usage;

@@ -5,7 +5,27 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use nix::mount::{MntFlags, umount2};
+use nix::{
+    errno::Errno,
+    fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2},
+    mount::{MntFlags, umount2},
+    sys::stat::Mode,
+};
+
+/// Whether something is mounted on `path`, even a folder of the same disk. Does not read the list of mounts.
+///
+/// # Errors
+/// If the path exists but cannot be reached.
+pub fn is_mount_point(path: &Path) -> io::Result<bool> {
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Err(io::ErrorKind::InvalidInput.into()) };
+    let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
+    let how = OpenHow::new().flags(flags | OFlag::O_NOFOLLOW).resolve(ResolveFlag::RESOLVE_NO_XDEV);
+    match open(parent, flags, Mode::empty()).and_then(|parent| openat2(parent, name, how)) {
+        Err(Errno::EXDEV) => Ok(true),
+        Ok(_) | Err(Errno::ENOENT) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
 
 /// Unmounts everything at and under `folder`.
 ///
@@ -16,7 +36,11 @@ pub fn unmount_under(folder: &Path) -> io::Result<()> {
     // The innermost first.
     mounts.sort_by_key(|mounted| std::cmp::Reverse(mounted.components().count()));
     for mounted in mounts {
-        umount2(&mounted, MntFlags::MNT_DETACH)?;
+        match umount2(&mounted, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
+            // The list also has the copies of shared mounts, which go with their originals.
+            Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => {}
+            Err(error) => return Err(error.into()),
+        }
     }
     Ok(())
 }
@@ -26,8 +50,9 @@ pub fn unmount_under(folder: &Path) -> io::Result<()> {
 /// # Errors
 /// If the list of mounts cannot be read.
 pub fn mounts_under(folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let table = fs::read_to_string("/proc/self/mountinfo")?;
-    Ok(mount_points(&table).filter(|mounted| mounted.starts_with(folder)).collect())
+    // The list has the source of each sub path, and a pod can give that any name.
+    let table = fs::read("/proc/self/mountinfo")?;
+    Ok(mount_points(&String::from_utf8_lossy(&table)).filter(|mounted| mounted.starts_with(folder)).collect())
 }
 
 /// The fifth field of each line of `mountinfo`, with its octal escapes decoded (proc(5)).

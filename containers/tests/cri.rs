@@ -8,12 +8,14 @@ use tokio::{
 };
 use trireme_containers::{
     cri::CriRuntime,
-    runtime::{ContainerState, ContainerStatus, Runtime, RuntimeError, SandboxConfig, SandboxState, StreamOptions},
+    mounts::unmount_under,
+    runtime::{BlockDevice, ContainerState, ContainerStatus, Runtime, RuntimeError, SandboxConfig, SandboxState, StreamOptions},
     testing::{
         IMAGE, RuntimeFixture, container,
         containerd::{Containerd, owner},
         words,
     },
+    usage::Cgroups,
 };
 use trireme_transport::streams::{Reader, TerminalSize};
 
@@ -80,6 +82,28 @@ async fn check_streams(runtime: &CriRuntime, sandbox: &str, config: &SandboxConf
     assert!(refused.contains("refused"), "{refused}");
 }
 
+async fn check_usage(runtime: &CriRuntime, config: &SandboxConfig, id: &str) {
+    assert_eq!(runtime.running_container_ids().await.unwrap(), [id]);
+    let (status, location) = runtime.locate_container(id).await.unwrap();
+    assert_eq!((status.name.as_str(), location.pod_cgroup.to_str()), ("main", Some(config.cgroup_parent.as_str())));
+    let cgroups = Cgroups::of_machine();
+    assert!(cgroups.cpu_ns(&location.cgroup) > Some(0) && cgroups.memory(&location.cgroup).unwrap().working_set_bytes > 0);
+    assert!(runtime.writable_layer(id).await.is_some());
+    assert!(runtime.storage_folders().await.unwrap().images.is_dir());
+}
+
+async fn check_image_mount(runtime: &CriRuntime, target: &std::path::Path) {
+    let image = runtime.image(IMAGE).await.unwrap().unwrap();
+    std::fs::create_dir(target).unwrap();
+    // The second time is after a restart of the machine.
+    for _ in 0..2 {
+        runtime.mount_image(&image.id, target).unwrap();
+        let found = (target.join("bin/busybox").exists(), std::fs::write(target.join("new"), "").is_ok());
+        unmount_under(target).unwrap();
+        assert_eq!(found, (true, false));
+    }
+}
+
 #[tokio::test]
 async fn containerd_runs_a_pod() {
     let fixture = RuntimeFixture::without_network();
@@ -94,6 +118,8 @@ async fn containerd_runs_a_pod() {
     let refused = runtime.pull_image("Not A Name", &[]).await;
     assert!(matches!(refused, Err(RuntimeError::Image { reason: "InvalidImageName", .. })), "{refused:?}");
 
+    check_image_mount(&runtime, &folder.join("volume")).await;
+
     let mut config = fixture.sandbox("web");
     config.host_network = true;
     config.cgroup_parent = format!("{}/podweb", fixture.cgroup.display());
@@ -103,6 +129,7 @@ async fn containerd_runs_a_pod() {
 
     let mut wanted = container("main", "trap 'exit 7' TERM; echo hello $WHO; while true; do sleep 0.1; done");
     wanted.environment = vec![("WHO".to_owned(), "world".to_owned())];
+    wanted.devices = vec![BlockDevice { host_path: "/dev/zero".into(), container_path: "/dev/disk".into(), read_only: true }];
     wanted.security.run_as_group = Some(4242);
     let id = runtime.create_container(&sandbox, &config, &wanted).await.unwrap();
     assert_eq!(status(&runtime, &id).await.state, ContainerState::Created);
@@ -114,9 +141,17 @@ async fn containerd_runs_a_pod() {
     assert_eq!((output.exit_code, output.stdout.as_slice()), (3, &b"world\n"[..]));
     let groups = runtime.run_command(&id, &words(&["id", "-g"]), Duration::from_secs(10)).await.unwrap();
     assert_eq!(groups.stdout, b"4242\n");
+    let device = runtime.run_command(&id, &words(&["head", "-c1", "/dev/disk"]), Duration::from_secs(10)).await.unwrap();
+    assert_eq!(device.stdout, [0]);
     let slow = runtime.run_command(&id, &words(&["sleep", "1000"]), Duration::from_secs(1)).await;
     assert!(matches!(slow, Err(RuntimeError::Timeout(..))), "{slow:?}");
 
+    check_usage(&runtime, &config, &id).await;
+    wanted.resources.memory_limit_bytes = Some(96 << 20);
+    runtime.resize(&sandbox, config.resources, &[(id.clone(), wanted.resources.clone())]).await.unwrap();
+    let cgroup = runtime.locate_container(&id).await.unwrap().1.cgroup;
+    assert_eq!(Cgroups::of_machine().memory(&cgroup).unwrap().limit_bytes, Some(96 << 20));
+    assert!(neighbour.removable_images().await.unwrap().is_empty(), "the other node uses the image");
     check_streams(&runtime, &sandbox, &config, &id).await;
     let watched = tokio::time::timeout(Duration::from_secs(30), async {
         tokio::join!(runtime.next_event(), async {
@@ -135,5 +170,6 @@ async fn containerd_runs_a_pod() {
     runtime.remove_sandbox(&sandbox).await.unwrap();
     runtime.remove_sandbox(&sandbox).await.unwrap();
     assert!(runtime.list_sandboxes().await.unwrap().is_empty());
+    assert_eq!(neighbour.removable_images().await.unwrap().len(), 1);
     runtime.remove_image(IMAGE).await.unwrap();
 }

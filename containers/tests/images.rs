@@ -324,4 +324,12 @@ async fn an_image_on_disk_still_needs_access_to_its_registry() {
     let refused = test.store.pull(&options, &reference, &[]).await;
     assert!(matches!(refused, Err(ImageError::Refused(_))), "{refused:?}");
     assert_eq!(test.store.pull(&options, &reference, &owner).await.unwrap().id, pulled.id);
+
+    let other_node = ImageStore::open(&test.file("store"), "node-2").unwrap();
+    other_node.add_use("container", &pulled.id).unwrap();
+    assert_eq!(test.store.removable().unwrap(), [], "a container of the other node uses the image");
+    other_node.remove_use("container").unwrap();
+    assert_eq!(test.store.removable().unwrap(), [pulled]);
+    test.store.load(&test.file("layout"), "private").unwrap();
+    assert_eq!(test.store.removable().unwrap(), [], "the image was also loaded from a file");
 }

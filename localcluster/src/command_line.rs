@@ -179,6 +179,13 @@ fn node(layout: &Layout, spec: &ClusterSpec, node: &NodeSpec) -> NodeCommandLine
     }
 }
 
+/// The flag that gives a node an equal share of this machine. Amounts that come later in it take precedence.
+fn capacity(spec: &ClusterSpec) -> Option<OsString> {
+    let chosen = spec.node_capacity.as_ref()?;
+    let share = (10_000 / spec.nodes.len().max(1)) as f64 / 100.0;
+    Some(format!("--capacity=cpu={share}%,memory={share}%,ephemeral-storage={share}%,{chosen}").into())
+}
+
 /// The arguments with which the process `name` of a local cluster is started.
 ///
 /// # Errors
@@ -190,6 +197,7 @@ pub fn process_arguments(layout: &Layout, spec: &ClusterSpec, name: &str) -> Res
         return Ok(master(layout, spec, found)
             .arguments()
             .into_iter()
+            .chain(["--default-storage-class".into()])
             .chain(pool.into_iter().chain(security).flatten())
             .collect());
     }
@@ -197,5 +205,5 @@ pub fn process_arguments(layout: &Layout, spec: &ClusterSpec, name: &str) -> Res
     let found = found.with_context(|| format!("this cluster has no process `{name}`"))?;
     let shared: [OsString; 4] = ["--image-dir".into(), layout.images().into(), "--eviction-hard".into(), EVICTION_HARD.into()];
     let encryption = spec.encrypt_pods.then(|| "--encrypt-pods".into());
-    Ok(node(layout, spec, found).arguments()?.into_iter().chain(shared).chain(encryption).collect())
+    Ok(node(layout, spec, found).arguments()?.into_iter().chain(shared).chain(encryption).chain(capacity(spec)).collect())
 }

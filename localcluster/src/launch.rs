@@ -10,7 +10,14 @@ use anyhow::{Context, Result};
 use crate::{network, spec::ClusterSpec};
 
 /// Settings that the processes of a local cluster inherit from `trireme up`. Their flags set everything else.
-const INHERITED_SETTINGS: [&str; 2] = ["TRIREME_LOG_FORMAT", "TRIREME_LOG_LEVEL"];
+const INHERITED_SETTINGS: [&str; 6] = [
+    "TRIREME_LOG_FORMAT",
+    "TRIREME_LOG_LEVEL",
+    "TRIREME_INSECURE_REGISTRIES",
+    "TRIREME_REGISTRY_MIRRORS",
+    "TRIREME_IMAGE_CREDENTIAL_PROVIDER_CONFIG",
+    "TRIREME_IMAGE_CREDENTIAL_PROVIDER_BIN_DIR",
+];
 
 /// A command that runs `program`, in a network namespace (a file in `/run/netns`) if one is given. Of the variables `TRIREME_…`,
 /// which are meant for this process, it inherits only `inherited_settings`.

@@ -18,7 +18,7 @@ pub mod launch;
 pub mod layout;
 pub mod network;
 pub mod pki;
-mod power;
+pub mod power;
 pub mod probe;
 pub mod process;
 mod processes;

@@ -281,6 +281,7 @@ mod tests {
             disabled: Vec::new(),
             api_switches: Default::default(),
             encrypt_pods: false,
+            node_capacity: None,
         };
         ClusterSpec::new(&options, "0123456789".into(), 7)
     }

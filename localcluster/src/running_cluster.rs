@@ -133,6 +133,7 @@ mod tests {
             disabled: Vec::new(),
             api_switches: Default::default(),
             encrypt_pods: false,
+            node_capacity: None,
         };
         let mut spec = ClusterSpec::new(&options, "0123456789".into(), 0);
         let layout = Layout::at("/folder");

@@ -41,6 +41,10 @@ pub struct ClusterSpec {
     /// Whether the traffic of pods between nodes is encrypted.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub encrypt_pods: bool,
+    /// The amounts that each node has instead of its share of the machine. Absent in older clusters, whose pods may need the
+    /// whole machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_capacity: Option<String>,
     pub masters: Vec<MasterSpec>,
     pub nodes: Vec<NodeSpec>,
 }
@@ -94,6 +98,7 @@ pub struct ClusterOptions {
     pub disabled: Vec<String>,
     pub api_switches: ApiSwitches,
     pub encrypt_pods: bool,
+    pub node_capacity: Option<String>,
 }
 
 /// The length of the prefix of the cluster's id that distinguishes the clusters of one machine.
@@ -139,6 +144,7 @@ impl ClusterSpec {
             disabled: options.disabled.clone(),
             api_switches: options.api_switches.clone(),
             encrypt_pods: options.encrypt_pods,
+            node_capacity: Some(options.node_capacity.clone().unwrap_or_default()),
             masters: masters.collect(),
             nodes: nodes.collect(),
         }
@@ -358,6 +364,7 @@ mod tests {
             disabled: Vec::new(),
             api_switches: Default::default(),
             encrypt_pods: false,
+            node_capacity: None,
         }
     }
 

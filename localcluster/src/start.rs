@@ -27,6 +27,10 @@ pub struct UpArgs {
     /// How many nodes [default: 3, or 1 with `--runtime cri`].
     #[arg(long, value_name = "COUNT")]
     pub nodes: Option<usize>,
+    /// The size of each node, as in `cpu=4,memory=8Gi`. It may exceed the machine's, and can be changed while the cluster is
+    /// stopped [default: an equal share of this machine].
+    #[arg(long, value_name = "AMOUNTS")]
+    pub node_capacity: Option<String>,
     /// The availability zones; masters and nodes are spread evenly over them [default: zone-a,zone-b,zone-c].
     #[arg(long, value_name = "ZONES", value_delimiter = ',')]
     pub zones: Option<Vec<String>>,
@@ -80,7 +84,8 @@ impl NetnsChoice {
 /// Opens the cluster in a folder, or creates one. Issues the certificates that are missing.
 pub async fn open_cluster(layout: &Layout, args: &UpArgs, options: &ClusterOptions, now: Timestamp) -> Result<ClusterSpec> {
     let spec = match ClusterSpec::load(layout)? {
-        Some(spec) => {
+        Some(mut spec) => {
+            spec.node_capacity = args.node_capacity.clone().or(spec.node_capacity);
             check_unchanged(layout, &spec, args)?;
             spec
         }
@@ -109,6 +114,7 @@ pub fn options(args: &UpArgs) -> Result<ClusterOptions> {
         disabled: args.disable.clone().unwrap_or_default(),
         api_switches: args.api_switches.clone(),
         encrypt_pods: args.encrypt_pods,
+        node_capacity: args.node_capacity.clone(),
     };
     ensure!((1..=MAX_MASTERS).contains(&options.masters), "--masters must be between 1 and {MAX_MASTERS}");
     ensure!(options.nodes <= MAX_NODES, "--nodes must be at most {MAX_NODES}");

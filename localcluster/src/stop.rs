@@ -82,3 +82,29 @@ async fn stop_pods(layout: &Layout, spec: &ClusterSpec, name: &str) -> Result<()
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use nix::mount::{MsFlags, mount, umount};
+
+    use super::*;
+
+    #[test]
+    #[ignore = "needs root to mount"]
+    fn a_purge_stops_at_a_mounted_disk_and_can_be_repeated() {
+        let folder = tempfile::tempdir().unwrap();
+        let (disk, layout) = (folder.path().join("disk"), Layout::at(folder.path().join("cluster")));
+        let volumes = layout.process("node-1").join("pods/volumes");
+        fs::create_dir_all(disk.join("table")).unwrap();
+        fs::create_dir_all(&volumes).unwrap();
+        fs::write(layout.spec(), "").unwrap();
+        mount(Some(&disk), &volumes, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
+        let refused = purge(&layout);
+        umount(&volumes).unwrap();
+        assert!(refused.unwrap_err().to_string().ends_with("it is a mount") && layout.spec().exists());
+        purge(&layout).unwrap();
+        assert!(disk.join("table").exists() && !layout.root().exists());
+    }
+}

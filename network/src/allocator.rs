@@ -9,7 +9,7 @@ use std::{
 };
 
 use trireme_api::ip_cidr::IpCidr;
-use trireme_containers::{files::write_atomically, network::NetworkError};
+use trireme_containers::{files::write_unsynced, network::NetworkError};
 
 /// The only user of its folder.
 #[derive(Debug)]
@@ -66,9 +66,8 @@ impl AddressAllocator {
                 continue;
             }
             let path = self.folder.join(address.to_string());
-            // Write atomically: an address with an unfinished file would never be free again.
-            write_atomically(&path, sandbox_id.as_bytes())
-                .map_err(NetworkError::io(format!("cannot write {}", path.display())))?;
+            // If a crash of the machine leaves the file empty, `retain` frees the address.
+            write_unsynced(&path, sandbox_id.as_bytes()).map_err(NetworkError::io(format!("cannot write {}", path.display())))?;
             self.owners.insert(address, sandbox_id.to_owned());
             self.last.insert(range, address);
             return Ok(address);

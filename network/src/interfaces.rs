@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs};
 
 use futures::TryStreamExt;
 use rtnetlink::{
-    Handle,
+    Handle, LinkGetRequest,
     packet_route::link::{LinkAttribute, LinkFlags, LinkMessage},
 };
 use sha2::{Digest, Sha256};
@@ -23,7 +23,16 @@ pub struct Interface {
 
 /// Returns `None` if there is no interface with this name.
 pub async fn find(handle: &Handle, name: &str) -> Result<Option<Interface>, NetworkError> {
-    match handle.link().get().match_name(name.to_owned()).execute().try_next().await {
+    get(handle.link().get().match_name(name.to_owned()), name).await
+}
+
+/// Returns `None` if there is no interface with this index.
+pub async fn with_index(handle: &Handle, index: u32) -> Result<Option<Interface>, NetworkError> {
+    get(handle.link().get().match_index(index), &index.to_string()).await
+}
+
+async fn get(request: LinkGetRequest, name: &str) -> Result<Option<Interface>, NetworkError> {
+    match request.execute().try_next().await {
         Ok(message) => Ok(message.and_then(named_interface).map(|(_, interface)| interface)),
         Err(error) if errno_of(&error) == Some(libc::ENODEV) => Ok(None),
         Err(error) => Err(netlink(format!("cannot look for interface {name}"))(error)),

@@ -6,6 +6,9 @@ use nix::sched::{CloneFlags, setns};
 use rtnetlink::Handle;
 use trireme_containers::network::NetworkError;
 
+/// The namespace of the caller of [`inside`].
+pub const OWN: &str = "/proc/thread-self/ns/net";
+
 /// Opens a netlink connection in the namespace and runs `work` with it.
 pub async fn inside<T, W, F>(namespace: PathBuf, work: W) -> Result<T, NetworkError>
 where

@@ -26,6 +26,7 @@ use super::{
     encryption::{self, Encryption},
     host_ports::HostPorts,
     interfaces::{self, set_parameter},
+    namespace,
     netlink::Netlink,
     nft,
     packet_rules::{self, PacketRules},
@@ -273,7 +274,7 @@ impl NodeNetwork {
             mtu = mtu.min(encryption.mtu(&uplink));
         }
         pod_link::create(&netlink.handle, &name, file.as_raw_fd(), mtu).await?;
-        self.configure_pod(&netlink.handle, &name, namespace, addresses).await?;
+        self.configure_pod(&netlink.handle, &uplink, &name, namespace, addresses).await?;
         if attachment.port_mappings.is_empty() {
             return Ok(());
         }
@@ -290,6 +291,7 @@ impl NodeNetwork {
     async fn configure_pod(
         &self,
         handle: &Handle,
+        uplink: &Uplink,
         name: &str,
         namespace: PathBuf,
         addresses: &[IpAddr],
@@ -297,10 +299,9 @@ impl NodeNetwork {
         pod_link::configure_pod_end(namespace, addresses.to_vec()).await?;
         // `configure` would remove a route whose interface it has not seen up.
         let _state = self.state.lock().await;
-        let uplink = Uplink::find(handle, self.config.node_address).await?;
         let interface = pod_link::configure_node_end(handle, name, addresses).await?;
         for address in addresses {
-            routes::add(handle, &pod_route(*address, interface.index, &uplink)).await?;
+            routes::add(handle, &pod_route(*address, interface.index, uplink)).await?;
         }
         Ok(())
     }
@@ -345,13 +346,15 @@ impl PodNetwork for NodeNetwork {
             return Ok(());
         };
         let addresses = self.state.lock().await.allocator.addresses(&attachment.sandbox_id);
-        self.configure_pod(&netlink.handle, &name, namespace, &addresses).await
+        let uplink = Uplink::find(&netlink.handle, self.config.node_address).await?;
+        self.configure_pod(&netlink.handle, &uplink, &name, namespace, &addresses).await
     }
 
     async fn detach(&self, attachment: &Attachment) -> Result<(), NetworkError> {
+        // The kernel blocks the thread that deletes an interface for tens of milliseconds. Several threads wait side by side.
+        let name = interface_name(&attachment.sandbox_id);
+        namespace::inside(namespace::OWN.into(), |handle| async move { interfaces::delete(&handle, &name).await }).await?;
         let mut state = self.state.lock().await;
-        let netlink = Netlink::open()?;
-        interfaces::delete(&netlink.handle, &interface_name(&attachment.sandbox_id)).await?;
         // Remove the ports before the address is free, so that the next pod with this address does not get them.
         state.host_ports.withdraw(|id| id == attachment.sandbox_id).await?;
         state.allocator.free(&attachment.sandbox_id)

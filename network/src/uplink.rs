@@ -32,8 +32,7 @@ impl Uplink {
             None => default_interface(handle).await?,
         };
         let Some(index) = index else { return Ok(Uplink { mtu: DEFAULT_MTU, addresses: Vec::new() }) };
-        let interfaces = interfaces::list(handle).await?;
-        let mtu = interfaces.values().find(|interface| interface.index == index).map_or(DEFAULT_MTU, |interface| interface.mtu);
+        let mtu = interfaces::with_index(handle, index).await?.map_or(DEFAULT_MTU, |interface| interface.mtu);
         let mut addresses: Vec<_> =
             known.into_iter().filter(|known| known.interface == index).map(|known| (known.address, known.subnet)).collect();
         addresses.sort_by_key(|(address, _)| *address != node_address);

@@ -6,22 +6,31 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
+use futures::future::OptionFuture;
 use kube::Client;
 use parking_lot::RwLock;
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 use trireme_api::clock::Clock;
 use trireme_containers::runtime::{Runtime, RuntimeError, RuntimeKind};
-use trireme_controlloop::RecorderSink;
+use trireme_controlloop::{RecorderSink, local_volumes};
 
 use crate::{
-    config::NodeAgentConfig,
+    config::{Capacity, NodeAgentConfig},
     context::AgentContext,
     events::KubeletEvents,
+    eviction::manager::Manager,
     housekeeping,
-    node::{machine, reporter},
-    pod::{service_links::Services, status::NodeFacts, workers},
-    server, volume,
+    image_collection::{collector, pulled::PulledImages},
+    log::folders::LogFolders,
+    node::{self, machine, reporter},
+    pod::{ledger::Ledger, resources, service_links::Services, status::NodeFacts, workers},
+    server,
+    stats::{sampler::Sampler, storage::StorageMeter},
+    volume::{
+        self,
+        provisioner::{self, Provisioner},
+    },
 };
 
 /// Why an agent could not start.
@@ -29,6 +38,8 @@ use crate::{
 pub enum NodeAgentError {
     #[error("the container runtime does not answer: {0}")]
     Runtime(#[source] RuntimeError),
+    #[error("the capacity and the reservations leave no CPU or no memory for pods")]
+    NothingAllocatable,
     #[error("{context}: {source}")]
     Io { context: String, source: io::Error },
 }
@@ -49,6 +60,10 @@ pub async fn run(
     if let Some(folder) = &config.data_dir {
         config.data_dir = Some(create_data_dir(folder)?);
     }
+    let capacity = config.capacity.unwrap_or_else(|| machine::capacity(config.data_dir.as_deref()));
+    limit_pods(&*runtime, capacity.without(config.reservations())).await?;
+    let volumes = config.data_dir.as_deref().map(|folder| provisioner::directory(folder).to_string_lossy().into_owned());
+    config.annotations.insert(local_volumes::DIRECTORY.to_owned(), volumes);
     let shared_pods = config.data_dir.as_deref().filter(|_| runtime.kind() == RuntimeKind::Real).map(share_pods_directory);
     let listener = match &config.serving_tls {
         None => None,
@@ -59,7 +74,15 @@ pub async fn run(
         client,
         recorder: KubeletEvents::new(&events.recorder("kubelet"), &config.name),
         facts: NodeFacts { node_ips: config.node_ips(), runtime_name: version.name.clone() },
-        capacity: config.capacity.unwrap_or_else(|| machine::capacity(config.data_dir.as_deref())),
+        capacity,
+        allocatable: capacity.allocatable(config.reservations(), &config.eviction_hard),
+        ledger: Ledger::default(),
+        sampler: Sampler::new(Arc::clone(&runtime), Arc::clone(&clock), config.machine, capacity.memory_bytes),
+        storage: StorageMeter::new(Arc::clone(&runtime), config.data_dir.clone(), config.status_check_interval / 2),
+        pressure: watch::Sender::default(),
+        pulled_images: config.data_dir.as_deref().map(PulledImages::open).unwrap_or_default(),
+        logs: config.data_dir.as_deref().map(|folder| LogFolders::new(folder, config.machine)),
+        node: watch::Sender::new(None),
         services: config.services.clone().map(Services::new),
         config,
         runtime,
@@ -70,6 +93,17 @@ pub async fn run(
         node_uid: RwLock::default(),
         synced: AtomicBool::new(false),
     });
+    let recorder = events.recorder(local_volumes::PROVISIONER).on_host(&agent.config.name);
+    let reclaim_volumes = async {
+        if let Some(data_dir) = &agent.config.data_dir {
+            let provisioner = Provisioner::new(&agent.client, &agent.config.name, data_dir);
+            Box::pin(provisioner.reclaim_all(recorder, agent.config.seed, shutdown.clone())).await;
+        }
+    };
+    if let Some(logs) = &agent.logs {
+        logs.restore(&agent.runtime.list_containers().await.unwrap_or_default());
+    }
+    let resources = OptionFuture::from(watch_resources(&agent).await);
     // The writer has its own token: it must also write the events of the shutdown.
     let write_events = events.run(agent.client.clone(), CancellationToken::new());
     let serve = async {
@@ -82,6 +116,9 @@ pub async fn run(
             reporter::run(Arc::clone(&agent), shutdown.clone()),
             workers::run(Arc::clone(&agent), shutdown.clone()),
             housekeeping::run(Arc::clone(&agent), shutdown.clone()),
+            node::shutdown::run(&agent, &shutdown),
+            reclaim_volumes,
+            shutdown.run_until_cancelled(resources),
             serve,
         )
     };
@@ -95,6 +132,28 @@ pub async fn run(
         tracing::debug!(folder = %folder.display(), %error, "failed to unmount the pods' folder");
     }
     Ok(())
+}
+
+/// The limit includes the eviction thresholds, so that the agent can evict a pod before the kernel kills one.
+async fn limit_pods(runtime: &dyn Runtime, limit: Capacity) -> Result<(), NodeAgentError> {
+    if limit.cpu_millis == 0 || limit.memory_bytes == 0 {
+        return Err(NodeAgentError::NothingAllocatable);
+    }
+    if let Err(error) = runtime.limit_all_pods(resources::all_pods_resources(limit)).await {
+        tracing::warn!(%error, "failed to limit the pods' cgroup; pods can use what is reserved");
+    }
+    Ok(())
+}
+
+/// Returns the work that samples usage, evicts pods and removes images. Simulated pods need none of it.
+async fn watch_resources(agent: &AgentContext) -> Option<impl Future<Output = ()>> {
+    if agent.runtime.kind() == RuntimeKind::Simulated {
+        return None;
+    }
+    let eviction = Manager::start(agent).await;
+    Some(Box::pin(async {
+        tokio::join!(agent.sampler.record_cpu(), eviction.run(), collector::run(agent));
+    }))
 }
 
 /// Creates the data folder, and returns its absolute path.

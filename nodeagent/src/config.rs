@@ -9,9 +9,16 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::{Service, Taint};
+use tokio_util::sync::CancellationToken;
 use trireme_controlloop::Informer;
 
-use crate::{node::eviction::EvictionThresholds, pod::sysctl::SysctlPattern};
+pub use crate::node::allocatable::{Capacity, ResourceAmounts};
+use crate::{
+    image_collection::policy::ImagePolicy,
+    node::eviction::{EvictionPolicy, EvictionThresholds},
+    pod::sysctl::SysctlPattern,
+    registry::provider::CredentialProvider,
+};
 
 /// The settings of one node agent. [`NodeAgentConfig::new`] has the kubelet's defaults.
 #[derive(Clone)]
@@ -41,13 +48,27 @@ pub struct NodeAgentConfig {
     pub max_pods: u32,
     /// The thresholds for `MemoryPressure`, `DiskPressure` and `PIDPressure`.
     pub eviction_hard: EvictionThresholds,
+    pub eviction: EvictionPolicy,
+    pub image_policy: ImagePolicy,
+    pub machine: Machine,
     /// Kernel parameters that pods may set in addition to the safe ones.
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// Overrides the machine's real capacity.
     pub capacity: Option<Capacity>,
+    /// What pods must leave to the agent and the runtime.
+    pub kube_reserved: ResourceAmounts,
+    /// What pods must leave to the rest of the machine.
+    pub system_reserved: ResourceAmounts,
+    /// Cancel this when the machine shuts down. The agent then stops its pods, and ends.
+    pub power_off: CancellationToken,
+    pub shutdown_grace: ShutdownGrace,
     /// The Services of the cluster, for the environment of containers and the address of the cluster's DNS. Simulated pods need
     /// none.
     pub services: Option<Arc<Informer<Service>>>,
+    pub credential_providers: Arc<[CredentialProvider]>,
+    /// The folder that records who has pulled each image. Agents that share images must share it. With `None`, every pod may use
+    /// every image on the node.
+    pub pull_records: Option<PathBuf>,
     pub cluster_domain: String,
     /// The node's own resolver settings, for `dnsPolicy: Default`.
     pub resolv_conf: PathBuf,
@@ -56,7 +77,7 @@ pub struct NodeAgentConfig {
     pub lease_renew_interval: Duration,
     /// How often the node's status is written if nothing has changed.
     pub status_report_interval: Duration,
-    /// How often the node's conditions are checked.
+    /// How often the node's conditions, the eviction thresholds and the pods' storage limits are checked.
     pub status_check_interval: Duration,
     /// How often a pod is checked without an event.
     pub resync_interval: Duration,
@@ -72,12 +93,21 @@ pub struct NodeAgentConfig {
     pub seed: u64,
 }
 
-/// A node's resources.
+/// How long the pods may take to stop when the machine shuts down.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ShutdownGrace {
+    /// With zero, the agent does not stop them.
+    pub total: Duration,
+    /// The last part of the total.
+    pub critical_pods: Duration,
+}
+
+/// Whether the node has its machine to itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Capacity {
-    pub cpu_millis: u64,
-    pub memory_bytes: u64,
-    pub ephemeral_storage_bytes: u64,
+pub enum Machine {
+    Own,
+    /// The node reports only its own use, has its own `/var/log`, and does not evict small pods for what others use.
+    Shared,
 }
 
 impl NodeAgentConfig {
@@ -97,9 +127,18 @@ impl NodeAgentConfig {
             data_dir: None,
             max_pods: 110,
             eviction_hard: EvictionThresholds::default(),
+            eviction: EvictionPolicy::default(),
+            image_policy: ImagePolicy::default(),
+            machine: Machine::Shared,
             allowed_unsafe_sysctls: Vec::new(),
             capacity: None,
+            kube_reserved: ResourceAmounts::default(),
+            system_reserved: ResourceAmounts::default(),
+            power_off: CancellationToken::new(),
+            shutdown_grace: ShutdownGrace::default(),
             services: None,
+            credential_providers: Arc::default(),
+            pull_records: None,
             cluster_domain: "cluster.local".to_owned(),
             resolv_conf: PathBuf::from("/etc/resolv.conf"),
             lease_duration: Duration::from_secs(40),
@@ -113,6 +152,15 @@ impl NodeAgentConfig {
             kubelet_version: concat!("v1.36.0+trireme-", env!("CARGO_PKG_VERSION")).to_owned(),
             seed: 0,
         }
+    }
+
+    pub fn reservations(&self) -> [&ResourceAmounts; 2] {
+        [&self.kube_reserved, &self.system_reserved]
+    }
+
+    /// Whether the agent stops its pods because the machine shuts down.
+    pub fn is_shutting_down(&self) -> bool {
+        self.power_off.is_cancelled() && !self.shutdown_grace.total.is_zero()
     }
 
     /// The node's addresses, the main one first.

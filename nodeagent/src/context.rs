@@ -1,7 +1,7 @@
 //! What all parts of one agent share.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     sync::{Arc, atomic::AtomicBool},
 };
 
@@ -15,7 +15,11 @@ use trireme_containers::runtime::Runtime;
 use crate::{
     config::{Capacity, NodeAgentConfig},
     events::KubeletEvents,
-    pod::{service_links::Services, status::NodeFacts},
+    image_collection::pulled::PulledImages,
+    log::folders::LogFolders,
+    node::eviction::Pressure,
+    pod::{admission::NodeView, ledger::Ledger, service_links::Services, status::NodeFacts},
+    stats::{sampler::Sampler, storage::StorageMeter},
 };
 
 pub struct AgentContext {
@@ -26,6 +30,18 @@ pub struct AgentContext {
     pub recorder: KubeletEvents,
     pub facts: NodeFacts,
     pub capacity: Capacity,
+    /// The part of the capacity that pods may request.
+    pub allocatable: Capacity,
+    pub ledger: Ledger,
+    pub sampler: Sampler,
+    pub storage: StorageMeter,
+    /// What the node is short of. The eviction manager writes it.
+    pub pressure: watch::Sender<BTreeSet<Pressure>>,
+    pub pulled_images: PulledImages,
+    /// `None` without a data folder.
+    pub logs: Option<LogFolders>,
+    /// What the Node object last said. The reporter writes it.
+    pub node: watch::Sender<Option<Arc<NodeView>>>,
     /// `None` with a simulated runtime, whose containers have no processes.
     pub services: Option<Services>,
     /// `name://version`.

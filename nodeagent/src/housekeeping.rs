@@ -2,17 +2,14 @@
 
 use std::{
     collections::HashSet,
-    fs, io,
+    io,
     path::Path,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use tokio_util::sync::CancellationToken;
-use trireme_containers::{
-    files::remove_tree,
-    runtime::{ContainerState, RuntimeError},
-};
+use trireme_containers::runtime::{ContainerState, RuntimeError};
 
 use crate::{context::AgentContext, log, volume};
 
@@ -52,12 +49,12 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
 async fn remove_orphaned_sandboxes(agent: &AgentContext) -> Result<(), RuntimeError> {
     // Lists the sandboxes before it reads the pods, so that the sandbox of a new pod is not taken for an orphan.
     let sandboxes = agent.runtime.list_sandboxes().await?;
-    let containers = agent.runtime.list_containers().await?;
     let orphans: Vec<_> = {
         let pods = agent.pods.read();
         sandboxes.into_iter().filter(|sandbox| !pods.contains_key(&sandbox.pod.uid)).collect()
     };
     for sandbox in orphans {
+        let (_, containers) = agent.runtime.pod_state(&sandbox.pod).await?;
         tracing::info!(pod = sandbox.pod.name, namespace = sandbox.pod.namespace, "removing the sandbox of a pod that is gone");
         let running = containers
             .iter()
@@ -73,9 +70,10 @@ async fn remove_orphaned_sandboxes(agent: &AgentContext) -> Result<(), RuntimeEr
 
 /// Removes the volumes and logs of pods that are not in the API.
 fn remove_orphaned_folders(agent: &AgentContext, data_dir: &Path) -> io::Result<()> {
-    let volumes = names(&data_dir.join("pods"))?;
-    let logs = names(&log::root(data_dir))?;
+    let volumes = volume::names_in(&data_dir.join("pods"))?;
+    let logs = volume::names_in(&log::root(data_dir))?;
     let known: HashSet<String> = agent.pods.read().keys().cloned().collect();
+    agent.storage.retain(|uid| known.contains(uid));
     for uid in volumes.iter().filter(|uid| !known.contains(*uid)) {
         if let Err(error) = volume::setup::tear_down(data_dir, uid) {
             tracing::warn!(uid, %error, "failed to remove the volumes of a pod that is gone; retrying later");
@@ -84,17 +82,9 @@ fn remove_orphaned_folders(agent: &AgentContext, data_dir: &Path) -> io::Result<
     // The name of a log folder is `<namespace>_<name>_<uid>`. None of the three parts has an underscore.
     let without_pod = |folder: &&String| folder.rsplit('_').next().is_none_or(|uid| !known.contains(uid));
     for folder in logs.iter().filter(without_pod) {
-        if let Err(error) = remove_tree(&log::root(data_dir).join(folder)) {
+        if let Some(Err(error)) = agent.logs.as_ref().map(|logs| logs.remove_pod(folder)) {
             tracing::warn!(folder, %error, "failed to remove the logs of a pod that is gone; retrying later");
         }
     }
     Ok(())
-}
-
-fn names(folder: &Path) -> io::Result<Vec<String>> {
-    match fs::read_dir(folder) {
-        Ok(entries) => entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
 }

@@ -11,13 +11,18 @@ pub mod agent;
 pub mod config;
 pub mod context;
 pub mod events;
+pub mod eviction;
 pub mod fleet;
 pub mod housekeeping;
+pub mod image_collection;
 pub mod log;
 pub mod node;
 pub mod pod;
+mod pod_metrics;
 pub mod probe;
+pub mod registry;
 pub mod server;
+pub mod stats;
 pub mod volume;
 
 pub use agent::{NodeAgentError, run};

@@ -172,10 +172,10 @@ pub struct ConfigArgs {
 pub enum ConfigCommand {
     /// Print the settings that `trireme master` would use with these flags.
     #[command(args_override_self = true)]
-    Master(MasterArgs),
+    Master(Box<MasterArgs>),
     /// Print the settings that `trireme node` would use with these flags.
     #[command(args_override_self = true)]
-    Node(NodeArgs),
+    Node(Box<NodeArgs>),
 }
 
 #[derive(Debug, Args)]
@@ -199,6 +199,7 @@ mod tests {
     #[test]
     fn the_supervisor_starts_processes_with_valid_flags() {
         let options = ClusterOptions {
+            node_capacity: None,
             masters: 1,
             nodes: 1,
             zones: vec!["zone-a".into()],

@@ -11,6 +11,7 @@
 
 mod cli;
 mod down;
+mod duration_flag;
 mod fail_points;
 mod image;
 mod logging;

@@ -9,16 +9,17 @@ use std::{
 
 use anyhow::{Context, Error, Result, bail};
 use clap::{Args, Command};
+use jiff::SignedDuration;
 use serde::Serialize;
 use trireme_api::member::{InitialMember, MemberId, cluster_id};
 use trireme_containers::choice::{CONTAINERD_SOCKET, RuntimeChoice};
 use trireme_controllers::load_balancer::pool::AddressRange;
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_localcluster::api_switches::ApiSwitches;
-use trireme_nodeagent::{node::eviction::EvictionThresholds, pod::sysctl::SysctlPattern};
+use trireme_nodeagent::{config::ResourceAmounts, node::eviction::EvictionThresholds, pod::sysctl::SysctlPattern};
 use trireme_terminal::MAX_DURATION_SECONDS;
 
-use crate::{master::security::SecuritySettings, parts::Part};
+use crate::{duration_flag, master::security::SecuritySettings, parts::Part};
 
 /// The settings of `trireme master`.
 #[derive(Clone, Debug, Args, Serialize)]
@@ -74,6 +75,9 @@ pub struct MasterSettings {
     /// else may use them. One of the nodes answers for each [default: such Services wait for another controller].
     #[arg(long, env = "TRIREME_LOAD_BALANCER_POOL", value_name = "RANGES", value_delimiter = ',')]
     pub load_balancer_pool: Vec<AddressRange>,
+    /// Create the StorageClass `standard` if the cluster has no default class. Its volumes are folders on the nodes.
+    #[arg(long, env = "TRIREME_DEFAULT_STORAGE_CLASS")]
+    pub default_storage_class: bool,
     /// How long a revision can still be read and watched after the next one was written, in seconds.
     #[arg(long, env = "TRIREME_HISTORY_SECONDS", value_name = "SECONDS", default_value_t = 300,
           value_parser = clap::value_parser!(u64).range(..=MAX_DURATION_SECONDS))]
@@ -160,6 +164,18 @@ pub struct NodeSettings {
     /// The image store of the embedded runtime. Nodes on one machine may share it [default: `images` in the data folder].
     #[arg(long, env = "TRIREME_IMAGE_DIR", value_name = "DIR")]
     pub image_dir: Option<PathBuf>,
+    /// Registries that the embedded runtime reaches with plain HTTP, separated by commas.
+    #[arg(long, env = "TRIREME_INSECURE_REGISTRIES", value_name = "HOST[:PORT]", value_delimiter = ',')]
+    pub insecure_registries: Vec<String>,
+    /// Mirrors that the embedded runtime asks before a registry, separated by commas. They get the credentials for the registry.
+    #[arg(long, env = "TRIREME_REGISTRY_MIRRORS", value_name = "REGISTRY=MIRROR", value_delimiter = ',', value_parser = mirror)]
+    pub registry_mirrors: Vec<(String, String)>,
+    /// A kubelet's CredentialProviderConfig, or a folder of them: the programs that return credentials for private registries.
+    #[arg(long, env = "TRIREME_IMAGE_CREDENTIAL_PROVIDER_CONFIG", value_name = "PATH")]
+    pub image_credential_provider_config: Option<PathBuf>,
+    /// The folder of the credential providers' programs.
+    #[arg(long, env = "TRIREME_IMAGE_CREDENTIAL_PROVIDER_BIN_DIR", value_name = "DIR")]
+    pub image_credential_provider_bin_dir: Option<PathBuf>,
     /// A folder of CNI configurations [default: use the built-in network].
     #[arg(long, env = "TRIREME_CNI_CONF_DIR", value_name = "DIR")]
     pub cni_conf_dir: Option<PathBuf>,
@@ -172,6 +188,22 @@ pub struct NodeSettings {
     /// How many pods the node may run.
     #[arg(long, env = "TRIREME_MAX_PODS", value_name = "COUNT", default_value_t = 110)]
     pub max_pods: u32,
+    /// The size of the node, as in `cpu=2,memory=25%,ephemeral-storage=50Gi` [default: the whole machine].
+    #[arg(long, env = "TRIREME_CAPACITY", value_name = "AMOUNTS")]
+    pub capacity: Option<ResourceAmounts>,
+    /// What pods must leave to the agent and the container runtime, as in `cpu=100m,memory=256Mi`.
+    #[arg(long, env = "TRIREME_KUBE_RESERVED", value_name = "AMOUNTS")]
+    pub kube_reserved: Option<ResourceAmounts>,
+    /// What pods must leave to the operating system and other programs, as in `cpu=500m,memory=1Gi`.
+    #[arg(long, env = "TRIREME_SYSTEM_RESERVED", value_name = "AMOUNTS")]
+    pub system_reserved: Option<ResourceAmounts>,
+    /// How long the pods may take to stop when the machine shuts down, as in `30s` [default: the agent does not stop them].
+    #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD", value_name = "DURATION", value_parser = duration_flag::parse)]
+    pub shutdown_grace_period: Option<SignedDuration>,
+    /// The last part of that time, in which the critical pods stop [default: 0s].
+    #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD_CRITICAL_PODS", value_name = "DURATION",
+          value_parser = duration_flag::parse)]
+    pub shutdown_grace_period_critical_pods: Option<SignedDuration>,
     /// The node accepts no more pods when less memory, disk space and so on is left than these thresholds. Signals that are not
     /// named have no threshold.
     #[arg(long, env = "TRIREME_EVICTION_HARD", value_name = "SIGNAL<QUANTITY,...", default_value_t)]
@@ -187,6 +219,14 @@ pub struct NodeSettings {
     #[arg(long, env = "TRIREME_HEARTBEAT_SECONDS", value_name = "SECONDS", default_value_t = 10,
           value_parser = clap::value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
     pub heartbeat_seconds: u64,
+}
+
+fn mirror(text: &str) -> Result<(String, String), &'static str> {
+    let hosts =
+        text.split_once('=').filter(|(registry, mirror)| !registry.is_empty() && !mirror.is_empty() && !text.contains('/'));
+    hosts
+        .map(|(registry, mirror)| (registry.to_owned(), mirror.to_owned()))
+        .ok_or("expected two hosts, as in docker.io=cache:5000")
 }
 
 /// A label that a node registers itself with.

@@ -243,6 +243,7 @@ mod tests {
             disabled: Vec::new(),
             api_switches: Default::default(),
             encrypt_pods: false,
+            node_capacity: None,
         };
         let spec = ClusterSpec::new(&options, "0123456789".into(), 0);
         let folder = Path::new("/a folder/it's");

@@ -25,6 +25,7 @@ use trireme_localcluster::{
     stop,
     supervisor::{Lock, Supervisor},
 };
+use trireme_nodeagent::config::ResourceAmounts;
 use trireme_terminal::say;
 use trireme_transport::{certificates, tls};
 
@@ -49,6 +50,9 @@ pub async fn run(args: UpArgs, security: &SecuritySettings, now: Timestamp) -> R
     parse_api_switches(&args.api_switches)?;
     for part in args.disable.iter().flatten() {
         part.parse::<Part>().map_err(Error::msg).context("--disable")?;
+    }
+    if let Some(amounts) = &args.node_capacity {
+        amounts.parse::<ResourceAmounts>().map_err(Error::msg).context("--node-capacity")?;
     }
     security.load()?;
     let new_security = changed_config_file(&layout.security(), security)?;
@@ -80,6 +84,8 @@ pub async fn run(args: UpArgs, security: &SecuritySettings, now: Timestamp) -> R
 async fn start_missing_processes(layout: &Layout, args: &UpArgs, started: Instant) -> Result<()> {
     let spec = ClusterSpec::load_existing(layout)?;
     check_unchanged(layout, &spec, args)?;
+    let has_same_size = args.node_capacity.is_none() || args.node_capacity == spec.node_capacity;
+    ensure!(has_same_size, "the cluster runs with another --node-capacity; stop it with `trireme down` first");
     for name in spec.process_names() {
         let request = Request::Act { name: name.to_owned(), action: Action::Start };
         if control::ask(layout, &request).await?.is_none() {

@@ -94,6 +94,7 @@ async fn plan_cluster(target: &Path, cluster: LocalClusterArgs) -> Result<Cluste
         disable,
         api_switches,
         encrypt_pods,
+        node_capacity: None,
         detach: true,
         certificates: LifetimeArgs::default(),
     })

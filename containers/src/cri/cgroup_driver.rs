@@ -1,9 +1,14 @@
 //! Whether the container runtime manages cgroups itself or through systemd. The two need different names for a pod's parent
 //! cgroup.
 
-use std::{collections::HashMap, path::Path};
+use std::{
+    collections::HashMap,
+    path::{Path, PathBuf},
+};
 
 use serde_json::Value;
+
+use super::owner::Owner;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CgroupDriver {
@@ -22,6 +27,11 @@ impl CgroupDriver {
             Some(true) => CgroupDriver::Systemd,
             Some(false) | None => CgroupDriver::Cgroupfs,
         }
+    }
+
+    /// The cgroup of all pods of a node, unless it is a slice of systemd.
+    pub fn root(self, owner: &Owner) -> Option<PathBuf> {
+        (self == CgroupDriver::Cgroupfs).then(|| Path::new("/trireme").join(&owner.cluster).join(&owner.node))
     }
 
     /// The parent of a pod's cgroups. With systemd it is a slice below `kubepods.slice`. A slice's name starts with the names of

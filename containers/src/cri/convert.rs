@@ -4,12 +4,12 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 
-use super::{api, cgroup_driver::CgroupDriver, owner::Owner};
+use super::{api, cgroup_driver::CgroupDriver, owner::Owner, signal};
 use crate::{
     protected_paths,
     runtime::{
-        ContainerConfig, ContainerState, ContainerStatus, Image, MountPropagation, PodIdentity, SandboxConfig, SandboxState,
-        SandboxStatus, SeccompProfile,
+        ContainerConfig, ContainerResources, ContainerState, ContainerStatus, Image, MountPropagation, PodIdentity,
+        SandboxConfig, SandboxState, SandboxStatus, SeccompProfile,
     },
 };
 
@@ -62,7 +62,7 @@ pub fn sandbox_config(owner: &Owner, driver: CgroupDriver, config: &SandboxConfi
         labels,
         annotations: config.annotations.clone().into_iter().collect(),
         linux: Some(api::LinuxPodSandboxConfig {
-            cgroup_parent: driver.parent(&config.cgroup_parent),
+            cgroup_parent: driver.parent(&driver.root(owner).unwrap_or_default().join(&config.cgroup_parent).to_string_lossy()),
             security_context: Some(api::LinuxSandboxSecurityContext {
                 namespace_options: Some(namespaces(config)),
                 readonly_rootfs: false,
@@ -112,6 +112,15 @@ pub fn container_config(
         args: config.args.clone(),
         working_dir: config.working_directory.clone().unwrap_or_default(),
         envs: config.environment.iter().map(|(key, value)| api::KeyValue { key: key.clone(), value: value.clone() }).collect(),
+        devices: config
+            .devices
+            .iter()
+            .map(|device| api::Device {
+                container_path: device.container_path.to_string_lossy().into_owned(),
+                host_path: device.host_path.to_string_lossy().into_owned(),
+                permissions: device.permissions().to_owned(),
+            })
+            .collect(),
         mounts: config
             .mounts
             .iter()
@@ -133,14 +142,9 @@ pub fn container_config(
         stdin: config.stdin,
         stdin_once: config.stdin_once,
         tty: config.tty,
+        stop_signal: config.stop_signal.as_deref().and_then(signal::number).unwrap_or_default(),
         linux: Some(api::LinuxContainerConfig {
-            resources: Some(api::LinuxContainerResources {
-                cpu_period: config.resources.cpu_period_us.and_then(|period| i64::try_from(period).ok()).unwrap_or(0),
-                cpu_quota: config.resources.cpu_quota_us.unwrap_or(0),
-                cpu_shares: config.resources.cpu_shares.and_then(|shares| i64::try_from(shares).ok()).unwrap_or(0),
-                memory_limit_in_bytes: config.resources.memory_limit_bytes.unwrap_or(0),
-                oom_score_adj: i64::from(config.resources.oom_score_adj),
-            }),
+            resources: Some(resources(&config.resources)),
             security_context: Some(api::LinuxContainerSecurityContext {
                 capabilities: Some(api::Capability {
                     add_capabilities: security.add_capabilities.clone(),
@@ -159,6 +163,16 @@ pub fn container_config(
                 seccomp: Some(seccomp(security)),
             }),
         }),
+    }
+}
+
+pub fn resources(limits: &ContainerResources) -> api::LinuxContainerResources {
+    api::LinuxContainerResources {
+        cpu_period: limits.cpu_period_us.and_then(|period| i64::try_from(period).ok()).unwrap_or(0),
+        cpu_quota: limits.cpu_quota_us.unwrap_or(0),
+        cpu_shares: limits.cpu_shares.and_then(|shares| i64::try_from(shares).ok()).unwrap_or(0),
+        memory_limit_in_bytes: limits.memory_limit_bytes.unwrap_or(0),
+        oom_score_adj: i64::from(limits.oom_score_adj),
     }
 }
 

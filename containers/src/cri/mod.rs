@@ -5,8 +5,11 @@ mod api;
 mod call;
 mod cgroup_driver;
 mod convert;
+mod image_mount;
 mod owner;
+mod signal;
 mod streams;
+mod usage;
 
 use std::{
     collections::BTreeSet,
@@ -31,11 +34,15 @@ use self::{
     convert::image_spec,
 };
 use crate::{
+    embedded::set_node_limits,
+    files::blocking,
     image::ImageReference,
     runtime::{
-        Connection, ContainerConfig, ContainerStatus, ExecOutput, Image, PodIdentity, Process, RegistryCredentials, Runtime,
-        RuntimeError, RuntimeEvent, RuntimeVersion, SandboxConfig, SandboxStatus, StreamOptions,
+        Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, Image, PodIdentity,
+        PodResources, Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeVersion, SandboxConfig,
+        SandboxStatus, StorageFolders, StreamOptions,
     },
+    usage::TreeUsage,
 };
 
 /// For changes of sandboxes and containers. The creation of a sandbox may include pulling its image and running CNI plugins.
@@ -272,6 +279,30 @@ impl Runtime for CriRuntime {
         ignore_not_found(self.runtime().stop_container(with_timeout(request, timeout)).await, timeout)
     }
 
+    /// Only containers have limits here; the pod's cgroup has none.
+    async fn resize(
+        &self,
+        _sandbox_id: &str,
+        _pod: PodResources,
+        containers: &[(String, ContainerResources)],
+    ) -> Result<(), RuntimeError> {
+        for (id, resources) in containers {
+            let request =
+                api::UpdateContainerResourcesRequest { container_id: id.clone(), linux: Some(convert::resources(resources)) };
+            ignore_not_found(
+                self.runtime().update_container_resources(with_timeout(request, CHANGE_TIMEOUT)).await,
+                CHANGE_TIMEOUT,
+            )?;
+        }
+        Ok(())
+    }
+
+    async fn limit_all_pods(&self, limits: PodResources) -> Result<(), RuntimeError> {
+        // systemd owns the limits of its slices.
+        let Some(root) = self.cgroup_driver.root(&self.owner) else { return Ok(()) };
+        blocking(move || set_node_limits(&root, limits)).await.map_err(RuntimeError::io("limit the pods' cgroup"))
+    }
+
     async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
         let request = api::RemoveContainerRequest { container_id: id.to_owned() };
         ignore_not_found(self.runtime().remove_container(with_timeout(request, CHANGE_TIMEOUT)).await, CHANGE_TIMEOUT)
@@ -326,6 +357,10 @@ impl Runtime for CriRuntime {
         let answer = images.list_images(with_timeout(api::ListImagesRequest { filter: None }, REQUEST_TIMEOUT));
         let images = answer.await.map_err(failed("images", REQUEST_TIMEOUT))?.into_inner().images;
         Ok(images.into_iter().map(convert::image).collect())
+    }
+
+    fn mount_image(&self, id: &str, target: &Path) -> Result<(), RuntimeError> {
+        image_mount::mount_image(&self.socket, id, target)
     }
 
     async fn pull_image(&self, reference: &str, credentials: &[RegistryCredentials]) -> Result<Image, RuntimeError> {
@@ -385,6 +420,27 @@ impl Runtime for CriRuntime {
     async fn remove_image(&self, reference: &str) -> Result<(), RuntimeError> {
         let request = api::RemoveImageRequest { image: Some(image_spec(reference)) };
         ignore_not_found(self.images().remove_image(with_timeout(request, CHANGE_TIMEOUT)).await, CHANGE_TIMEOUT)
+    }
+
+    async fn removable_images(&self) -> Result<Vec<Image>, RuntimeError> {
+        usage::removable_images(self.runtime(), self.images()).await
+    }
+
+    async fn running_container_ids(&self) -> Result<Vec<String>, RuntimeError> {
+        let items = self.container_items(None).await.map_err(failed("containers", REQUEST_TIMEOUT))?;
+        Ok(items.into_iter().filter(|item| item.state() == api::ContainerState::ContainerRunning).map(|item| item.id).collect())
+    }
+
+    async fn locate_container(&self, id: &str) -> Option<(ContainerStatus, ContainerLocation)> {
+        usage::locate(self.runtime(), id).await
+    }
+
+    async fn writable_layer(&self, id: &str) -> Option<TreeUsage> {
+        usage::writable_layer(self.runtime(), id).await
+    }
+
+    async fn storage_folders(&self) -> Option<StorageFolders> {
+        usage::storage_folders(self.images()).await
     }
 
     fn needs_pod_cidrs(&self) -> bool {

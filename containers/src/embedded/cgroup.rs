@@ -1,9 +1,10 @@
 //! What the agent and the shim do with cgroups themselves, on v1, hybrid and v2: kill and remove trees, set the limits of pods,
-//! and count the processes that the kernel killed for lack of memory. libcontainer sets the limits of containers.
+//! and count the processes that the kernel killed for lack of memory. libcontainer sets the first limits of containers.
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    sync::OnceLock,
     time::Duration,
 };
 
@@ -102,6 +103,12 @@ pub fn limits_swap() -> bool {
     })
 }
 
+/// The controllers of cgroup v1 on this machine in which programs look for their limits.
+pub fn readable_controllers() -> Vec<&'static str> {
+    let is_mounted = |name: &&str| Path::new("/sys/fs/cgroup").join(name).join("tasks").exists();
+    ["cpu", "cpuacct", "cpuset", "memory", "pids"].into_iter().filter(is_mounted).collect()
+}
+
 /// A limit of a cgroup, in the unit of cgroup v1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
@@ -128,6 +135,25 @@ pub fn set_limit(path: &Path, limit: Limit) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Changes a limit of a container's cgroup. Does nothing if the cgroup is gone.
+pub fn change_container_limit(path: &Path, limit: Limit) -> io::Result<()> {
+    hierarchies()?.iter().try_for_each(|hierarchy| change_in(hierarchy, path, limit))
+}
+
+fn change_in(hierarchy: &Hierarchy, path: &Path, limit: Limit) -> io::Result<()> {
+    let Some((_, file, text)) = limit_file(&hierarchy.version, limit) else { return Ok(()) };
+    let folder = folder_in(&hierarchy.mount_point, path);
+    let write = |file: &str| if folder.join(file).exists() { fs::write(folder.join(file), &text) } else { Ok(()) };
+    if !matches!(limit, Limit::MemoryBytes(_)) {
+        return write(file);
+    }
+    // On v1, the limit of memory and swap together is never below that of memory. So it rises first and falls last.
+    let with_swap = || write("memory.memsw.limit_in_bytes");
+    let raised = with_swap();
+    write(file)?;
+    raised.or_else(|_| with_swap())
 }
 
 /// The controller of a limit, its file and the text to write. `None` if the hierarchy does not have the controller.
@@ -161,8 +187,14 @@ fn enable_controller(mount_point: &Path, path: &Path, controller: &str) {
     }
 }
 
-fn hierarchies() -> io::Result<Vec<Hierarchy>> {
-    Ok(parse_mounts(&fs::read_to_string("/proc/self/mountinfo")?))
+/// Read once, because the table of mounts grows with each pod.
+fn hierarchies() -> io::Result<&'static [Hierarchy]> {
+    static HIERARCHIES: OnceLock<Vec<Hierarchy>> = OnceLock::new();
+    if let Some(known) = HIERARCHIES.get() {
+        return Ok(known);
+    }
+    let mountinfo = fs::read_to_string("/proc/self/mountinfo")?;
+    Ok(HIERARCHIES.get_or_init(|| parse_mounts(&mountinfo)))
 }
 
 /// The cgroup hierarchies below `/sys/fs/cgroup`, from the text of `mountinfo` (proc_pid_mountinfo(5)).
@@ -189,7 +221,7 @@ fn folder_in(mount_point: &Path, path: &Path) -> PathBuf {
 
 fn existing_folders(path: &Path) -> io::Result<Vec<PathBuf>> {
     assert!(path.components().count() > 1, "the root cgroup is never killed or removed");
-    let folders = hierarchies()?.into_iter().map(|hierarchy| folder_in(&hierarchy.mount_point, path));
+    let folders = hierarchies()?.iter().map(|hierarchy| folder_in(&hierarchy.mount_point, path));
     Ok(folders.filter(|folder| folder.is_dir()).collect())
 }
 
@@ -289,5 +321,21 @@ mod tests {
 
         let unified = parse_mounts("30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n");
         assert_eq!(unified, [Hierarchy { mount_point: "/sys/fs/cgroup".into(), version: Version::V2 }]);
+    }
+
+    #[test]
+    fn on_cgroup_v2_only_existing_limits_of_a_container_are_changed() {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path().join("c");
+        fs::create_dir(&folder).unwrap();
+        let hierarchy = Hierarchy { mount_point: root.path().to_owned(), version: Version::V2 };
+        for (limit, file, expected) in [(Limit::MemoryBytes(7), "memory.max", "7"), (Limit::CpuQuotaUs(9), "cpu.max", "9 100000")]
+        {
+            fs::write(folder.join(file), "max").unwrap();
+            change_in(&hierarchy, Path::new("/c"), limit).unwrap();
+            change_in(&hierarchy, Path::new("/gone"), limit).unwrap();
+            assert_eq!(fs::read_to_string(folder.join(file)).unwrap(), expected);
+        }
+        assert_eq!([root.path(), &folder].map(|folder| fs::read_dir(folder).unwrap().count()), [1, 2]);
     }
 }

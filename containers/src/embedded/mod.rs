@@ -8,6 +8,7 @@ mod client;
 mod config;
 mod descriptors;
 mod files;
+mod location;
 mod pod_cgroup;
 mod processes;
 mod protocol;
@@ -23,6 +24,7 @@ mod stop_signal;
 mod streams;
 mod users;
 
+pub(crate) use self::pod_cgroup::set_node_limits;
 pub use self::{config::EmbeddedConfig, pod_cgroup::cgroup_root, runtime::EmbeddedRuntime, shim::shim_main};
 
 /// The first argument that makes the `trireme` program a pod's shim instead of a command.

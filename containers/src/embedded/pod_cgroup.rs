@@ -13,10 +13,12 @@ use super::{
     cgroup::{self, Limit},
     state::SandboxRecord,
 };
+use crate::runtime::{ContainerResources, PodResources};
 
 const BURSTABLE: &str = "burstable";
 const BEST_EFFORT: &str = "besteffort";
 const MIN_CPU_SHARES: u64 = 2;
+const DEFAULT_CPU_SHARES: u64 = 1024;
 const MAX_CPU_SHARES: u64 = 262_144;
 /// Extra memory for the shim, which is in the pod's cgroup too. Without it, the containers would have less than their limits.
 const SHIM_MEMORY_BYTES: i64 = 64 << 20;
@@ -29,29 +31,69 @@ pub fn cgroup_root(data_dir: &Path, name: &str) -> PathBuf {
     Path::new("/trireme").join(folder).join(name)
 }
 
+/// Limits the cgroup of all pods of a node. Blocking.
+pub fn set_node_limits(root: &Path, resources: PodResources) -> io::Result<()> {
+    limits(resources).try_for_each(|limit| cgroup::set_limit(root, limit))?;
+    // Shares only count among siblings, and the machine's other programs are siblings of the topmost cgroup.
+    let shares = Limit::CpuShares(resources.cpu_shares.unwrap_or(0).max(DEFAULT_CPU_SHARES));
+    root.ancestors().skip(1).filter(|above| above.parent().is_some()).try_for_each(|above| cgroup::set_limit(above, shares))
+}
+
 /// Sets the limits of the pod's cgroup. Blocking.
 pub fn set_pod_limits(record: &SandboxRecord) -> io::Result<()> {
     let Some(pod) = record.cgroup.parent() else { return Ok(()) };
-    let resources = record.config.resources;
-    let limits = [
-        resources.cpu_shares.map(Limit::CpuShares),
-        resources.cpu_quota_us.map(Limit::CpuQuotaUs),
-        resources.memory_limit_bytes.map(|bytes| Limit::MemoryBytes(bytes.saturating_add(SHIM_MEMORY_BYTES))),
-    ];
-    limits.into_iter().flatten().try_for_each(|limit| cgroup::set_limit(pod, limit))
+    limits(with_shim(record.config.resources)).try_for_each(|limit| cgroup::set_limit(pod, limit))
+}
+
+/// Changes the limits of a running pod and its containers. The pod's limits rise before those of the containers and fall after
+/// them. Blocking.
+pub fn resize(record: &SandboxRecord, new: PodResources, containers: &[(String, ContainerResources)]) -> io::Result<()> {
+    let Some(pod) = record.cgroup.parent() else { return Ok(()) };
+    let old = record.config.resources;
+    let if_higher = |new: Option<i64>, old: Option<i64>| new.filter(|new| old.is_some_and(|old| *new > old));
+    let rising = PodResources {
+        cpu_shares: None,
+        cpu_quota_us: if_higher(new.cpu_quota_us, old.cpu_quota_us),
+        memory_limit_bytes: if_higher(new.memory_limit_bytes, old.memory_limit_bytes),
+    };
+    // After a resize that was cut off, a limit may be higher than the record says, and refuse to fall yet. It is set again below.
+    limits(with_shim(rising)).for_each(|limit| drop(cgroup::set_limit(pod, limit)));
+    let set_containers = || {
+        containers.iter().try_for_each(|(id, resources)| {
+            let ContainerResources { cpu_shares, cpu_quota_us, memory_limit_bytes, .. } = *resources;
+            limits(PodResources { cpu_shares, cpu_quota_us, memory_limit_bytes })
+                .try_for_each(|limit| cgroup::change_container_limit(&record.cgroup.join(id), limit))
+        })
+    };
+    let first_attempt = set_containers();
+    limits(with_shim(new)).try_for_each(|limit| cgroup::set_limit(pod, limit))?;
+    // The pod's limit may also have been lower than the record says.
+    first_attempt.or_else(|_| set_containers())
+}
+
+fn with_shim(resources: PodResources) -> PodResources {
+    let memory_limit_bytes = resources.memory_limit_bytes.map(|bytes| bytes.saturating_add(SHIM_MEMORY_BYTES));
+    PodResources { memory_limit_bytes, ..resources }
+}
+
+fn limits(resources: PodResources) -> impl Iterator<Item = Limit> {
+    let PodResources { cpu_shares, cpu_quota_us, memory_limit_bytes } = resources;
+    [cpu_shares.map(Limit::CpuShares), cpu_quota_us.map(Limit::CpuQuotaUs), memory_limit_bytes.map(Limit::MemoryBytes)]
+        .into_iter()
+        .flatten()
 }
 
 /// Sets the CPU shares of the burstable and the best-effort class. They compete with the guaranteed pods, whose cgroups are next
 /// to theirs. Blocking.
-pub fn set_class_shares(root: &Path, pods: &[SandboxRecord]) -> io::Result<()> {
-    cgroup::set_limit(&root.join(BURSTABLE), Limit::CpuShares(burstable_shares(pods)))?;
+pub fn set_class_shares(root: &Path, burstable: u64) -> io::Result<()> {
+    cgroup::set_limit(&root.join(BURSTABLE), Limit::CpuShares(burstable))?;
     cgroup::set_limit(&root.join(BEST_EFFORT), Limit::CpuShares(MIN_CPU_SHARES))
 }
 
 /// The sum of the burstable pods' CPU shares.
-fn burstable_shares(pods: &[SandboxRecord]) -> u64 {
+pub fn burstable_shares<'a>(pods: impl IntoIterator<Item = &'a SandboxRecord>) -> u64 {
     let burstable =
-        pods.iter().filter(|record| Path::new(record.config.cgroup_parent.trim_start_matches('/')).starts_with(BURSTABLE));
+        pods.into_iter().filter(|record| Path::new(record.config.cgroup_parent.trim_start_matches('/')).starts_with(BURSTABLE));
     let shares = burstable.filter_map(|record| record.config.resources.cpu_shares);
     shares.fold(0, u64::saturating_add).clamp(MIN_CPU_SHARES, MAX_CPU_SHARES)
 }
@@ -59,7 +101,7 @@ fn burstable_shares(pods: &[SandboxRecord]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::{PodResources, SandboxConfig};
+    use crate::runtime::SandboxConfig;
 
     #[test]
     fn the_burstable_class_gets_the_sum_of_its_pods_shares() {

@@ -17,9 +17,10 @@ use super::{
     cgroup,
     config::EmbeddedConfig,
     files::{check_format, lock_folder, restrict},
+    location, pod_cgroup,
     processes::{self, Session, unexpected},
     protocol::{Request, Response},
-    sandbox::{REQUEST_TIMEOUT, Sandbox, blocking},
+    sandbox::{REQUEST_TIMEOUT, Sandbox},
     sandboxes::Sandboxes,
     sealed_program::SealedProgram,
     seccomp, spec,
@@ -27,12 +28,14 @@ use super::{
     stop_signal::parse_signal,
 };
 use crate::{
-    files::remove_tree,
+    files::{blocking, remove_tree},
     image::ImageStore,
     runtime::{
-        Connection, ContainerConfig, ContainerStatus, ExecOutput, Image, PodIdentity, Process, RegistryCredentials, Runtime,
-        RuntimeError, RuntimeEvent, RuntimeVersion, SandboxConfig, SandboxState, SandboxStatus, SeccompProfile, StreamOptions,
+        Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, Image, PodIdentity,
+        PodResources, Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeVersion, SandboxConfig,
+        SandboxState, SandboxStatus, SeccompProfile, StorageFolders, StreamOptions,
     },
+    usage::{TreeUsage, tree_usage},
 };
 
 const EVENT_QUEUE_LENGTH: usize = 1024;
@@ -174,12 +177,14 @@ impl Runtime for EmbeddedRuntime {
             created_at: self.config.clock.now(),
         };
         let folder = sandbox.folder.container(&id);
-        let made = fs::create_dir_all(&folder.0)
-            .and_then(|()| profile.map_or(Ok(()), |profile| fs::write(folder.seccomp(), profile)))
-            .and_then(|()| state::save(&folder.record(), &record));
-        if let Err(error) = made {
+        let made = blocking(move || {
+            fs::create_dir_all(&folder.0)?;
+            profile.map_or(Ok(()), |profile| fs::write(folder.seccomp(), profile))?;
+            state::save(&folder.record(), &record)
+        });
+        if let Err(error) = made.await {
             self.images.remove_use(&id)?;
-            return Err(RuntimeError::io_at("write into", &folder.0)(error));
+            return Err(RuntimeError::io_at("write into", &sandbox.folder.0)(error));
         }
         self.sandboxes.add_container(&id, sandbox);
         Ok(id)
@@ -199,7 +204,8 @@ impl Runtime for EmbeddedRuntime {
             let folder = sandbox.folder.container(id);
             let record: Option<ContainerRecord> =
                 state::load(&folder.record()).map_err(RuntimeError::io_at("read", &folder.0))?;
-            let signal = record.and_then(|record| record.defaults.stop_signal).and_then(|text| parse_signal(&text));
+            let names = record.into_iter().flat_map(|record| [record.config.stop_signal, record.defaults.stop_signal]);
+            let signal = names.flatten().find_map(|name| parse_signal(&name));
             let request = Request::Signal { id: id.to_owned(), signal: signal.unwrap_or(Signal::SIGTERM as i32) };
             match self.request(id, request, REQUEST_TIMEOUT).await {
                 Ok(Response::NotRunning) | Err(RuntimeError::Unavailable(_)) => return Ok(()),
@@ -219,6 +225,25 @@ impl Runtime for EmbeddedRuntime {
             true => Ok(()),
             false => Err(RuntimeError::Timeout("the killed container", KILL_TIMEOUT)),
         }
+    }
+
+    async fn resize(
+        &self,
+        sandbox_id: &str,
+        pod: PodResources,
+        containers: &[(String, ContainerResources)],
+    ) -> Result<(), RuntimeError> {
+        let sandbox = self.sandboxes.get(sandbox_id)?;
+        let (mut record, containers) = (sandbox.record.clone(), containers.to_vec());
+        let old = record.clone();
+        blocking(move || pod_cgroup::resize(&old, pod, &containers)).await.map_err(RuntimeError::io("change the limits"))?;
+        record.config.resources = pod;
+        self.sandboxes.replace_record(&sandbox, record).await
+    }
+
+    async fn limit_all_pods(&self, limits: PodResources) -> Result<(), RuntimeError> {
+        let root = self.config.cgroup_root.clone();
+        blocking(move || pod_cgroup::set_node_limits(&root, limits)).await.map_err(RuntimeError::io("limit the pods' cgroup"))
     }
 
     async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
@@ -279,6 +304,10 @@ impl Runtime for EmbeddedRuntime {
         Ok(self.images.blocking(ImageStore::list).await?.into_iter().map(Image::from).collect())
     }
 
+    fn mount_image(&self, id: &str, target: &Path) -> Result<(), RuntimeError> {
+        Ok(self.images.mount(id, target)?)
+    }
+
     async fn pull_image(&self, reference: &str, credentials: &[RegistryCredentials]) -> Result<Image, RuntimeError> {
         Ok(self.images.pull(&self.config.registries, reference, credentials).await?.into())
     }
@@ -293,6 +322,29 @@ impl Runtime for EmbeddedRuntime {
         Ok(self.images.blocking(move |images| images.remove(&reference)).await?)
     }
 
+    async fn removable_images(&self) -> Result<Vec<Image>, RuntimeError> {
+        Ok(self.images.blocking(ImageStore::removable).await?.into_iter().map(Image::from).collect())
+    }
+
+    async fn running_container_ids(&self) -> Result<Vec<String>, RuntimeError> {
+        let sandboxes = self.sandboxes.all();
+        blocking(move || location::running_ids(&sandboxes)).await.map_err(RuntimeError::io("read the containers' states"))
+    }
+
+    async fn locate_container(&self, id: &str) -> Option<(ContainerStatus, ContainerLocation)> {
+        let (sandbox, id) = (self.sandboxes.of_container(id).ok()?, id.to_owned());
+        blocking(move || Ok(location::locate(&sandbox, &id))).await.ok()?
+    }
+
+    async fn writable_layer(&self, id: &str) -> Option<TreeUsage> {
+        let layer = self.sandboxes.of_container(id).ok()?.folder.container(id).writable_layer();
+        blocking(move || tree_usage(&layer)).await.ok()
+    }
+
+    async fn storage_folders(&self) -> Option<StorageFolders> {
+        Some(StorageFolders { images: self.images.layers_folder(), writable_layers: self.config.data_dir.clone() })
+    }
+
     fn needs_pod_cidrs(&self) -> bool {
         self.config.network.needs_pod_cidrs()
     }
@@ -303,6 +355,9 @@ impl Runtime for EmbeddedRuntime {
 
     async fn retry_cleanup(&self) {
         self.sandboxes.retry_adoption().await;
+        if let Err(error) = self.images.blocking(ImageStore::finish_removals).await {
+            tracing::warn!(%error, "failed to delete the layers of removed images; retrying later");
+        }
     }
 
     async fn next_event(&self) -> RuntimeEvent {

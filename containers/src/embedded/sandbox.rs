@@ -19,7 +19,10 @@ use super::{
     protocol::{Request, Response},
     state::{self, ContainerRecord, RunRecord, SandboxFolder, SandboxRecord, ShimRecord},
 };
-use crate::runtime::{ContainerState, ContainerStatus, RuntimeError, RuntimeEvent};
+use crate::{
+    files::blocking,
+    runtime::{ContainerState, ContainerStatus, RuntimeError, RuntimeEvent},
+};
 
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -153,14 +156,6 @@ pub fn container_names(folder: &SandboxFolder) -> io::Result<BTreeSet<String>> {
     }
 }
 
-/// Runs work on a thread that may block.
-pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(error) => Err(io::Error::other(error)),
-    }
-}
-
 fn container_status(record: ContainerRecord, run: Option<RunRecord>, shim_is_alive: bool) -> ContainerStatus {
     let was_started = run.is_some();
     let run = run.unwrap_or_default();
@@ -285,12 +280,14 @@ mod tests {
                 working_directory: None,
                 environment: Vec::new(),
                 mounts: Vec::new(),
+                devices: Vec::new(),
                 resources: ContainerResources::default(),
                 security: ContainerSecurity::default(),
                 stdin: false,
                 stdin_once: false,
                 tty: false,
                 target_container: None,
+                stop_signal: None,
                 log_path: "l".into(),
                 labels: Default::default(),
                 annotations: Default::default(),

@@ -16,12 +16,12 @@ use super::{
     config::EmbeddedConfig,
     files::resolv_conf,
     pod_cgroup,
-    sandbox::{self, Sandbox, blocking},
+    sandbox::{self, Sandbox},
     sealed_program::SealedProgram,
     state::{self, SandboxFolder, SandboxRecord, ShimRecord},
 };
 use crate::{
-    files::remove_tree,
+    files::{blocking, remove_tree},
     image::ImageStore,
     network::Attachment,
     runtime::{RuntimeError, RuntimeEvent, SandboxConfig},
@@ -116,12 +116,10 @@ impl Sandboxes {
         fs::create_dir_all(folder.libcontainer()).map_err(RuntimeError::io_at("create", &folder.0))?;
         let written = || {
             fs::write(folder.hostname(), format!("{}\n", record.config.hostname))?;
-            if let Some(dns) = &record.config.dns {
-                fs::write(folder.resolv_conf(), resolv_conf(dns))?;
-            }
-            state::save(&folder.record(), record)
+            record.config.dns.iter().try_for_each(|dns| fs::write(folder.resolv_conf(), resolv_conf(dns)))
         };
         written().map_err(RuntimeError::io_at("write into", &folder.0))?;
+        save(folder, record).await?;
         let limited = record.clone();
         if let Err(error) = blocking(move || pod_cgroup::set_pod_limits(&limited)).await {
             tracing::warn!(pod = record.config.pod.name, %error, "failed to set the limits of the pod's cgroup");
@@ -134,7 +132,7 @@ impl Sandboxes {
             record.addresses = self.config.network.attach(&attachment(record, network_namespace(folder)?)).await?;
         }
         record.complete = true;
-        state::save(&folder.record(), record).map_err(RuntimeError::io_at("write into", &folder.0))
+        save(folder, record).await
     }
 
     /// Ends the processes of a sandbox and frees its addresses. Its record and its containers' records stay.
@@ -147,16 +145,20 @@ impl Sandboxes {
         let recorded = blocking(move || sandbox::record_unknown_exits(&folder, &*clock)).await;
         recorded.map_err(RuntimeError::io("record the containers' exits"))?;
         self.disconnect(&sandbox.record).await?;
-        let record = SandboxRecord { stopped: true, ..sandbox.record.clone() };
-        state::save(&sandbox.folder.record(), &record).map_err(RuntimeError::io_at("write into", &sandbox.folder.0))?;
+        self.replace_record(sandbox, SandboxRecord { stopped: true, ..sandbox.record.clone() }).await
+    }
+
+    /// Changes the record of a sandbox, on disk and in memory.
+    pub async fn replace_record(&self, sandbox: &Sandbox, record: SandboxRecord) -> Result<(), RuntimeError> {
+        save(&sandbox.folder, &record).await?;
         let id = &sandbox.record.id;
-        let stopped = Arc::new(self.adopt(sandbox.folder.clone(), record).await);
+        let changed = Arc::new(self.adopt(sandbox.folder.clone(), record).await);
         for other in self.containers.lock().values_mut() {
             if other.record.id == *id {
-                *other = stopped.clone();
+                *other = changed.clone();
             }
         }
-        self.sandboxes.lock().insert(id.clone(), stopped);
+        self.sandboxes.lock().insert(id.clone(), changed);
         self.update_class_shares().await;
         Ok(())
     }
@@ -165,7 +167,7 @@ impl Sandboxes {
     pub async fn remove(&self, sandbox: &Sandbox) -> Result<(), RuntimeError> {
         let id = &sandbox.record.id;
         self.stop(sandbox).await?;
-        self.destroy(&sandbox.folder, &sandbox.record).await?;
+        self.remove_files(&sandbox.folder).await?;
         self.containers.lock().retain(|_, other| other.record.id != *id);
         self.sandboxes.lock().remove(id);
         Ok(())
@@ -258,6 +260,10 @@ impl Sandboxes {
     async fn destroy(&self, folder: &SandboxFolder, record: &SandboxRecord) -> Result<(), RuntimeError> {
         sandbox::end_processes(folder, record).await.map_err(RuntimeError::io("end the sandbox"))?;
         self.disconnect(record).await?;
+        self.remove_files(folder).await
+    }
+
+    async fn remove_files(&self, folder: &SandboxFolder) -> Result<(), RuntimeError> {
         for name in sandbox::container_names(folder).map_err(RuntimeError::io_at("list", &folder.0))? {
             self.images.remove_use(&name)?;
         }
@@ -274,15 +280,19 @@ impl Sandboxes {
 
     /// Gives the burstable class the sum of its pods' CPU shares.
     async fn update_class_shares(&self) {
-        let records: Vec<SandboxRecord> = {
-            let sandboxes = self.sandboxes.lock();
-            sandboxes.values().filter(|sandbox| !sandbox.record.stopped).map(|sandbox| sandbox.record.clone()).collect()
-        };
+        let sandboxes = self.all();
+        let shares =
+            pod_cgroup::burstable_shares(sandboxes.iter().map(|sandbox| &sandbox.record).filter(|record| !record.stopped));
         let root = self.config.cgroup_root.clone();
-        if let Err(error) = blocking(move || pod_cgroup::set_class_shares(&root, &records)).await {
+        if let Err(error) = blocking(move || pod_cgroup::set_class_shares(&root, shares)).await {
             tracing::warn!(%error, "failed to set the CPU shares of the QoS classes");
         }
     }
+}
+
+async fn save(folder: &SandboxFolder, record: &SandboxRecord) -> Result<(), RuntimeError> {
+    let (path, record) = (folder.record(), record.clone());
+    blocking(move || state::save(&path, &record)).await.map_err(RuntimeError::io_at("write into", &folder.0))
 }
 
 /// The network namespace of a sandbox whose shim runs. After the shim has exited, another process may have its number.

@@ -139,6 +139,10 @@ impl ContainerFolder {
         self.0.join("seccomp.json")
     }
 
+    pub fn writable_layer(&self) -> PathBuf {
+        self.0.join("upper")
+    }
+
     pub fn root(&self) -> PathBuf {
         self.0.join("rootfs")
     }

@@ -1,4 +1,4 @@
-//! The signal that stops the containers of an image.
+//! The signal that stops a container.
 
 use std::str::FromStr;
 
@@ -11,7 +11,13 @@ pub fn parse_signal(text: &str) -> Option<i32> {
     }
     let name = text.to_ascii_uppercase();
     let name = if name.starts_with("SIG") { name } else { format!("SIG{name}") };
-    Signal::from_str(&name).ok().map(|signal| signal as i32)
+    let name = match name.as_str() {
+        "SIGCLD" => "SIGCHLD",
+        "SIGIOT" => "SIGABRT",
+        "SIGPOLL" => "SIGIO",
+        name => name,
+    };
+    Signal::from_str(name).ok().map(|signal| signal as i32)
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ impl ImageStore {
                 return Err(ImageError::Invalid(format!("blob {} has digest {found}", layer.digest)));
             }
         }
-        self.commit(&guard, &config, &[reference.to_string(), reference.by_digest(&manifest_digest)])
+        self.pin(self.commit(&guard, &config, &[reference.to_string(), reference.by_digest(&manifest_digest)])?)
     }
 
     fn load_docker(&self, source: &dyn ImageFiles, reference: &ImageReference) -> Result<ImageRecord, ImageError> {
@@ -96,7 +96,7 @@ impl ImageStore {
                 self.add_layer(&guard, diff_id, source.open(layer)?)?;
             }
         }
-        self.commit(&guard, &config, &[reference.to_string()])
+        self.pin(self.commit(&guard, &config, &[reference.to_string()])?)
     }
 }
 

@@ -2,8 +2,10 @@
 
 mod archive;
 pub mod build;
+mod mount;
 mod pull;
 mod reference;
+mod removal;
 mod store;
 mod stream;
 mod unpack;

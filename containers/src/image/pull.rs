@@ -53,8 +53,9 @@ impl ImageStore {
 
         let mut last = None;
         for source in &sources {
-            let client = client(options, source)?;
             for login in &logins {
+                // A client keeps the first login that it has used.
+                let client = client(options, source)?;
                 match self.pull_from(&client, source, login, &reference).await {
                     Err(error @ (ImageError::Refused(_) | ImageError::Unreachable(_))) => last = Some(error),
                     result => return result,

@@ -7,6 +7,7 @@
 //! blobs/sha256/<hex>      image configurations
 //! layers/<hex>            unpacked layers by diffID (its first 32 digits: overlayfs limits the length of its options)
 //! uses/<owner>/<id>       the image of each container: its layers are not deleted
+//! uses/.links/<hex>       links to such files elsewhere, for the images of volumes
 //! temporary/              downloads and layers in progress
 //! ```
 //! A layer or a blob is renamed to its final name when it is complete and verified.
@@ -16,7 +17,7 @@ use std::{
     fs::{self, File},
     io::{self, Read},
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::AtomicBool},
 };
 
 use parking_lot::Mutex;
@@ -29,7 +30,7 @@ use super::{
     unpack::unpack_layer,
 };
 use crate::{
-    files::{remove_tree, write_atomically},
+    files::{remove_tree, write_atomically, write_unsynced},
     runtime::Image,
 };
 
@@ -47,6 +48,9 @@ pub struct ImageRecord {
     pub size_bytes: u64,
     /// The user part of the image's `config.User`, if it is a number.
     pub user: Option<i64>,
+    /// Whether the image was loaded from a file, so that no registry may have it.
+    #[serde(default)]
+    pub pinned: bool,
 }
 
 /// The parts of an OCI image configuration that matter for containers.
@@ -91,19 +95,21 @@ pub struct RootFileSystem {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Index {
+pub(super) struct Index {
     format: u32,
-    images: BTreeMap<String, ImageRecord>,
+    pub images: BTreeMap<String, ImageRecord>,
 }
 
 /// The image store. Clones are cheap.
 #[derive(Clone)]
 pub struct ImageStore {
-    root: Arc<PathBuf>,
+    pub(super) root: Arc<PathBuf>,
     /// The name of this agent's folder under `uses`.
     owner: Arc<str>,
     /// One lock for each layer or reference that this process is downloading, so that it is downloaded once.
     pub(super) in_flight: Arc<Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>>,
+    /// Whether an image was removed and its layers are not deleted yet.
+    pub(super) has_garbage: Arc<AtomicBool>,
 }
 
 /// While this exists, no process deletes unused content.
@@ -121,7 +127,8 @@ impl ImageStore {
         let uses = root.join("uses").join(owner);
         fs::create_dir_all(&uses).map_err(ImageError::io_at("create", &uses))?;
         let root = root.canonicalize().map_err(ImageError::io_at("resolve", root))?;
-        let store = ImageStore { root: Arc::new(root), owner: owner.into(), in_flight: Arc::default() };
+        let store =
+            ImageStore { root: Arc::new(root), owner: owner.into(), in_flight: Arc::default(), has_garbage: Arc::default() };
         store.read_index()?;
         store.remove_leftovers()?;
         Ok(store)
@@ -161,12 +168,25 @@ impl ImageStore {
     pub fn add_use(&self, container: &str, image_id: &str) -> Result<(), ImageError> {
         let _guard = self.content_guard()?;
         let path = self.use_path(container);
-        write_atomically(&path, image_id.as_bytes()).map_err(ImageError::io_at("write", &path))?;
+        write_unsynced(&path, image_id.as_bytes()).map_err(ImageError::io_at("write", &path))?;
         if self.read_index()?.images.contains_key(image_id) {
             return Ok(());
         }
         self.remove_use(container)?;
         Err(ImageError::Invalid(format!("image {image_id} was removed")))
+    }
+
+    /// Creates `file`, and keeps the layers of the image as long as it exists.
+    pub(super) fn add_use_by_file(&self, file: &Path, image_id: &str) -> Result<(), ImageError> {
+        let _guard = self.content_guard()?;
+        let links = self.root.join("uses/.links");
+        fs::create_dir_all(&links).map_err(ImageError::io_at("create", &links))?;
+        for ended in entries(&links)?.iter().filter(|link| link.try_exists().is_ok_and(|exists| !exists)) {
+            remove_tree(ended).map_err(ImageError::io_at("remove", ended))?;
+        }
+        fs::write(file, image_id).map_err(ImageError::io_at("write", file))?;
+        let link = links.join(hex_of(&digest_of(file.as_os_str().as_encoded_bytes())));
+        remove_tree(&link).and_then(|()| std::os::unix::fs::symlink(file, &link)).map_err(ImageError::io_at("create", &link))
     }
 
     pub fn remove_use(&self, container: &str) -> Result<(), ImageError> {
@@ -188,33 +208,6 @@ impl ImageStore {
             }
         }
         Ok(())
-    }
-
-    /// Removes a name of an image. Then deletes images without names, and layers that nothing uses. An image id removes the image
-    /// with all its names.
-    pub fn remove(&self, reference: &str) -> Result<(), ImageError> {
-        self.change_index(|index| {
-            if index.images.remove(reference).is_some() {
-                return Ok(());
-            }
-            let parsed = ImageReference::parse(reference)?;
-            let Some(id) = find_record(index, &parsed).map(|record| record.id.clone()) else { return Ok(()) };
-            if let Some(record) = index.images.get_mut(&id) {
-                record.references.remove(&parsed.to_string());
-                if parsed.digest.is_none() {
-                    let repository = format!("{}@", parsed.name());
-                    let tagged = format!("{}:", parsed.name());
-                    if !record.references.iter().any(|other| other.starts_with(&tagged)) {
-                        record.references.retain(|other| !other.starts_with(&repository));
-                    }
-                }
-                if record.references.is_empty() {
-                    index.images.remove(&id);
-                }
-            }
-            Ok(())
-        })?;
-        self.collect_garbage()
     }
 
     /// Prevents every process from deleting unused content, such as new layers that are not in the index yet.
@@ -299,47 +292,11 @@ impl ImageStore {
                 layers: parsed.rootfs.diff_ids.clone(),
                 size_bytes,
                 user,
+                pinned: false,
             });
             record.references.extend(references.iter().cloned());
             Ok(record.clone())
         })
-    }
-
-    /// Deletes the layers and blobs that no image and no container uses. Does nothing while another process adds content: the
-    /// next removal tries again.
-    fn collect_garbage(&self) -> Result<(), ImageError> {
-        let path = self.root.join("content.lock");
-        let lock = open_lock(&path)?;
-        if lock.try_lock().is_err() {
-            return Ok(());
-        }
-        let index = self.read_index()?;
-        let mut images: BTreeSet<String> = index.images.keys().cloned().collect();
-        let mut needed: BTreeSet<String> =
-            index.images.values().flat_map(|record| &record.layers).map(|layer| Self::layer_name(layer)).collect();
-        for owner in entries(&self.root.join("uses"))? {
-            for held in entries(&owner)? {
-                let id = fs::read_to_string(&held).unwrap_or_default();
-                if let Ok(configuration) = self.configuration(&id) {
-                    needed.extend(configuration.rootfs.diff_ids.iter().map(|layer| Self::layer_name(layer)));
-                }
-                images.insert(id);
-            }
-        }
-        for layer in entries(&self.layers_folder())? {
-            let stem = layer.file_stem().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-            if needed.contains(&stem) {
-                continue;
-            }
-            remove_tree(&layer).map_err(ImageError::io_at("remove", &layer))?;
-        }
-        for blob in entries(&self.root.join("blobs/sha256"))? {
-            let id = blob.file_name().map(|name| format!("sha256:{}", name.to_string_lossy())).unwrap_or_default();
-            if !images.contains(&id) {
-                fs::remove_file(&blob).map_err(ImageError::io_at("remove", &blob))?;
-            }
-        }
-        Ok(())
     }
 
     /// Deletes the temporary folders of processes that have exited.
@@ -371,7 +328,7 @@ impl ImageStore {
         Ok(index)
     }
 
-    fn change_index<T>(&self, change: impl FnOnce(&mut Index) -> Result<T, ImageError>) -> Result<T, ImageError> {
+    pub(super) fn change_index<T>(&self, change: impl FnOnce(&mut Index) -> Result<T, ImageError>) -> Result<T, ImageError> {
         let lock_path = self.root.join("index.lock");
         let lock = open_lock(&lock_path)?;
         lock.lock().map_err(ImageError::io_at("lock", &lock_path))?;
@@ -425,7 +382,7 @@ impl Drop for TemporaryFolder {
     }
 }
 
-fn find_record<'a>(index: &'a Index, reference: &ImageReference) -> Option<&'a ImageRecord> {
+pub(super) fn find_record<'a>(index: &'a Index, reference: &ImageReference) -> Option<&'a ImageRecord> {
     let name = match &reference.digest {
         Some(digest) => reference.by_digest(digest),
         None => reference.to_string(),
@@ -442,11 +399,11 @@ fn hex_of(digest: &str) -> &str {
     digest.strip_prefix("sha256:").unwrap_or(digest)
 }
 
-fn open_lock(path: &Path) -> Result<File, ImageError> {
+pub(super) fn open_lock(path: &Path) -> Result<File, ImageError> {
     File::options().create(true).truncate(false).write(true).open(path).map_err(ImageError::io_at("open", path))
 }
 
-fn entries(folder: &Path) -> Result<Vec<PathBuf>, ImageError> {
+pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>, ImageError> {
     let list = || fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>();
     list().map_err(ImageError::io_at("list", folder))
 }

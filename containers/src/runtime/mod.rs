@@ -5,6 +5,7 @@
 
 mod error;
 pub mod hollow;
+mod location;
 mod process;
 
 use std::{
@@ -19,8 +20,10 @@ use jiff::Timestamp;
 
 pub use self::{
     error::RuntimeError,
+    location::{ContainerLocation, StorageFolders},
     process::{Connection, ExecOutput, Process, StreamOptions},
 };
+use crate::usage::TreeUsage;
 
 /// The runtime's name and version, for `status.nodeInfo.containerRuntimeVersion`.
 #[derive(Clone, Debug)]
@@ -125,6 +128,8 @@ pub struct ContainerConfig {
     pub working_directory: Option<String>,
     pub environment: Vec<(String, String)>,
     pub mounts: Vec<Mount>,
+    #[serde(default)]
+    pub devices: Vec<BlockDevice>,
     pub resources: ContainerResources,
     pub security: ContainerSecurity,
     pub stdin: bool,
@@ -134,6 +139,9 @@ pub struct ContainerConfig {
     /// namespace.
     #[serde(default)]
     pub target_container: Option<String>,
+    /// The name of the signal that stops the container, instead of the image's.
+    #[serde(default)]
+    pub stop_signal: Option<String>,
     /// Relative to the sandbox's log directory. The log has the CRI's format.
     pub log_path: PathBuf,
     pub labels: BTreeMap<String, String>,
@@ -146,6 +154,20 @@ pub struct Mount {
     pub container_path: PathBuf,
     pub read_only: bool,
     pub propagation: MountPropagation,
+}
+
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub struct BlockDevice {
+    pub host_path: PathBuf,
+    pub container_path: PathBuf,
+    pub read_only: bool,
+}
+
+impl BlockDevice {
+    /// As the devices cgroup spells them.
+    pub(crate) fn permissions(&self) -> &'static str {
+        if self.read_only { "r" } else { "rwm" }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -297,6 +319,23 @@ pub trait Runtime: Send + Sync + 'static {
     /// Sends the stop signal, waits up to `grace`, then kills the container. Returns when the container has exited.
     async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), RuntimeError>;
 
+    /// Changes the limits of a sandbox and of its running containers, which are given by id. A limit cannot be removed.
+    async fn resize(
+        &self,
+        sandbox_id: &str,
+        pod: PodResources,
+        containers: &[(String, ContainerResources)],
+    ) -> Result<(), RuntimeError> {
+        let _ = (sandbox_id, pod, containers);
+        Ok(())
+    }
+
+    /// Limits what all pods of the node use together.
+    async fn limit_all_pods(&self, limits: PodResources) -> Result<(), RuntimeError> {
+        let _ = limits;
+        Ok(())
+    }
+
     /// Removes an exited container. Its log file stays; the agent removes it.
     async fn remove_container(&self, id: &str) -> Result<(), RuntimeError>;
 
@@ -352,10 +391,39 @@ pub trait Runtime: Send + Sync + 'static {
     /// Pulls an image from its registry.
     async fn pull_image(&self, reference: &str, credentials: &[RegistryCredentials]) -> Result<Image, RuntimeError>;
 
+    /// Mounts the files of an image read-only on a folder. The caller unmounts it and removes the folder above it. Blocking.
+    fn mount_image(&self, _id: &str, _target: &Path) -> Result<(), RuntimeError> {
+        Err(RuntimeError::Unavailable("this runtime cannot mount images".to_owned()))
+    }
+
     /// Loads an image from an OCI layout folder or from a docker or OCI archive, and names it.
     async fn load_image(&self, file: &Path, reference: &str) -> Result<Image, RuntimeError>;
 
     async fn remove_image(&self, reference: &str) -> Result<(), RuntimeError>;
+
+    /// The images that are not pinned and that no container uses, not even one of another user of the same store.
+    async fn removable_images(&self) -> Result<Vec<Image>, RuntimeError> {
+        Ok(Vec::new())
+    }
+
+    /// The ids of the containers that have processes. Much cheaper than [`Runtime::list_containers`].
+    async fn running_container_ids(&self) -> Result<Vec<String>, RuntimeError> {
+        Ok(Vec::new())
+    }
+
+    /// Finds a running container. The answer does not change while it runs.
+    async fn locate_container(&self, _id: &str) -> Option<(ContainerStatus, ContainerLocation)> {
+        None
+    }
+
+    /// What a container has written outside of its volumes. May take long.
+    async fn writable_layer(&self, _id: &str) -> Option<TreeUsage> {
+        None
+    }
+
+    async fn storage_folders(&self) -> Option<StorageFolders> {
+        None
+    }
 
     /// Retries removals that failed before. The agent calls this regularly.
     async fn retry_cleanup(&self) {}

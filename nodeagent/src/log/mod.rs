@@ -1,5 +1,6 @@
 //! The containers' logs on disk, in the CRI's format: `<data>/logs/pods/<namespace>_<name>_<uid>/<container>/<attempt>.log`.
 
+pub mod folders;
 pub mod line;
 pub mod options;
 pub mod reader;
@@ -16,5 +17,5 @@ pub fn root(data_dir: &Path) -> PathBuf {
 
 /// The folder of one pod's logs.
 pub fn pod_directory(data_dir: &Path, pod: &PodIdentity) -> PathBuf {
-    root(data_dir).join(format!("{}_{}_{}", pod.namespace, pod.name, pod.uid))
+    root(data_dir).join(folders::folder_name(pod))
 }

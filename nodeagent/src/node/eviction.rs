@@ -1,28 +1,100 @@
-//! The kubelet's hard eviction thresholds, which decide when a node is under pressure.
+//! The kubelet's eviction thresholds, which decide when a node is under pressure.
 
-use std::{fmt, str::FromStr};
+use std::{collections::BTreeMap, fmt, str::FromStr, time::Duration};
 
 use serde::{Serialize, Serializer};
 use trireme_api::quantity::{Format, Quantity};
 
 /// A resource that a node can run out of. The names are the kubelet's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Signal {
     MemoryAvailable,
     NodefsAvailable,
     NodefsInodesFree,
+    ImagefsAvailable,
+    ImagefsInodesFree,
     PidAvailable,
 }
 
-const SIGNALS: [Signal; 4] = [Signal::MemoryAvailable, Signal::NodefsAvailable, Signal::NodefsInodesFree, Signal::PidAvailable];
+const SIGNALS: [Signal; 6] = [
+    Signal::MemoryAvailable,
+    Signal::NodefsAvailable,
+    Signal::NodefsInodesFree,
+    Signal::ImagefsAvailable,
+    Signal::ImagefsInodesFree,
+    Signal::PidAvailable,
+];
 
 impl Signal {
-    fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::MemoryAvailable => "memory.available",
             Self::NodefsAvailable => "nodefs.available",
             Self::NodefsInodesFree => "nodefs.inodesFree",
+            Self::ImagefsAvailable => "imagefs.available",
+            Self::ImagefsInodesFree => "imagefs.inodesFree",
             Self::PidAvailable => "pid.available",
+        }
+    }
+
+    /// The name in requests and messages.
+    pub fn resource(self) -> &'static str {
+        match self {
+            Self::MemoryAvailable => "memory",
+            Self::NodefsAvailable | Self::ImagefsAvailable => "ephemeral-storage",
+            Self::NodefsInodesFree | Self::ImagefsInodesFree => "inodes",
+            Self::PidAvailable => "pids",
+        }
+    }
+
+    pub fn pressure(self) -> Pressure {
+        match self {
+            Self::MemoryAvailable => Pressure::Memory,
+            Self::NodefsAvailable | Self::NodefsInodesFree | Self::ImagefsAvailable | Self::ImagefsInodesFree => Pressure::Disk,
+            Self::PidAvailable => Pressure::Pid,
+        }
+    }
+}
+
+impl FromStr for Signal {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        let known = SIGNALS.into_iter().find(|known| known.name() == name);
+        known.ok_or_else(|| format!("there is no signal `{name}`; there are {}", SIGNALS.map(Signal::name).join(", ")))
+    }
+}
+
+/// The conditions `MemoryPressure`, `DiskPressure` and `PIDPressure`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Pressure {
+    Memory,
+    Disk,
+    Pid,
+}
+
+/// The settings of eviction other than the hard thresholds.
+#[derive(Clone, Debug)]
+pub struct EvictionPolicy {
+    pub soft: EvictionThresholds,
+    /// How long a soft threshold must stay crossed before pods are evicted.
+    pub soft_grace_periods: BTreeMap<Signal, Duration>,
+    /// How long a pod may take to stop after a soft threshold.
+    pub max_pod_grace_period: Duration,
+    /// A shortage ends only when this much more than its threshold is available.
+    pub minimum_reclaim: EvictionThresholds,
+    /// How long a condition stays after its cause, so that it does not flap.
+    pub transition_period: Duration,
+}
+
+impl Default for EvictionPolicy {
+    fn default() -> Self {
+        Self {
+            soft: EvictionThresholds::NONE,
+            soft_grace_periods: BTreeMap::new(),
+            max_pod_grace_period: Duration::ZERO,
+            minimum_reclaim: EvictionThresholds::NONE,
+            transition_period: Duration::from_secs(300),
         }
     }
 }
@@ -45,7 +117,7 @@ pub struct Availability {
 
 /// At most one threshold for each signal, in the notation of the kubelet's `--eviction-hard`:
 /// `nodefs.available<10%,memory.available<100Mi`. A signal that is not named, or has 0% or 100%, has no threshold. The defaults
-/// are those of the kubelet, with two differences: `imagefs` is not supported, and `pid.available` has a threshold of 5%.
+/// are those of the kubelet, except that `pid.available` has a threshold of 5%.
 #[derive(Clone, Debug, PartialEq)]
 pub struct EvictionThresholds(Vec<(Signal, Threshold)>);
 
@@ -56,12 +128,28 @@ impl Default for EvictionThresholds {
             (Signal::MemoryAvailable, Threshold::Amount(Quantity::from_units(100 << 20, Format::BinarySi))),
             percent(Signal::NodefsAvailable, 10.0),
             percent(Signal::NodefsInodesFree, 5.0),
+            percent(Signal::ImagefsAvailable, 15.0),
+            percent(Signal::ImagefsInodesFree, 5.0),
             percent(Signal::PidAvailable, 5.0),
         ])
     }
 }
 
 impl EvictionThresholds {
+    pub const NONE: Self = Self(Vec::new());
+
+    pub fn signals(&self) -> impl Iterator<Item = Signal> {
+        self.0.iter().map(|(signal, _)| *signal)
+    }
+
+    /// How much of `total` must stay available.
+    pub fn reserved(&self, signal: Signal, total: u64) -> u64 {
+        self.0.iter().find(|(known, _)| *known == signal).map_or(0, |(_, least)| match least {
+            Threshold::Amount(amount) => amount.value().unsigned_abs(),
+            Threshold::Percent(percent) => (total as f64 * percent / 100.0) as u64,
+        })
+    }
+
     /// Whether less is available than the signal's threshold.
     pub fn is_short(&self, signal: Signal, availability: Availability) -> bool {
         let threshold = self.0.iter().find(|(known, _)| *known == signal);
@@ -82,11 +170,7 @@ impl FromStr for EvictionThresholds {
         for statement in text.split(',').map(str::trim).filter(|statement| !statement.is_empty()) {
             let (name, least) =
                 statement.split_once('<').ok_or_else(|| format!("`{statement}` is not of the form signal<quantity"))?;
-            let known = SIGNALS.into_iter().find(|known| known.name() == name.trim());
-            let signal = known.ok_or_else(|| {
-                let names = SIGNALS.map(Signal::name).join(", ");
-                format!("there is no signal `{}`; there are {names}", name.trim())
-            })?;
+            let signal: Signal = name.trim().parse()?;
             if thresholds.iter().any(|(other, _)| *other == signal) {
                 return Err(format!("{} has two thresholds", signal.name()));
             }
@@ -132,7 +216,8 @@ mod tests {
 
     #[test]
     fn the_defaults_are_parsed_and_printed() {
-        let text = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,pid.available<5%";
+        let text = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,\
+                    imagefs.available<15%,imagefs.inodesFree<5%,pid.available<5%";
         assert_eq!(text.parse(), Ok(EvictionThresholds::default()));
         assert_eq!(EvictionThresholds::default().to_string(), text);
     }
@@ -160,7 +245,7 @@ mod tests {
         for (text, reason) in [
             ("nodefs.available", "is not of the form signal<quantity"),
             ("nodefs.available>5%", "is not of the form signal<quantity"),
-            ("imagefs.available<5%", "there is no signal `imagefs.available`; there are memory.available, "),
+            ("swap.available<5%", "there is no signal `swap.available`; there are memory.available, "),
             ("nodefs.available<5%,nodefs.available<1Gi", "nodefs.available has two thresholds"),
             ("nodefs.available<101%", "is not a percentage from 0% to 100%"),
             ("nodefs.available<NaN%", "is not a percentage from 0% to 100%"),

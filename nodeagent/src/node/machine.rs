@@ -1,8 +1,10 @@
 //! Reads facts about the machine from `/proc` and `/etc`.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, time::Duration};
 
 use k8s_openapi::api::core::v1::NodeSystemInfo;
+use nix::time::ClockId;
+use trireme_containers::usage::{Memory, file_system};
 
 use crate::{config::Capacity, node::eviction::Availability};
 
@@ -10,7 +12,7 @@ use crate::{config::Capacity, node::eviction::Availability};
 pub fn capacity(data_dir: Option<&Path>) -> Capacity {
     let cpus = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
     let memory_bytes = meminfo_bytes("MemTotal").unwrap_or(1 << 30);
-    let ephemeral_storage_bytes = disk(data_dir.unwrap_or(Path::new("/"))).map_or(0, |disk| disk.bytes.total);
+    let ephemeral_storage_bytes = file_system(data_dir.unwrap_or(Path::new("/"))).map_or(0, |disk| disk.capacity_bytes);
     Capacity { cpu_millis: cpus * 1000, memory_bytes, ephemeral_storage_bytes }
 }
 
@@ -25,21 +27,25 @@ fn meminfo_field(text: &str, field: &str) -> Option<u64> {
     Some(kibibytes * 1024)
 }
 
-/// The space of a file system.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Disk {
-    pub bytes: Availability,
-    pub inodes: Availability,
+/// The memory that all programs of the machine use.
+pub fn used_memory() -> Memory {
+    let text = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let [total, free, available, rss_bytes, cache_bytes] =
+        ["MemTotal", "MemFree", "MemAvailable", "AnonPages", "Cached"].map(|field| meminfo_field(&text, field).unwrap_or(0));
+    let (usage_bytes, working_set_bytes) = (total.saturating_sub(free), total.saturating_sub(available));
+    Memory { usage_bytes, working_set_bytes, rss_bytes, cache_bytes, limit_bytes: Some(total), ..Memory::default() }
 }
 
-/// The file system that `path` is on.
-pub fn disk(path: &Path) -> Option<Disk> {
-    let stat = nix::sys::statvfs::statvfs(path).ok()?;
-    let unit = stat.fragment_size();
-    Some(Disk {
-        bytes: Availability { available: stat.blocks_available() * unit, total: stat.blocks() * unit },
-        inodes: Availability { available: stat.files_available(), total: stat.files() },
-    })
+/// The memory of this process.
+pub fn own_memory() -> Memory {
+    let text = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let [resident, rss_bytes] = ["VmRSS", "RssAnon"].map(|field| meminfo_field(&text, field).unwrap_or(0));
+    Memory { usage_bytes: resident, working_set_bytes: resident, rss_bytes, ..Memory::default() }
+}
+
+/// The CPU time of this process.
+pub fn own_cpu_ns() -> Option<u64> {
+    Duration::from(ClockId::CLOCK_PROCESS_CPUTIME_ID.now().ok()?).as_nanos().try_into().ok()
 }
 
 /// The machine's memory, in bytes.

@@ -1,6 +1,6 @@
 //! Builds the Node object and its conditions. No I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -16,10 +16,7 @@ use k8s_openapi::{
 
 use crate::{
     config::{Capacity, NodeAgentConfig},
-    node::{
-        eviction::{Availability, EvictionThresholds, Signal},
-        machine,
-    },
+    node::{eviction::Pressure, machine},
 };
 
 /// A condition of the node, without times.
@@ -51,54 +48,43 @@ impl ConditionStatus {
 pub struct Health {
     /// Why the runtime cannot start pods.
     pub runtime_error: Option<String>,
-    pub memory_bytes: Option<Availability>,
-    pub disk: Option<machine::Disk>,
-    pub processes: Option<Availability>,
+    pub is_shutting_down: bool,
+    pub pressure: BTreeSet<Pressure>,
 }
 
 /// Evaluates the node's conditions, with the kubelet's order and texts.
-pub fn evaluate_conditions(health: &Health, thresholds: &EvictionThresholds) -> Vec<UntimedCondition> {
-    let is_short = |signal, availability: Option<Availability>| {
-        availability.is_some_and(|availability| thresholds.is_short(signal, availability))
-    };
-    let memory_short = is_short(Signal::MemoryAvailable, health.memory_bytes);
-    let disk_short = is_short(Signal::NodefsAvailable, health.disk.map(|disk| disk.bytes))
-        || is_short(Signal::NodefsInodesFree, health.disk.map(|disk| disk.inodes));
-    let processes_short = is_short(Signal::PidAvailable, health.processes);
-    let pressure = |kind, short, bad: (&'static str, &str), good: (&'static str, &str)| {
+pub fn evaluate_conditions(health: &Health) -> Vec<UntimedCondition> {
+    let pressure = |kind, cause, bad: (&'static str, &str), good: (&'static str, &str)| {
+        let short = health.pressure.contains(&cause);
         let (status, (reason, message)) = if short { (ConditionStatus::True, bad) } else { (ConditionStatus::False, good) };
         UntimedCondition { kind, status, reason, message: message.to_owned() }
     };
-    let ready = match &health.runtime_error {
+    let runtime_error = health.runtime_error.as_ref().map(|error| format!("container runtime is not ready: {error}"));
+    let ready = match health.is_shutting_down.then(|| "node is shutting down".to_owned()).or(runtime_error) {
         None => UntimedCondition {
             kind: "Ready",
             status: ConditionStatus::True,
             reason: "KubeletReady",
             message: "kubelet is posting ready status".to_owned(),
         },
-        Some(error) => UntimedCondition {
-            kind: "Ready",
-            status: ConditionStatus::False,
-            reason: "KubeletNotReady",
-            message: format!("container runtime is not ready: {error}"),
-        },
+        Some(message) => UntimedCondition { kind: "Ready", status: ConditionStatus::False, reason: "KubeletNotReady", message },
     };
     vec![
         pressure(
             "MemoryPressure",
-            memory_short,
+            Pressure::Memory,
             ("KubeletHasInsufficientMemory", "kubelet has insufficient memory available"),
             ("KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
         ),
         pressure(
             "DiskPressure",
-            disk_short,
+            Pressure::Disk,
             ("KubeletHasDiskPressure", "kubelet has disk pressure"),
             ("KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
         ),
         pressure(
             "PIDPressure",
-            processes_short,
+            Pressure::Pid,
             ("KubeletHasInsufficientPID", "kubelet has insufficient PID available"),
             ("KubeletHasSufficientPID", "kubelet has sufficient PID available"),
         ),
@@ -156,20 +142,21 @@ pub fn labels(config: &NodeAgentConfig) -> BTreeMap<String, String> {
 
 /// The part of the status that does not change while the agent runs.
 pub fn fixed_status(config: &NodeAgentConfig, capacity: Capacity, info: NodeSystemInfo) -> NodeStatus {
-    let quantities: BTreeMap<String, Quantity> = [
-        ("cpu", cpu_quantity(capacity.cpu_millis)),
-        ("memory", format!("{}Ki", capacity.memory_bytes / 1024)),
-        ("ephemeral-storage", format!("{}Ki", capacity.ephemeral_storage_bytes / 1024)),
-        ("pods", config.max_pods.to_string()),
-    ]
-    .map(|(name, amount)| (name.to_owned(), Quantity(amount)))
-    .into();
+    let quantities = |amounts: Capacity| {
+        let texts = [
+            ("cpu", cpu_quantity(amounts.cpu_millis)),
+            ("memory", format!("{}Ki", amounts.memory_bytes / 1024)),
+            ("ephemeral-storage", format!("{}Ki", amounts.ephemeral_storage_bytes / 1024)),
+            ("pods", config.max_pods.to_string()),
+        ];
+        BTreeMap::from(texts.map(|(name, amount)| (name.to_owned(), Quantity(amount))))
+    };
     let address = |kind: &str, address: String| NodeAddress { type_: kind.to_owned(), address };
     let internal = config.node_ips().into_iter().map(|ip| address("InternalIP", ip.to_string()));
     NodeStatus {
         addresses: Some(internal.chain([address("Hostname", config.name.clone())]).collect()),
-        capacity: Some(quantities.clone()),
-        allocatable: Some(quantities),
+        capacity: Some(quantities(capacity)),
+        allocatable: Some(quantities(capacity.allocatable(config.reservations(), &config.eviction_hard))),
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(config.listen.port()) }),
         }),
@@ -217,45 +204,33 @@ mod tests {
         Timestamp::from_second(second).unwrap()
     }
 
-    fn evaluate(health: &Health) -> Vec<UntimedCondition> {
-        evaluate_conditions(health, &EvictionThresholds::default())
-    }
-
     #[test]
     fn a_healthy_node_is_ready_and_without_pressure() {
-        let current = evaluate(&Health::default());
+        let current = evaluate_conditions(&Health::default());
         let states: Vec<_> = current.iter().map(|condition| (condition.kind, condition.status.as_str())).collect();
         assert_eq!(states, [("MemoryPressure", "False"), ("DiskPressure", "False"), ("PIDPressure", "False"), ("Ready", "True")]);
     }
 
     #[test]
-    fn pressure_follows_the_kubelets_thresholds() {
-        let disk = |available, inodes| machine::Disk {
-            bytes: Availability { available, total: 1000 },
-            inodes: Availability { available: inodes, total: 100 },
-        };
-        let status =
-            |health: &Health, kind: &str| evaluate(health).into_iter().find(|condition| condition.kind == kind).unwrap().status;
-        let memory = |available| Health { memory_bytes: Some(Availability { available, total: 1 << 30 }), ..Health::default() };
-        assert_eq!(status(&memory((100 << 20) - 1), "MemoryPressure"), ConditionStatus::True);
-        assert_eq!(status(&memory(100 << 20), "MemoryPressure"), ConditionStatus::False);
-        assert_eq!(status(&Health { disk: Some(disk(99, 50)), ..Health::default() }, "DiskPressure"), ConditionStatus::True);
-        assert_eq!(status(&Health { disk: Some(disk(100, 50)), ..Health::default() }, "DiskPressure"), ConditionStatus::False);
-        assert_eq!(status(&Health { disk: Some(disk(500, 4)), ..Health::default() }, "DiskPressure"), ConditionStatus::True);
-        let processes = |available| Health { processes: Some(Availability { available, total: 100 }), ..Health::default() };
-        assert_eq!(status(&processes(4), "PIDPressure"), ConditionStatus::True);
-        assert_eq!(status(&processes(10), "PIDPressure"), ConditionStatus::False);
+    fn each_pressure_has_its_condition() {
+        for (cause, kind) in
+            [(Pressure::Memory, "MemoryPressure"), (Pressure::Disk, "DiskPressure"), (Pressure::Pid, "PIDPressure")]
+        {
+            let conditions = evaluate_conditions(&Health { pressure: [cause].into(), ..Health::default() });
+            let holding = conditions.iter().filter(|condition| condition.status == ConditionStatus::True);
+            assert_eq!(holding.map(|condition| condition.kind).collect::<Vec<_>>(), [kind, "Ready"]);
+        }
     }
 
     #[test]
     fn the_transition_time_changes_only_with_the_status() {
-        let first = with_times(&evaluate(&Health::default()), &[], at(100));
-        let second = with_times(&evaluate(&Health::default()), &first, at(200));
+        let first = with_times(&evaluate_conditions(&Health::default()), &[], at(100));
+        let second = with_times(&evaluate_conditions(&Health::default()), &first, at(200));
         assert_eq!(second[3].last_transition_time, Some(Time(at(100))));
         assert_eq!(second[3].last_heartbeat_time, Some(Time(at(200))));
         assert!(same_conditions(&second, &first));
         let down = Health { runtime_error: Some("socket closed".to_owned()), ..Health::default() };
-        let third = with_times(&evaluate(&down), &second, at(300));
+        let third = with_times(&evaluate_conditions(&down), &second, at(300));
         assert_eq!(third[3].last_transition_time, Some(Time(at(300))));
         assert_eq!(third[3].message.as_deref(), Some("container runtime is not ready: socket closed"));
         assert!(!same_conditions(&third, &second));

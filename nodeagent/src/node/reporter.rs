@@ -1,7 +1,8 @@
 //! Registers the Node object, renews its Lease and updates its status.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
+use futures::FutureExt;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeStatus};
 use kube::{
     Api,
@@ -10,15 +11,15 @@ use kube::{
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use trireme_containers::runtime::RuntimeKind;
 use trireme_controlloop::EventKind;
 
 use crate::{
     context::AgentContext,
     node::{
-        lease, machine,
+        allocatable, lease, machine,
         object::{self, Health, UntimedCondition},
     },
+    pod::admission::NodeView,
 };
 
 /// The delay of the first status check after the registration. The delay doubles at each check, up to the configured interval,
@@ -27,6 +28,14 @@ const FIRST_CHECK_DELAY: Duration = Duration::from_millis(100);
 
 /// The message of the Ready condition, and of the events of waiting pods, as long as the node has no address range.
 pub const NO_POD_CIDR: &str = "container runtime network not ready: the node has no pod CIDR yet";
+
+/// Each condition, with the reasons of the events when it becomes true and false.
+const TRANSITION_EVENTS: [(&str, &str, &str); 4] = [
+    ("MemoryPressure", "NodeHasInsufficientMemory", "NodeHasSufficientMemory"),
+    ("DiskPressure", "NodeHasDiskPressure", "NodeHasNoDiskPressure"),
+    ("PIDPressure", "NodeHasInsufficientPID", "NodeHasSufficientPID"),
+    ("Ready", "NodeReady", "NodeNotReady"),
+];
 
 /// For requests to the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -103,8 +112,14 @@ impl Reporter {
     async fn update_status(&mut self) {
         let interval = self.agent.config.status_check_interval;
         let mut pause = FIRST_CHECK_DELAY.min(interval);
+        let mut pressure = self.agent.pressure.subscribe();
+        let mut power_off = pin!(self.agent.config.power_off.clone().cancelled_owned().fuse());
         loop {
-            sleep(pause).await;
+            tokio::select! {
+                () = sleep(pause) => {}
+                _ = pressure.changed() => {}
+                () = &mut power_off => {}
+            }
             pause = if self.agent.pod_cidrs.borrow().is_none() { (pause * 2).min(interval) } else { interval };
             let name = self.agent.config.name.clone();
             match tokio::time::timeout(REQUEST_TIMEOUT, self.check()).await {
@@ -144,6 +159,12 @@ impl Reporter {
             return self.register().await;
         };
         self.adopt(&node).await;
+        if let Some(patch) = allocatable::extended_resources_patch(&node)
+            && let Err(error) =
+                self.nodes.patch_status(&self.agent.config.name, &PatchParams::default(), &Patch::Merge(patch)).await
+        {
+            tracing::warn!(%error, "failed to make the node's extended resources allocatable; retrying");
+        }
         self.conditions = node.status.and_then(|status| status.conditions).unwrap_or_default();
         let current = self.evaluate_conditions().await;
         let now = self.agent.clock.now();
@@ -155,24 +176,23 @@ impl Reporter {
         if !changed && !is_due {
             return Ok(());
         }
-        self.record_transition(&conditions);
+        self.record_transitions(&conditions);
         (self.conditions, self.images) = (conditions, images);
         // Makes the next check write the status if this update fails.
         self.reported = None;
         self.report().await
     }
 
-    fn record_transition(&self, conditions: &[NodeCondition]) {
-        let ready = |conditions: &[NodeCondition]| {
-            conditions.iter().find(|condition| condition.type_ == "Ready").map(|condition| condition.status.clone())
-        };
-        let (before, after) = (ready(&self.conditions), ready(conditions));
-        if before == after {
-            return;
-        }
+    fn record_transitions(&self, conditions: &[NodeCondition]) {
         let name = &self.agent.config.name;
-        let reason = if after.as_deref() == Some("True") { "NodeReady" } else { "NodeNotReady" };
-        self.agent.recorder.node(name, EventKind::Normal, reason, format!("Node {name} status is now: {reason}"));
+        for (kind, if_true, if_false) in TRANSITION_EVENTS {
+            let [before, after] = [&self.conditions[..], conditions]
+                .map(|all| all.iter().find(|condition| condition.type_ == kind).map(|condition| condition.status.as_str()));
+            if before != after {
+                let reason = if after == Some("True") { if_true } else { if_false };
+                self.agent.recorder.node(name, EventKind::Normal, reason, format!("Node {name} status is now: {reason}"));
+            }
+        }
     }
 
     async fn report(&mut self) -> Result<(), kube::Error> {
@@ -197,8 +217,9 @@ impl Reporter {
         }
     }
 
-    /// Takes over the Node's uid and address ranges.
+    /// Takes over the Node's uid, its address ranges and what admission needs.
     async fn adopt(&mut self, node: &Node) {
+        self.agent.node.send_replace(Some(Arc::new(NodeView::new(node, self.agent.allocatable, self.agent.config.max_pods))));
         let uid = node.metadata.uid.clone();
         let before = std::mem::replace(&mut *self.agent.node_uid.write(), uid.clone());
         let spec = node.spec.as_ref();
@@ -230,7 +251,7 @@ impl Reporter {
     }
 
     async fn evaluate_conditions(&self) -> Vec<UntimedCondition> {
-        object::evaluate_conditions(&self.health().await, &self.agent.config.eviction_hard)
+        object::evaluate_conditions(&self.health().await)
     }
 
     async fn health(&self) -> Health {
@@ -239,15 +260,8 @@ impl Reporter {
             true => self.agent.runtime.ready().await.err().map(|error| error.to_string()),
             false => Some(NO_POD_CIDR.to_owned()),
         };
-        if self.agent.runtime.kind() == RuntimeKind::Simulated {
-            return Health { runtime_error, ..Health::default() };
-        }
-        Health {
-            runtime_error,
-            memory_bytes: machine::memory(),
-            disk: self.agent.config.data_dir.as_deref().and_then(machine::disk),
-            processes: machine::processes(),
-        }
+        let is_shutting_down = self.agent.config.is_shutting_down();
+        Health { runtime_error, is_shutting_down, pressure: self.agent.pressure.borrow().clone() }
     }
 
     async fn images(&self) -> Vec<k8s_openapi::api::core::v1::ContainerImage> {

@@ -1,13 +1,53 @@
-//! The pod as the API wants it. The watch on pods writes it, and the pod's worker follows it.
+//! The pod as the API and the node want it. The watch on pods and the ledger write it, and the pod's worker follows it.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
+
+use crate::pod::deadline;
 
 #[derive(Clone, Debug)]
 pub struct DesiredPod {
     pub pod: Arc<Pod>,
     pub presence: Presence,
+    pub ending: Option<Box<Ending>>,
+}
+
+impl DesiredPod {
+    /// A pod that is new to this agent. If an earlier agent has begun to end it, that continues.
+    pub fn new(pod: Arc<Pod>) -> Self {
+        Self { ending: Ending::in_status(&pod).map(Box::new), pod, presence: Presence::Present }
+    }
+
+    pub fn must_stop(&self) -> bool {
+        self.presence == Presence::Gone || self.ending.is_some() || self.pod.metadata.deletion_timestamp.is_some()
+    }
+
+    pub fn grace_period(&self) -> Duration {
+        let limit = self.ending.as_ref().map_or(Duration::MAX, |ending| ending.max_grace);
+        deadline::grace_period(&self.pod).min(limit).max(Duration::from_secs(1))
+    }
+}
+
+/// Why and how the node ends a pod that the API still wants.
+#[derive(Clone, Debug)]
+pub struct Ending {
+    pub reason: &'static str,
+    pub message: String,
+    /// Limits the pod's own grace period.
+    pub max_grace: Duration,
+    /// The message of the condition `DisruptionTarget`. `None` if the pod itself is to blame.
+    pub disruption: Option<String>,
+}
+
+impl Ending {
+    fn in_status(pod: &Pod) -> Option<Self> {
+        let status = pod.status.as_ref()?;
+        let reason =
+            ["Evicted", "Preempting", "Terminated"].into_iter().find(|reason| status.reason.as_deref() == Some(reason))?;
+        // The status keeps the condition that it has.
+        Some(Self { reason, message: status.message.clone().unwrap_or_default(), max_grace: Duration::MAX, disruption: None })
+    }
 }
 
 /// Whether the pod is still in the API.

@@ -1,12 +1,13 @@
-//! Gets a container's image onto the node, by its `imagePullPolicy` (`pkg/kubelet/images/image_manager.go`).
+//! Gets the images of containers and volumes onto the node, by their pull policy (`pkg/kubelet/images/image_manager.go`).
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::Api;
-use serde::Deserialize;
-use trireme_containers::runtime::{Image, RegistryCredentials, RuntimeError};
+use k8s_openapi::api::core::v1::Pod;
+use trireme_containers::{
+    files::blocking,
+    image::{ImageError, ImageReference},
+    runtime::{Image, RuntimeError, RuntimeKind},
+};
 use trireme_controlloop::EventKind;
 
 use crate::{
@@ -15,6 +16,12 @@ use crate::{
         model::{Slot, spec},
         tracked::{TrackedContainer, Waiting},
     },
+    registry::{
+        login::Login,
+        pull_records::{Attempt, PullRecords},
+        pull_secrets,
+    },
+    volume::{plugin::PulledImage, plugins::image::is_missing},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,12 +31,12 @@ enum PullPolicy {
     Never,
 }
 
-fn policy(slot: &Slot<'_>) -> PullPolicy {
-    match slot.container.image_pull_policy.as_deref() {
+fn policy(name: Option<&str>, reference: &str) -> PullPolicy {
+    match name {
         Some("Always") => PullPolicy::Always,
         Some("Never") => PullPolicy::Never,
         Some("IfNotPresent") => PullPolicy::IfNotPresent,
-        _ if is_latest(slot.container.image.as_deref().unwrap_or_default()) => PullPolicy::Always,
+        _ if is_latest(reference) => PullPolicy::Always,
         _ => PullPolicy::IfNotPresent,
     }
 }
@@ -45,139 +52,188 @@ fn is_latest(reference: &str) -> bool {
 /// # Errors
 /// The waiting reason and message of the container.
 pub async fn ensure(agent: &AgentContext, pod: &Pod, slot: &Slot<'_>, tracked: &mut TrackedContainer) -> Result<Image, Waiting> {
-    let reference = slot.container.image.clone().unwrap_or_default();
-    let record = |severity, reason, message: String| agent.recorder.container(pod, slot.name(), severity, reason, message);
-    let waiting = |reason: &str, message: String| Waiting { reason: reason.to_owned(), message };
-    let policy = policy(slot);
-    let present = agent.runtime.image(&reference).await.map_err(|error| {
-        let message = format!("Failed to inspect image {reference:?}: {error}");
-        record(EventKind::Warning, "InspectFailed", message.clone());
-        waiting("ImageInspectError", message)
-    })?;
-    match (policy, present) {
-        (PullPolicy::IfNotPresent | PullPolicy::Never, Some(image)) => {
-            record(EventKind::Normal, "Pulled", format!("Container image {reference:?} already present on machine"));
+    let reference = slot.container.image.as_deref().unwrap_or_default();
+    let policy = policy(slot.container.image_pull_policy.as_deref(), reference);
+    let image = ImageRequest { agent, pod, container: slot.name(), reference }.ensure(policy, tracked).await?;
+    tracked.pulls.reset();
+    tracked.allowed_image = Some(image.id.clone());
+    Ok(image)
+}
+
+/// Gets the images of the pod's volumes that are not mounted yet, by the names of the volumes.
+///
+/// # Errors
+/// The waiting reason and message of the container.
+pub async fn ensure_for_volumes(
+    agent: &AgentContext,
+    pod: &Pod,
+    slot: &Slot<'_>,
+    tracked: &mut TrackedContainer,
+) -> Result<BTreeMap<String, PulledImage>, Waiting> {
+    let mut images = BTreeMap::new();
+    let Some(data_dir) = &agent.config.data_dir else { return Ok(images) };
+    let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+    for volume in spec(pod).volumes.iter().flatten() {
+        let Some(source) = volume.image.as_ref().filter(|_| is_missing(data_dir, uid, &volume.name)) else { continue };
+        let reference = source.reference.as_deref().unwrap_or_default();
+        let policy = policy(source.pull_policy.as_deref(), reference);
+        let image = ImageRequest { agent, pod, container: slot.name(), reference }.ensure(policy, tracked).await?;
+        images.insert(volume.name.clone(), PulledImage { runtime: Arc::clone(&agent.runtime), id: image.id });
+    }
+    Ok(images)
+}
+
+struct ImageRequest<'a> {
+    agent: &'a AgentContext,
+    pod: &'a Pod,
+    /// The container that waits for the image.
+    container: &'a str,
+    reference: &'a str,
+}
+
+fn waiting(reason: &str, message: String) -> Waiting {
+    Waiting { reason: reason.to_owned(), message }
+}
+
+impl ImageRequest<'_> {
+    async fn ensure(&self, policy: PullPolicy, tracked: &mut TrackedContainer) -> Result<Image, Waiting> {
+        let reference = self.reference;
+        let present = self.agent.runtime.image(reference).await.map_err(|error| {
+            let message = format!("Failed to inspect image {reference:?}: {error}");
+            self.record(EventKind::Warning, "InspectFailed", message.clone());
+            waiting("ImageInspectError", message)
+        })?;
+        if let Some(image) = &present {
+            self.agent.pulled_images.mark_used(&image.id);
+        }
+        if let Some(image) = present.filter(|_| policy != PullPolicy::Always)
+            && (tracked.allowed_image.as_ref() == Some(&image.id) || self.may_use(&image).await)
+        {
+            let message = format!("Container image {reference:?} already present on machine and can be accessed by the pod");
+            self.record(EventKind::Normal, "Pulled", message);
             return Ok(image);
         }
-        (PullPolicy::Never, None) => {
+        if policy == PullPolicy::Never {
             let message = format!("Container image {reference:?} is not present with pull policy of Never");
-            record(EventKind::Warning, "ErrImageNeverPull", message.clone());
+            self.record(EventKind::Warning, "ErrImageNeverPull", message.clone());
             return Err(waiting("ErrImageNeverPull", message));
         }
-        _ => {}
-    }
-    let now = agent.clock.now();
-    if tracked.pulls.waiting_after_failure(now).is_some() {
-        record(EventKind::Normal, "BackOff", format!("Back-off pulling image {reference:?}"));
-        let cause = tracked.waiting.as_ref().map(|before| match before.reason.as_str() {
-            "ImagePullBackOff" => before.message.clone(),
-            reason => format!("Back-off pulling image {reference:?}: {reason}: {}", before.message),
-        });
-        return Err(waiting("ImagePullBackOff", cause.unwrap_or_else(|| format!("Back-off pulling image {reference:?}"))));
-    }
-    record(EventKind::Normal, "Pulling", format!("Pulling image {reference:?}"));
-    let credentials = credentials(agent, pod, &reference).await;
-    match agent.runtime.pull_image(&reference, &credentials).await {
-        Ok(image) => {
-            tracked.pulls.reset();
-            let took = Duration::try_from(agent.clock.now().duration_since(now)).unwrap_or_default();
-            let took = format!("{}.{:03}s", took.as_secs(), took.subsec_millis());
-            let message = format!(
-                "Successfully pulled image {reference:?} in {took} ({took} including waiting). Image size: {} bytes.",
-                image.size_bytes
-            );
-            record(EventKind::Normal, "Pulled", message);
-            Ok(image)
-        }
-        Err(error) => {
-            // Use the time after the pull, as a pull may take longer than the delay.
-            let ended = agent.clock.now();
-            tracked.pulls.advance(ended, ended);
-            let reason = match &error {
-                RuntimeError::Image { reason, .. } => reason,
-                _ => "ErrImagePull",
-            };
-            record(EventKind::Warning, "Failed", format!("Failed to pull image {reference:?}: {error}"));
-            Err(waiting(reason, error.to_string()))
-        }
-    }
-}
-
-/// The credentials for the image's registry in the pod's pull secrets. Missing secrets are skipped.
-async fn credentials(agent: &AgentContext, pod: &Pod, reference: &str) -> Vec<RegistryCredentials> {
-    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let secrets: Api<Secret> = Api::namespaced(agent.client.clone(), namespace);
-    let mut found = Vec::new();
-    for secret in spec(pod).image_pull_secrets.iter().flatten() {
-        let Ok(Some(secret)) = secrets.get_opt(&secret.name).await else { continue };
-        for data in secret.data.iter().flatten() {
-            found.extend(match data.0.as_str() {
-                ".dockerconfigjson" => {
-                    serde_json::from_slice::<DockerConfig>(&data.1.0).map(|config| credentials_for(config.auths, reference))
-                }
-                ".dockercfg" => serde_json::from_slice(&data.1.0).map(|auths| credentials_for(auths, reference)),
-                _ => continue,
+        if tracked.pulls.waiting_after_failure(self.agent.clock.now()).is_some() {
+            self.record(EventKind::Normal, "BackOff", format!("Back-off pulling image {reference:?}"));
+            let cause = tracked.waiting.as_ref().map(|before| match before.reason.as_str() {
+                "ImagePullBackOff" => before.message.clone(),
+                reason => format!("Back-off pulling image {reference:?}: {reason}: {}", before.message),
             });
+            return Err(waiting("ImagePullBackOff", cause.unwrap_or_else(|| format!("Back-off pulling image {reference:?}"))));
+        }
+        // Boxed, so that the worker of every pod does not reserve the memory.
+        Box::pin(self.pull_and_report(tracked)).await
+    }
+
+    /// Whether the pod may use an image on the disk. In doubt, the registry decides.
+    async fn may_use(&self, image: &Image) -> bool {
+        let Some(records) = self.records() else { return true };
+        let Ok(name) = ImageReference::parse(self.reference) else { return false };
+        let allow = |logins: &[Login]| records.allow(image, &name, logins).unwrap_or(false);
+        allow(&[]) || allow(&Box::pin(self.logins(&name)).await)
+    }
+
+    async fn pull_and_report(&self, tracked: &mut TrackedContainer) -> Result<Image, Waiting> {
+        let (reference, started) = (self.reference, self.agent.clock.now());
+        self.record(EventKind::Normal, "Pulling", format!("Pulling image {reference:?}"));
+        let pulled = self.pull().await;
+        let ended = self.agent.clock.now();
+        match pulled {
+            Ok(image) => {
+                let took = Duration::try_from(ended.duration_since(started)).unwrap_or_default();
+                let took = format!("{}.{:03}s", took.as_secs(), took.subsec_millis());
+                let message = format!(
+                    "Successfully pulled image {reference:?} in {took} ({took} including waiting). Image size: {} bytes.",
+                    image.size_bytes
+                );
+                self.record(EventKind::Normal, "Pulled", message);
+                Ok(image)
+            }
+            Err(error) => {
+                // Use the time after the pull, as a pull may take longer than the delay.
+                tracked.pulls.advance(ended, ended);
+                let reason = match &error {
+                    RuntimeError::Image { reason, .. } => reason,
+                    _ => "ErrImagePull",
+                };
+                self.record(EventKind::Warning, "Failed", format!("Failed to pull image {reference:?}: {error}"));
+                Err(waiting(reason, error.to_string()))
+            }
         }
     }
-    found.into_iter().flatten().collect()
-}
 
-#[derive(Deserialize)]
-struct DockerConfig {
-    #[serde(default)]
-    auths: BTreeMap<String, DockerAuth>,
-}
-
-#[derive(Deserialize)]
-struct DockerAuth {
-    #[serde(default)]
-    username: String,
-    #[serde(default)]
-    password: String,
-    /// `username:password` in base64.
-    #[serde(default)]
-    auth: String,
-}
-
-fn credentials_for(auths: BTreeMap<String, DockerAuth>, reference: &str) -> Vec<RegistryCredentials> {
-    let mut matching: Vec<_> = auths.into_iter().filter(|(key, _)| matches_image(key, reference)).collect();
-    // The longest key is the most specific one.
-    matching.sort_by_key(|(key, _)| std::cmp::Reverse(key.len()));
-    matching.into_iter().filter_map(|(_, auth)| auth.credentials()).collect()
-}
-
-/// Whether an entry is for the image. Its key is a host, or a host and the start of a path; `*` stands for one part of the host
-/// name (`pkg/credentialprovider/keyring.go`). Older Docker versions wrote the API's version as the path.
-fn matches_image(key: &str, reference: &str) -> bool {
-    let key = key.trim_start_matches("https://").trim_start_matches("http://");
-    let (host, path) = key.split_once('/').unwrap_or((key, ""));
-    let path = ["v1", "v2"].iter().find_map(|version| path.strip_prefix(version)).unwrap_or(path);
-    let host = if host == "index.docker.io" { "docker.io" } else { host };
-    let registry = registry(reference);
-    let repository = reference.strip_prefix(registry).unwrap_or(reference);
-    let (known, wanted) = (host.split('.'), registry.split('.'));
-    let same_host = known.clone().count() == wanted.clone().count()
-        && known.zip(wanted).all(|(known, wanted)| known == "*" || known == wanted);
-    same_host && repository.trim_start_matches('/').starts_with(path.trim_matches('/'))
-}
-
-/// The host of a reference. The default is Docker Hub.
-fn registry(reference: &str) -> &str {
-    match reference.split_once('/') {
-        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host,
-        _ => "docker.io",
-    }
-}
-
-impl DockerAuth {
-    fn credentials(self) -> Option<RegistryCredentials> {
-        if !self.username.is_empty() {
-            return Some(RegistryCredentials { username: self.username, password: self.password });
+    async fn pull(&self) -> Result<Image, RuntimeError> {
+        if self.agent.runtime.kind() == RuntimeKind::Simulated {
+            return self.pull_as(None).await;
         }
-        let text = String::from_utf8(STANDARD.decode(self.auth).ok()?).ok()?;
-        let (username, password) = text.split_once(':')?;
-        Some(RegistryCredentials { username: username.to_owned(), password: password.to_owned() })
+        let name = ImageReference::parse(self.reference).map_err(ImageError::from)?;
+        let logins = self.logins(&name).await;
+        let before = self.agent.runtime.image(self.reference).await?;
+        let attempt = Attempt::new(before.as_ref(), &format!("{:?} {}", self.pod.metadata.uid, self.agent.clock.now()));
+        if !logins.is_empty() {
+            let (name, attempt) = (name.clone(), attempt.clone());
+            self.change_records(move |records| records.begin(&name, &attempt)).await?;
+        }
+        let mut remaining = logins.into_iter();
+        loop {
+            let login = remaining.next();
+            match self.pull_as(login.as_ref()).await {
+                Ok(image) => {
+                    let pulled = image.clone();
+                    self.change_records(move |records| records.complete(&name, &pulled, login.as_ref())).await?;
+                    return Ok(image);
+                }
+                Err(_) if remaining.len() > 0 => {}
+                Err(error) => return self.change_records(move |records| records.abandon(&name, &attempt)).await.and(Err(error)),
+            }
+        }
+    }
+
+    /// One login at a time, because the record must name the one that the registry has accepted.
+    async fn pull_as(&self, login: Option<&Login>) -> Result<Image, RuntimeError> {
+        let AgentContext { runtime, pulled_images, clock, .. } = self.agent;
+        let before = runtime.list_images().await?;
+        let image = runtime.pull_image(self.reference, login.map(|login| login.credentials.clone()).as_slice()).await?;
+        pulled_images.add(&image, &before, clock.now()).await;
+        Ok(image)
+    }
+
+    /// Those of the pod's Secrets, then those of the node's providers.
+    async fn logins(&self, image: &ImageReference) -> Vec<Login> {
+        let Self { agent, pod, .. } = *self;
+        let (mut logins, unreadable) = pull_secrets::fetch(&agent.client, pod, image).await;
+        if !unreadable.is_empty() {
+            let names = unreadable.join(", ");
+            let text =
+                format!("Unable to retrieve some image pull secrets ({names}); attempting to pull the image may not succeed.");
+            agent.recorder.pod(pod, EventKind::Warning, "FailedToRetrieveImagePullSecret", text);
+        }
+        for provider in agent.config.credential_providers.iter() {
+            logins.extend(provider.logins(&agent.client, pod, image, agent.clock.now()).await);
+        }
+        logins
+    }
+
+    fn records(&self) -> Option<PullRecords<'_>> {
+        self.agent.config.pull_records.as_deref().filter(|_| self.agent.runtime.kind() == RuntimeKind::Real).map(PullRecords)
+    }
+
+    async fn change_records(
+        &self,
+        change: impl FnOnce(PullRecords<'_>) -> io::Result<()> + Send + 'static,
+    ) -> Result<(), RuntimeError> {
+        let Some(folder) = self.agent.config.pull_records.clone() else { return Ok(()) };
+        let changed = blocking(move || change(PullRecords(&folder))).await;
+        changed.map_err(|source| RuntimeError::Io { context: "failed to record the pull".to_owned(), source })
+    }
+
+    fn record(&self, kind: EventKind, reason: &'static str, message: String) {
+        self.agent.recorder.container(self.pod, self.container, kind, reason, message);
     }
 }
 
@@ -196,43 +252,6 @@ mod tests {
             ("nginx@sha256:abc", false),
         ] {
             assert_eq!(is_latest(reference), expected, "{reference}");
-        }
-    }
-
-    #[test]
-    fn credentials_are_chosen_by_registry_and_path() {
-        let config: DockerConfig = serde_json::from_str(
-            r#"{ "auths": { "https://index.docker.io/v1/": { "auth": "dXNlcjpwYXNz" },
-                "r.example:5000": { "username": "u", "password": "p" } } }"#,
-        )
-        .unwrap();
-        let found = |reference| {
-            let config: BTreeMap<String, DockerAuth> = config
-                .auths
-                .iter()
-                .map(|(key, auth)| {
-                    let (username, password, auth) = (auth.username.clone(), auth.password.clone(), auth.auth.clone());
-                    (key.clone(), DockerAuth { username, password, auth })
-                })
-                .collect();
-            credentials_for(config, reference)
-                .into_iter()
-                .map(|found| format!("{}:{}", found.username, found.password))
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(found("library/nginx"), ["user:pass"]);
-        assert_eq!(found("r.example:5000/x/y:1"), ["u:p"]);
-        assert!(found("other.example/x").is_empty());
-        for (key, reference, expected) in [
-            ("r.example/team", "r.example/team/web:1", true),
-            ("r.example/team", "r.example/other/web:1", false),
-            ("https://r.example/v2/", "r.example/other/web:1", true),
-            ("*.example", "r.example/web", true),
-            ("*.example", "a.r.example/web", false),
-            ("docker.io/library", "library/nginx", true),
-            ("docker.io/other", "library/nginx", false),
-        ] {
-            assert_eq!(matches_image(key, reference), expected, "{key} for {reference}");
         }
     }
 }

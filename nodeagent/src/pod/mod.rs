@@ -1,6 +1,9 @@
 //! Runs pods. `plan` and `status` decide without I/O what to do with a pod and what its status is. `worker` does it.
 
+pub mod admission;
+pub mod allocation;
 pub mod backoff;
+mod conditions;
 pub mod deadline;
 pub mod desired;
 pub mod dns;
@@ -13,10 +16,12 @@ pub mod fixture;
 pub mod hooks;
 pub mod hosts;
 pub mod images;
+pub mod ledger;
 mod mirror;
 pub mod model;
 pub mod observed;
 pub mod plan;
+mod preemption;
 pub mod prepare;
 pub mod publish;
 pub mod qos;

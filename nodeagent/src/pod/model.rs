@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use k8s_openapi::api::core::v1::{Container, EphemeralContainer, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Container, ContainerStatus, EphemeralContainer, Pod, PodSpec, PodStatus};
 
 use super::ephemeral;
 use trireme_containers::runtime::PodIdentity;
@@ -110,6 +110,14 @@ pub fn all_slots(pod: &Pod) -> Vec<Slot<'_>> {
     slots
 }
 
+/// The TCP ports that the containers declare.
+pub fn tcp_ports(pod: &Pod) -> Vec<u16> {
+    let slots = all_slots(pod);
+    let ports = slots.iter().flat_map(|slot| slot.container.ports.iter().flatten());
+    let ports = ports.filter(|port| port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"));
+    ports.filter_map(|port| u16::try_from(port.container_port).ok()).collect()
+}
+
 /// The container whose processes an ephemeral container sees.
 pub fn target_container<'a>(pod: &'a Pod, ephemeral: &str) -> Option<&'a str> {
     let container = ephemeral_containers(pod).iter().find(|container| container.name == ephemeral)?;
@@ -139,4 +147,28 @@ pub fn spec(pod: &Pod) -> Cow<'_, PodSpec> {
 
 pub fn host_network(pod: &Pod) -> bool {
     pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false)
+}
+
+pub fn uid(pod: &Pod) -> &str {
+    pod.metadata.uid.as_deref().unwrap_or_default()
+}
+
+pub fn priority(pod: &Pod) -> i32 {
+    pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0)
+}
+
+/// Whether the pod has one of the two priority classes of the system.
+pub fn is_critical(pod: &Pod) -> bool {
+    priority(pod) >= 2_000_000_000
+}
+
+/// Whether the pod's phase in the API is final.
+pub fn has_ended(pod: &Pod) -> bool {
+    matches!(pod.status.as_ref().and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed"))
+}
+
+/// The statuses of all kinds of containers.
+pub fn container_statuses(status: Option<&PodStatus>) -> impl Iterator<Item = &ContainerStatus> {
+    let lists = status.map(|all| [&all.container_statuses, &all.init_container_statuses, &all.ephemeral_container_statuses]);
+    lists.into_iter().flatten().flatten().flatten()
 }

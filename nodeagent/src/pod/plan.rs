@@ -9,10 +9,13 @@ use trireme_containers::runtime::{ContainerState, ContainerStatus, SandboxState}
 
 use crate::pod::{
     deadline,
-    model::{RestartPolicy, Role, Slot, ephemeral_slots, init_slots, regular_slots, restart_policy},
+    model::{RestartPolicy, Role, Slot, container_statuses, ephemeral_slots, init_slots, regular_slots, restart_policy},
     observed::ObservedPod,
     tracked::{PodFailure, TrackedPod},
 };
+
+/// The exit code of a container that the runtime has lost.
+pub const LOST_EXIT_CODE: i32 = 137;
 
 /// The state of a pod that decisions depend on.
 #[derive(Clone, Copy, Debug)]
@@ -80,7 +83,7 @@ pub fn decide(view: PodView<'_>) -> Decision {
     let deadline = deadline::active_deadline(view.pod, view.tracked.start_time);
     if deadline.is_some_and(|deadline| deadline <= view.now) {
         let message = "Pod was active on the node longer than the specified deadline".to_owned();
-        return Decision::Terminate { failure: Some(PodFailure { reason: "DeadlineExceeded", message }) };
+        return Decision::Terminate { failure: Some(PodFailure { reason: "DeadlineExceeded".into(), message }) };
     }
     let mut planner = Planner { view, steps: Vec::new(), wake_at: deadline };
     planner.plan_sandbox_and_containers();
@@ -97,10 +100,7 @@ pub fn terminal_phase(view: PodView<'_>) -> Option<TerminalPhase> {
         Some("Failed") => return Some(TerminalPhase::Failed),
         _ => {}
     }
-    let final_exit_code = |slot: &Slot<'_>| {
-        let latest = view.observed.latest(slot.name()).filter(|container| container.state == ContainerState::Exited)?;
-        (!slot.restart_policy(pod).restarts(latest.exit_code)).then_some(latest.exit_code)
-    };
+    let final_exit_code = |slot: &Slot<'_>| final_exit_code(view, slot);
     let failed_init =
         init_slots(pod).iter().any(|slot| slot.role == Role::Init && final_exit_code(slot).is_some_and(|code| code != 0));
     if failed_init {
@@ -111,6 +111,30 @@ pub fn terminal_phase(view: PodView<'_>) -> Option<TerminalPhase> {
     Some(if codes.iter().all(|code| *code == 0) { TerminalPhase::Succeeded } else { TerminalPhase::Failed })
 }
 
+/// The exit code of a container that has ended and does not run again.
+fn final_exit_code(view: PodView<'_>, slot: &Slot<'_>) -> Option<i32> {
+    let Some(latest) = view.observed.latest(slot.name()) else { return lost_exit_code(view.pod, slot) };
+    match latest.state {
+        ContainerState::Exited => (!restarts(view, slot, latest)).then_some(latest.exit_code),
+        ContainerState::Unknown => (!slot.restart_policy(view.pod).restarts(LOST_EXIT_CODE)).then_some(LOST_EXIT_CODE),
+        ContainerState::Created | ContainerState::Running => None,
+    }
+}
+
+/// Whether an instance that has exited gets a successor.
+pub fn restarts(view: PodView<'_>, slot: &Slot<'_>, container: &ContainerStatus) -> bool {
+    let policy = slot.restart_policy(view.pod);
+    policy.restarts(container.exit_code)
+        || policy != RestartPolicy::Never && view.tracked.allocation.restarting.contains(&container.id)
+}
+
+/// The exit code of a container that only the pod's status knows, if its restart policy forbids a second run.
+pub fn lost_exit_code(pod: &Pod, slot: &Slot<'_>) -> Option<i32> {
+    let state = container_statuses(pod.status.as_ref()).find(|status| status.name == slot.name())?.state.as_ref()?;
+    let code = state.terminated.as_ref().map(|ended| ended.exit_code).or(state.running.as_ref().map(|_| LOST_EXIT_CODE))?;
+    (!slot.restart_policy(pod).restarts(code)).then_some(code)
+}
+
 /// Whether the init containers are done. This is also true if a regular container was created in this sandbox.
 pub fn is_initialized(view: PodView<'_>) -> bool {
     let Some(sandbox) = view.observed.sandboxes.first() else { return false };
@@ -119,7 +143,7 @@ pub fn is_initialized(view: PodView<'_>) -> bool {
         None => false,
         Some(container) => match slot.role {
             Role::Sidecar => container.state == ContainerState::Running && is_started(view, slot, container),
-            _ => container.state == ContainerState::Exited && container.exit_code == 0,
+            _ => container.state == ContainerState::Exited && container.exit_code == 0 && !restarts(view, slot, container),
         },
     });
     all_done || regular_slots(view.pod).iter().any(|slot| view.observed.latest_in(&sandbox.id, slot.name()).is_some())
@@ -142,9 +166,7 @@ pub fn next_attempt(view: PodView<'_>, name: &str) -> u32 {
 
 /// The number of restarts in the pod's status, for a container that the runtime has lost (after a reboot, for example).
 fn lost_restarts(pod: &Pod, name: &str) -> u32 {
-    let Some(status) = &pod.status else { return 0 };
-    let lists = [&status.container_statuses, &status.init_container_statuses];
-    let known = lists.into_iter().flatten().flatten().find(|status| status.name == name);
+    let known = container_statuses(pod.status.as_ref()).find(|status| status.name == name);
     known.map_or(0, |status| {
         let restarts = u32::try_from(status.restart_count).unwrap_or(0);
         restarts + u32::from(status.container_id.as_ref().is_some_and(|id| !id.is_empty()))
@@ -180,7 +202,7 @@ impl Planner<'_> {
         for slot in &init_slots(view.pod) {
             let done = match view.observed.latest_in(&sandbox.id, slot.name()) {
                 Some(container) if container.state == ContainerState::Exited && slot.role == Role::Init => {
-                    container.exit_code == 0
+                    container.exit_code == 0 && !restarts(view, slot, container)
                 }
                 Some(container) => slot.role == Role::Sidecar && is_started(view, slot, container),
                 None => false,
@@ -223,22 +245,18 @@ impl Planner<'_> {
         match here.map(|container| (container.state, container)) {
             Some((ContainerState::Running, container)) => self.kill_if_unhealthy_or_changed(slot, container),
             Some((ContainerState::Exited, container)) => {
-                if slot.restart_policy(view.pod).restarts(container.exit_code) {
+                if restarts(view, slot, container) {
                     self.restart(name, container);
                 }
             }
+            Some((ContainerState::Unknown, _)) if final_exit_code(view, slot).is_some() => {}
             Some((ContainerState::Created | ContainerState::Unknown, container)) => {
                 // The container was created and never started, or its state is unknown. An earlier agent may have requested a
                 // start that happens only now. So this instance must be removed first, or two would run.
                 self.restart(name, container);
             }
             None => {
-                let ended_before = latest.is_some_and(|container| {
-                    container.state == ContainerState::Exited
-                        && slot.role == Role::Regular
-                        && !slot.restart_policy(view.pod).restarts(container.exit_code)
-                });
-                if !ended_before {
+                if slot.role != Role::Regular || final_exit_code(view, slot).is_none() {
                     self.start(name, None);
                 }
             }
@@ -247,10 +265,10 @@ impl Planner<'_> {
 
     fn start_ephemeral(&mut self, slot: &Slot<'_>) {
         match self.view.observed.latest(slot.name()) {
-            None => self.start(slot.name(), None),
+            None if lost_exit_code(self.view.pod, slot).is_none() => self.start(slot.name(), None),
             Some(container) if container.state == ContainerState::Created => self.restart(slot.name(), container),
             // It is not restarted, not even in a new sandbox.
-            Some(_) => {}
+            _ => {}
         }
     }
 

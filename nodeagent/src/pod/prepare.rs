@@ -8,10 +8,13 @@ use std::{
     sync::Arc,
 };
 
-use k8s_openapi::api::core::v1::{ContainerPort, Pod, VolumeMount};
+use k8s_openapi::api::core::v1::{ContainerPort, Pod, VolumeDevice, VolumeMount};
 use trireme_containers::{
     resolv_conf::read_resolv_conf,
-    runtime::{ContainerConfig, Image, Mount, MountPropagation, PortMapping, RuntimeKind, SandboxConfig, SeccompProfile, hollow},
+    runtime::{
+        BlockDevice, ContainerConfig, Image, Mount, MountPropagation, PortMapping, RuntimeKind, SandboxConfig, SeccompProfile,
+        hollow,
+    },
 };
 use trireme_controlloop::EventKind;
 
@@ -32,8 +35,12 @@ use crate::{
         service_links::Services,
     },
     volume::{
+        HOSTS_FILE, TERMINATION_LOGS,
+        claim::Claims,
+        plugin::{FetchedSources, PulledImage, VolumeContext},
         pod_directory, pods_directory,
-        setup::{VolumeError, VolumePaths, VolumeSetup},
+        record::Location,
+        setup::{PodVolumes, VolumeError},
         subpath,
     },
 };
@@ -126,18 +133,21 @@ pub async fn volumes(
     pod: &Arc<Pod>,
     referenced: &Arc<ReferencedData>,
     pod_ips: Vec<String>,
-) -> Result<VolumePaths, VolumeError> {
+    images: BTreeMap<String, PulledImage>,
+) -> Result<PodVolumes, VolumeError> {
     let no_volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_ref()).is_none_or(Vec::is_empty);
-    let Some(data_dir) = agent.config.data_dir.clone().filter(|_| !no_volumes) else { return Ok(VolumePaths::new()) };
+    let Some(data_dir) = agent.config.data_dir.clone().filter(|_| !no_volumes) else { return Ok(PodVolumes::new()) };
+    let claims = Claims { client: &agent.client, node: &agent.config.name, data_dir: &data_dir, pod }.resolve().await;
     let (agent, pod, referenced) = (Arc::clone(agent), Arc::clone(pod), Arc::clone(referenced));
     let work = move || {
         let spec = model::spec(&pod);
-        let setup = VolumeSetup {
+        let setup = VolumeContext {
             data_dir: &data_dir,
             uid: pod.metadata.uid.as_deref().unwrap_or_default(),
-            downward: DownwardApi { pod: &pod, capacity: agent.capacity, host_ips: &agent.facts.node_ips, pod_ips: &pod_ips },
+            downward: DownwardApi { pod: &pod, capacity: agent.allocatable, host_ips: &agent.facts.node_ips, pod_ips: &pod_ips },
             referenced: &referenced,
-            fs_group: spec.security_context.as_ref().and_then(|context| context.fs_group),
+            fetched: &FetchedSources { claims, images },
+            machine: agent.config.machine,
             runtime_kind: agent.runtime.kind(),
             now: agent.clock.now(),
         };
@@ -155,7 +165,7 @@ pub struct ContainerInputs<'a> {
     pub referenced: &'a ReferencedData,
     /// The environment variables of the Services.
     pub services: &'a BTreeMap<String, String>,
-    pub volumes: &'a VolumePaths,
+    pub volumes: &'a PodVolumes,
     pub pod_ips: &'a [String],
     pub image: &'a Image,
     /// The id of the container whose processes this one sees, if they share no process namespace anyway.
@@ -169,7 +179,7 @@ pub struct ContainerInputs<'a> {
 pub fn container_config(agent: &AgentContext, from: &ContainerInputs<'_>) -> Result<ContainerConfig, String> {
     let ContainerInputs { pod, slot, attempt, referenced, pod_ips, .. } = *from;
     let container = &*slot.container;
-    let downward = DownwardApi { pod, capacity: agent.capacity, host_ips: &agent.facts.node_ips, pod_ips };
+    let downward = DownwardApi { pod, capacity: agent.allocatable, host_ips: &agent.facts.node_ips, pod_ips };
     let environment = environment(container, downward, referenced, from.services)?;
     let variables: BTreeMap<&str, &str> = environment.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let expand_all = |words: &Option<Vec<String>>| -> Vec<String> {
@@ -179,6 +189,7 @@ pub fn container_config(agent: &AgentContext, from: &ContainerInputs<'_>) -> Res
     if let (SeccompProfile::Localhost(profile), Some(data_dir)) = (&mut security.seccomp, &agent.config.data_dir) {
         *profile = data_dir.join("seccomp").join(&*profile);
     }
+    security.supplemental_groups.extend(from.volumes.values().filter_map(|record| record.claim.as_ref()?.group));
     security::verify_non_root(pod, container, &security, Some(from.image))?;
     Ok(ContainerConfig {
         name: container.name.clone(),
@@ -188,12 +199,14 @@ pub fn container_config(agent: &AgentContext, from: &ContainerInputs<'_>) -> Res
         args: expand_all(&container.args),
         working_directory: container.working_dir.clone().filter(|folder| !folder.is_empty()),
         mounts: mounts(agent, from, &variables)?,
+        devices: devices(agent, from)?,
         environment,
         resources: resources::container_resources(pod, container, agent.capacity.memory_bytes),
         security,
         stdin: container.stdin.unwrap_or(false),
         stdin_once: container.stdin_once.unwrap_or(false),
         tty: container.tty.unwrap_or(false),
+        stop_signal: container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.stop_signal.clone()),
         target_container: from.target.clone(),
         log_path: PathBuf::from(&container.name).join(format!("{attempt}.log")),
         labels: labels(pod, slot),
@@ -222,10 +235,14 @@ fn mounts(agent: &AgentContext, from: &ContainerInputs<'_>, variables: &BTreeMap
     let container = &*from.slot.container;
     let mut mounts = Vec::new();
     for (number, wanted) in container.volume_mounts.iter().flatten().enumerate() {
-        let volume = from
+        let record = from
             .volumes
             .get(&wanted.name)
             .ok_or_else(|| format!("cannot find volume {:?} to mount into container {:?}", wanted.name, container.name))?;
+        if record.is_raw_block() {
+            return Err(format!("volume {} has volumeMode Block, but is specified in volumeMounts", wanted.name));
+        }
+        let volume = &record.location.path;
         mounts.push(Mount {
             host_path: match sub_path(wanted, variables)? {
                 None => volume.clone(),
@@ -241,7 +258,7 @@ fn mounts(agent: &AgentContext, from: &ContainerInputs<'_>, variables: &BTreeMap
                 }
             },
             container_path: PathBuf::from(&wanted.mount_path),
-            read_only: wanted.read_only.unwrap_or(false) || is_always_read_only(from.pod, &wanted.name),
+            read_only: wanted.read_only.unwrap_or(false) || record.location.read_only,
             propagation: match wanted.mount_propagation.as_deref() {
                 Some("HostToContainer") => MountPropagation::HostToContainer,
                 Some("Bidirectional") => MountPropagation::Bidirectional,
@@ -266,13 +283,14 @@ fn mounts(agent: &AgentContext, from: &ContainerInputs<'_>, variables: &BTreeMap
     Ok(mounts)
 }
 
-/// Volumes with content from the API are always read-only, as the agent continues to update them (`GetAttributes().ReadOnly` of
-/// the kubelet's configMap, secret, downwardAPI and projected plugins).
-fn is_always_read_only(pod: &Pod, volume: &str) -> bool {
-    let spec = model::spec(pod);
-    spec.volumes.iter().flatten().filter(|known| known.name == volume).any(|known| {
-        known.config_map.is_some() || known.secret.is_some() || known.downward_api.is_some() || known.projected.is_some()
-    })
+fn devices(agent: &AgentContext, from: &ContainerInputs<'_>) -> Result<Vec<BlockDevice>, String> {
+    let device = |wanted: &VolumeDevice| {
+        let record = from.volumes.get(&wanted.name).filter(|record| record.is_raw_block());
+        let why = || format!("volume {} has volumeMode Filesystem, but is specified in volumeDevices", wanted.name);
+        let Location { path, read_only, .. } = record.ok_or_else(why)?.location.clone();
+        Ok(BlockDevice { host_path: path, container_path: PathBuf::from(&wanted.device_path), read_only })
+    };
+    from.slot.container.volume_devices.iter().flatten().filter(|_| agent.config.data_dir.is_some()).map(device).collect()
 }
 
 fn file_mount(host_path: PathBuf, container_path: &str) -> Mount {
@@ -296,7 +314,7 @@ fn hosts_file(agent: &AgentContext, from: &ContainerInputs<'_>, folder: &Path) -
         if model::host_network(from.pod) { fs::read_to_string("/etc/hosts").unwrap_or_default() } else { String::new() };
     let text = hosts::content(from.pod, from.pod_ips, &agent.config.cluster_domain, &node_hosts);
     fs::create_dir_all(folder)?;
-    let path = folder.join("etc-hosts");
+    let path = folder.join(HOSTS_FILE);
     // The file is only written if it has changed, as running containers have mounted it.
     if fs::read_to_string(&path).ok().as_deref() != Some(text.as_str()) {
         fs::write(&path, text)?;
@@ -307,7 +325,7 @@ fn hosts_file(agent: &AgentContext, from: &ContainerInputs<'_>, folder: &Path) -
 
 /// The path of a container instance's termination log on the node.
 pub fn termination_log(pod_folder: &Path, container: &str, attempt: u32) -> PathBuf {
-    pod_folder.join("containers").join(container).join(format!("{attempt}.termination"))
+    pod_folder.join(TERMINATION_LOGS).join(container).join(format!("{attempt}.termination"))
 }
 
 fn create_termination_log(path: &Path) -> io::Result<()> {
@@ -338,20 +356,6 @@ mod tests {
             let pod = json!({ "metadata": { "uid": "u" }, "spec": { "containers": [], "volumes": volumes } });
             let found = volumes_directory(Path::new("/data"), &serde_json::from_value(pod).unwrap());
             assert_eq!(found.as_deref(), expected.map(Path::new), "{path}");
-        }
-    }
-
-    #[test]
-    fn volumes_with_content_from_the_api_are_always_read_only() {
-        let volumes = json!([
-            { "name": "config", "configMap": { "name": "a" } }, { "name": "secret", "secret": { "secretName": "a" } },
-            { "name": "info", "downwardAPI": {} }, { "name": "all", "projected": {} },
-            { "name": "scratch", "emptyDir": {} }, { "name": "host", "hostPath": { "path": "/x" } }]);
-        let pod: Pod = serde_json::from_value(json!({ "spec": { "containers": [], "volumes": volumes } })).unwrap();
-        for (name, expected) in
-            [("config", true), ("secret", true), ("info", true), ("all", true), ("scratch", false), ("host", false)]
-        {
-            assert_eq!(is_always_read_only(&pod, name), expected, "{name}");
         }
     }
 }

@@ -11,7 +11,13 @@ use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 use trireme_controlloop::error::is_conflict;
 
-use crate::{context::AgentContext, pod::desired::DesiredPod};
+use crate::{
+    context::AgentContext,
+    pod::{
+        conditions::{RESIZE_IN_PROGRESS, RESIZE_PENDING},
+        desired::{DesiredPod, Presence},
+    },
+};
 
 /// What the publisher must write.
 #[derive(Clone, Debug, Default)]
@@ -31,11 +37,11 @@ pub enum Deletion {
 /// For requests to the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Writes the newest publication until the worker has ended. Retries failures with back-off.
+/// Writes the newest publication until the pod is gone or the worker has ended. Retries failures with back-off.
 pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredPod>, mut wanted: watch::Receiver<Publication>) {
     let mut known: Arc<Pod> = Arc::clone(&desired.borrow_and_update().pod);
     let mut failures: u32 = 0;
-    loop {
+    while desired.borrow().presence == Presence::Present {
         let publication = wanted.borrow_and_update().clone();
         let answer = tokio::time::timeout(REQUEST_TIMEOUT, publish(&agent, &mut known, &publication)).await;
         match answer.unwrap_or_else(|_| Err(kube::Error::Service("the request timed out".into()))) {
@@ -79,7 +85,7 @@ async fn publish(agent: &AgentContext, known: &mut Arc<Pod>, publication: &Publi
         && let Some(mut patch) = status_patch(known.status.as_ref().unwrap_or(&PodStatus::default()), status)
     {
         patch["metadata"] = json!({ "uid": uid });
-        match pods.patch_status(name, &PatchParams::default(), &Patch::Strategic(&patch)).await {
+        match send_status(&pods, name, patch).await {
             Ok(pod) => {
                 // The sent status counts as written even if the API returned another one. Otherwise it would be sent again and
                 // again.
@@ -108,6 +114,21 @@ async fn publish(agent: &AgentContext, known: &mut Arc<Pod>, publication: &Publi
     Ok(PublishResult::Written)
 }
 
+/// If the API refuses the statuses of the containers, the rest is sent without them. Controllers wait for the phase.
+async fn send_status(pods: &Api<Pod>, name: &str, mut patch: Value) -> Result<Pod, kube::Error> {
+    let options = PatchParams::default();
+    match pods.patch_status(name, &options, &Patch::Strategic(&patch)).await {
+        Err(kube::Error::Api(refusal)) if refusal.code == 422 && patch["status"]["phase"].is_string() => {
+            tracing::warn!(pod = name, %refusal, "the API refused the pod's status; retrying without its containers");
+            if let Some(status) = patch["status"].as_object_mut() {
+                status.retain(|field, _| !field.ends_with("Statuses"));
+            }
+            pods.patch_status(name, &options, &Patch::Strategic(&patch)).await
+        }
+        answer => answer,
+    }
+}
+
 fn with_foreign_conditions(answered: Option<PodStatus>, sent: &PodStatus) -> PodStatus {
     let mut status = sent.clone();
     let others = answered.and_then(|answered| answered.conditions).unwrap_or_default();
@@ -125,7 +146,9 @@ fn version(pod: &Pod) -> u128 {
 }
 
 /// The fields of the status that the node agent owns.
-const OWNED: [&str; 13] = [
+const OWNED: [&str; 15] = [
+    "allocatedResources",
+    "resources",
     "containerStatuses",
     "ephemeralContainerStatuses",
     "initContainerStatuses",
@@ -166,10 +189,14 @@ fn status_patch(api: &PodStatus, ours: &PodStatus) -> Option<Value> {
     let conditions =
         |status: &Map<String, Value>| status.get("conditions").and_then(Value::as_array).cloned().unwrap_or_default();
     let known = conditions(&api);
-    let changed: Vec<Value> = conditions(&ours)
-        .into_iter()
+    let current = conditions(&ours);
+    let has = |conditions: &[Value], kind: &str| conditions.iter().any(|condition| condition["type"] == kind);
+    let over = [RESIZE_PENDING, RESIZE_IN_PROGRESS].into_iter().filter(|kind| has(&known, kind) && !has(&current, kind));
+    let changed: Vec<Value> = current
+        .iter()
         .filter(|condition| !known.contains(condition))
-        .map(|condition| with_cleared(condition, &known))
+        .map(|condition| with_cleared(condition.clone(), &known))
+        .chain(over.map(|kind| json!({ "$patch": "delete", "type": kind })))
         .collect();
     if !changed.is_empty() {
         patch.insert("conditions".to_owned(), Value::Array(changed));

@@ -13,7 +13,8 @@ use crate::pod::{
     quantity::to_nanos,
 };
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The best class is the first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QosClass {
     Guaranteed,
     Burstable,

@@ -1,12 +1,24 @@
 //! Converts requests and limits to the settings of cgroups (`pkg/kubelet/kuberuntime/kuberuntime_container_linux.go`).
 
-use k8s_openapi::api::core::v1::{Container, Pod};
+use std::collections::BTreeMap;
+
+use k8s_openapi::{
+    api::core::v1::{Container, Pod},
+    apimachinery::pkg::api::resource::Quantity as QuantityText,
+};
+use trireme_api::{
+    pod_resources::{is_sidecar, pod_requests},
+    quantity::Quantity,
+};
 use trireme_containers::runtime::{ContainerResources, PodResources};
 
-use crate::pod::{
-    model::{Role, init_slots, regular_slots},
-    qos::{QosClass, qos_class},
-    quantity::{to_millis, to_units},
+use crate::{
+    node::allocatable::Capacity,
+    pod::{
+        model::{self, Role, init_slots, regular_slots},
+        qos::{QosClass, qos_class},
+        quantity::{to_millis, to_units},
+    },
 };
 
 /// The CFS period: 100 ms.
@@ -29,38 +41,74 @@ pub fn request<'a>(container: &'a Container, resource: &str) -> Option<&'a str> 
         .or_else(|| limit(container, resource))
 }
 
+/// Amounts by the name of the resource. CPU is in thousandths, all others are in whole units.
+pub type Amounts = BTreeMap<String, i64>;
+
+/// A quantity in the unit of [`Amounts`].
+pub fn amount(resource: &str, quantity: Quantity) -> i64 {
+    if resource == "cpu" { quantity.millis() } else { quantity.value() }
+}
+
+/// The amount of a resource in a list of requests or limits, if it is more than zero.
+pub fn amount_in(list: Option<&BTreeMap<String, QuantityText>>, resource: &str) -> Option<i64> {
+    Some(amount(resource, list?.get(resource)?.0.parse().ok()?)).filter(|amount| *amount > 0)
+}
+
+/// What a pod requests of a resource, as the scheduler counts it.
+pub fn pod_request(pod: &Pod, resource: &str) -> i64 {
+    pod_requests(&model::spec(pod)).get(resource).map_or(0, |quantity| amount(resource, *quantity))
+}
+
+/// A limit that the pod has as a whole (KEP-2837).
+fn pod_level_limit(pod: &Pod, resource: &str) -> Option<i64> {
+    amount_in(pod.spec.as_ref()?.resources.as_ref()?.limits.as_ref(), resource)
+}
+
+fn own_limit(container: &Container, resource: &str) -> Option<i64> {
+    amount_in(container.resources.as_ref()?.limits.as_ref(), resource)
+}
+
 /// The cgroup settings of a container on a node with `memory_capacity_bytes`.
 pub fn container_resources(pod: &Pod, container: &Container, memory_capacity_bytes: u64) -> ContainerResources {
-    let cpu_request = request(container, "cpu").and_then(to_millis).unwrap_or(0);
-    let cpu_limit = limit(container, "cpu").and_then(to_millis).filter(|limit| *limit > 0);
-    let memory_limit = limit(container, "memory").and_then(to_units).filter(|limit| *limit > 0);
-    let memory_request = request(container, "memory").and_then(to_units).unwrap_or(0);
+    let limit = |resource| own_limit(container, resource).or_else(|| pod_level_limit(pod, resource));
     ContainerResources {
-        cpu_shares: Some(shares(cpu_request)),
-        cpu_quota_us: cpu_limit.map(|limit| (limit * i64::try_from(CPU_PERIOD_US / 1000).unwrap_or(100)).max(MIN_CPU_QUOTA_US)),
-        cpu_period_us: cpu_limit.map(|_| CPU_PERIOD_US),
-        memory_limit_bytes: memory_limit,
+        cpu_shares: Some(shares(request(container, "cpu").and_then(to_millis).unwrap_or(0))),
+        cpu_quota_us: limit("cpu").map(quota),
+        cpu_period_us: limit("cpu").map(|_| CPU_PERIOD_US),
+        memory_limit_bytes: limit("memory"),
         pids_limit: None,
-        oom_score_adj: oom_score(pod, memory_request, memory_capacity_bytes),
+        oom_score_adj: oom_score(pod, container, memory_capacity_bytes),
     }
 }
 
-/// The cgroup settings of a whole pod (`pkg/kubelet/cm/helpers_linux.go: ResourceConfigForPod`): the sum of its containers'
-/// requests, and the sum of their limits if each container has one.
+/// The cgroup settings of a whole pod (`pkg/kubelet/cm/helpers_linux.go: ResourceConfigForPod`): its own requests and limits, or
+/// else the sums of its containers'. It has no limit if one container has none.
 pub fn pod_resources(pod: &Pod) -> PodResources {
+    let overhead = |resource| amount_in(model::spec(pod).overhead.as_ref(), resource).unwrap_or(0);
+    let limit = |resource| {
+        let limit = pod_level_limit(pod, resource).or_else(|| peak_sum(pod, |container| own_limit(container, resource)))?;
+        Some(limit.saturating_add(overhead(resource)))
+    };
     let cpu = |container: &Container| Some(request(container, "cpu").and_then(to_millis).unwrap_or(0));
-    let quota = |container: &Container| container_resources(pod, container, 1).cpu_quota_us;
-    let memory = |container: &Container| limit(container, "memory").and_then(to_units).filter(|limit| *limit > 0);
     PodResources {
-        cpu_shares: Some(shares(peak_sum(pod, cpu).unwrap_or(0))),
-        cpu_quota_us: peak_sum(pod, quota),
-        memory_limit_bytes: peak_sum(pod, memory),
+        cpu_shares: Some(shares(peak_sum(pod, cpu).unwrap_or(0).max(pod_request(pod, "cpu")))),
+        cpu_quota_us: limit("cpu").map(quota),
+        memory_limit_bytes: limit("memory"),
+    }
+}
+
+/// The cgroup settings of all pods together. They may use more CPU as long as nothing else needs it.
+pub fn all_pods_resources(limit: Capacity) -> PodResources {
+    PodResources {
+        cpu_shares: i64::try_from(limit.cpu_millis).ok().map(shares),
+        cpu_quota_us: None,
+        memory_limit_bytes: i64::try_from(limit.memory_bytes).ok(),
     }
 }
 
 /// The largest sum over the containers that run at the same time. An init container runs together with the sidecars before it,
 /// and the regular containers with all sidecars. `None` if a container has no value.
-fn peak_sum(pod: &Pod, value: impl Fn(&Container) -> Option<i64>) -> Option<i64> {
+pub fn peak_sum(pod: &Pod, value: impl Fn(&Container) -> Option<i64>) -> Option<i64> {
     let (mut sidecars, mut peak) = (0_i64, 0_i64);
     for slot in init_slots(pod) {
         let own = value(&slot.container)?;
@@ -77,15 +125,22 @@ fn peak_sum(pod: &Pod, value: impl Fn(&Container) -> Option<i64>) -> Option<i64>
 }
 
 fn shares(millis: i64) -> u64 {
-    (u64::try_from(millis).unwrap_or(0) * 1024 / 1000).clamp(MIN_CPU_SHARES, MAX_CPU_SHARES)
+    (u64::try_from(millis).unwrap_or(0).saturating_mul(1024) / 1000).clamp(MIN_CPU_SHARES, MAX_CPU_SHARES)
 }
 
-/// The score of `pkg/kubelet/qos/policy.go`. A burstable container that requests less memory is killed sooner.
-fn oom_score(pod: &Pod, memory_request: i64, memory_capacity_bytes: u64) -> i32 {
-    let critical = pod.spec.as_ref().and_then(|spec| spec.priority).is_some_and(|priority| priority >= 2_000_000_000);
-    if critical {
+fn quota(millis: i64) -> i64 {
+    millis.saturating_mul(CPU_PERIOD_US.cast_signed() / 1000).max(MIN_CPU_QUOTA_US)
+}
+
+/// The score of `pkg/kubelet/qos/policy.go`. A burstable container that requests less memory is killed sooner, but a sidecar not
+/// before the containers that it serves.
+fn oom_score(pod: &Pod, container: &Container, memory_capacity_bytes: u64) -> i32 {
+    if model::is_critical(pod) {
         return -997;
     }
+    let memory = |container: &Container| request(container, "memory").and_then(to_units).unwrap_or(0);
+    let served = is_sidecar(container).then(|| model::spec(pod).containers.iter().map(memory).min());
+    let memory_request = memory(container).max(served.flatten().unwrap_or(0));
     match qos_class(pod) {
         QosClass::Guaranteed => -997,
         QosClass::BestEffort => 1000,
@@ -141,5 +196,17 @@ mod tests {
         );
         assert_eq!(case(json!({ "limits": { "cpu": "1m" } })).1, Some(1000));
         assert_eq!(case(json!({ "requests": { "memory": "1" } })).3, 999);
+    }
+
+    #[test]
+    fn the_limits_of_a_whole_pod_also_hold_for_containers_without_their_own() {
+        let resources = json!({ "requests": { "cpu": "1" }, "limits": { "memory": "100" } });
+        let spec = json!({ "resources": resources, "overhead": { "memory": "5" }, "containers": [{ "name": "a" }] });
+        let pod: Pod = serde_json::from_value(json!({ "spec": spec })).unwrap();
+        assert_eq!(
+            pod_resources(&pod),
+            PodResources { cpu_shares: Some(1024), cpu_quota_us: None, memory_limit_bytes: Some(105) }
+        );
+        assert_eq!(container_resources(&pod, &model::spec(&pod).containers[0], 1).memory_limit_bytes, Some(100));
     }
 }

@@ -6,17 +6,18 @@ use std::net::IpAddr;
 use k8s_openapi::{
     api::core::v1::{
         ContainerState as ApiState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting,
-        ContainerStatus as ApiContainerStatus, HostIP, PodCondition, PodIP, PodStatus,
+        ContainerStatus as ApiContainerStatus, HostIP, PodIP, PodStatus,
     },
     apimachinery::pkg::apis::meta::v1::Time,
 };
-use trireme_containers::runtime::{ContainerState, ContainerStatus, SandboxState};
+use trireme_containers::runtime::{ContainerState, ContainerStatus};
 
 use crate::pod::{
-    model::{Role, Slot, ephemeral_slots, host_network, init_slots, regular_slots},
-    plan::{PodView, TerminalPhase, is_initialized, is_started, terminal_phase},
+    conditions::Conditions,
+    model::{Role, Slot, container_statuses, ephemeral_slots, host_network, init_slots, regular_slots},
+    plan::{LOST_EXIT_CODE, PodView, TerminalPhase, is_initialized, is_started, lost_exit_code, restarts, terminal_phase},
     qos::qos_class,
-    tracked::Termination,
+    tracked::{Termination, Waiting},
 };
 
 /// The facts about the node in a pod's status.
@@ -39,8 +40,12 @@ pub fn generate(view: PodView<'_>, node: &NodeFacts, previous: Option<&PodStatus
     let generation = view.pod.metadata.generation;
     let failure = view.tracked.failure.as_ref();
     let api = view.pod.status.as_ref();
+    let allocated = view.pod.spec.as_ref().and_then(|spec| spec.resources.as_ref());
+    let actual = view.tracked.allocation.in_progress.as_ref().and_then(|resize| resize.actual_of_pod.as_ref());
     PodStatus {
-        conditions: Some(generator.conditions(phase, &init, &regular)),
+        allocated_resources: allocated.and_then(|allocated| allocated.requests.clone()),
+        resources: actual.or(allocated).cloned(),
+        conditions: Some(Conditions { view, previous }.generate(phase, &init, &regular)),
         container_statuses: Some(regular),
         ephemeral_container_statuses: (!ephemeral.is_empty()).then_some(ephemeral),
         init_container_statuses: (!init.is_empty()).then_some(init),
@@ -49,7 +54,7 @@ pub fn generate(view: PodView<'_>, node: &NodeFacts, previous: Option<&PodStatus
         pod_ip: addresses.first().map(ToString::to_string),
         pod_ips: (!addresses.is_empty()).then(|| addresses.iter().map(|ip| PodIP { ip: ip.to_string() }).collect()),
         message: failure.map(|failure| failure.message.clone()).or_else(|| api?.message.clone()),
-        reason: failure.map(|failure| failure.reason.to_owned()).or_else(|| api?.reason.clone()),
+        reason: failure.map(|failure| failure.reason.to_string()).or_else(|| api?.reason.clone()),
         observed_generation: generation,
         phase: Some(phase.to_owned()),
         qos_class: Some(qos_class(view.pod).as_str().to_owned()),
@@ -89,6 +94,18 @@ impl Generator<'_> {
     }
 
     fn container(&self, slot: &Slot<'_>) -> ApiContainerStatus {
+        let allocated = slot.container.resources.clone().unwrap_or_default();
+        let running = self.view.observed.latest(slot.name()).filter(|latest| latest.state == ContainerState::Running);
+        let actual = running.and_then(|running| self.view.tracked.allocation.actual(&running.id));
+        ApiContainerStatus {
+            allocated_resources: allocated.requests.clone(),
+            resources: (slot.role != Role::Ephemeral).then(|| actual.cloned().unwrap_or(allocated)),
+            stop_signal: slot.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.stop_signal.clone()),
+            ..self.latest_instance(slot)
+        }
+    }
+
+    fn latest_instance(&self, slot: &Slot<'_>) -> ApiContainerStatus {
         let view = self.view;
         let name = slot.name();
         let image = slot.container.image.clone().unwrap_or_default();
@@ -101,10 +118,13 @@ impl Generator<'_> {
         let mut last_state =
             view.observed.before_latest(name).map(|before| self.state(before)).or_else(|| old?.last_state.clone());
         let stopping = view.tracked.termination.is_some() || terminal_phase(view).is_some();
-        let stays_down = stopping || !slot.restart_policy(view.pod).restarts(latest.exit_code);
+        let stays_down = stopping || !restarts(view, slot, latest);
+        // The API may take the exit for final, and then refuses the next instance.
+        let is_replaced = view.tracked.allocation.restarting.contains(&latest.id);
+        let replacement = is_replaced.then(|| Waiting { reason: "ContainerCreating".to_owned(), message: String::new() });
         if latest.state != ContainerState::Running
             && !stays_down
-            && let Some(waiting) = waiting
+            && let Some(waiting) = waiting.or(replacement.as_ref())
         {
             if state.terminated.is_some() {
                 last_state = Some(state);
@@ -113,10 +133,6 @@ impl Generator<'_> {
         }
         let running = latest.state == ContainerState::Running;
         let is_started = is_started(view, slot, latest);
-        // A container keeps the resources that it was started with, also when the spec is resized.
-        let same_instance = old.filter(|old| old.container_id == Some(self.container_id(&latest.id)));
-        let resources =
-            same_instance.and_then(|old| old.resources.as_ref()).or(slot.container.resources.as_ref()).filter(|_| running);
         ApiContainerStatus {
             name: name.to_owned(),
             container_id: Some(self.container_id(&latest.id)),
@@ -131,8 +147,6 @@ impl Generator<'_> {
             started: (slot.role != Role::Ephemeral).then_some(is_started),
             state: Some(state),
             last_state: last_state.filter(|state| *state != ApiState::default()),
-            allocated_resources: resources.and_then(|resources| resources.requests.clone()),
-            resources: resources.cloned(),
             ..ApiContainerStatus::default()
         }
     }
@@ -149,8 +163,10 @@ impl Generator<'_> {
         };
         let waiting = view.tracked.containers.get(slot.name()).and_then(|tracked| tracked.waiting.as_ref());
         let old_state = old.and_then(|old| old.state.as_ref());
+        let is_final = lost_exit_code(view.pod, slot).is_some();
         if let (Some(old), Some(terminated)) = (old, old_state.and_then(|state| state.terminated.as_ref()))
-            && (view.tracked.termination.is_some()
+            && (is_final
+                || view.tracked.termination.is_some()
                 || matches!(slot.role, Role::Init | Role::Ephemeral)
                 || terminal_phase(view).is_some())
         {
@@ -163,6 +179,9 @@ impl Generator<'_> {
         if let Some(old) = old {
             status.restart_count = old.restart_count;
             status.last_state = old.last_state.clone();
+            if is_final {
+                return ApiContainerStatus { state: Some(lost_state(&old.container_id)), ..status };
+            }
             if old_state.is_some_and(|state| state.running.is_some()) {
                 status.last_state = Some(lost_state(&old.container_id));
                 status.restart_count += 1;
@@ -206,9 +225,7 @@ impl Generator<'_> {
     }
 
     fn previous_container(&self, name: &str) -> Option<&ApiContainerStatus> {
-        let previous = self.previous?;
-        let lists = [&previous.container_statuses, &previous.init_container_statuses, &previous.ephemeral_container_statuses];
-        lists.into_iter().flatten().flatten().find(|status| status.name == name)
+        container_statuses(self.previous).find(|status| status.name == name)
     }
 
     fn container_id(&self, id: &str) -> String {
@@ -287,107 +304,6 @@ impl Generator<'_> {
             _ => "Running",
         }
     }
-
-    fn conditions(&self, phase: &str, init: &[ApiContainerStatus], regular: &[ApiContainerStatus]) -> Vec<PodCondition> {
-        let view = self.view;
-        let sandbox_ready = view.observed.sandboxes.first().is_some_and(|sandbox| {
-            sandbox.state == SandboxState::Ready && (host_network(view.pod) || !sandbox.addresses.is_empty())
-        });
-        let containers_ready = self.containers_ready(phase, init, regular);
-        let all = [
-            condition("PodReadyToStartContainers", sandbox_ready),
-            self.initialized_condition(phase, init),
-            self.ready(&containers_ready),
-            containers_ready,
-            condition("PodScheduled", true),
-        ];
-        all.into_iter().map(|condition| self.with_times(condition)).collect()
-    }
-
-    fn initialized_condition(&self, phase: &str, init: &[ApiContainerStatus]) -> PodCondition {
-        if phase == "Succeeded" {
-            return PodCondition { reason: Some("PodCompleted".to_owned()), ..condition("Initialized", true) };
-        }
-        let anything_ran = regular_slots(self.view.pod).iter().any(|slot| self.view.observed.latest(slot.name()).is_some());
-        if init.is_empty() || is_initialized(self.view) || (anything_ran && self.view.tracked.termination.is_some()) {
-            return condition("Initialized", true);
-        }
-        let slots = init_slots(self.view.pod);
-        let is_done = |(slot, status): &(&Slot<'_>, &ApiContainerStatus)| match slot.role {
-            Role::Sidecar => status.started == Some(true),
-            Role::Init | Role::Regular | Role::Ephemeral => status.ready,
-        };
-        let incomplete = slots.iter().zip(init).filter(|container| !is_done(container));
-        let names: Vec<&str> = incomplete.map(|(_, status)| status.name.as_str()).collect();
-        PodCondition {
-            reason: Some("ContainersNotInitialized".to_owned()),
-            message: Some(format!("containers with incomplete status: [{}]", names.join(" "))),
-            ..condition("Initialized", false)
-        }
-    }
-
-    fn containers_ready(&self, phase: &str, init: &[ApiContainerStatus], regular: &[ApiContainerStatus]) -> PodCondition {
-        let because = |reason: &str, message: Option<String>| PodCondition {
-            reason: Some(reason.to_owned()),
-            message,
-            ..condition("ContainersReady", false)
-        };
-        match phase {
-            "Succeeded" => return because("PodCompleted", None),
-            "Failed" => return because("PodFailed", None),
-            _ => {}
-        }
-        let slots = init_slots(self.view.pod);
-        let sidecars = slots.iter().zip(init).filter(|(slot, _)| slot.role == Role::Sidecar).map(|(_, status)| status);
-        let unready: Vec<&str> =
-            sidecars.chain(regular).filter(|status| !status.ready).map(|status| status.name.as_str()).collect();
-        if unready.is_empty() {
-            return condition("ContainersReady", true);
-        }
-        because("ContainersNotReady", Some(format!("containers with unready status: [{}]", unready.join(" "))))
-    }
-
-    fn ready(&self, containers_ready: &PodCondition) -> PodCondition {
-        if containers_ready.status != "True" {
-            return PodCondition { type_: "Ready".to_owned(), ..containers_ready.clone() };
-        }
-        let gates = self.view.pod.spec.as_ref().and_then(|spec| spec.readiness_gates.as_deref()).unwrap_or_default();
-        let conditions = self.view.pod.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-        let unmet: Vec<String> = gates
-            .iter()
-            .filter_map(|gate| {
-                let kind = &gate.condition_type;
-                match conditions.iter().find(|condition| condition.type_ == *kind) {
-                    None => Some(format!("corresponding condition of pod readiness gate {kind:?} does not exist.")),
-                    Some(condition) if condition.status != "True" => {
-                        Some(format!("the status of pod readiness gate {kind:?} is not \"True\", but {}", condition.status))
-                    }
-                    Some(_) => None,
-                }
-            })
-            .collect();
-        if unmet.is_empty() {
-            return condition("Ready", true);
-        }
-        PodCondition {
-            reason: Some("ReadinessGatesNotReady".to_owned()),
-            message: Some(unmet.join(", ")),
-            ..condition("Ready", false)
-        }
-    }
-
-    fn with_times(&self, mut condition: PodCondition) -> PodCondition {
-        let previous = self.previous.and_then(|previous| previous.conditions.as_deref()).unwrap_or_default();
-        let same = previous.iter().find(|old| old.type_ == condition.type_ && old.status == condition.status);
-        condition.last_transition_time = same.and_then(|old| old.last_transition_time.clone()).or(Some(Time(self.view.now)));
-        condition.observed_generation = self.view.pod.metadata.generation;
-        condition
-    }
-}
-
-fn condition(kind: &str, holds: bool) -> PodCondition {
-    let status = if holds { "True" } else { "False" };
-    PodCondition { type_: kind.to_owned(), status: status.to_owned(), ..PodCondition::default() }
 }
 
 fn waiting_state(reason: &str, message: Option<&str>) -> ApiState {
@@ -404,7 +320,7 @@ fn lost_state(id: &Option<String>) -> ApiState {
     ApiState {
         terminated: Some(ContainerStateTerminated {
             container_id: id.clone(),
-            exit_code: 137,
+            exit_code: LOST_EXIT_CODE,
             reason: Some("ContainerStatusUnknown".to_owned()),
             message: Some("The container could not be located when the pod was terminated".to_owned()),
             ..ContainerStateTerminated::default()

@@ -2,6 +2,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::pod::{
+    allocation::Allocation,
     fixture::{at, observed, pod},
     tracked::{PodFailure, ProbeResults, TrackedPod, Waiting},
 };
@@ -106,7 +107,7 @@ fn the_phase_follows_the_containers_exit_codes() {
 
 #[test]
 fn a_pod_past_its_deadline_has_failed() {
-    let failure = Some(PodFailure { reason: "DeadlineExceeded", message: "too long".to_owned() });
+    let failure = Some(PodFailure { reason: "DeadlineExceeded".into(), message: "too long".to_owned() });
     let tracked = TrackedPod { failure, termination: Some(Termination::Stopped), ..TrackedPod::default() };
     let status = generated(one_container(), "sandbox 0 dead\n a 0 0 exited 137", &tracked, None);
     assert_eq!((&status["phase"], &status["reason"]), (&json!("Failed"), &json!("DeadlineExceeded")));
@@ -221,7 +222,7 @@ fn a_pod_is_not_finished_while_a_container_runs() {
     let state = "sandbox 0 ready\n s 0 0 exited 143\n a 0 0 exited 0";
     assert_eq!(generated(sidecar, state, &TrackedPod::default(), running.clone())["phase"], "Succeeded");
 
-    let failure = PodFailure { reason: "DeadlineExceeded", message: "too long".to_owned() };
+    let failure = PodFailure { reason: "DeadlineExceeded".into(), message: "too long".to_owned() };
     let tracked = TrackedPod { failure: Some(failure), termination: Some(Termination::Stopping), ..TrackedPod::default() };
     assert_eq!(generated(one_container(), "sandbox 0 ready\n a 0 0 running", &tracked, running.clone())["phase"], "Running");
     assert_eq!(generated(one_container(), "sandbox 0 ready\n a 0 0 exited 143", &tracked, running)["phase"], "Failed");
@@ -249,6 +250,9 @@ fn a_running_container_reports_the_resources_that_it_was_started_with() {
     let spec = |cpu: &str| json!({ "containers": [{ "name": "a", "resources": { "requests": { "cpu": cpu } } }] });
     let state = "sandbox 0 ready\n a 0 0 running";
     let before = generated(spec("8"), state, &TrackedPod::default(), None);
-    let after = generated(spec("10m"), state, &TrackedPod::default(), Some(before));
+    let mut resized = pod(spec("10m"));
+    resized.status = serde_json::from_value(before.clone()).unwrap();
+    let allocated = Allocation::restore(&resized, None).apply(&resized.into());
+    let after = generated(json!(allocated.spec), state, &TrackedPod::default(), Some(before));
     assert_eq!(after["containerStatuses"][0]["allocatedResources"]["cpu"], "8");
 }

@@ -80,7 +80,7 @@ pub fn forbidden(pod: &Pod, allowed: &[SysctlPattern]) -> Option<PodFailure> {
                 _ => return None,
             }
         };
-        Some(PodFailure { reason: "SysctlForbidden", message: format!("forbidden sysctl: {name:?} {why}") })
+        Some(PodFailure { reason: "SysctlForbidden".into(), message: format!("forbidden sysctl: {name:?} {why}") })
     })
 }
 

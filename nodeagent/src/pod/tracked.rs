@@ -1,10 +1,10 @@
 //! What a worker keeps about its pod and the runtime does not know: back-offs, results of probes, reasons for waiting.
 
-use std::collections::BTreeMap;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use jiff::Timestamp;
 
-use crate::pod::backoff::Backoff;
+use crate::pod::{allocation::Allocation, backoff::Backoff};
 
 #[derive(Clone, Debug, Default)]
 pub struct TrackedPod {
@@ -16,6 +16,9 @@ pub struct TrackedPod {
     /// When the agent first saw the pod.
     pub start_time: Option<Timestamp>,
     pub failure: Option<PodFailure>,
+    /// The message of the condition `DisruptionTarget`, if the node ends the pod.
+    pub disruption: Option<String>,
+    pub allocation: Allocation,
     /// Set when the worker has begun to stop the pod.
     pub termination: Option<Termination>,
 }
@@ -31,6 +34,8 @@ pub struct TrackedContainer {
     pub waiting: Option<Waiting>,
     pub restarts: Backoff,
     pub pulls: Backoff,
+    /// The id of the image that the container was last allowed to use. It can restart while its pull secrets cannot be read.
+    pub allowed_image: Option<String>,
     /// The images of the instances that this agent process has started, by container id.
     pub images: BTreeMap<String, String>,
 }
@@ -64,8 +69,22 @@ pub struct ProbeFailure {
 /// Why the agent has failed a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PodFailure {
-    pub reason: &'static str,
+    pub reason: Cow<'static, str>,
     pub message: String,
+}
+
+impl PodFailure {
+    pub fn new(reason: &'static str, message: impl Into<String>) -> Self {
+        Self { reason: Cow::Borrowed(reason), message: message.into() }
+    }
+
+    /// Events have fixed reasons. Only the lack of an extended resource or of huge pages has another one.
+    pub fn event_reason(&self) -> &'static str {
+        match self.reason {
+            Cow::Borrowed(reason) => reason,
+            Cow::Owned(_) => "OutOfResource",
+        }
+    }
 }
 
 /// How far the end of a pod is.

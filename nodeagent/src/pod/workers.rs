@@ -107,7 +107,10 @@ impl Workers {
                 }
             }
             // From now on, what belongs to no known pod can be removed.
-            Update::Listed => self.agent.synced.store(true, Ordering::Relaxed),
+            Update::Listed => {
+                self.agent.synced.store(true, Ordering::Relaxed);
+                self.agent.ledger.complete.cancel();
+            }
         }
     }
 
@@ -115,13 +118,10 @@ impl Workers {
         let Some(uid) = pod.metadata.uid.clone() else { return };
         let pod = Arc::new(pod);
         self.agent.pods.write().insert(uid.clone(), Arc::clone(&pod));
-        let desired = DesiredPod { pod, presence: Presence::Present };
         match self.workers.get(&uid) {
-            Some(worker) => {
-                worker.desired.send_replace(desired);
-            }
+            Some(worker) => worker.desired.send_modify(|desired| desired.pod = pod),
             None => {
-                let handle = self.spawn(&uid, desired, Duration::ZERO);
+                let handle = self.spawn(&uid, DesiredPod::new(pod), Duration::ZERO);
                 self.workers.insert(uid, handle);
             }
         }
@@ -133,6 +133,7 @@ impl Workers {
         let task = self.tasks.spawn(async move {
             tokio::time::sleep(delay).await;
             run.await;
+            agent.ledger.release(&pod);
             agent.pods.write().remove(&pod);
         });
         self.pods_of_tasks.insert(task.id(), uid.to_owned());
@@ -154,7 +155,10 @@ impl Workers {
                 self.workers.insert(uid, handle);
             }
             // The pod is gone from the API. The housekeeping removes the rest of it.
-            None => drop(self.agent.pods.write().remove(&uid)),
+            None => {
+                self.agent.ledger.release(&uid);
+                self.agent.pods.write().remove(&uid);
+            }
         }
     }
 }

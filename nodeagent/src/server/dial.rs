@@ -91,9 +91,7 @@ async fn belongs_to_pod(agent: &AgentContext, address: IpAddr) -> Result<bool, R
 /// Whether a pod on the node's network says that it uses this port. All other ports of the node belong to the node's own
 /// services, which may trust connections from the node.
 fn is_declared_on_host(pod: &Pod, port: u16) -> bool {
-    let slots = model::all_slots(pod);
-    let mut ports = slots.iter().flat_map(|slot| slot.container.ports.iter().flatten());
-    model::host_network(pod) && ports.any(|own| own.container_port == i32::from(port) && own.protocol.as_deref() != Some("UDP"))
+    model::host_network(pod) && model::tcp_ports(pod).contains(&port)
 }
 
 #[cfg(test)]

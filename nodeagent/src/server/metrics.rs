@@ -8,10 +8,11 @@ use axum::{
 };
 use http::{StatusCode, header};
 use k8s_openapi::api::core::v1::Pod;
-use prometheus_client::{encoding::text::encode, metrics::gauge::Gauge, registry::Registry};
+use prometheus_client::{encoding::text::encode, metrics::gauge::Gauge};
 use serde_json::json;
 use trireme_containers::runtime::{ContainerState, ContainerStatus};
 
+use super::stats::claim_metrics;
 use crate::context::AgentContext;
 
 pub(super) async fn pods(State(agent): State<Arc<AgentContext>>) -> Response {
@@ -26,7 +27,7 @@ pub(super) async fn metrics(State(agent): State<Arc<AgentContext>>) -> Response 
     let running: Vec<&ContainerStatus> =
         containers.iter().filter(|container| container.state == ContainerState::Running).collect();
     let pods: HashSet<&str> = running.iter().map(|container| container.pod.uid.as_str()).collect();
-    let mut registry = Registry::default();
+    let mut registry = claim_metrics(&agent).await;
     let mut add = |name: &str, help: &str, value: usize| {
         let gauge: Gauge = Gauge::default();
         gauge.set(i64::try_from(value).unwrap_or(i64::MAX));

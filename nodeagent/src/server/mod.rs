@@ -7,9 +7,11 @@ mod find;
 mod logs;
 mod metrics;
 mod open_streams;
+mod pod_metrics;
 mod port_forward;
 mod query;
 mod reviews;
+mod stats;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -35,7 +37,7 @@ use self::{
     authorization::{Access, authorize},
     open_streams::OpenStreams,
 };
-use crate::context::AgentContext;
+use crate::{context::AgentContext, pod_metrics::Scraper};
 
 /// How long open connections may continue after the shutdown. Streams end at once, but their clients must be told.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -91,12 +93,16 @@ fn router(agent: Arc<AgentContext>, streams: OpenStreams) -> Router {
     Router::new()
         .route("/pods", get(metrics::pods))
         .route("/metrics", get(metrics::metrics))
+        .route("/metrics/resource", get(stats::resource))
+        .route("/metrics/cadvisor", get(stats::cadvisor))
+        .route("/stats/summary", get(stats::summary))
         .route("/containerLogs/{namespace}/{pod}/{container}", get(logs::logs))
         // Over SPDY, clients ask with POST.
         .route("/exec/{namespace}/{pod}/{container}", any(command::exec))
         .route("/attach/{namespace}/{pod}/{container}", any(command::attach))
         .route("/portForward/{namespace}/{pod}", any(port_forward::port_forward))
         .route("/dial/{address}/{port}", get(dial::dial))
+        .route("/podMetrics", get(pod_metrics::pod_metrics).layer(Extension(Arc::<Scraper>::default())))
         .route("/healthz", get(async || "ok"))
         .layer(Extension(streams))
         .layer(from_fn_with_state(Arc::new(Access::new(&agent)), authorize))

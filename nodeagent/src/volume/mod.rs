@@ -1,18 +1,31 @@
 //! A pod's volumes on the node. The folders are the kubelet's: `pods/<uid>/volumes/kubernetes.io~<kind>/<name>`.
+//!
+//! Start with `plugin.rs`, then read `setup.rs` and one file of `plugins/`.
 
 pub mod atomic;
-pub mod host_path;
+pub mod claim;
+mod mount;
+pub mod ownership;
 pub mod payload;
+pub mod plugin;
+pub mod plugins;
+pub mod provisioner;
+pub mod record;
 pub mod setup;
 pub mod shared_mount;
 pub mod subpath;
 pub mod tmpfs;
+pub mod usage;
 
 use std::{
     fs, io,
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
+
+/// In a pod's folder. Its containers can write to both.
+pub const HOSTS_FILE: &str = "etc-hosts";
+pub const TERMINATION_LOGS: &str = "containers";
 
 /// The folder of all pods.
 pub fn pods_directory(data_dir: &Path) -> PathBuf {
@@ -35,9 +48,18 @@ pub fn pod_directory(data_dir: &Path, uid: &str) -> PathBuf {
     pods_directory(data_dir).join(uid)
 }
 
-/// The folder of a volume. `kind` is `empty-dir`, `configmap`, `secret`, `downward-api` or `projected`.
+/// The folder of a volume. `kind` is the kubelet's name of the plug-in, such as `empty-dir`.
 pub fn volume_directory(data_dir: &Path, uid: &str, kind: &str, name: &str) -> PathBuf {
     pod_directory(data_dir, uid).join("volumes").join(format!("kubernetes.io~{kind}")).join(name)
+}
+
+/// The names in a folder. A missing folder has none.
+pub fn names_in(folder: &Path) -> io::Result<Vec<String>> {
+    match fs::read_dir(folder) {
+        Ok(entries) => entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
 }
 
 #[cfg(test)]

@@ -1,37 +1,21 @@
 //! Creates, updates and removes the volumes of a pod.
 
-use std::{
-    collections::BTreeMap,
-    fs, io,
-    os::unix::fs::{PermissionsExt, chown},
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, io, path::Path};
 
-use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Volume};
-use trireme_containers::{files::remove_tree, mounts::unmount_under, runtime::RuntimeKind};
+use k8s_openapi::api::core::v1::Volume;
+use parking_lot::Mutex;
+use serde_json::json;
+use trireme_containers::{files::remove_tree, mounts::unmount_under};
 
 use super::{
-    atomic, host_path, payload, pod_directory,
-    tmpfs::{self, Access},
-    volume_directory,
+    plugin::{Source, VolumeContext},
+    plugins::PLUGINS,
+    pod_directory,
+    record::{self, ClaimedVolume, VolumeRecord},
 };
-use crate::pod::{downward_api::DownwardApi, quantity::to_units, references::ReferencedData};
 
-/// What the volumes of a pod are created from.
-#[derive(Clone, Copy, Debug)]
-pub struct VolumeSetup<'a> {
-    pub data_dir: &'a Path,
-    pub uid: &'a str,
-    pub downward: DownwardApi<'a>,
-    pub referenced: &'a ReferencedData,
-    pub fs_group: Option<i64>,
-    pub runtime_kind: RuntimeKind,
-    pub now: Timestamp,
-}
-
-/// The path of each volume on the node.
-pub type VolumePaths = BTreeMap<String, PathBuf>;
+/// The volumes of a pod that are ready, by name.
+pub type PodVolumes = BTreeMap<String, VolumeRecord>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VolumeError {
@@ -39,146 +23,123 @@ pub struct VolumeError {
     pub message: String,
 }
 
-/// Where the files of a volume are stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Medium {
-    Disk,
-    Memory,
-}
-
-impl VolumeSetup<'_> {
+impl VolumeContext<'_> {
     /// Creates all volumes, and updates those that exist. Blocking.
     ///
     /// # Errors
     /// The first volume that fails. The others are still updated, because their tokens would expire.
-    pub fn set_up_all(&self, volumes: &[Volume]) -> Result<VolumePaths, VolumeError> {
+    pub fn set_up_all(&self, volumes: &[Volume]) -> Result<PodVolumes, VolumeError> {
         let one = |volume: &Volume| match self.set_up(volume) {
-            Ok(path) => Ok((volume.name.clone(), path)),
-            Err(message) => Err(VolumeError { volume: volume.name.clone(), message }),
+            Ok(record) => Ok((volume.name.clone(), record)),
+            Err(error) => Err(VolumeError { volume: volume.name.clone(), message: error.to_string() }),
         };
         let results: Vec<_> = volumes.iter().map(one).collect();
         results.into_iter().collect()
     }
 
-    fn set_up(&self, volume: &Volume) -> Result<PathBuf, String> {
-        if let Some(source) = &volume.host_path {
-            let path = PathBuf::from(&source.path);
-            if self.runtime_kind == RuntimeKind::Real {
-                host_path::prepare(&path, source.type_.as_deref().unwrap_or_default())?;
-            }
-            return Ok(path);
-        }
-        if let Some(source) = &volume.empty_dir {
-            return self.empty_dir(&volume.name, source).map_err(|error| error.to_string());
-        }
-        let kind = match volume {
-            Volume { config_map: Some(_), .. } => "configmap",
-            Volume { secret: Some(_), .. } => "secret",
-            Volume { downward_api: Some(_), .. } => "downward-api",
-            Volume { projected: Some(_), .. } => "projected",
-            _ => return Err("the volume's type is not supported by this node".to_owned()),
+    fn set_up(&self, volume: &Volume) -> io::Result<VolumeRecord> {
+        let claim = self.fetched.claims.get(&volume.name).cloned().transpose().map_err(io::Error::other)?;
+        let source = Source { volume, claim: claim.as_ref() };
+        let located = PLUGINS.iter().find_map(|plugin| Some((plugin, plugin.locate(self, source)?)));
+        let (plugin, location) = located.ok_or_else(|| unsupported(source))?;
+        let known = VolumeRecord::load(self.data_dir, self.uid, &volume.name)?;
+        // A volume without a claim has no step that runs only once, so its record is written only once.
+        let is_ready = claim.is_none() || known.as_ref().is_some_and(|known| known.is_ready);
+        let mut record = VolumeRecord {
+            name: volume.name.clone(),
+            plugin: plugin.name().to_owned(),
+            location,
+            claim: claim.clone(),
+            is_ready,
         };
-        let files = payload::volume_files(volume, self.downward, self.referenced).ok_or("the volume has no source")??;
-        let target = volume_directory(self.data_dir, self.uid, kind, &volume.name);
-        // Secrets and tokens must never be written to a disk.
-        let medium = if volume.config_map.is_some() { Medium::Disk } else { Medium::Memory };
-        self.write(&target, &files, medium).map_err(|error| error.to_string())?;
-        Ok(target)
+        if known.as_ref() != Some(&record) {
+            // An attempt that failed may have mounted another PersistentVolume, or with other options.
+            known.iter().filter(|known| !known.is_ready).try_for_each(tear_down_one)?;
+            self.reserve(&record)?;
+        }
+        plugin.set_up(self, source, &record)?;
+        if !record.is_ready {
+            record.is_ready = true;
+            record.save(self.data_dir, self.uid)?;
+        }
+        Ok(record)
     }
 
-    fn write(&self, target: &Path, files: &payload::Payload, medium: Medium) -> io::Result<()> {
-        let access = self.access(0o755);
-        create_folder(target, access)?;
-        if medium == Medium::Memory && self.runtime_kind == RuntimeKind::Real {
-            tmpfs::ensure(target, access, None)?;
+    /// Saves a new record. The scheduler also checks `ReadWriteOncePod`, but it does not know a pod that was deleted by force and
+    /// still runs.
+    fn reserve(&self, record: &VolumeRecord) -> io::Result<()> {
+        static RESERVING: Mutex<()> = Mutex::new(());
+        let is_exclusive =
+            |claim: &&ClaimedVolume| claim.spec.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod");
+        let Some(claim) = record.claim.as_ref().filter(is_exclusive) else { return record.save(self.data_dir, self.uid) };
+        let _lock = RESERVING.lock();
+        if VolumeRecord::any_of_volume(self.data_dir, &claim.volume_name, |uid, _| uid != self.uid)? {
+            return Err(io::Error::other("volume uses the ReadWriteOncePod access mode and is already in use by another pod"));
         }
-        let mut files = files.clone();
-        if self.fs_group.is_some() {
-            // The group must be able to read its files.
-            files.values_mut().for_each(|file| file.mode |= 0o440);
-        }
-        if self.runtime_kind == RuntimeKind::Simulated {
-            // The agent may not be root.
-            files.values_mut().for_each(|file| file.owner = None);
-        }
-        let set_group = |folder: &Path| access.group.map_or(Ok(()), |group| chown_tree(folder, group));
-        atomic::write(target, &files, self.now, set_group).map(|_| ())
-    }
-
-    fn empty_dir(&self, name: &str, source: &EmptyDirVolumeSource) -> io::Result<PathBuf> {
-        let target = volume_directory(self.data_dir, self.uid, "empty-dir", name);
-        let access = self.access(0o777);
-        create_folder(&target, access)?;
-        if source.medium.as_deref() == Some("Memory") && self.runtime_kind == RuntimeKind::Real {
-            let limit =
-                source.size_limit.as_ref().and_then(|limit| to_units(&limit.0)).and_then(|limit| u64::try_from(limit).ok());
-            tmpfs::ensure(&target, access, limit)?;
-        }
-        Ok(target)
-    }
-
-    /// With an `fsGroup`, the group owns the volume and all new files in it, and may write to it.
-    fn access(&self, mode: u32) -> Access {
-        let group = self.fs_group.and_then(|group| u32::try_from(group).ok()).filter(|_| self.runtime_kind == RuntimeKind::Real);
-        Access { mode: if group.is_some() { mode | 0o2070 } else { mode }, group }
+        record.save(self.data_dir, self.uid)
     }
 }
 
-/// Creates the folder of a volume. The folder only gets its name when its owner and mode are set, so that an existing one is
-/// complete.
-fn create_folder(target: &Path, access: Access) -> io::Result<()> {
-    if target.exists() {
-        return Ok(());
-    }
-    // Volume names have no dots, so no volume has this path.
-    let unfinished = target.with_extension("new");
-    fs::create_dir_all(&unfinished)?;
-    chown(&unfinished, None, access.group)?;
-    fs::set_permissions(&unfinished, fs::Permissions::from_mode(access.mode))?;
-    fs::rename(&unfinished, target)
+fn unsupported(source: Source<'_>) -> io::Error {
+    let fields = source.persistent().map_or_else(|| json!(source.volume), |spec| json!(spec));
+    let mut objects =
+        fields.as_object().into_iter().flatten().filter(|(_, value)| value.is_object()).map(|(name, _)| name.as_str());
+    let kind = objects.find(|name| !["capacity", "claimRef", "nodeAffinity"].contains(name)).unwrap_or_default();
+    io::Error::other(format!("volumes of type {kind:?} are not supported by this node"))
 }
 
-fn chown_tree(path: &Path, group: u32) -> io::Result<()> {
-    let kind = fs::symlink_metadata(path)?;
-    if kind.file_type().is_symlink() {
-        return std::os::unix::fs::lchown(path, None, Some(group));
-    }
-    chown(path, None, Some(group))?;
-    if kind.is_dir() {
-        let mode = kind.permissions().mode() & 0o777;
-        fs::set_permissions(path, fs::Permissions::from_mode(mode | 0o2070))?;
-        for entry in fs::read_dir(path)? {
-            chown_tree(&entry?.path(), group)?;
-        }
-    }
-    Ok(())
+fn tear_down_one(record: &VolumeRecord) -> io::Result<()> {
+    PLUGINS.iter().filter(|plugin| plugin.name() == record.plugin).try_for_each(|plugin| plugin.tear_down(record))
 }
 
-/// Removes the mounts of a pod, then its folder. The files on what was mounted stay. Blocking.
+/// Removes the volumes of a pod whose containers have ended. The files on what was mounted stay. Blocking.
 ///
 /// # Errors
-/// If something cannot be unmounted or removed.
-pub fn tear_down(data_dir: &Path, uid: &str) -> io::Result<()> {
+/// If something cannot be unmounted or removed. The records stay for the next attempt.
+pub fn release(data_dir: &Path, uid: &str) -> io::Result<()> {
+    VolumeRecord::of_pod(data_dir, uid)?.iter().try_for_each(tear_down_one)?;
     let folder = pod_directory(data_dir, uid);
-    if !folder.exists() {
-        return Ok(());
-    }
-    unmount_under(&folder)?;
-    remove_tree(&folder)
+    remove_with_mounts(&folder.join("volume-subpaths"))?;
+    remove_with_mounts(&folder.join("volumes"))?;
+    remove_tree(&record::directory(data_dir, uid))
+}
+
+/// Removes the volumes of a pod, then its folder. Blocking.
+///
+/// # Errors
+/// As [`release`].
+pub fn tear_down(data_dir: &Path, uid: &str) -> io::Result<()> {
+    release(data_dir, uid)?;
+    remove_with_mounts(&pod_directory(data_dir, uid))
+}
+
+/// Sub paths, the mounts that containers propagate and those of older agents have no record. The machine's list of mounts is long,
+/// so it is read only if such a mount stops the removal.
+fn remove_with_mounts(folder: &Path) -> io::Result<()> {
+    remove_tree(folder).or_else(|_| unmount_under(folder).and_then(|()| remove_tree(folder)))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt;
+    use std::{
+        fs,
+        os::unix::fs::{MetadataExt, PermissionsExt},
+    };
 
+    use jiff::Timestamp;
     use k8s_openapi::api::core::v1::Pod;
     use nix::mount::{MsFlags, mount};
-    use serde_json::json;
+    use trireme_containers::runtime::RuntimeKind;
 
     use super::*;
     use crate::{
-        config::Capacity,
-        pod::tokens::{Token, TokenKey},
+        config::{Capacity, Machine},
+        pod::{
+            downward_api::DownwardApi,
+            references::ReferencedData,
+            tokens::{Token, TokenKey},
+        },
+        volume::{plugin::FetchedSources, volume_directory},
     };
 
     const CAPACITY: Capacity = Capacity { cpu_millis: 1, memory_bytes: 1, ephemeral_storage_bytes: 1 };
@@ -189,30 +150,35 @@ mod tests {
         let pod: Pod = serde_json::from_value(json!({
             "metadata": { "name": "web", "labels": { "a": "b" } },
             "spec": { "containers": [], "volumes": [
-                { "name": "scratch", "emptyDir": {} },
+                { "name": "scratch", "emptyDir": {} }, { "name": "all", "projected": {} },
+                { "name": "config", "configMap": { "name": "a", "optional": true } },
+                { "name": "secret", "secret": { "secretName": "a", "optional": true } },
                 { "name": "info", "downwardAPI": { "items": [
                     { "path": "name", "fieldRef": { "fieldPath": "metadata.name" } }] } },
                 { "name": "host", "hostPath": { "path": "/etc", "type": "Directory" } }] },
         }))
         .unwrap();
         let referenced = ReferencedData::default();
-        let setup = VolumeSetup {
+        let setup = VolumeContext {
             data_dir: folder.path(),
             uid: "u",
+            machine: Machine::Own,
             downward: DownwardApi { pod: &pod, capacity: CAPACITY, host_ips: &[], pod_ips: &[] },
             referenced: &referenced,
-            fs_group: None,
+            fetched: &FetchedSources::default(),
             runtime_kind: RuntimeKind::Simulated,
             now: Timestamp::UNIX_EPOCH,
         };
         let volumes = pod.spec.as_ref().unwrap().volumes.as_ref().unwrap();
-        let paths = setup.set_up_all(volumes).unwrap();
-        assert_eq!(fs::metadata(&paths["scratch"]).unwrap().permissions().mode() & 0o777, 0o777);
-        assert_eq!(fs::read_to_string(paths["info"].join("name")).unwrap(), "web");
-        assert_eq!(paths["host"], Path::new("/etc"));
-        fs::write(paths["scratch"].join("kept"), "x").unwrap();
+        let records = setup.set_up_all(volumes).unwrap();
+        assert_eq!(fs::metadata(&records["scratch"].location.path).unwrap().permissions().mode() & 0o777, 0o777);
+        assert_eq!(fs::read_to_string(records["info"].location.path.join("name")).unwrap(), "web");
+        assert_eq!(records["host"].location.path, Path::new("/etc"));
+        let read_only: Vec<_> = records.values().filter(|record| record.location.read_only).map(|record| &record.name).collect();
+        assert_eq!(read_only, ["all", "config", "info", "secret"], "volumes with content from the API");
+        fs::write(records["scratch"].location.path.join("kept"), "x").unwrap();
         setup.set_up_all(volumes).unwrap();
-        assert!(paths["scratch"].join("kept").exists(), "setting up again keeps the content");
+        assert!(records["scratch"].location.path.join("kept").exists(), "setting up again keeps the content");
         let unsupported: Volume = serde_json::from_value(json!({ "name": "x", "nfs": { "path": "/", "server": "s" } })).unwrap();
         assert_eq!(setup.set_up_all(&[unsupported]).unwrap_err().volume, "x");
         tear_down(folder.path(), "u").unwrap();
@@ -225,7 +191,7 @@ mod tests {
     fn a_volume_of_an_interrupted_attempt_gets_its_mode_and_group() {
         let folder = tempfile::tempdir().unwrap();
         let data_dir = folder.path().canonicalize().unwrap();
-        let pod: Pod = serde_json::from_value(json!({ "spec": { "containers": [], "volumes": [
+        let pod: Pod = serde_json::from_value(json!({ "spec": { "securityContext": { "fsGroup": 2000 }, "volumes": [
             { "name": "disk", "emptyDir": {} }, { "name": "memory", "emptyDir": { "medium": "Memory" } }] } }))
         .unwrap();
         // Earlier attempts have left a folder without its mount, and an incomplete folder.
@@ -234,18 +200,19 @@ mod tests {
             fs::create_dir_all(&incomplete).unwrap();
             fs::set_permissions(&incomplete, fs::Permissions::from_mode(0o700)).unwrap();
         }
-        let setup = VolumeSetup {
+        let setup = VolumeContext {
             data_dir: &data_dir,
             uid: "u",
+            machine: Machine::Own,
             downward: DownwardApi { pod: &pod, capacity: CAPACITY, host_ips: &[], pod_ips: &[] },
             referenced: &ReferencedData::default(),
-            fs_group: Some(2000),
+            fetched: &FetchedSources::default(),
             runtime_kind: RuntimeKind::Real,
             now: Timestamp::UNIX_EPOCH,
         };
-        let paths = setup.set_up_all(pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()).unwrap();
-        for (name, path) in &paths {
-            let found = fs::metadata(path).unwrap();
+        let records = setup.set_up_all(pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()).unwrap();
+        for (name, record) in &records {
+            let found = fs::metadata(&record.location.path).unwrap();
             assert_eq!((found.permissions().mode() & 0o7777, found.gid()), (0o2777, 2000), "{name}");
         }
         tear_down(&data_dir, "u").unwrap();
@@ -288,10 +255,19 @@ mod tests {
                 "volumes": [{ "name": "v", "projected": { "sources": [{ "serviceAccountToken": { "path": "token" } }] } }] } }))
             .unwrap();
             let downward = DownwardApi { pod: &pod, capacity: CAPACITY, host_ips: &[], pod_ips: &[] };
-            let (runtime_kind, now) = (RuntimeKind::Real, Timestamp::UNIX_EPOCH);
-            let setup = VolumeSetup { data_dir, uid: "u", downward, referenced: &referenced, fs_group, runtime_kind, now };
-            let paths = setup.set_up_all(pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()).unwrap();
-            let file = fs::metadata(paths["v"].join("token")).unwrap();
+            let (fetched, runtime_kind, now) = (&FetchedSources::default(), RuntimeKind::Real, Timestamp::UNIX_EPOCH);
+            let setup = VolumeContext {
+                data_dir,
+                uid: "u",
+                machine: Machine::Own,
+                downward,
+                referenced: &referenced,
+                fetched,
+                runtime_kind,
+                now,
+            };
+            let records = setup.set_up_all(pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()).unwrap();
+            let file = fs::metadata(records["v"].location.path.join("token")).unwrap();
             tear_down(data_dir, "u").unwrap();
             assert_eq!((file.mode() & 0o777, file.uid(), file.gid()), expected);
         }

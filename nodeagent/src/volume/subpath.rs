@@ -7,7 +7,7 @@
 use std::{
     fs, io,
     os::{
-        fd::{AsFd, AsRawFd, OwnedFd},
+        fd::{AsFd, OwnedFd},
         unix::fs::PermissionsExt,
     },
     path::{Component, Path, PathBuf},
@@ -16,12 +16,12 @@ use std::{
 use nix::{
     errno::Errno,
     fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2},
-    mount::{MntFlags, MsFlags, mount, umount2},
+    mount::{MsFlags, mount},
     sys::stat::{Mode, SFlag, fstat, mkdirat},
 };
-use trireme_containers::mounts::mounts_under;
+use trireme_containers::files::descriptor;
 
-use super::pod_directory;
+use super::{mount::unmount, pod_directory};
 
 /// The path to which a mount with a `subPath` is bound. `number` is the mount's position in the container's spec.
 pub fn bind_path(data_dir: &Path, uid: &str, container: &str, number: usize) -> PathBuf {
@@ -83,9 +83,7 @@ fn open_in_volume(volume: &Path, subpath: &str) -> Result<OwnedFd, String> {
 }
 
 fn bind_to(source: &OwnedFd, target: &Path) -> io::Result<()> {
-    if mounts_under(target)?.iter().any(|mounted| mounted == target) {
-        umount2(target, MntFlags::MNT_DETACH)?;
-    }
+    unmount(target)?;
     if let Some(folder) = target.parent() {
         fs::create_dir_all(folder)?;
     }
@@ -106,11 +104,6 @@ fn bind_to(source: &OwnedFd, target: &Path) -> io::Result<()> {
         drop(fs::File::options().create(true).append(true).open(target)?);
     }
     Ok(mount(Some(&descriptor(source)), target, None::<&str>, MsFlags::MS_BIND, None::<&str>)?)
-}
-
-/// A path that leads exactly to the file of the descriptor.
-fn descriptor(descriptor: &OwnedFd) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", descriptor.as_raw_fd()))
 }
 
 #[cfg(test)]

@@ -3,21 +3,16 @@
 use std::{io, path::Path};
 
 use nix::mount::{MsFlags, mount};
-use trireme_containers::mounts::mounts_under;
+use trireme_containers::mounts::is_mount_point;
 
-/// The mode and the group of a volume's folder.
-#[derive(Clone, Copy, Debug)]
-pub struct Access {
-    pub mode: u32,
-    pub group: Option<u32>,
-}
+use super::ownership::Access;
 
 /// Mounts a tmpfs on `target` if none is mounted.
 ///
 /// # Errors
 /// If the kernel refuses the mount, for example without root.
 pub fn ensure(target: &Path, access: Access, size_bytes: Option<u64>) -> io::Result<()> {
-    if mounts_under(target)?.iter().any(|mounted| mounted == target) {
+    if is_mount_point(target)? {
         return Ok(());
     }
     let mut options = format!("mode={:o}", access.mode);

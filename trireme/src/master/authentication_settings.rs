@@ -15,6 +15,7 @@ use trireme_apiserver::{
 };
 
 use super::path_flag::absolute;
+use crate::duration_flag;
 
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -41,7 +42,8 @@ pub struct AuthenticationSettings {
     #[arg(long, env = "TRIREME_AUTHENTICATION_TOKEN_WEBHOOK_VERSION", value_name = "VERSION", value_parser = ["v1", "v1beta1"])]
     authentication_token_webhook_version: Option<String>,
     /// How long their answers are cached [default: 2m].
-    #[arg(long, env = "TRIREME_AUTHENTICATION_TOKEN_WEBHOOK_CACHE_TTL", value_name = "DURATION", value_parser = ttl)]
+    #[arg(long, env = "TRIREME_AUTHENTICATION_TOKEN_WEBHOOK_CACHE_TTL", value_name = "DURATION",
+          value_parser = duration_flag::parse)]
     authentication_token_webhook_cache_ttl: Option<SignedDuration>,
     /// A kubeconfig for a webhook that gets a SubjectAccessReview for each request that no role allows.
     #[arg(long, env = "TRIREME_AUTHORIZATION_WEBHOOK_CONFIG_FILE", value_name = "FILE", value_parser = absolute)]
@@ -50,10 +52,12 @@ pub struct AuthenticationSettings {
     #[arg(long, env = "TRIREME_AUTHORIZATION_WEBHOOK_VERSION", value_name = "VERSION", value_parser = ["v1", "v1beta1"])]
     authorization_webhook_version: Option<String>,
     /// How long an answer that allows a request is cached [default: 5m].
-    #[arg(long, env = "TRIREME_AUTHORIZATION_WEBHOOK_CACHE_AUTHORIZED_TTL", value_name = "DURATION", value_parser = ttl)]
+    #[arg(long, env = "TRIREME_AUTHORIZATION_WEBHOOK_CACHE_AUTHORIZED_TTL", value_name = "DURATION",
+          value_parser = duration_flag::parse)]
     authorization_webhook_cache_authorized_ttl: Option<SignedDuration>,
     /// How long any other answer is cached [default: 30s].
-    #[arg(long, env = "TRIREME_AUTHORIZATION_WEBHOOK_CACHE_UNAUTHORIZED_TTL", value_name = "DURATION", value_parser = ttl)]
+    #[arg(long, env = "TRIREME_AUTHORIZATION_WEBHOOK_CACHE_UNAUTHORIZED_TTL", value_name = "DURATION",
+          value_parser = duration_flag::parse)]
     authorization_webhook_cache_unauthorized_ttl: Option<SignedDuration>,
 }
 
@@ -89,11 +93,6 @@ struct OidcSettings {
     #[arg(long, env = "TRIREME_OIDC_SIGNING_ALGS", value_name = "ALGORITHMS", value_delimiter = ',',
           value_parser = AuthenticationFile::ALGORITHMS)]
     oidc_signing_algs: Vec<String>,
-}
-
-fn ttl(text: &str) -> Result<SignedDuration, &'static str> {
-    let duration = if text == "0" { Some(SignedDuration::ZERO) } else { text.parse().ok() };
-    duration.filter(|duration| !duration.is_negative()).ok_or("expected a duration such as 30s or 2m")
 }
 
 impl AuthenticationSettings {

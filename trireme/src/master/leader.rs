@@ -49,6 +49,7 @@ pub struct Leader {
     pub root_ca: String,
     pub ranges: AddressRanges,
     pub node_grace: Duration,
+    pub default_storage_class: bool,
     /// The parts that another program replaces.
     pub disabled: Vec<Part>,
     pub clock: Arc<dyn Clock>,
@@ -194,6 +195,7 @@ impl Leader {
             pod_cidrs: self.ranges.pods.clone(),
             load_balancer_pool: self.ranges.load_balancers.clone(),
             node_grace: self.node_grace,
+            default_storage_class: self.default_storage_class,
             root_ca: Some(self.root_ca.clone()),
             // `load-balancers` is no controller's name. That controller runs without a pool, because existing Services have its
             // finalizer.

@@ -101,6 +101,7 @@ impl ControlLoops {
             root_ca,
             ranges,
             node_grace: Duration::from_secs(settings.node_grace_seconds),
+            default_storage_class: settings.default_storage_class,
             disabled: settings.disable.clone(),
             clock: Arc::new(SystemClock),
         };

@@ -2,6 +2,7 @@
 
 mod networking;
 pub mod node_folder;
+mod power_off;
 mod runtime;
 
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
@@ -13,7 +14,7 @@ use trireme_api::clock::SystemClock;
 use trireme_containers::{choice::RuntimeChoice, mounts::unmount_under, runtime::RuntimeKind};
 use trireme_controlloop::{Informers, client};
 use trireme_network::ENCRYPTION_KEY;
-use trireme_nodeagent::{NodeAgentConfig, volume::pods_directory};
+use trireme_nodeagent::{NodeAgentConfig, node::machine, registry::provider::CredentialProvider, volume::pods_directory};
 use trireme_transport::{
     certificates::{TlsPaths, create_private_folder, renew},
     tls::{ClientCertificates, LiveCertificate, reload_changed},
@@ -22,8 +23,10 @@ use trireme_transport::{
 use self::runtime::{OpenRuntime, owner};
 use crate::{random_seed::short_seed, settings::NodeSettings};
 
-/// Runs the node agent until `shutdown`. The pods keep running.
-pub async fn run(settings: NodeSettings, shutdown: CancellationToken) -> Result<()> {
+/// Runs the node agent until `stop`. The pods keep running, unless the machine shuts down.
+pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> {
+    let grace = power_off::grace(&settings)?;
+    let power_off::Stops { shutdown, power_off } = power_off::watch(stop, grace)?;
     let is_other_version = settings.second_address.is_none_or(|second| second.is_ipv4() != settings.address.is_ipv4());
     ensure!(is_other_version, "--second-address must be IPv6 if --address is IPv4, and the other way round");
     let paths = TlsPaths::in_folder(&settings.pki_dir, "node");
@@ -38,7 +41,10 @@ pub async fn run(settings: NodeSettings, shutdown: CancellationToken) -> Result<
     ensure!(encryption_key.is_some() || !settings.encrypt_pods, "`encrypt-pods` needs the embedded runtime");
 
     let mut config = agent_config(&settings, serving_tls);
+    (config.power_off, config.shutdown_grace) = (power_off, grace);
     config.annotations.insert(ENCRYPTION_KEY.to_owned(), encryption_key.map(ToString::to_string));
+    config.credential_providers = credential_providers(&settings)?.into();
+    config.pull_records = Some(runtime::image_folder(&settings).join("pull-records"));
     let has_real_pods = runtime.kind() == RuntimeKind::Real;
     if has_real_pods {
         config.services = Some(informers.get());
@@ -86,11 +92,22 @@ fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeAgent
     config.serving_tls = Some(Arc::new(serving_tls));
     config.data_dir = Some(agent_folder(settings));
     config.max_pods = settings.max_pods;
+    let whole = machine::capacity(Some(&settings.data_dir));
+    config.capacity = settings.capacity.as_ref().map(|amounts| amounts.resolve(whole, whole));
+    config.kube_reserved = settings.kube_reserved.clone().unwrap_or_default();
+    config.system_reserved = settings.system_reserved.clone().unwrap_or_default();
     config.eviction_hard = settings.eviction_hard.clone();
     config.allowed_unsafe_sysctls = settings.allowed_unsafe_sysctls.clone();
     config.lease_renew_interval = Duration::from_secs(settings.heartbeat_seconds);
     config.lease_duration = config.lease_renew_interval * 4;
     config
+}
+
+fn credential_providers(settings: &NodeSettings) -> Result<Vec<CredentialProvider>> {
+    let Some(configuration) = &settings.image_credential_provider_config else { return Ok(Vec::new()) };
+    let programs = settings.image_credential_provider_bin_dir.as_ref();
+    let programs = programs.context("--image-credential-provider-config needs --image-credential-provider-bin-dir")?;
+    CredentialProvider::load_all(configuration, programs).map_err(anyhow::Error::msg).context("invalid credential providers")
 }
 
 /// Renews the node's certificate if the authority's key is on this machine.

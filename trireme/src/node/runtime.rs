@@ -1,6 +1,10 @@
 //! Chooses and opens the runtime that runs a node's containers.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
 use nix::unistd::geteuid;
@@ -94,12 +98,12 @@ async fn open_embedded(settings: &NodeSettings) -> Result<OpenRuntime> {
     let OpenNetwork { pods, built_in } = open_network(settings, &folder, &program).context("the pod network cannot be set up")?;
     let runtime = EmbeddedRuntime::open(EmbeddedConfig {
         data_dir: folder,
-        image_store: settings.image_dir.clone().unwrap_or_else(|| settings.data_dir.join("images")),
+        image_store: image_folder(settings),
         node_name: settings.name.clone(),
         cgroup_root: cgroup_root(&settings.data_dir, &settings.name),
         shim_command: vec![program.into(), SHIM.into()],
         network: pods,
-        registries: RegistryOptions::default(),
+        registries: registries(settings),
         clock: Arc::new(SystemClock),
     })
     .await
@@ -131,4 +135,16 @@ fn open_hollow() -> OpenRuntime {
     let config = HollowConfig { logs: Logs::Written, ..HollowConfig::default() };
     let runtime = HollowRuntime::new(config, Arc::new(SystemClock));
     OpenRuntime { choice: RuntimeChoice::Hollow, runtime: Arc::new(runtime), network: None }
+}
+
+fn registries(settings: &NodeSettings) -> RegistryOptions {
+    let mut options = RegistryOptions { plain_http: settings.insecure_registries.clone(), ..RegistryOptions::default() };
+    for (registry, mirror) in settings.registry_mirrors.clone() {
+        options.mirrors.entry(registry).or_default().push(mirror);
+    }
+    options
+}
+
+pub fn image_folder(settings: &NodeSettings) -> PathBuf {
+    settings.image_dir.clone().unwrap_or_else(|| settings.data_dir.join("images"))
 }

@@ -26,6 +26,7 @@ use super::{
         state::{ContainerFolder, ContainerRecord, SandboxFolder, SandboxRecord, ShimRecord},
         users::Accounts,
     },
+    block_devices,
     executor::CommandExecutor,
     setup::lower_oom_score,
     stdio::{Stdio, Streams},
@@ -168,12 +169,15 @@ fn configure(
     let devices = if record.config.security.privileged { devices(Path::new("/dev")) } else { Vec::new() };
     let host = HostInfo {
         unified_cgroups: cgroup::is_unified(),
+        cgroup_controllers: cgroup::readable_controllers(),
         limits_swap: cgroup::limits_swap(),
         devices,
         capabilities: own_capabilities(),
         masked_paths: protected_paths::masked(),
     };
-    spec::configuration(sandbox, shim, record, &credentials, &files, &host)
+    let mut configuration = spec::configuration(sandbox, shim, record, &credentials, &files, &host)?;
+    record.config.devices.iter().try_for_each(|device| block_devices::add(&mut configuration, device, &host))?;
+    Ok(configuration)
 }
 
 /// The system call filters for each process of the container.
@@ -206,7 +210,7 @@ fn own_capabilities() -> u64 {
 /// Mounts the image's layers with a writable layer on top. The options of a mount must fit into one page, so the layers' names
 /// are short and relative to the current folder.
 fn mount_root(bundle: &ContainerFolder, record: &ContainerRecord) -> io::Result<()> {
-    let [upper, work, empty] = ["upper", "work", "empty"].map(|name| bundle.0.join(name));
+    let [upper, work, empty] = [bundle.writable_layer(), bundle.0.join("work"), bundle.0.join("empty")];
     for folder in [&bundle.root(), &upper, &work, &empty] {
         fs::create_dir_all(folder)?;
     }
@@ -217,7 +221,13 @@ fn mount_root(bundle: &ContainerFolder, record: &ContainerRecord) -> io::Result<
         chdir(&record.layers_folder)?;
     }
     let flags = spec::root_flags(record.config.security.privileged, cgroup::is_unified());
-    let result = mount(Some("overlay"), &bundle.root(), Some("overlay"), flags, Some(options.as_str()));
+    let mount_with = |options: &str| mount(Some("overlay"), &bundle.root(), Some("overlay"), flags, Some(options));
+    // Without `volatile`, the end of each container writes out everything that any process has written to the node's disk. The
+    // writable layer is never mounted again, so it need not survive a crash. Linux knows the option since 5.10.
+    let result = match mount_with(&format!("{options},volatile")) {
+        Err(Errno::EINVAL) => mount_with(&options),
+        result => result,
+    };
     chdir(&previous)?;
     Ok(result?)
 }

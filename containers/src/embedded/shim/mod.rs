@@ -5,6 +5,7 @@
 //! sound in a process with one thread.
 
 mod attachment;
+mod block_devices;
 mod commands;
 mod container;
 mod executor;

@@ -11,6 +11,8 @@ use crate::{
     runtime::{Mount, MountPropagation},
 };
 
+const CGROUPS: &str = "/sys/fs/cgroup";
+
 /// The mounts in the order in which they are made.
 pub(super) fn mounts(container: &ContainerRecord, files: &SandboxFiles, host: &HostInfo) -> Result<Vec<Value>, String> {
     let privileged = container.config.security.privileged;
@@ -21,12 +23,13 @@ pub(super) fn mounts(container: &ContainerRecord, files: &SandboxFiles, host: &H
         mount("/dev/pts", "devpts", &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"]),
         mount("/dev/mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
         mount("/sys", "sysfs", &["nosuid", "noexec", "nodev", access]),
-        mount("/sys/fs/cgroup", "cgroup", &["nosuid", "noexec", "nodev", "relatime", access]),
+        mount(CGROUPS, "cgroup", &["nosuid", "noexec", "nodev", "relatime", access]),
         bind("/dev/shm", &files.shared_memory, &["rbind", "rprivate", "rw"]),
     ];
     if !host.unified_cgroups && !privileged {
-        // On cgroup v1 the container would see the cgroups of the whole machine, and it does not need them.
-        mounts.retain(|mount| mount["destination"] != "/sys/fs/cgroup");
+        // On cgroup v1, libcontainer would give the container the cgroups of the whole machine.
+        mounts.retain(|mount| mount["destination"] != CGROUPS);
+        mounts.extend(own_cgroups(container, host));
     }
     let root_access = if container.config.security.read_only_root_filesystem { "ro" } else { "rw" };
     if let Some(file) = &files.resolv_conf {
@@ -56,6 +59,21 @@ pub(super) fn mounts(container: &ContainerRecord, files: &SandboxFiles, host: &H
         mounts.push(bind(&mount.container_path.to_string_lossy(), &mount.host_path, &options));
     }
     Ok(mounts)
+}
+
+/// The container's own cgroups of v1, read-only. Java, Go and others size their heaps and thread pools by them.
+fn own_cgroups(container: &ContainerRecord, host: &HostInfo) -> Vec<Value> {
+    let is_covered = container.config.mounts.iter().any(|mount| Path::new(CGROUPS).starts_with(&mount.container_path));
+    if is_covered || host.cgroup_controllers.is_empty() {
+        return Vec::new();
+    }
+    let own = container.cgroup.strip_prefix("/").unwrap_or(&container.cgroup);
+    let controllers = host.cgroup_controllers.iter().map(|controller| {
+        let folder = format!("{CGROUPS}/{controller}");
+        bind(&folder, &Path::new(&folder).join(own), &["bind", "ro", "nosuid", "noexec", "nodev"])
+    });
+    let folder = mount(CGROUPS, "tmpfs", &["nosuid", "noexec", "nodev", "mode=755", "size=4k"]);
+    std::iter::once(folder).chain(controllers).collect()
 }
 
 fn mount(destination: &str, kind: &str, options: &[&str]) -> Value {

@@ -48,12 +48,14 @@ fn records() -> (SandboxRecord, ShimRecord, ContainerRecord) {
             working_directory: None,
             environment: Vec::new(),
             mounts: Vec::new(),
+            devices: Vec::new(),
             resources: ContainerResources::default(),
             security: ContainerSecurity::default(),
             stdin: false,
             stdin_once: false,
             tty: false,
             target_container: None,
+            stop_signal: None,
             log_path: "main/0.log".into(),
             labels: Default::default(),
             annotations: Default::default(),
@@ -78,6 +80,7 @@ fn records() -> (SandboxRecord, ShimRecord, ContainerRecord) {
 fn host() -> HostInfo {
     HostInfo {
         unified_cgroups: false,
+        cgroup_controllers: Vec::new(),
         limits_swap: false,
         devices: Vec::new(),
         capabilities: (1 << 41) - 1,

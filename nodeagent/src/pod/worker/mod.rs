@@ -1,6 +1,8 @@
 //! The worker of one pod: observes, decides, acts, publishes the status and waits. Only the worker changes its pod, one step
 //! after the other.
 
+mod admit;
+mod resize;
 mod start;
 mod state;
 mod steps;
@@ -51,7 +53,9 @@ pub fn new(
     let wake = Arc::new(Notify::new());
     let publisher = publish::run(Arc::clone(&agent), receiver.clone(), published);
     let pod_cidrs = agent.pod_cidrs.subscribe();
-    let worker = Worker {
+    agent.ledger.register(&identity.uid, sender.clone(), Arc::clone(&wake));
+    let mut worker = Worker {
+        is_admitted: false,
         probes: Probes::new(Arc::clone(&agent), Arc::clone(&wake)),
         agent,
         identity,
@@ -68,6 +72,7 @@ pub fn new(
         last_status: None,
         shutdown,
     };
+    worker.adopt_if_started();
     let run = async move {
         tokio::select! {
             () = worker.run() => {}
@@ -87,7 +92,7 @@ impl Worker {
 
     /// Does the next steps for the pod, and waits until there may be others.
     async fn sync_pod(&mut self) -> Result<(), Finished> {
-        let DesiredPod { pod, presence } = self.desired.borrow_and_update().clone();
+        let DesiredPod { pod, presence, ending } = self.desired.borrow_and_update().clone();
         self.handled = Arc::clone(&pod);
         if presence == Presence::Gone {
             return self.clean_up(&pod).await;
@@ -95,6 +100,8 @@ impl Worker {
         if self.tracked.termination == Some(Termination::Stopped) {
             if pod.metadata.deletion_timestamp.is_some() {
                 self.allow_deletion().await;
+            } else {
+                self.release_volumes().await;
             }
             return self.wait(None).await;
         }
@@ -107,11 +114,17 @@ impl Worker {
         };
         self.probes.update(&pod, &observed);
         self.tracked.probe_results = self.probes.results();
+        match self.allocate(&pod, &observed, ending).await {
+            Ok(Progress::None) => {}
+            Ok(Progress::Made) | Err(Interrupted::Deleted) => return Ok(()),
+            Err(Interrupted::Shutdown) => return Err(Finished),
+        }
+        let pod = self.allocated(&pod);
         let view = PodView { pod: &pod, observed: &observed, tracked: &self.tracked, now: self.agent.clock.now() };
         match plan::decide(view) {
             Decision::Terminate { failure } => {
                 if let Some(failure) = failure {
-                    self.agent.recorder.pod(&pod, EventKind::Normal, failure.reason, failure.message.clone());
+                    self.agent.recorder.pod(&pod, EventKind::Normal, failure.event_reason(), failure.message.clone());
                     self.tracked.failure = Some(failure);
                 }
                 self.terminate(&pod).await
@@ -140,18 +153,19 @@ impl Worker {
         let deadline = Instant::now() + pause;
         loop {
             tokio::select! {
-                () = self.shutdown.cancelled() => return Err(Finished),
-                changed = self.desired.changed() => {
-                    changed.map_err(|_| Finished)?;
-                    let desired = self.desired.borrow_and_update();
-                    if desired.presence == Presence::Gone || is_relevant_change(&self.handled, &desired.pod) {
-                        return Ok(());
-                    }
-                }
-                () = self.wake.notified() => return Ok(()),
-                Ok(()) = self.pod_cidrs.changed() => return Ok(()),
-                () = tokio::time::sleep_until(deadline) => return Ok(()),
-            }
+                            () = self.shutdown.cancelled() => return Err(Finished),
+                            changed = self.desired.changed() => {
+                                changed.map_err(|_| Finished)?;
+                                let desired = self.desired.borrow_and_update();
+                                let must_end = desired.ending.is_some() && self.tracked.termination.is_none();
+            if desired.presence == Presence::Gone || must_end || is_relevant_change(&self.handled, &desired.pod) {
+                                    return Ok(());
+                                }
+                            }
+                            () = self.wake.notified() => return Ok(()),
+                            Ok(()) = self.pod_cidrs.changed() => return Ok(()),
+                            () = tokio::time::sleep_until(deadline) => return Ok(()),
+                        }
         }
     }
 }

@@ -17,7 +17,7 @@ use crate::{
         prepare, references,
         tracked::{TrackedContainer, Waiting},
     },
-    volume::setup::VolumePaths,
+    volume::{plugin::PulledImage, setup::PodVolumes},
 };
 
 /// In a new namespace, a pod can arrive a moment before its service account and the root CA.
@@ -31,7 +31,7 @@ impl Worker {
         if !due || observed.running().next().is_none() {
             return;
         }
-        if let Err(waiting) = self.make_volumes(pod, observed).await {
+        if let Err(waiting) = self.make_volumes(pod, observed, BTreeMap::new()).await {
             tracing::debug!(
                 pod = model::display(&self.identity),
                 waiting.message,
@@ -41,7 +41,12 @@ impl Worker {
     }
 
     /// Fetches the ConfigMaps, Secrets and tokens of the pod, then makes or updates its volumes.
-    async fn make_volumes(&mut self, pod: &Arc<Pod>, observed: &ObservedPod) -> Result<(), Waiting> {
+    async fn make_volumes(
+        &mut self,
+        pod: &Arc<Pod>,
+        observed: &ObservedPod,
+        images: BTreeMap<String, PulledImage>,
+    ) -> Result<(), Waiting> {
         let failed = |reason: &str, message: String| Waiting { reason: reason.to_owned(), message };
         // An agent without a data folder makes no volumes.
         let wanted = match self.agent.config.data_dir {
@@ -51,9 +56,9 @@ impl Worker {
         let fetched = references::fetch(&self.agent.client, pod, wanted, &self.referenced, self.agent.clock.now()).await;
         self.referenced = Arc::new(fetched.map_err(|message| failed("CreateContainerConfigError", message))?);
         let pod_ips = prepare::addresses(&self.agent, pod, observed);
-        match prepare::volumes(&self.agent, pod, &self.referenced, pod_ips).await {
-            Ok(paths) => {
-                self.volumes = Some((paths, Instant::now()));
+        match prepare::volumes(&self.agent, pod, &self.referenced, pod_ips, images).await {
+            Ok(volumes) => {
+                self.volumes = Some((volumes, Instant::now()));
                 Ok(())
             }
             Err(failure) => {
@@ -116,7 +121,11 @@ impl Worker {
         (attempt, exited_at): (u32, Option<Timestamp>),
         tracked: &mut TrackedContainer,
     ) -> Result<Result<(), Waiting>, Interrupted> {
-        if let Err(waiting) = self.make_volumes(pod, observed).await {
+        let images = match self.interruptible(images::ensure_for_volumes(&self.agent, pod, slot, tracked)).await? {
+            Ok(images) => images,
+            Err(waiting) => return Ok(Err(waiting)),
+        };
+        if let Err(waiting) = self.make_volumes(pod, observed, images).await {
             self.volume_retry.get_or_insert(FIRST_VOLUME_RETRY);
             return Ok(Err(waiting));
         }
@@ -133,7 +142,7 @@ impl Worker {
             Ok(variables) => variables,
             Err(message) => return failed("CreateContainerConfigError", message),
         };
-        let no_paths = VolumePaths::new();
+        let no_volumes = PodVolumes::new();
         let pod_ips = prepare::addresses(&self.agent, pod, observed);
         let target = match model::target_container(pod, slot.name()) {
             Some(target) => match observed.latest(target) {
@@ -148,7 +157,7 @@ impl Worker {
             attempt,
             referenced: &self.referenced,
             services: &services,
-            volumes: self.volumes.as_ref().map_or(&no_paths, |(paths, _)| paths),
+            volumes: self.volumes.as_ref().map_or(&no_volumes, |(volumes, _)| volumes),
             pod_ips: &pod_ips,
             image: &image,
             target,
@@ -168,6 +177,9 @@ impl Worker {
         tracked.images.insert(id.clone(), config.image.clone());
         if let Err(error) = self.agent.runtime.start_container(&id).await {
             return failed("RunContainerError", error.to_string());
+        }
+        if let Some(logs) = &self.agent.logs {
+            logs.add_container(&self.identity, name, attempt, &id);
         }
         self.agent.recorder.container(pod, name, EventKind::Normal, "Started", format!("Started container {name}"));
         self.post_start(pod, slot, &id, pod_ips.first().map_or("", String::as_str)).await

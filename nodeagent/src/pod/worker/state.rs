@@ -13,20 +13,11 @@ use trireme_containers::runtime::{ContainerState, ContainerStatus, PodIdentity, 
 use crate::{
     context::AgentContext,
     pod::{
-        desired::{DesiredPod, Presence},
-        model,
-        observed::ObservedPod,
-        plan::PodView,
-        prepare,
-        publish::Publication,
-        references::ReferencedData,
-        status,
-        stop::StopAttempts,
-        termination_message,
-        tracked::TrackedPod,
+        desired::DesiredPod, model, observed::ObservedPod, plan::PodView, prepare, publish::Publication,
+        references::ReferencedData, status, stop::StopAttempts, termination_message, tracked::TrackedPod,
     },
     probe::manager::Probes,
-    volume::{self, setup::VolumePaths},
+    volume::{self, setup::PodVolumes},
 };
 
 pub(super) struct Worker {
@@ -38,6 +29,8 @@ pub(super) struct Worker {
     /// Set when the node has addresses for pods.
     pub pod_cidrs: watch::Receiver<Option<Vec<String>>>,
     pub tracked: TrackedPod,
+    /// Whether the pod has room on the node.
+    pub is_admitted: bool,
     /// The last status that the worker has generated.
     pub last_status: Option<PodStatus>,
     /// The pod at the last call of `sync_pod`.
@@ -46,8 +39,8 @@ pub(super) struct Worker {
     pub stop_attempts: Arc<StopAttempts>,
     /// The ConfigMaps, Secrets and tokens of the pod, as last fetched.
     pub referenced: Arc<ReferencedData>,
-    /// The paths of the volumes, and when they were last updated.
-    pub volumes: Option<(VolumePaths, Instant)>,
+    /// The volumes, and when they were last updated.
+    pub volumes: Option<(PodVolumes, Instant)>,
     /// The next pause while a container waits for its volumes. It doubles each time.
     pub volume_retry: Option<Duration>,
     pub shutdown: CancellationToken,
@@ -58,7 +51,7 @@ pub(super) struct Worker {
 pub(super) enum Interrupted {
     /// The agent shuts down.
     Shutdown,
-    /// The pod was deleted, so the step is no longer needed.
+    /// The pod was deleted or ended, so the step is no longer needed.
     Deleted,
 }
 
@@ -78,6 +71,7 @@ impl Worker {
         let (sandboxes, containers) = self.agent.runtime.pod_state(&self.identity).await?;
         let observed = ObservedPod::new(sandboxes, containers);
         self.stop_attempts.retain(&observed.containers);
+        self.tracked.allocation.restarting.retain(|id| observed.containers.iter().any(|container| container.id == *id));
         self.tracked.termination_messages.retain(|id, _| observed.containers.iter().any(|container| container.id == *id));
         for container in observed.containers.iter().filter(|container| container.state == ContainerState::Exited) {
             if !self.tracked.termination_messages.contains_key(&container.id) {
@@ -102,7 +96,7 @@ impl Worker {
         }
     }
 
-    fn pod_folder(&self) -> Option<PathBuf> {
+    pub fn pod_folder(&self) -> Option<PathBuf> {
         self.agent.config.data_dir.as_deref().map(|folder| volume::pod_directory(folder, &self.identity.uid))
     }
 
@@ -146,11 +140,9 @@ impl Worker {
     }
 }
 
-/// Returns when the pod has been deleted or marked for deletion.
+/// Returns when the pod has been deleted, marked for deletion or ended by the node.
 async fn deletion(mut desired: watch::Receiver<DesiredPod>) {
-    let is_deleted =
-        |desired: &DesiredPod| desired.presence == Presence::Gone || desired.pod.metadata.deletion_timestamp.is_some();
-    if desired.wait_for(is_deleted).await.is_err() {
+    if desired.wait_for(DesiredPod::must_stop).await.is_err() {
         std::future::pending::<()>().await;
     }
 }

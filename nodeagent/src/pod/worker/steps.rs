@@ -8,7 +8,6 @@ use trireme_controlloop::EventKind;
 
 use super::state::{Interrupted, Progress, Worker};
 use crate::{
-    log::rotation,
     node::reporter::NO_POD_CIDR,
     pod::{
         backoff::go_duration,
@@ -83,15 +82,15 @@ impl Worker {
             return Progress::None;
         }
         if let Some(container) = observed.containers.iter().find(|container| container.id == id)
-            && self.agent.config.data_dir.is_some()
-            && let Err(error) = rotation::remove_all(&container.log_path)
+            && let Some(Err(error)) = self.agent.logs.as_ref().map(|logs| logs.remove_container(container))
         {
             tracing::warn!(log = %container.log_path.display(), %error, "failed to remove the log of a removed container");
         }
         Progress::Made
     }
 
-    async fn kill(
+    /// Stops an instance of a pod that continues.
+    pub async fn kill(
         &mut self,
         pod: &Pod,
         observed: &ObservedPod,
@@ -100,6 +99,7 @@ impl Worker {
         grace: Duration,
     ) -> Result<Progress, Interrupted> {
         let Some(container) = observed.containers.iter().find(|container| container.id == id) else { return Ok(Progress::None) };
+        self.tracked.allocation.restarting.insert(id.to_owned());
         let address = prepare::addresses(&self.agent, pod, observed).into_iter().next().unwrap_or_default();
         self.stop_container(pod, (&container.name, id), &address, grace, message).await
     }
@@ -125,13 +125,11 @@ impl Worker {
     async fn run_sandbox(&mut self, pod: &Pod, attempt: u32) -> Progress {
         // PodSecurity does not ask a pod for Windows to drop its capabilities, so it must not run here.
         let other_os = model::spec(pod).os.as_ref().filter(|os| os.name != "linux").map(|_| PodFailure {
-            reason: "PodOSNotSupported",
+            reason: "PodOSNotSupported".into(),
             message: "Failed to admit pod as the OS field doesn't match node OS".to_owned(),
         });
         if let Some(forbidden) = other_os.or_else(|| sysctl::forbidden(pod, &self.agent.config.allowed_unsafe_sysctls)) {
-            self.agent.recorder.pod(pod, EventKind::Warning, forbidden.reason, forbidden.message.clone());
-            let message = format!("Pod was rejected: {}", forbidden.message);
-            self.tracked.failure = Some(PodFailure { message, ..forbidden });
+            self.reject(pod, forbidden);
             return Progress::Made;
         }
         if model::spec(pod).host_users == Some(false) {
@@ -156,6 +154,9 @@ impl Worker {
             return Progress::None;
         }
         let config = prepare::sandbox_config(&self.agent, pod, attempt);
+        if let Some(logs) = &self.agent.logs {
+            logs.add_pod(&self.identity);
+        }
         match self.agent.runtime.run_sandbox(&config).await {
             Ok(_) => Progress::Made,
             Err(error) => {

@@ -1,15 +1,14 @@
 //! Stops a pod and removes what is left of it on the node.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{io, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
 use tokio::{sync::watch, time::Instant};
-use trireme_containers::files::remove_tree;
 
 use super::state::{Finished, Worker};
 use crate::{
     log,
-    pod::{deadline, desired::DesiredPod, model, observed::ObservedPod, publish::Deletion, stop, tracked::Termination},
+    pod::{desired::DesiredPod, model, observed::ObservedPod, publish::Deletion, stop, tracked::Termination},
     volume,
 };
 
@@ -17,29 +16,27 @@ impl Worker {
     /// Stops every container of the pod, then its sandbox, and publishes the final status.
     pub async fn terminate(&mut self, pod: &Arc<Pod>) -> Result<(), Finished> {
         self.tracked.termination = Some(Termination::Stopping);
-        self.stop_everything(pod).await?;
+        let observed = self.stop_everything(pod).await?;
         self.tracked.termination = Some(Termination::Stopped);
-        if let Ok(observed) = self.observe(pod).await {
-            self.publish(pod, &observed);
-        }
+        self.publish(pod, &observed);
         Ok(())
     }
 
     /// Stops the containers, then the sandbox, and returns when nothing of the pod runs. If the pod gets a shorter grace period
     /// meanwhile, that period starts then. Failed stops are repeated within the grace period. After it, the sandbox is stopped
     /// with everything in it.
-    async fn stop_everything(&mut self, pod: &Arc<Pod>) -> Result<(), Finished> {
+    async fn stop_everything(&mut self, pod: &Arc<Pod>) -> Result<ObservedPod, Finished> {
         self.probes.keep_readiness_only();
         let agent = Arc::clone(&self.agent);
         let attempts = Arc::clone(&self.stop_attempts);
-        let mut grace = deadline::grace_period(&self.desired.borrow().pod);
+        let mut grace = self.desired.borrow().grace_period();
         let mut started = Instant::now();
         loop {
             let Some(observed) = self.observe_or_pause(pod).await? else { continue };
             self.publish_with_probes(pod, &observed);
             let left = grace.saturating_sub(started.elapsed());
             let mut stopping = pin!(stop::stop_all(&agent, pod, &observed, left, &attempts));
-            let mut shortened = pin!(shorter_grace_period(self.desired.clone(), grace));
+            let mut shortened = pin!(shorter_grace_period(self.desired.clone(), grace, started));
             let has_shorter_grace = loop {
                 tokio::select! {
                     () = self.shutdown.cancelled() => return Err(Finished),
@@ -53,7 +50,7 @@ impl Worker {
                 }
             };
             if has_shorter_grace {
-                (grace, started) = (deadline::grace_period(&self.desired.borrow().pod), Instant::now());
+                (grace, started) = (self.desired.borrow().grace_period(), Instant::now());
                 continue;
             }
             let Some(observed) = self.observe_or_pause(pod).await? else { continue };
@@ -67,7 +64,8 @@ impl Worker {
             match self.observe(pod).await {
                 Ok(observed) if observed.running().next().is_none() => {
                     self.probes.update(pod, &observed);
-                    return Ok(());
+                    self.agent.ledger.release(&self.identity.uid);
+                    return Ok(observed);
                 }
                 _ => self.pause().await?,
             }
@@ -103,10 +101,19 @@ impl Worker {
         }
     }
 
+    /// Frees the volumes of a pod that has ended and stays in the API. Its termination messages stay.
+    pub async fn release_volumes(&mut self) {
+        self.remove_files(volume::setup::release).await;
+    }
+
     async fn tear_down_volumes(&mut self) -> bool {
+        self.remove_files(volume::setup::tear_down).await
+    }
+
+    async fn remove_files(&mut self, remove: fn(&Path, &str) -> io::Result<()>) -> bool {
         let Some(data_dir) = self.agent.config.data_dir.clone() else { return true };
         let uid = self.identity.uid.clone();
-        let work = tokio::task::spawn_blocking(move || volume::setup::tear_down(&data_dir, &uid));
+        let work = tokio::task::spawn_blocking(move || remove(&data_dir, &uid));
         match work.await {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {
@@ -130,19 +137,17 @@ impl Worker {
             }
         }
         self.tear_down_volumes().await;
-        if let Some(data_dir) = &self.agent.config.data_dir {
-            let logs = log::pod_directory(data_dir, &self.identity);
-            if let Err(error) = remove_tree(&logs) {
-                tracing::warn!(folder = %logs.display(), %error, "failed to remove the pod's logs");
-            }
+        if let Some(Err(error)) = self.agent.logs.as_ref().map(|logs| logs.remove_pod(&log::folders::folder_name(&self.identity)))
+        {
+            tracing::warn!(pod = model::display(&self.identity), %error, "failed to remove the pod's logs");
         }
         Err(Finished)
     }
 }
 
-/// Returns when the pod's grace period has become shorter than `grace`.
-async fn shorter_grace_period(mut desired: watch::Receiver<DesiredPod>, grace: Duration) {
-    if desired.wait_for(|desired| deadline::grace_period(&desired.pod) < grace).await.is_err() {
+/// Returns when the pod's grace period has become shorter than what is left of `grace`.
+async fn shorter_grace_period(mut desired: watch::Receiver<DesiredPod>, grace: Duration, started: Instant) {
+    if desired.wait_for(|desired| desired.grace_period() < grace.saturating_sub(started.elapsed())).await.is_err() {
         std::future::pending::<()>().await;
     }
 }

@@ -1,6 +1,7 @@
 //! Helpers for the tests of agents.
 
 pub mod scripted;
+pub mod small_node;
 
 use serde_json::json;
 use trireme_controlloop::testing::FakeApi;

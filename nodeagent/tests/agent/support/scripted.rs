@@ -6,8 +6,9 @@ use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use trireme_containers::runtime::{
-    Connection, ContainerConfig, ContainerStatus, ExecOutput, Image, PodIdentity, Process, RegistryCredentials, Runtime,
-    RuntimeError, RuntimeEvent, RuntimeKind, RuntimeVersion, SandboxConfig, SandboxStatus, StreamOptions, hollow::HollowRuntime,
+    Connection, ContainerConfig, ContainerResources, ContainerStatus, ExecOutput, Image, PodIdentity, PodResources, Process,
+    RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeKind, RuntimeVersion, SandboxConfig, SandboxStatus,
+    StreamOptions, hollow::HollowRuntime,
 };
 
 #[derive(Clone)]
@@ -130,6 +131,15 @@ impl Runtime for ScriptedRuntime {
             return Err(RuntimeError::Unavailable("as the test says".to_owned()));
         }
         self.hollow.stop_container(id, grace).await
+    }
+
+    async fn resize(&self, _: &str, pod: PodResources, containers: &[(String, ContainerResources)]) -> Result<(), RuntimeError> {
+        if self.script.lock().codes.get("resize").is_some_and(|code| *code != 0) {
+            return Err(RuntimeError::Container("as the test says".to_owned()));
+        }
+        let shares: Vec<u64> = containers.iter().filter_map(|(_, limits)| limits.cpu_shares).collect();
+        self.record(format!("resize {} {shares:?}", pod.cpu_shares.unwrap()));
+        Ok(())
     }
 
     async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {

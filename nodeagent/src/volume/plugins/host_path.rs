@@ -1,4 +1,4 @@
-//! `hostPath` volumes and their `type`.
+//! `hostPath`, in a pod or in a PersistentVolume: containers mount a path of the machine.
 
 use std::{
     fs, io,
@@ -6,11 +6,55 @@ use std::{
     path::Path,
 };
 
+use k8s_openapi::api::core::v1::HostPathVolumeSource;
+
+use crate::{
+    log::folders::LogFolders,
+    volume::{
+        plugin::{Source, VolumeContext, VolumePlugin},
+        record::{Location, VolumeRecord},
+    },
+};
+
+pub struct HostPath;
+
+fn host_path(source: Source<'_>) -> Option<&HostPathVolumeSource> {
+    source.persistent().map_or(&source.volume.host_path, |spec| &spec.host_path).as_ref()
+}
+
+impl VolumePlugin for HostPath {
+    fn name(&self) -> &'static str {
+        "host-path"
+    }
+
+    fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
+        let path = Path::new(&host_path(source)?.path);
+        let path = match source.claim {
+            Some(_) => path.to_owned(),
+            None => LogFolders::new(context.data_dir, context.machine).host_path(path),
+        };
+        Some(Location { path, read_only: source.is_read_only_claim(), medium: None })
+    }
+
+    fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
+        if source.claim.is_some_and(|claim| claim.is_raw_block() || claim.spec.mount_options.iter().flatten().next().is_some()) {
+            return Err(io::Error::other("hostPath volumes support neither mount options nor volumeMode Block"));
+        }
+        if !context.is_real() {
+            return Ok(());
+        }
+        let kind = host_path(source).and_then(|source| source.type_.as_deref());
+        prepare(&record.location.path, kind.unwrap_or_default()).map_err(io::Error::other)
+    }
+
+    /// The path belongs to the machine.
+    fn tear_down(&self, _: &VolumeRecord) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 /// Creates or checks the path as the volume's type says.
-///
-/// # Errors
-/// A message for `FailedMount`.
-pub fn prepare(path: &Path, kind: &str) -> Result<(), String> {
+fn prepare(path: &Path, kind: &str) -> Result<(), String> {
     let failed = |error: io::Error| format!("hostPath {}: {error}", path.display());
     let found = fs::metadata(path).ok().map(|metadata| metadata.file_type());
     let check = |fits: bool, what: &str| {

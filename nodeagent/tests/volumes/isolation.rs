@@ -1,11 +1,11 @@
-//! Tests volumes in real containers. Needs root and the package busybox-static.
+//! Tests what a sandbox sees of the agent and of other pods.
 
 use trireme_containers::{
     mounts::unmount_under,
     runtime::{Mount, MountPropagation, Runtime},
     testing::{RuntimeFixture, container, exited, log_of, start},
 };
-use trireme_nodeagent::volume::{shared_mount, tmpfs};
+use trireme_nodeagent::volume::{ownership::Access, shared_mount, tmpfs};
 
 #[tokio::test]
 async fn containers_cannot_access_the_agents_program_or_volumes_of_other_pods() {
@@ -16,7 +16,7 @@ async fn containers_cannot_access_the_agents_program_or_volumes_of_other_pods() 
     let volume = |pod: &str, name: &str| {
         let folder = pods.join(pod).join(name);
         std::fs::create_dir_all(&folder).unwrap();
-        tmpfs::ensure(&folder, tmpfs::Access { mode: 0o755, group: None }, None).unwrap();
+        tmpfs::ensure(&folder, Access { mode: 0o755, group: None }, None).unwrap();
         std::fs::write(folder.join("file"), format!("{name} of {pod}")).unwrap();
         folder
     };

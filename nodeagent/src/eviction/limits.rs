@@ -1,0 +1,78 @@
+//! A pod's own limits for storage: `sizeLimit` of emptyDir volumes, and `ephemeral-storage`. No I/O.
+
+use std::collections::HashMap;
+
+use k8s_openapi::api::core::v1::{Container, Pod};
+use trireme_api::quantity::Quantity;
+
+use crate::{
+    pod::{model, resources},
+    stats::storage::PodStorage,
+};
+
+pub struct StorageLimits {
+    volumes: HashMap<String, Quantity>,
+    containers: HashMap<String, Quantity>,
+    pod: Option<Quantity>,
+}
+
+impl StorageLimits {
+    /// `None` if the pod has none, and so need not be measured.
+    pub fn of(pod: &Pod) -> Option<Self> {
+        let parse = |text: &str| Quantity::parse(text).ok().filter(|limit| limit.sign() > 0);
+        let limit = |container: &Container| parse(resources::limit(container, "ephemeral-storage")?);
+        let (spec, slots) = (model::spec(pod), model::all_slots(pod));
+        let volumes = spec.volumes.iter().flatten();
+        let volumes: HashMap<_, _> = volumes
+            .filter_map(|volume| Some((volume.name.clone(), parse(&volume.empty_dir.as_ref()?.size_limit.as_ref()?.0)?)))
+            .collect();
+        let containers = slots.iter().filter_map(|slot| Some((slot.name().to_owned(), limit(&slot.container)?))).collect();
+        // As in the kubelet, a container without a limit adds nothing to that of the pod.
+        let total = resources::peak_sum(pod, |container| Some(limit(container).map_or(0, Quantity::value)));
+        let first = slots.iter().find_map(|slot| limit(&slot.container));
+        let pod = first.zip(total).map(|(first, total)| Quantity::from_units(total, first.format()));
+        (pod.is_some() || !volumes.is_empty()).then_some(Self { volumes, containers, pod })
+    }
+
+    /// The message about the first limit that is exceeded.
+    pub fn violation(&self, used: &PodStorage) -> Option<String> {
+        let exceeded = |limit: Option<&Quantity>, bytes: u64| limit.copied().filter(|limit| bytes > limit.value().unsigned_abs());
+        let volumes = used.volumes.iter().filter_map(|volume| {
+            let limit = exceeded(self.volumes.get(&volume.name), volume.used_bytes)?;
+            Some(format!("Usage of EmptyDir volume {:?} exceeds the limit \"{limit}\". ", volume.name))
+        });
+        let pod = exceeded(self.pod.as_ref(), used.total().bytes)
+            .map(|limit| format!("Pod ephemeral local storage usage exceeds the total limit of containers {limit}. "));
+        let containers = used.containers.iter().filter_map(|(name, used)| {
+            let limit = exceeded(self.containers.get(name), (used.writable_layer + used.logs).bytes)?;
+            Some(format!("Container {name} exceeded its local ephemeral storage limit \"{limit}\". "))
+        });
+        volumes.chain(pod).chain(containers).next()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use trireme_containers::usage::TreeUsage;
+
+    use super::*;
+    use crate::stats::storage::ContainerStorage;
+
+    #[test]
+    fn layers_and_logs_count_for_the_container_and_everything_for_the_pod() {
+        let container = |name: &str| json!({ "name": name, "resources": { "limits": { "ephemeral-storage": "1Ki" } } });
+        let pod = json!({ "spec": { "containers": [container("a"), container("b"), { "name": "unlimited" }] } });
+        let limits = StorageLimits::of(&serde_json::from_value(pod).unwrap()).unwrap();
+        for (bytes, expected) in [
+            ([1000, 24, 1024], None),
+            ([1000, 25, 0], Some("Container a exceeded its local ephemeral storage limit \"1Ki\". ")),
+            ([1000, 24, 1025], Some("Pod ephemeral local storage usage exceeds the total limit of containers 2Ki. ")),
+        ] {
+            let [writable_layer, logs, other_files] = bytes.map(|bytes| TreeUsage { bytes, inodes: 1 });
+            let containers = [("a".to_owned(), ContainerStorage { writable_layer, logs })].into();
+            assert_eq!(limits.violation(&PodStorage { containers, other_files, volumes: Vec::new() }).as_deref(), expected);
+        }
+        assert!(StorageLimits::of(&Pod::default()).is_none());
+    }
+}

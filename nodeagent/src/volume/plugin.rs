@@ -1,0 +1,97 @@
+//! The interface of a kind of volume. All calls block.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::{PersistentVolumeSpec, Volume};
+use trireme_containers::runtime::{Runtime, RuntimeKind};
+
+use super::{
+    mount,
+    ownership::FsGroup,
+    record::{ClaimedVolume, Location, VolumeRecord},
+    volume_directory,
+};
+use crate::{
+    config::Machine,
+    pod::{downward_api::DownwardApi, references::ReferencedData},
+};
+
+pub trait VolumePlugin: Sync {
+    /// Records contain it, so it must never change.
+    fn name(&self) -> &'static str;
+
+    /// Where the volume will be. `None` for the volumes of other plug-ins. No I/O.
+    fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location>;
+
+    /// Creates or updates the volume. The call is repeated while the pod runs, and completes what a crash has interrupted.
+    fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()>;
+
+    /// Undoes `set_up`, even an incomplete one. Deletes no files: what remains in the pod's folder is removed afterwards.
+    fn tear_down(&self, record: &VolumeRecord) -> io::Result<()> {
+        mount::unmount(&record.location.path)
+    }
+}
+
+/// What the volumes of a pod are created from.
+#[derive(Clone, Copy)]
+pub struct VolumeContext<'a> {
+    pub data_dir: &'a Path,
+    pub uid: &'a str,
+    pub downward: DownwardApi<'a>,
+    pub referenced: &'a ReferencedData,
+    pub fetched: &'a FetchedSources,
+    pub machine: Machine,
+    pub runtime_kind: RuntimeKind,
+    pub now: Timestamp,
+}
+
+impl VolumeContext<'_> {
+    pub fn directory(&self, kind: &str, source: Source<'_>) -> PathBuf {
+        volume_directory(self.data_dir, self.uid, kind, &source.volume.name)
+    }
+
+    /// With a simulated runtime the agent may not be root. It mounts nothing and changes no owners.
+    pub fn is_real(&self) -> bool {
+        self.runtime_kind == RuntimeKind::Real
+    }
+
+    pub fn fs_group(&self) -> Option<FsGroup> {
+        FsGroup::of(self.downward.pod).filter(|_| self.is_real())
+    }
+}
+
+/// What the pod's worker has fetched over the network for the volumes, by their names.
+#[derive(Default)]
+pub struct FetchedSources {
+    /// The error is the reason why the claim cannot be used.
+    pub claims: BTreeMap<String, Result<ClaimedVolume, String>>,
+    pub images: BTreeMap<String, PulledImage>,
+}
+
+pub struct PulledImage {
+    pub runtime: Arc<dyn Runtime>,
+    pub id: String,
+}
+
+/// A volume of a pod, with the PersistentVolume that it stands for.
+#[derive(Clone, Copy)]
+pub struct Source<'a> {
+    pub volume: &'a Volume,
+    pub claim: Option<&'a ClaimedVolume>,
+}
+
+impl<'a> Source<'a> {
+    pub fn persistent(self) -> Option<&'a PersistentVolumeSpec> {
+        self.claim.map(|claim| &*claim.spec)
+    }
+
+    pub fn is_read_only_claim(self) -> bool {
+        self.volume.persistent_volume_claim.as_ref().is_some_and(|claim| claim.read_only == Some(true))
+    }
+}

@@ -1,0 +1,54 @@
+//! `configMap`, `secret`, `downwardAPI` and `projected`: files with content from the API.
+
+use std::{io, path::Path};
+
+use k8s_openapi::api::core::v1::Volume;
+
+use crate::volume::{
+    atomic,
+    ownership::Access,
+    payload,
+    plugin::{Source, VolumeContext, VolumePlugin},
+    record::{Location, Medium, VolumeRecord},
+    tmpfs,
+};
+
+pub struct Projected;
+
+impl VolumePlugin for Projected {
+    fn name(&self) -> &'static str {
+        "projected"
+    }
+
+    fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
+        // Secrets and tokens must never be written to a disk.
+        let (kind, medium) = match source.volume {
+            Volume { config_map: Some(_), .. } => ("configmap", Medium::Disk),
+            Volume { secret: Some(_), .. } => ("secret", Medium::Memory),
+            Volume { downward_api: Some(_), .. } => ("downward-api", Medium::Memory),
+            Volume { projected: Some(_), .. } => ("projected", Medium::Memory),
+            _ => return None,
+        };
+        // Read-only, because the agent continues to write there as root.
+        Some(Location { path: context.directory(kind, source), read_only: true, medium: Some(medium) })
+    }
+
+    fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
+        let Location { path, medium, .. } = &record.location;
+        let files = payload::volume_files(source.volume, context.downward, context.referenced);
+        let mut files = files.ok_or(io::ErrorKind::InvalidInput)?.map_err(io::Error::other)?;
+        let fs_group = context.fs_group();
+        let access = Access::new(0o755, fs_group);
+        access.create_folder(path)?;
+        if *medium == Some(Medium::Memory) && context.is_real() {
+            tmpfs::ensure(path, access, None)?;
+        }
+        for file in files.values_mut() {
+            // With the final mode, a file that has not changed is not written again.
+            file.mode |= if fs_group.is_some() { 0o440 } else { 0 };
+            file.owner = file.owner.filter(|_| context.is_real());
+        }
+        let set_group = |folder: &Path| fs_group.map_or(Ok(()), |group| group.allow_reading(folder));
+        atomic::write(path, &files, context.now, set_group).map(drop)
+    }
+}

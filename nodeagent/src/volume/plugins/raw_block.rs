@@ -1,0 +1,34 @@
+//! `local` PersistentVolumes with `volumeMode: Block`: containers get the device itself.
+
+use std::{fs, io, os::unix::fs::FileTypeExt, path::Path};
+
+use crate::volume::{
+    plugin::{Source, VolumeContext, VolumePlugin},
+    record::{Location, VolumeRecord},
+};
+
+pub struct RawBlock;
+
+impl VolumePlugin for RawBlock {
+    fn name(&self) -> &'static str {
+        "raw-block"
+    }
+
+    fn locate(&self, _: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
+        let local = source.claim.filter(|claim| claim.is_raw_block())?.spec.local.as_ref()?;
+        Some(Location { path: Path::new("/").join(&local.path), read_only: source.is_read_only_claim(), medium: None })
+    }
+
+    fn set_up(&self, context: &VolumeContext<'_>, _: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
+        let path = &record.location.path;
+        if context.is_real() && !fs::metadata(path).is_ok_and(|found| found.file_type().is_block_device()) {
+            return Err(io::Error::other(format!("{} is not a block device", path.display())));
+        }
+        Ok(())
+    }
+
+    /// The path belongs to the machine.
+    fn tear_down(&self, _: &VolumeRecord) -> io::Result<()> {
+        Ok(())
+    }
+}

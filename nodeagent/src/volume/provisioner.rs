@@ -1,0 +1,197 @@
+//! The node's half of the built-in provisioner (see [`trireme_controlloop::local_volumes`]).
+//!
+//! ```text
+//! volumes/<volume>          the data
+//! volumes/.claims/<volume>  the uid of the claim that has mounted it last, as in the volume's annotation `CREATED`
+//! ```
+//! Only a PersistentVolume that says so makes the agent remove a folder. A missing one never does.
+
+use std::{
+    fs::{self, DirBuilder, File},
+    io,
+    os::unix::fs::{DirBuilderExt, PermissionsExt},
+    path::{Path, PathBuf},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::StreamExt;
+use k8s_openapi::api::core::v1::PersistentVolume;
+use kube::{
+    Api, Client, ResourceExt,
+    api::{ListParams, Patch, PatchParams},
+    runtime::watcher,
+};
+use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
+use trireme_containers::files::{blocking, remove_tree, write_atomically};
+use trireme_controlloop::{
+    ControllerError, EventKind, Next, Recorder, Update, WorkQueue,
+    error::Doing,
+    local_volumes::{CREATED, EMPTIED, NODE_LABEL, discarded_claim, is_to_be_emptied},
+    object_stream::follow,
+    retry::Retry,
+    run_workers,
+};
+
+use super::record::VolumeRecord;
+
+/// A pod that was deleted by force can outlive its claim.
+const IN_USE_RETRY: Duration = Duration::from_secs(2);
+const CLAIMS: &str = ".claims";
+
+/// The folder of the node's provisioned volumes.
+pub fn directory(data_dir: &Path) -> PathBuf {
+    data_dir.join("volumes")
+}
+
+#[derive(Clone)]
+pub struct Provisioner {
+    volumes: Api<PersistentVolume>,
+    node: String,
+    data_dir: PathBuf,
+}
+
+impl Provisioner {
+    pub fn new(client: &Client, node: &str, data_dir: &Path) -> Self {
+        Self { volumes: Api::all(client.clone()), node: node.to_owned(), data_dir: data_dir.to_owned() }
+    }
+
+    /// Returns the folder of a provisioned volume, and creates it at the first use. `None` for other volumes.
+    ///
+    /// # Errors
+    /// The reason for the event `FailedMount`.
+    pub async fn prepare(&self, volume: &PersistentVolume, claim_uid: &str) -> Result<Option<PathBuf>, String> {
+        let Some(node) = provisioned_on(volume) else { return Ok(None) };
+        if node != self.node {
+            return Err(format!("the volume's data is on node {node}"));
+        }
+        let (folder, claim_file) = self.paths(volume);
+        let failed = |error: io::Error| format!("failed to prepare {}: {error}", folder.display());
+        let created = volume.annotations().get(CREATED);
+        if created.is_some() && !folder.try_exists().map_err(failed)? {
+            return Err(format!(
+                "the volume's folder {} is missing; restore it, or delete the claim to start with an empty one",
+                folder.display()
+            ));
+        }
+        let (all, own) = (directory(&self.data_dir), folder.clone());
+        blocking(move || create_folder(&all, &own)).await.map_err(failed)?;
+        if created.is_none_or(|uid| uid != claim_uid) {
+            let change = json!({ "uid": volume.uid(), "annotations": { CREATED: claim_uid } });
+            self.patch_metadata(volume, change).await.map_err(|error| error.to_string())?;
+        }
+        if !fs::read_to_string(&claim_file).is_ok_and(|uid| uid == claim_uid) {
+            let uid = claim_uid.to_owned();
+            blocking(move || write_atomically(&claim_file, uid.as_bytes())).await.map_err(failed)?;
+        }
+        Ok(Some(folder))
+    }
+
+    /// Removes the folders of released volumes until `shutdown`.
+    pub async fn reclaim_all(self, recorder: Recorder, seed: u64, shutdown: CancellationToken) {
+        let queue = WorkQueue::new("local-volumes", seed);
+        let selection = watcher::Config::default().labels(&self.selector());
+        let updates = follow(self.volumes.clone(), selection, Retry::new("PersistentVolume", seed));
+        let watch = async {
+            let mut updates = pin!(updates);
+            while let Some(update) = updates.next().await {
+                if let Update::Present(volume) = update
+                    && is_to_be_emptied(&volume)
+                {
+                    queue.add(volume.name_any());
+                }
+            }
+        };
+        let reclaim = move |name: String| {
+            let (provisioner, recorder) = (self.clone(), recorder.clone());
+            async move { provisioner.reclaim(&name, &recorder).await }
+        };
+        tokio::select! {
+            () = watch => {}
+            () = run_workers(Arc::clone(&queue), 1, shutdown, reclaim) => {}
+        }
+    }
+
+    async fn reclaim(&self, name: &str, recorder: &Recorder) -> Result<Next, ControllerError> {
+        // The watch may be behind, and the policy may be `Retain` by now. A node can get only the volumes of its pods, so it lists.
+        let selection = ListParams::default().labels(&self.selector()).fields(&format!("metadata.name={name}"));
+        let listed = self.volumes.list(&selection).await.doing(|| format!("read volume {name}"))?;
+        let volume = listed.into_iter().find(|volume| volume.name_any() == name);
+        let Some(volume) = volume.filter(|volume| is_to_be_emptied(volume) && provisioned_on(volume) == Some(&self.node)) else {
+            return Ok(Next::Done);
+        };
+        let (provisioner, released) = (self.clone(), volume.clone());
+        match blocking(move || provisioner.remove_folder(&released)).await {
+            Ok(Next::Done) => {
+                let annotations = json!({ EMPTIED: discarded_claim(&volume), CREATED: null });
+                let change = json!({ "resourceVersion": volume.resource_version(), "annotations": annotations });
+                self.patch_metadata(&volume, change).await.map(|()| Next::Done)
+            }
+            Ok(later) => Ok(later),
+            Err(error) => {
+                recorder.event(&volume, EventKind::Warning, "VolumeFailedDelete", error.to_string());
+                Ok(Next::Retry)
+            }
+        }
+    }
+
+    fn remove_folder(&self, volume: &PersistentVolume) -> io::Result<Next> {
+        if VolumeRecord::any_of_volume(&self.data_dir, &volume.name_any(), |_, _| true)? {
+            return Ok(Next::After(IN_USE_RETRY));
+        }
+        let (folder, claim_file) = self.paths(volume);
+        if folder.try_exists()? {
+            // A store that was restored from a backup does not know the claims that have used the volume since.
+            let known = [volume.annotations().get(CREATED).map(String::as_str), discarded_claim(volume)];
+            if claim_file.try_exists()? && !known.contains(&Some(&fs::read_to_string(&claim_file)?)) {
+                let (folder, node) = (folder.display(), &self.node);
+                return Err(io::Error::other(format!("{folder} on {node} has the data of another claim; move or delete it")));
+            }
+            remove_tree(&folder)?;
+            // After a power failure, the next claim of a recycled volume must not find the old data.
+            File::open(directory(&self.data_dir))?.sync_all()?;
+        }
+        remove_tree(&claim_file).map(|()| Next::Done)
+    }
+
+    /// The volume's folder and the file with its claim. The path in the volume's spec is not used, so that no object can make the
+    /// agent delete anything elsewhere.
+    fn paths(&self, volume: &PersistentVolume) -> (PathBuf, PathBuf) {
+        let all = directory(&self.data_dir);
+        (all.join(volume.name_any()), all.join(CLAIMS).join(volume.name_any()))
+    }
+
+    fn selector(&self) -> String {
+        format!("{NODE_LABEL}={}", self.node)
+    }
+
+    async fn patch_metadata(&self, volume: &PersistentVolume, metadata: Value) -> Result<(), ControllerError> {
+        let (name, patch) = (volume.name_any(), Patch::Merge(json!({ "metadata": metadata })));
+        self.volumes.patch(&name, &PatchParams::default(), &patch).await.map(drop).doing(|| format!("annotate volume {name}"))
+    }
+}
+
+/// The node of a provisioned volume. A copy of such a volume with another name is an ordinary `local` one.
+fn provisioned_on(volume: &PersistentVolume) -> Option<&str> {
+    let folder = Path::new(&volume.spec.as_ref()?.local.as_ref()?.path).file_name()?.to_str()?;
+    volume.labels().get(NODE_LABEL).map(String::as_str).filter(|_| folder == volume.name_any() && folder != CLAIMS)
+}
+
+/// Every user of a pod can write to the folder. The other users of the machine cannot reach it.
+fn create_folder(all: &Path, folder: &Path) -> io::Result<()> {
+    static CREATING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _lock = CREATING.lock();
+    DirBuilder::new().recursive(true).mode(0o700).create(all.join(CLAIMS))?;
+    if folder.try_exists()? {
+        return Ok(());
+    }
+    fs::set_permissions(all, fs::Permissions::from_mode(0o700))?;
+    let unfinished = all.join(CLAIMS).join(".new");
+    fs::create_dir_all(&unfinished)?;
+    fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o777))?;
+    fs::rename(unfinished, folder)?;
+    // A database flushes its own files, but not the folders above them.
+    all.ancestors().take(2).try_for_each(|folder| File::open(folder)?.sync_all())
+}

@@ -1,0 +1,77 @@
+//! Tests changes of the resources of running pods.
+
+use serde_json::{Value, json};
+
+use crate::support::small_node::{SmallNode, condition, path, requesting};
+
+fn resize(node: &SmallNode, name: &str, cpu: &str) {
+    node.api.edit("pods", name, |pod| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] = json!(cpu));
+}
+
+/// Waits for the allocated CPU, the actual CPU, and the reasons of the conditions about a resize.
+async fn until(node: &SmallNode, name: &str, expected: &str) -> Value {
+    let summary = |status: &Value| {
+        let container = &status["containerStatuses"][0];
+        let amounts = [&container["allocatedResources"]["cpu"], &container["resources"]["requests"]["cpu"]];
+        let conditions = ["PodResizePending", "PodResizeInProgress"].map(|kind| condition(status, kind));
+        let reasons = conditions.map(|condition| condition.get("reason").unwrap_or(&condition["type"]));
+        amounts.into_iter().chain(reasons).filter_map(Value::as_str).collect::<Vec<_>>().join(" ")
+    };
+    node.until(name, |status| summary(status) == expected && condition(status, "Ready")["status"] == "True").await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resize_waits_for_room_and_keeps_the_container() {
+    let mut node = SmallNode::start().await;
+    node.add("web", requesting("cpu", "250m")).await;
+    node.add("other", requesting("cpu", "500m")).await;
+    node.stop().await;
+    resize(&node, "web", "2");
+    node.resume();
+    until(&node, "web", "250m 250m Infeasible").await;
+    resize(&node, "web", "750m");
+    until(&node, "web", "250m 250m Deferred").await;
+    resize(&node, "other", "125m");
+    until(&node, "web", "750m 750m").await;
+    resize(&node, "web", "1");
+    until(&node, "web", "750m 750m Deferred").await;
+    node.api.delete_gracefully(&path("other"), 1);
+    let status = until(&node, "web", "1 1").await;
+    assert_eq!(status["observedGeneration"], node.api.get_at(&path("web")).unwrap()["metadata"]["generation"]);
+    assert_eq!(node.calls(&["create", "resize"])[2..], ["resize 128 [128]", "resize 768 [768]", "resize 1024 [1024]"]);
+    assert_eq!(node.add("late", requesting("cpu", "1m")).await["reason"], "OutOfcpu");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_resize_policy_restarts_a_container_and_never_shows_it_as_finished() {
+    let node = SmallNode::start().await;
+    let mut spec = requesting("cpu", "250m");
+    spec["restartPolicy"] = json!("OnFailure");
+    spec["containers"][0]["resizePolicy"] = json!([{ "resourceName": "cpu", "restartPolicy": "RestartContainer" }]);
+    node.add("web", spec).await;
+    for (cpu, restarts) in [("500m", 1), ("0.5", 1), ("1", 2)] {
+        resize(&node, "web", cpu);
+        assert_eq!(until(&node, "web", &format!("{cpu} {cpu}")).await["containerStatuses"][0]["restartCount"], restarts);
+    }
+    assert_eq!(node.calls(&["create", "resize", "stop"])[1..4], ["stop web", "resize 512 []", "create web 1"]);
+    let history = node.api.history(&path("web"));
+    assert!(history.iter().all(|pod| pod["status"]["containerStatuses"][0]["state"]["terminated"].is_null()));
+}
+
+#[tokio::test]
+async fn the_next_agent_finishes_an_allocated_resize() {
+    let (mut node, folder) = (SmallNode::start().await, tempfile::tempdir().unwrap());
+    node.stop().await;
+    node.config.data_dir = Some(folder.path().to_owned());
+    node.resume();
+    node.add("web", requesting("cpu", "250m")).await;
+    node.runtime.set_code("resize", 1);
+    resize(&node, "web", "500m");
+    until(&node, "web", "500m 250m Error").await;
+    node.stop().await;
+    node.runtime.set_code("resize", 0);
+    resize(&node, "web", "2");
+    node.resume();
+    until(&node, "web", "500m 500m Infeasible").await;
+    node.stop().await;
+}
