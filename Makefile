@@ -79,21 +79,28 @@ fix: packages-build ## Format, and apply what clippy suggests
 
 # Everything is built before any test runs, the binary too, in the one profile. The ignored tests are those that need root.
 .PHONY: test
-test: packages-test ## Install what tests need and run them all
+test: packages-test ## Install what tests need and run them, except the long ones
+	cargo xtask images patroni
 	$(WITH_ROCKSDB) cargo build --locked --workspace --all-targets
 	@$(call install_binary,debug)
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) if [ -x $(KUBECTL_OLD) ]; then export TRIREME_KUBECTL_OLD=$(KUBECTL_OLD); fi; \
 	if command -v cargo-nextest >/dev/null; then cargo nextest run $(AS_ROOT) --locked --workspace --run-ignored all; \
-	else cargo test $(AS_ROOT) --locked --workspace -- --include-ignored; fi
+	else cargo test $(AS_ROOT) --locked --workspace -- --include-ignored --skip applications::; fi
 
 .PHONY: jepsen
 jepsen: packages-test build ## Build bin/trireme-jepsen, which breaks clusters on purpose
 	$(WITH_ROCKSDB) cargo build --locked --workspace --bin trireme-jepsen
 	install --mode=755 $(CARGO_TARGET_DIR)/debug/trireme-jepsen bin/trireme-jepsen
 
+.PHONY: test-apps
+test-apps: packages-test build ## Run Spark, Prometheus, RabbitMQ and a web shop; downloads about 700 MB once
+	cargo xtask images
+	@$(if $(AS_ROOT),sudo -v)
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test workloads applications::
+
 .PHONY: test-long
-test-long: jepsen ## Break a cluster for half an hour and check that it keeps its promises
+test-long: test-apps jepsen ## Run test-apps, then break a cluster for half an hour and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 
@@ -114,6 +121,11 @@ bench-store: dist bench-program packages-bench-store ## Measure the store side b
 .PHONY: bench-api
 bench-api: dist bench-program ## Measure the Kubernetes API of three masters, with the release binary; ARGS go to `trireme bench api`
 	bin/trireme-bench api --binary $(CARGO_TARGET_DIR)/dist/trireme -- $(ARGS)
+
+.PHONY: bench-pods
+bench-pods: dist bench-program packages-bench ## Measure how soon pods run and are gone, and what idle ones cost, with the release binary
+	@$(if $(AS_ROOT),sudo -v)
+	$(if $(AS_ROOT),sudo) bin/trireme-bench pods
 
 .PHONY: bench-services
 bench-services: build bench-program packages-bench ## Measure how soon a ready pod is reachable, and what a Service costs

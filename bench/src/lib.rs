@@ -10,6 +10,7 @@
 mod api;
 mod measure;
 pub mod memory;
+pub mod processor;
 mod store;
 
 use anyhow::Context;

@@ -8,6 +8,7 @@ mod curl;
 mod dns;
 mod local_api;
 mod measured_cluster;
+mod pods;
 mod services;
 mod stopwatch;
 
@@ -33,6 +34,8 @@ enum Benchmark {
     CompareEtcd(compare_etcd::CompareEtcdArgs),
     /// Measure the cluster's DNS server side by side with dnsmasq.
     Dns(dns::DnsArgs),
+    /// Measure how soon real pods run, how soon they are gone, and what idle ones cost. Needs root.
+    Pods(pods::PodsArgs),
     /// Measure Services: how soon a ready pod is reachable, and what a connection costs. Needs root.
     Services(services::ServicesArgs),
     /// Run only the DNS server, for `dns`.
@@ -46,6 +49,7 @@ fn main() -> ExitCode {
         Benchmark::Cluster(args) => cluster::run(&args),
         Benchmark::CompareEtcd(args) => compare_etcd::run(&args),
         Benchmark::Dns(args) => dns::run(&args),
+        Benchmark::Pods(args) => pods::run(&args),
         Benchmark::Services(args) => services::run(&args),
         Benchmark::ServeNames(args) => dns::serve_names(&args),
     };

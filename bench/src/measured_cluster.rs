@@ -1,12 +1,24 @@
 //! The local cluster that is measured.
 
-use std::{path::PathBuf, process::Stdio, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
 
 use anyhow::{Result, ensure};
+use kube::{
+    Client, Config,
+    config::{KubeConfigOptions, Kubeconfig},
+};
+use trireme_containers::image::build::busybox_image;
 use trireme_localcluster::harness::{self, LocalCluster, MasterStatus, output};
+use trireme_transport::tls::install_provider;
 
 use crate::stopwatch::now;
 
+/// The image of the pods that are measured.
+pub const IMAGE: &str = "localhost/busybox:bench";
 /// How long the masters may take to recover after one was started.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
@@ -34,6 +46,18 @@ impl MeasuredCluster {
         Self::start_with(binary, folder, &flags)
     }
 
+    /// Starts three masters, and three nodes that run real containers and have [`IMAGE`]. Needs root.
+    pub fn start_with_containers(binary: PathBuf, port_base: u16) -> Result<Self> {
+        let folder = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
+        let archive = folder.join("busybox.tar");
+        let port = port_base.to_string();
+        let flags = ["--masters", "3", "--nodes", "3", "--runtime", "embedded", "--netns", "nodes", "--port-base", &port];
+        let cluster = Self::start_with(binary, folder, &flags)?;
+        busybox_image(Path::new("/bin/busybox"))?.write_docker_archive(&archive, IMAGE)?;
+        cluster.local.run(&["image", "load", &archive.to_string_lossy(), "--name", IMAGE])?;
+        Ok(cluster)
+    }
+
     /// Starts a new cluster in a folder with flags for `trireme up`, and returns when it is ready.
     ///
     /// # Errors
@@ -43,6 +67,13 @@ impl MeasuredCluster {
         // The progress goes to our standard error.
         output(cluster.local.command(&["up", "--detach"]).args(flags).stderr(Stdio::inherit()))?;
         Ok(cluster)
+    }
+
+    /// A client with the administrator's rights.
+    pub async fn client(&self) -> Result<Client> {
+        install_provider();
+        let kubeconfig = Kubeconfig::read_from(self.local.layout().kubeconfig())?;
+        Ok(Client::try_from(Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?)?)
     }
 
     /// Waits until every master answers and one of them leads.

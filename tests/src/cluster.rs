@@ -21,6 +21,7 @@ use serde_json::Value;
 use trireme_localcluster::{
     harness::{self, LocalCluster},
     layout::Layout,
+    power,
 };
 use trireme_transport::tls::install_provider;
 
@@ -180,6 +181,15 @@ impl Cluster {
         for name in names {
             self.trireme(&["kill", name]);
         }
+    }
+
+    /// Kills a node's agent and all its containers.
+    ///
+    /// # Panics
+    /// When that fails.
+    pub fn cut_power(&self, node: &str) {
+        self.trireme(&["kill", node]);
+        power::cut(self.layout(), node).unwrap_or_else(|error| panic!("{error:#}"));
     }
 
     /// A client of one server: the name of a master, or `trireme` for the balancer.

@@ -1,10 +1,10 @@
-//! The container images that tests run. They are built from programs of this machine.
+//! The container images that tests run. They are built from programs of this machine, or from packages.
 
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use trireme_containers::image::build::{ImageBuilder, LayerBuilder, busybox_image};
 
-use crate::cluster::Cluster;
+use crate::{cache, cluster::Cluster};
 
 /// The reference of the image that [`load`] loads.
 pub const BUSYBOX: &str = "example.test/busybox:1";
@@ -40,6 +40,16 @@ pub fn load_built(cluster: &Cluster, reference: &str, image: &ImageBuilder) {
     image.write_docker_archive(&archive, reference).expect("the archive can be written");
     cluster.trireme(&["image", "load", &archive.to_string_lossy(), "--name", reference]);
     fs::remove_file(archive).expect("the archive was written");
+}
+
+/// Loads an image of `cargo xtask images` on all nodes, as `example.test/NAME:1`.
+///
+/// # Panics
+/// When it has not been built.
+pub fn load_packaged(cluster: &Cluster, name: &str) {
+    let archive = cache::folder().join("images").join(name).join("image.tar");
+    assert!(archive.is_file(), "{} is missing; run `cargo xtask images {name}`", archive.display());
+    cluster.trireme(&["image", "load", &archive.to_string_lossy(), "--name", &format!("example.test/{name}:1")]);
 }
 
 /// The C library loads it when a thread ends, so `ldd` does not show it.

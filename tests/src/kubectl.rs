@@ -7,6 +7,8 @@ use std::{
     process::{Command, Output, Stdio},
 };
 
+use crate::cache;
+
 /// A kubectl with the kubeconfig of one cluster.
 #[derive(Clone, Debug)]
 pub struct Kubectl {
@@ -105,9 +107,7 @@ fn old_program() -> PathBuf {
     if let Some(named) = std::env::var_os("TRIREME_KUBECTL_OLD") {
         return PathBuf::from(named);
     }
-    let cache = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from);
-    let cache = cache.or_else(|| Some(std::env::home_dir()?.join(".cache"))).expect("a home folder is known");
-    let folder = cache.join("trireme/kubectl-old");
+    let folder = cache::folder().join("kubectl-old");
     let program = folder.join("usr/bin/kubectl");
     if !program.is_file() {
         fs::create_dir_all(&folder).expect("the cache folder can be written");

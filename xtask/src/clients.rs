@@ -1,6 +1,6 @@
 //! Clients of the Kubernetes API that tests run, and of which apt has no current version. They are installed into the cache.
 
-use std::{fs, path::Path, process::Command};
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
@@ -11,7 +11,7 @@ const HELM_PACKAGE: &str = "kubernetes-helm=4.2.0";
 
 /// Makes a virtual environment with the `kubernetes` package and a generator of clients.
 pub fn install_python_packages() -> Result<()> {
-    let installed = install_once(&workspace::cache()?.join("python"), PYTHON_PACKAGES, |folder| {
+    let installed = workspace::install_once(&workspace::cache()?.join("python"), PYTHON_PACKAGES, |folder| {
         process::run(Command::new("python3").args(["-m", "venv"]).arg(folder))?;
         let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"];
         let packages = PYTHON_PACKAGES.lines().filter(|line| !line.starts_with('#'));
@@ -29,22 +29,8 @@ pub fn install_helm() -> Result<()> {
         }
         return Ok(());
     };
-    install_once(&folder, HELM_PACKAGE, |folder| {
+    workspace::install_once(&folder, HELM_PACKAGE, |folder| {
         let create = ["create", "--quiet", "--yes", "--channel", "conda-forge", HELM_PACKAGE, "--prefix"];
         process::run(Command::new(micromamba).args(create).arg(folder))
     })
-}
-
-/// Replaces `folder`, unless an installation of the same `versions` has finished there.
-fn install_once(folder: &Path, versions: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
-    let record = folder.join("installed-versions");
-    if fs::read_to_string(&record).is_ok_and(|installed| installed == versions) {
-        return Ok(());
-    }
-    eprintln!("Installing clients for tests into {}", folder.display());
-    if folder.exists() {
-        fs::remove_dir_all(folder).with_context(|| format!("cannot delete {}", folder.display()))?;
-    }
-    install(folder)?;
-    fs::write(&record, versions).with_context(|| format!("cannot write {}", record.display()))
 }

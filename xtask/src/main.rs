@@ -12,6 +12,8 @@ mod clients;
 mod demo_image;
 #[cfg(test)]
 mod floors;
+mod image_archive;
+mod images;
 mod packages;
 mod process;
 mod rocksdb;
@@ -39,6 +41,8 @@ enum Task {
     Packages(packages::PackagesArgs),
     /// Build a small image from this machine's busybox, to try a cluster with.
     DemoImage(demo_image::DemoImageArgs),
+    /// Build images of real applications from packages, and print the paths of their archives.
+    Images(images::ImagesArgs),
 }
 
 fn main() -> ExitCode {
@@ -46,6 +50,7 @@ fn main() -> ExitCode {
         Task::Rocksdb(args) => rocksdb::run(&args),
         Task::Packages(args) => packages::run(&args),
         Task::DemoImage(args) => demo_image::run(&args),
+        Task::Images(args) => images::run(&args),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -71,6 +71,7 @@ const PACKAGES: &[Package] = &[
     package("e2fsprogs", Content::Program("mkfs.ext4"), Purpose::Test, "masters get small disks, which are filled"),
     package("libfaketime", Content::Library("faketime/libfaketimeMT.so.1"), Purpose::Test, "masters are shown another time"),
     package("containerd", Content::Program("containerd"), Purpose::Test, "the CRI runtime's tests run against it"),
+    package("docker-registry", Content::Program("docker-registry"), Purpose::Test, "pods pull private images from it"),
     package("runc", Content::Program("runc"), Purpose::Test, "containerd runs containers with it"),
     package(
         "containernetworking-plugins",
@@ -169,6 +170,19 @@ fn has_candidate(name: &str) -> bool {
     })
 }
 
+/// Whether this machine has apt, and apt has the package.
+pub fn can_download(name: &str) -> Result<bool> {
+    if process::find_program("apt-get").is_none() {
+        return Ok(false);
+    }
+    if has_candidate(name) {
+        return Ok(true);
+    }
+    // A new machine has no package lists yet.
+    process::run(&mut as_root("apt-get", &["update", "-qq"])?)?;
+    Ok(has_candidate(name))
+}
+
 /// A command that runs as root: with sudo, unless we are root.
 fn as_root(program: &str, arguments: &[&str]) -> Result<Command> {
     let user = process::output(Command::new("id").arg("-u"))?;
@@ -196,12 +210,7 @@ fn fetch_old_kubectl() -> Result<()> {
     if program.is_file() {
         return Ok(());
     }
-    let has_apt = process::find_program("apt-get").is_some();
-    if has_apt && !has_candidate(OLD_KUBECTL) {
-        // A new machine has no package lists yet.
-        process::run(&mut as_root("apt-get", &["update", "-qq"])?)?;
-    }
-    if !has_apt || !has_candidate(OLD_KUBECTL) {
+    if !can_download(OLD_KUBECTL)? {
         eprintln!("apt has no package {OLD_KUBECTL}: the tests use only the installed kubectl.");
         return Ok(());
     }

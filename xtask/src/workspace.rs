@@ -1,6 +1,7 @@
 //! The workspace's folder, its metadata, and the cache folder.
 
 use std::{
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -55,4 +56,18 @@ pub fn cache() -> Result<PathBuf> {
         None => std::env::home_dir().context("no home folder is known; set XDG_CACHE_HOME")?.join(".cache"),
     };
     Ok(base.join("trireme"))
+}
+
+/// Replaces a folder of the cache, unless an installation of the same `versions` has finished there.
+pub fn install_once(folder: &Path, versions: &str, install: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    let record = folder.join("installed-versions");
+    if fs::read_to_string(&record).is_ok_and(|installed| installed == versions) {
+        return Ok(());
+    }
+    eprintln!("Installing into {}", folder.display());
+    if folder.exists() {
+        fs::remove_dir_all(folder).with_context(|| format!("cannot delete {}", folder.display()))?;
+    }
+    install(folder)?;
+    fs::write(&record, versions).with_context(|| format!("cannot write {}", record.display()))
 }

@@ -12,10 +12,10 @@ use crate::{
     measure::{
         connection::Connection,
         load::Measurement,
-        processor::cpu_seconds,
         report::{Figure, Figures},
     },
     memory::resident_kib,
+    processor::cpu_seconds,
 };
 
 /// Servers allow at least 100 requests at a time on one connection.

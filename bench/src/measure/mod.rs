@@ -2,7 +2,6 @@
 
 pub mod connection;
 pub mod load;
-pub mod processor;
 pub mod report;
 
 use anyhow::{Result, ensure};

@@ -1,22 +1,17 @@
 //! Creates the pods and Services that are measured.
 
-use std::{net::IpAddr, ops::Range, path::Path, time::Duration};
+use std::{net::IpAddr, ops::Range, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::Request;
-use kube::{
-    Client, Config,
-    config::{KubeConfigOptions, Kubeconfig},
-};
+use kube::Client;
 use serde_json::{Value, json};
-use trireme_transport::tls::install_provider;
 
-use crate::stopwatch::now;
+use crate::{measured_cluster::IMAGE, stopwatch::now};
 
 /// The port of each Service, and of the server behind it.
 pub const PORT: u16 = 18080;
-pub const IMAGE: &str = "localhost/busybox:bench";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 /// The condition that decides whether a pod is ready.
 const READINESS_GATE: &str = "trireme.io/bench";
@@ -25,15 +20,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How many requests are sent at the same time.
 const CONCURRENT_REQUESTS: usize = 16;
 
-pub struct Api(Client);
+pub struct Api(pub Client);
 
 impl Api {
-    pub async fn connect(kubeconfig: &Path) -> Result<Api> {
-        install_provider();
-        let config = Config::from_custom_kubeconfig(Kubeconfig::read_from(kubeconfig)?, &KubeConfigOptions::default()).await?;
-        Ok(Api(Client::try_from(config)?))
-    }
-
     async fn create(&self, path: &str, object: &Value) -> Result<Value> {
         let request = Request::post(path).header("content-type", "application/json").body(serde_json::to_vec(object)?)?;
         Ok(self.0.request(request).await?)

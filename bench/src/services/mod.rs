@@ -4,20 +4,15 @@
 mod api;
 mod pod;
 
-use std::{
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use anyhow::{Result, ensure};
 use clap::Args;
 use hdrhistogram::Histogram;
 use tokio::runtime::Runtime;
-use trireme_containers::image::build::busybox_image;
 
 use self::{
-    api::{Api, IMAGE, PORT},
+    api::{Api, PORT},
     pod::Pod,
 };
 use crate::{
@@ -51,13 +46,9 @@ pub struct ServicesArgs {
 /// When the cluster does not start, or a Service does not work. Needs root.
 pub fn run(args: &ServicesArgs) -> Result<()> {
     ensure!(args.times > 0 && args.services.is_sorted(), "nothing to measure, or the numbers of Services do not ascend");
-    let folder = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
-    let port = args.port_base.to_string();
-    let flags = ["--masters", "3", "--nodes", "3", "--runtime", "embedded", "--netns", "nodes", "--port-base", &port];
-    let cluster = MeasuredCluster::start_with(binary(args.binary.as_ref())?, folder, &flags)?;
-    load_image(&cluster)?;
+    let cluster = MeasuredCluster::start_with_containers(binary(args.binary.as_ref())?, args.port_base)?;
     let runtime = Runtime::new()?;
-    let api = runtime.block_on(Api::connect(&cluster.local.layout().kubeconfig()))?;
+    let api = Api(runtime.block_on(cluster.client())?);
     let start = |role: &str, node: &str| {
         let name = format!("{role}-{node}-{}", std::process::id());
         let address = runtime.block_on(api.start_pod(&name, node))?;
@@ -89,12 +80,6 @@ pub fn run(args: &ServicesArgs) -> Result<()> {
         );
     }
     Ok(())
-}
-
-fn load_image(cluster: &MeasuredCluster) -> Result<()> {
-    let archive = cluster.local.layout().root().join("busybox.tar");
-    busybox_image(Path::new("/bin/busybox"))?.write_docker_archive(&archive, IMAGE)?;
-    cluster.local.run(&["image", "load", &archive.to_string_lossy(), "--name", IMAGE]).map(drop)
 }
 
 /// The milliseconds from the request that makes the server ready until the last client has reached it through the Service.

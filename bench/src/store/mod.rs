@@ -23,11 +23,13 @@ use self::{
     target::Target,
     watchers::Clock,
 };
-use crate::measure::{
-    self,
-    load::LoadSettings,
+use crate::{
+    measure::{
+        self,
+        load::LoadSettings,
+        report::{self, Figure, Figures, Report},
+    },
     processor::cpu_seconds,
-    report::{self, Figure, Figures, Report},
 };
 
 const MEBIBYTE: f64 = 1_048_576.0;
