@@ -108,5 +108,5 @@ pub fn node(
         heartbeat_seconds: Some(HEARTBEAT_SECONDS),
         disabled: Vec::new(),
     };
-    Ok([node.arguments()?, flags([("--max-pods", PODS_PER_NODE.to_string())])].concat())
+    Ok([node.arguments()?, flags([("--max-pods", PODS_PER_NODE.to_string())]), vec!["--shared-machine".into()]].concat())
 }

@@ -1,5 +1,6 @@
 //! One node agent: a client of the API, a container runtime, and the agent that connects both.
 
+pub mod eviction_settings;
 mod networking;
 pub mod node_folder;
 mod power_off;
@@ -41,6 +42,7 @@ pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> 
     ensure!(encryption_key.is_some() || !settings.encrypt_pods, "`encrypt-pods` needs the embedded runtime");
 
     let mut config = agent_config(&settings, serving_tls);
+    settings.eviction.apply(&mut config)?;
     (config.power_off, config.shutdown_grace) = (power_off, grace);
     config.annotations.insert(ENCRYPTION_KEY.to_owned(), encryption_key.map(ToString::to_string));
     config.credential_providers = credential_providers(&settings)?.into();
@@ -96,7 +98,6 @@ fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeAgent
     config.capacity = settings.capacity.as_ref().map(|amounts| amounts.resolve(whole, whole));
     config.kube_reserved = settings.kube_reserved.clone().unwrap_or_default();
     config.system_reserved = settings.system_reserved.clone().unwrap_or_default();
-    config.eviction_hard = settings.eviction_hard.clone();
     config.allowed_unsafe_sysctls = settings.allowed_unsafe_sysctls.clone();
     config.lease_renew_interval = Duration::from_secs(settings.heartbeat_seconds);
     config.lease_duration = config.lease_renew_interval * 4;
