@@ -8,7 +8,7 @@ use kube::{
     api::{DeleteParams, Patch, PatchParams, Preconditions},
 };
 use serde_json::{Map, Value, json};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use trireme_controlloop::error::is_conflict;
 
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
     pod::{
         conditions::{RESIZE_IN_PROGRESS, RESIZE_PENDING},
         desired::{DesiredPod, Presence},
+        model,
     },
 };
 
@@ -24,6 +25,8 @@ use crate::{
 pub struct Publication {
     pub status: Option<PodStatus>,
     pub deletion: Deletion,
+    /// Nothing is written before this time.
+    pub not_before: Option<Instant>,
 }
 
 /// Whether a deleted pod can be removed from the API: nothing of it may be left on the node.
@@ -42,8 +45,12 @@ pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredP
     let mut known: Arc<Pod> = Arc::clone(&desired.borrow_and_update().pod);
     let mut failures: u32 = 0;
     while desired.borrow().presence == Presence::Present {
+        let not_before = wanted.borrow().not_before;
+        if let Some(time) = not_before.filter(|time| *time > Instant::now()) {
+            tokio::time::sleep_until(time).await;
+        }
         let publication = wanted.borrow_and_update().clone();
-        let answer = tokio::time::timeout(REQUEST_TIMEOUT, publish(&agent, &mut known, &publication)).await;
+        let answer = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(publish(&agent, &mut known, &publication))).await;
         match answer.unwrap_or_else(|_| Err(kube::Error::Service("the request timed out".into()))) {
             Ok(PublishResult::Written) => failures = 0,
             Ok(PublishResult::PodIsGone) => {
@@ -81,7 +88,10 @@ async fn publish(agent: &AgentContext, known: &mut Arc<Pod>, publication: &Publi
     let name = known.metadata.name.as_deref().unwrap_or_default();
     let uid = known.metadata.uid.clone().unwrap_or_default();
     let pods: Api<Pod> = Api::namespaced(agent.client.clone(), namespace);
-    if let Some(status) = &publication.status
+    // A final phase stays, also if somebody else has set it while the containers run.
+    let final_phase = known.status.as_ref().and_then(|status| status.phase.clone()).filter(|_| model::has_ended(known));
+    let status = publication.status.clone().map(|status| PodStatus { phase: final_phase.or(status.phase), ..status });
+    if let Some(status) = &status
         && let Some(mut patch) = status_patch(known.status.as_ref().unwrap_or(&PodStatus::default()), status)
     {
         patch["metadata"] = json!({ "uid": uid });

@@ -104,3 +104,29 @@ async fn a_shutdown_does_not_disturb_a_pod_that_is_about_to_end() {
     node.until_exit().await;
     assert_eq!(started.elapsed().as_secs(), 9);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_somebody_else_marks_as_failed_stops_and_stays_failed() {
+    let node = SmallNode::start().await;
+    node.add("web", slow_to_stop(3)).await;
+    let mut pod = node.api.get_at(&path("web")).unwrap();
+    pod["status"]["phase"] = json!("Failed");
+    node.api.put_at(&path("web"), pod);
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(node.calls(&["stop"]), ["stop web"]);
+    let history = node.api.history(&path("web"));
+    let mut since_failure = history.iter().map(|pod| &pod["status"]["phase"]).skip_while(|phase| *phase != "Failed");
+    assert!(since_failure.all(|phase| phase == "Failed"), "{history:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_stays_ready_if_its_new_image_starts_at_once() {
+    let node = SmallNode::start().await;
+    node.add("web", json!({})).await;
+    node.until("web", |status| condition(status, "Ready")["status"] == "True").await;
+    let earlier = node.api.history(&path("web")).len();
+    node.api.edit("pods", "web", |pod| pod["spec"]["containers"][0]["image"] = json!("i:2"));
+    node.until("web", |status| status["containerStatuses"][0]["restartCount"] == 1).await;
+    let history = node.api.history(&path("web"));
+    assert!(history[earlier..].iter().all(|pod| condition(&pod["status"], "Ready")["status"] == "True"), "{history:?}");
+}

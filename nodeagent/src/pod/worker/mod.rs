@@ -32,6 +32,9 @@ use crate::{
     probe::manager::Probes,
 };
 
+/// How long no status is written after an image has changed. As with the kubelet, a quick replacement leaves the pod ready.
+const IMAGE_CHANGE_PAUSE: Duration = Duration::from_secs(1);
+
 /// Controls a worker.
 pub struct WorkerHandle {
     pub desired: watch::Sender<DesiredPod>,
@@ -51,7 +54,8 @@ pub fn new(
     let (sender, receiver) = watch::channel(desired);
     let (publications, published) = watch::channel(Publication::default());
     let wake = Arc::new(Notify::new());
-    let publisher = publish::run(Arc::clone(&agent), receiver.clone(), published);
+    // Both parts are boxed, because a future that is moved into another one takes its room twice there.
+    let publisher = Box::pin(publish::run(Arc::clone(&agent), receiver.clone(), published));
     let pod_cidrs = agent.pod_cidrs.subscribe();
     agent.ledger.register(&identity.uid, sender.clone(), Arc::clone(&wake));
     let mut worker = Worker {
@@ -73,9 +77,10 @@ pub fn new(
         shutdown,
     };
     worker.adopt_if_started();
+    let working = Box::pin(worker.run());
     let run = async move {
         tokio::select! {
-            () = worker.run() => {}
+            () = working => {}
             // The publisher ends when the pod is gone from the API. The worker must still clean up.
             () = async { publisher.await; std::future::pending().await } => {}
         }
@@ -90,12 +95,16 @@ impl Worker {
         while self.sync_pod().await.is_ok() {}
     }
 
-    /// Does the next steps for the pod, and waits until there may be others.
+    /// Does the next steps for the pod, and waits until there may be others. The steps are boxed, so that a waiting pod does not hold
+    /// the memory of their futures.
     async fn sync_pod(&mut self) -> Result<(), Finished> {
         let DesiredPod { pod, presence, ending } = self.desired.borrow_and_update().clone();
+        if !images(&self.handled).eq(images(&pod)) {
+            self.publications.send_modify(|publication| publication.not_before = Some(Instant::now() + IMAGE_CHANGE_PAUSE));
+        }
         self.handled = Arc::clone(&pod);
         if presence == Presence::Gone {
-            return self.clean_up(&pod).await;
+            return Box::pin(self.clean_up(&pod)).await;
         }
         if self.tracked.termination == Some(Termination::Stopped) {
             if pod.metadata.deletion_timestamp.is_some() {
@@ -105,7 +114,7 @@ impl Worker {
             }
             return self.wait(None).await;
         }
-        let observed = match self.observe(&pod).await {
+        let observed = match Box::pin(self.observe(&pod)).await {
             Ok(observed) => observed,
             Err(error) => {
                 tracing::warn!(pod = model::display(&self.identity), %error, "failed to read the pod's state; retrying");
@@ -114,7 +123,7 @@ impl Worker {
         };
         self.probes.update(&pod, &observed);
         self.tracked.probe_results = self.probes.results();
-        match self.allocate(&pod, &observed, ending).await {
+        match Box::pin(self.allocate(&pod, &observed, ending)).await {
             Ok(Progress::None) => {}
             Ok(Progress::Made) | Err(Interrupted::Deleted) => return Ok(()),
             Err(Interrupted::Shutdown) => return Err(Finished),
@@ -127,13 +136,13 @@ impl Worker {
                     self.agent.recorder.pod(&pod, EventKind::Normal, failure.event_reason(), failure.message.clone());
                     self.tracked.failure = Some(failure);
                 }
-                self.terminate(&pod).await
+                Box::pin(self.terminate(&pod)).await
             }
             Decision::Continue { steps, wake_at } => {
                 self.record_back_offs(&pod, &steps);
                 self.publish(&pod, &observed);
-                self.refresh_volumes(&pod, &observed).await;
-                match self.execute(&pod, &observed, steps).await {
+                Box::pin(self.refresh_volumes(&pod, &observed)).await;
+                match Box::pin(self.execute(&pod, &observed, steps)).await {
                     Ok(Progress::Made) | Err(Interrupted::Deleted) => Ok(()),
                     Ok(Progress::None) => self.wait(wake_at).await,
                     Err(Interrupted::Shutdown) => Err(Finished),
@@ -153,21 +162,25 @@ impl Worker {
         let deadline = Instant::now() + pause;
         loop {
             tokio::select! {
-                            () = self.shutdown.cancelled() => return Err(Finished),
-                            changed = self.desired.changed() => {
-                                changed.map_err(|_| Finished)?;
-                                let desired = self.desired.borrow_and_update();
-                                let must_end = desired.ending.is_some() && self.tracked.termination.is_none();
-            if desired.presence == Presence::Gone || must_end || is_relevant_change(&self.handled, &desired.pod) {
-                                    return Ok(());
-                                }
-                            }
-                            () = self.wake.notified() => return Ok(()),
-                            Ok(()) = self.pod_cidrs.changed() => return Ok(()),
-                            () = tokio::time::sleep_until(deadline) => return Ok(()),
-                        }
+                () = self.shutdown.cancelled() => return Err(Finished),
+                changed = self.desired.changed() => {
+                    changed.map_err(|_| Finished)?;
+                    let desired = self.desired.borrow_and_update();
+                    let must_end = (desired.ending.is_some() || model::has_ended(&desired.pod)) && self.tracked.termination.is_none();
+                    if desired.presence == Presence::Gone || must_end || is_relevant_change(&self.handled, &desired.pod) {
+                        return Ok(());
+                    }
+                }
+                () = self.wake.notified() => return Ok(()),
+                Ok(()) = self.pod_cidrs.changed() => return Ok(()),
+                () = tokio::time::sleep_until(deadline) => return Ok(()),
+            }
         }
     }
+}
+
+fn images(pod: &Pod) -> impl Iterator<Item = &Option<String>> {
+    pod.spec.iter().flat_map(|spec| &spec.containers).map(|container| &container.image)
 }
 
 /// Whether the worker must react to a change of the pod. Most changes are only the status that the agent itself has written.
