@@ -92,6 +92,11 @@ async fn check_usage(runtime: &CriRuntime, config: &SandboxConfig, id: &str) {
     assert!(runtime.storage_folders().await.unwrap().images.is_dir());
 }
 
+/// Only newer versions of containerd pin their pause image, so other images may be listed too.
+async fn is_removable(runtime: &CriRuntime) -> bool {
+    runtime.removable_images().await.unwrap().iter().any(|image| image.references.iter().any(|name| name == IMAGE))
+}
+
 async fn check_image_mount(runtime: &CriRuntime, target: &std::path::Path) {
     let image = runtime.image(IMAGE).await.unwrap().unwrap();
     std::fs::create_dir(target).unwrap();
@@ -151,7 +156,7 @@ async fn containerd_runs_a_pod() {
     runtime.resize(&sandbox, config.resources, &[(id.clone(), wanted.resources.clone())]).await.unwrap();
     let cgroup = runtime.locate_container(&id).await.unwrap().1.cgroup;
     assert_eq!(Cgroups::of_machine().memory(&cgroup).unwrap().limit_bytes, Some(96 << 20));
-    assert!(neighbour.removable_images().await.unwrap().is_empty(), "the other node uses the image");
+    assert!(!is_removable(&neighbour).await, "the other node uses the image");
     check_streams(&runtime, &sandbox, &config, &id).await;
     let watched = tokio::time::timeout(Duration::from_secs(30), async {
         tokio::join!(runtime.next_event(), async {
@@ -170,6 +175,6 @@ async fn containerd_runs_a_pod() {
     runtime.remove_sandbox(&sandbox).await.unwrap();
     runtime.remove_sandbox(&sandbox).await.unwrap();
     assert!(runtime.list_sandboxes().await.unwrap().is_empty());
-    assert_eq!(neighbour.removable_images().await.unwrap().len(), 1);
+    assert!(is_removable(&neighbour).await);
     runtime.remove_image(IMAGE).await.unwrap();
 }

@@ -395,10 +395,12 @@ impl Runtime for CriRuntime {
         let name = ImageReference::parse(reference)
             .map_err(|error| RuntimeError::Image { reason: "InvalidImageName", message: error.to_string() })?
             .to_string();
+        // If the archive has the same name, that replaces the index, and containerd may collect the index while ctr unpacks it. So the
+        // first container unpacks the image.
         let output = Command::new("ctr")
             .arg("--address")
             .arg(&self.socket)
-            .args(["--namespace", "k8s.io", "images", "import", "--index-name", &name])
+            .args(["--namespace", "k8s.io", "images", "import", "--no-unpack", "--index-name", &name])
             .arg(file)
             .output()
             .await
