@@ -148,6 +148,9 @@ async fn without_a_quorum_that_has_space_writes_are_refused_and_reads_continue()
             full.truncate(full_members);
             for member_id in &full {
                 group.set_space(*member_id, space);
+                // A leader that notices its full disk before the followers notice theirs hands over to one of them.
+                let member = &group.cluster.members[member_id];
+                eventually("the member notices its full disk", || async { member.status().no_space.then_some(()) }).await;
             }
             for member in group.cluster.ids() {
                 group.put_until(member, "writes are refused", |put| *put == Err(StoreError::NoSpace)).await;
