@@ -15,7 +15,16 @@ use crate::{
 
 /// Kubernetes' default thresholds, except for the disk: all nodes share that of this machine, where a tenth may be a lot and
 /// still not be free.
-const EVICTION_HARD: &str = "memory.available<100Mi,nodefs.available<512Mi,nodefs.inodesFree<1%,pid.available<5%";
+const SHARED_MACHINE: [&str; 4] = [
+    "--shared-machine",
+    "--eviction-hard=memory.available<100Mi,nodefs.available<512Mi,nodefs.inodesFree<1%,pid.available<5%",
+    "--eviction-pressure-transition-period=30s",
+    "--image-gc-high-threshold=100",
+];
+
+/// The pods of a cluster without nodes and network namespaces get no routes on this machine. So their range can be large enough for the 32,768
+/// nodes that `trireme bench scale` allows.
+const POD_CIDR_WITHOUT_NODES: &str = "--pod-cidr=10.128.0.0/9";
 
 /// The settings of one `trireme master`.
 #[derive(Clone, Debug)]
@@ -194,16 +203,19 @@ pub fn process_arguments(layout: &Layout, spec: &ClusterSpec, name: &str) -> Res
     if let Some(found) = spec.masters.iter().find(|master| master.name == name) {
         let pool = spec.load_balancer_pool().map(|pool| ["--load-balancer-pool".into(), pool.into()]);
         let security = layout.security().exists().then(|| ["--config".into(), layout.security().into()]);
+        let scheduler =
+            layout.scheduler_config().exists().then(|| ["--scheduler-config".into(), layout.scheduler_config().into()]);
         return Ok(master(layout, spec, found)
             .arguments()
             .into_iter()
             .chain(["--default-storage-class".into()])
-            .chain(pool.into_iter().chain(security).flatten())
+            .chain((spec.nodes.is_empty() && spec.network == NetworkMode::Shared).then(|| POD_CIDR_WITHOUT_NODES.into()))
+            .chain(pool.into_iter().chain(security).chain(scheduler).flatten())
             .collect());
     }
     let found = spec.nodes.iter().find(|node| node.name == name);
     let found = found.with_context(|| format!("this cluster has no process `{name}`"))?;
-    let shared: [OsString; 4] = ["--image-dir".into(), layout.images().into(), "--eviction-hard".into(), EVICTION_HARD.into()];
+    let shared = ["--image-dir".into(), layout.images().into()].into_iter().chain(SHARED_MACHINE.map(OsString::from));
     let encryption = spec.encrypt_pods.then(|| "--encrypt-pods".into());
     Ok(node(layout, spec, found).arguments()?.into_iter().chain(shared).chain(encryption).chain(capacity(spec)).collect())
 }

@@ -102,6 +102,11 @@ impl Layout {
         self.root.join("security.yaml")
     }
 
+    /// The KubeSchedulerConfiguration of all masters, if they have one.
+    pub fn scheduler_config(&self) -> PathBuf {
+        self.root.join("scheduler.yaml")
+    }
+
     pub fn kubeconfig(&self) -> PathBuf {
         self.root.join("kubeconfig")
     }

@@ -1,6 +1,9 @@
 //! Creates a local cluster in its folder, or opens the existing one.
 
-use std::net::{SocketAddr, TcpListener};
+use std::{
+    net::{SocketAddr, TcpListener},
+    path::PathBuf,
+};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, ValueEnum};
@@ -53,6 +56,9 @@ pub struct UpArgs {
     pub disable: Option<Vec<String>>,
     #[command(flatten)]
     pub api_switches: ApiSwitches,
+    /// A KubeSchedulerConfiguration. It is copied to the cluster's folder, and can be replaced while the cluster is stopped.
+    #[arg(long, value_name = "FILE")]
+    pub scheduler_config: Option<PathBuf>,
     /// Encrypt the traffic of pods between nodes, with WireGuard.
     #[arg(long)]
     pub encrypt_pods: bool,

@@ -16,7 +16,11 @@ struct Budget {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Budgets(BTreeMap<ObjectKey, Budget>);
+pub struct Budgets {
+    budgets: BTreeMap<ObjectKey, Budget>,
+    /// Increases with each change.
+    pub version: u64,
+}
 
 impl Budgets {
     pub fn set(&mut self, object: &DisruptionBudget) {
@@ -25,11 +29,13 @@ impl Budgets {
             allowed: object.status.disruptions_allowed.unwrap_or(0),
             disrupted: object.status.disrupted_pods.iter().flat_map(BTreeMap::keys).cloned().collect(),
         };
-        self.0.insert(ObjectKey::of(object), budget);
+        self.budgets.insert(ObjectKey::of(object), budget);
+        self.version += 1;
     }
 
     pub fn remove(&mut self, key: &ObjectKey) {
-        self.0.remove(key);
+        self.budgets.remove(key);
+        self.version += 1;
     }
 
     /// A function that charges one pod after the other to a copy of the budgets, and says whether the pod exceeds one.
@@ -37,7 +43,9 @@ impl Budgets {
         let mut charged: HashMap<&ObjectKey, i32> = HashMap::new();
         move |pod| {
             let (namespace, mut exceeds) = (&*pod.class.namespace, false);
-            for (key, budget) in self.0.range(ObjectKey::new(namespace, "")..).take_while(|(key, _)| key.namespace == namespace) {
+            for (key, budget) in
+                self.budgets.range(ObjectKey::new(namespace, "")..).take_while(|(key, _)| key.namespace == namespace)
+            {
                 if !pod.terminating && budget.selector.matches(&pod.class.labels) && !budget.disrupted.contains(&*pod.name) {
                     let count = charged.entry(key).or_default();
                     *count += 1;

@@ -14,9 +14,10 @@ use trireme_controlloop::placement::LabelMap;
 use crate::{
     budgets::Budgets,
     constraints::Namespaces,
+    journal::{Change, Journal},
     node::{NodeIndex, NodeSpec, NodeState},
     pod::PodInfo,
-    pod_index::{ClassIndex, ControllerIndex, TermIndex},
+    pod_index::{ClassIndex, ControllerIndex, GroupIndex, TermIndex},
     volumes::view::StorageView,
 };
 
@@ -33,6 +34,14 @@ pub struct Cluster {
     /// The nodes that have an object, alternating between the zones.
     order: Vec<NodeIndex>,
     order_is_stale: bool,
+    /// The number of nodes that have an object.
+    node_count: usize,
+    /// Increases when a node is added, changed or removed.
+    nodes_version: u64,
+    pub(crate) journal: Journal,
+    /// The number of assigned pods with each priority.
+    priorities: BTreeMap<i32, usize>,
+    pub(crate) groups: GroupIndex,
     pub budgets: Budgets,
     pub(crate) classes: ClassIndex,
     pub(crate) controllers: ControllerIndex,
@@ -60,6 +69,10 @@ impl Cluster {
         if let Some(old) = &old {
             self.remove_images(old);
         }
+        if old.as_ref() != Some(&spec) {
+            self.on_nodes_changed();
+        }
+        self.node_count += usize::from(old.is_none());
         self.order_is_stale |= old.as_ref().is_none_or(|old| old.zone() != spec.zone());
         old
     }
@@ -68,8 +81,16 @@ impl Cluster {
         let Some(&index) = self.by_name.get(name) else { return };
         let Some(old) = self.slots[index].as_mut().and_then(|node| node.spec.take()) else { return };
         self.remove_images(&old);
+        self.on_nodes_changed();
+        self.node_count -= 1;
         self.order_is_stale = true;
         self.drop_slot_if_unused(index);
+    }
+
+    /// One node can change the domains and the image scores of all others.
+    fn on_nodes_changed(&mut self) {
+        self.nodes_version += 1;
+        self.journal.interrupt();
     }
 
     fn remove_images(&mut self, spec: &NodeSpec) {
@@ -117,8 +138,10 @@ impl Cluster {
         self.nominate(pod, None);
         let index = self.slot_for(node);
         self.assign_at(pod, index);
+        self.journal.record(index, Change::Assigned(Arc::clone(pod)));
     }
 
+    /// Undoes [`Self::unassign`]. The journal records neither.
     pub(crate) fn assign_at(&mut self, pod: &Arc<PodInfo>, index: NodeIndex) {
         let Some(node) = self.slots[index].as_mut() else { return };
         node.add(pod);
@@ -126,12 +149,15 @@ impl Cluster {
         self.assigned.insert(Arc::clone(&pod.uid), index);
         self.classes.add(pod, index);
         self.controllers.add(pod, index);
+        self.groups.add(pod, index);
         self.terms.add(pod, index);
+        *self.priorities.entry(pod.priority).or_default() += 1;
     }
 
     /// Removes a pod from its node. Returns both.
     pub fn remove_pod(&mut self, uid: &str) -> Option<(Arc<PodInfo>, NodeIndex)> {
         let removed = self.unassign(uid)?;
+        self.journal.record(removed.1, Change::Unassigned(Arc::clone(&removed.0)));
         self.drop_slot_if_unused(removed.1);
         Some(removed)
     }
@@ -145,7 +171,11 @@ impl Cluster {
         self.storage.remove_user(&pod, &node.name);
         self.classes.remove(&pod, index);
         self.controllers.remove(&pod, index);
+        self.groups.remove(&pod, index);
         self.terms.remove(&pod, index);
+        if let Some(count) = self.priorities.remove(&pod.priority).filter(|count| *count > 1) {
+            self.priorities.insert(pod.priority, count - 1);
+        }
         Some((pod, index))
     }
 
@@ -155,6 +185,7 @@ impl Cluster {
             if let Some(state) = self.slots[index].as_mut() {
                 state.nominated.retain(|other| other.uid != pod.uid);
             }
+            self.journal.record(index, Change::Nominations);
             self.drop_slot_if_unused(index);
         }
         if let Some(name) = node {
@@ -162,6 +193,7 @@ impl Cluster {
             if let Some(state) = self.slots[index].as_mut() {
                 state.nominated.push(Arc::clone(pod));
                 self.nominated.insert(Arc::clone(&pod.uid), index);
+                self.journal.record(index, Change::Nominations);
             }
         }
     }
@@ -188,11 +220,18 @@ impl Cluster {
     }
 
     pub fn set_namespace(&mut self, name: &str, labels: LabelMap) {
-        self.namespaces.insert(name.into(), labels);
+        if self.namespaces.get(name) != Some(&labels) {
+            self.remove_namespace(name);
+            self.namespaces.insert(name.into(), labels);
+        }
     }
 
     pub fn remove_namespace(&mut self, name: &str) {
         self.namespaces.remove(name);
+        if self.classes.has_namespace(name) {
+            // Affinity terms may now select its pods, or no longer.
+            self.journal.interrupt();
+        }
     }
 
     pub fn namespaces(&self) -> &Namespaces {
@@ -249,6 +288,18 @@ impl Cluster {
     pub fn nodes_in_order(&self) -> &[NodeIndex] {
         assert!(!self.order_is_stale, "the order of nodes must be updated before it is used");
         &self.order
+    }
+
+    pub fn node_count(&self) -> usize {
+        self.node_count
+    }
+
+    pub fn nodes_version(&self) -> u64 {
+        self.nodes_version
+    }
+
+    pub fn has_pods_below(&self, priority: i32) -> bool {
+        self.priorities.keys().next().is_some_and(|lowest| *lowest < priority)
     }
 
     /// The number of slots. Every [`NodeIndex`] is smaller.

@@ -13,6 +13,56 @@ use trireme_controlloop::placement::LabelMap;
 /// The labels of all namespaces, by name.
 pub type Namespaces = HashMap<Arc<str>, LabelMap>;
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum WhenUnsatisfiable {
+    DoNotSchedule,
+    ScheduleAnyway,
+}
+
+/// Whether spreading ignores nodes that do not fit the pod for another reason (`nodeAffinityPolicy` and `nodeTaintsPolicy`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InclusionPolicy {
+    Honor,
+    Ignore,
+}
+
+/// One of `topologySpreadConstraints`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SpreadConstraint {
+    pub topology_key: Arc<str>,
+    pub max_skew: i64,
+    pub min_domains: i64,
+    pub when: WhenUnsatisfiable,
+    pub selector: LabelSelector,
+    pub node_affinity: InclusionPolicy,
+    pub node_taints: InclusionPolicy,
+}
+
+impl SpreadConstraint {
+    pub fn new(constraint: &core::TopologySpreadConstraint, labels: &LabelMap) -> Self {
+        let keyed = constraint.match_label_keys.iter().flatten().filter_map(|key| {
+            Some(Requirement { key: key.clone(), operator: Operator::In, values: vec![labels.get(key)?.clone()] })
+        });
+        let policy = |text: &Option<String>, default| match text.as_deref() {
+            Some("Honor") => InclusionPolicy::Honor,
+            Some("Ignore") => InclusionPolicy::Ignore,
+            _ => default,
+        };
+        Self {
+            topology_key: constraint.topology_key.as_str().into(),
+            max_skew: i64::from(constraint.max_skew),
+            min_domains: i64::from(constraint.min_domains.unwrap_or(1)),
+            when: match constraint.when_unsatisfiable.as_str() {
+                "ScheduleAnyway" => WhenUnsatisfiable::ScheduleAnyway,
+                _ => WhenUnsatisfiable::DoNotSchedule,
+            },
+            selector: selector_with(constraint.label_selector.as_ref(), keyed.collect()),
+            node_affinity: policy(&constraint.node_affinity_policy, InclusionPolicy::Honor),
+            node_taints: policy(&constraint.node_taints_policy, InclusionPolicy::Ignore),
+        }
+    }
+}
+
 /// One `podAffinityTerm` of pod affinity or anti-affinity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AffinityTerm {

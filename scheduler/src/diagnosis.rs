@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     node::NodeIndex,
-    plugins::{Plugin, Rejection, RejectionCode},
+    rejection::{Plugin, Rejection, RejectionCode},
 };
 
 /// For how many nodes each reason applies.
@@ -15,13 +15,16 @@ use crate::{
 pub struct ReasonCounts(BTreeMap<Cow<'static, str>, usize>);
 
 impl ReasonCounts {
-    pub fn add(&mut self, reason: impl Into<Cow<'static, str>>) {
-        self.add_times(reason, 1);
+    pub fn add(&mut self, reason: impl Into<Cow<'static, str>>, nodes: usize) {
+        if nodes > 0 {
+            *self.0.entry(reason.into()).or_default() += nodes;
+        }
     }
 
-    pub fn add_times(&mut self, reason: impl Into<Cow<'static, str>>, times: usize) {
-        if times > 0 {
-            *self.0.entry(reason.into()).or_default() += times;
+    /// Removes one node.
+    pub fn remove(&mut self, reason: &str) {
+        if let Some((reason, nodes)) = self.0.remove_entry(reason) {
+            self.add(reason, nodes - 1);
         }
     }
 
@@ -45,7 +48,7 @@ pub struct Diagnosis {
     claim_obstacle: Option<String>,
     /// The filters that rejected nodes. Another attempt makes sense after an event that may change their result.
     pub plugins: BTreeSet<Plugin>,
-    /// Nodes that may fit once other pods are preempted.
+    /// Nodes that may fit once other pods are preempted. Empty for a pod with a ranking, which knows them itself.
     pub preemptible: Vec<NodeIndex>,
 }
 
@@ -58,19 +61,23 @@ impl Diagnosis {
         Self { claim_obstacle: Some(obstacle.to_owned()), plugins: [Plugin::VolumeBinding].into(), ..Self::new(nodes) }
     }
 
-    pub fn add_rejection(&mut self, node: NodeIndex, rejection: Rejection) {
-        self.plugins.insert(rejection.plugin);
+    pub fn add_rejection(&mut self, node: NodeIndex, rejection: &Rejection) {
+        self.add_rejections(rejection, 1);
         if rejection.code == RejectionCode::Unschedulable {
             self.preemptible.push(node);
         }
-        rejection.reasons.into_iter().for_each(|reason| self.reasons.add(reason));
+    }
+
+    pub fn add_rejections(&mut self, rejection: &Rejection, nodes: usize) {
+        self.plugins.insert(rejection.plugin);
+        rejection.reasons.iter().for_each(|reason| self.reasons.add(reason.clone(), nodes));
     }
 
     /// Adds `count` nodes that were skipped, because the pod's node affinity names the only nodes that can match.
     pub fn add_skipped_nodes(&mut self, count: usize) {
         if count > 0 {
             self.plugins.insert(Plugin::NodeAffinity);
-            self.reasons.add_times("node(s) didn't satisfy plugin(s) [NodeAffinity]", count);
+            self.reasons.add("node(s) didn't satisfy plugin(s) [NodeAffinity]", count);
         }
     }
 

@@ -14,18 +14,15 @@ use trireme_api::clock::Clock;
 use trireme_controlloop::{RecorderSink, Update, error::message, object_stream::follow, retry::Retry, volumes::VolumeWrite};
 
 use crate::{
+    action::{Action, ObjectUpdate},
     config::SchedulerConfig,
     reports::UnschedulableReports,
-    scheduler_core::{Action, ObjectUpdate, SchedulerCore},
+    scheduler_core::SchedulerCore,
     writer::ApiWriter,
 };
 
 /// How many updates are applied before the next pod is scheduled, if updates keep arriving.
 const MAX_UPDATES_PER_POD: usize = 256;
-/// Once there are more reports than this, those of pods that no longer wait are removed.
-const MAX_REPORTS_BEFORE_CLEANUP: usize = 256;
-/// The longest sleep before the queue is checked for pods that have waited too long.
-const QUEUE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The result of the writes for one pod, with the pod's uid.
 enum WriteResult {
@@ -40,11 +37,10 @@ enum WriteResult {
 /// Schedules pods until `shutdown` is cancelled. API errors do not end it: broken watches are retried with back-off, and failed
 /// bindings after the pod's back-off.
 pub async fn run(client: Client, config: SchedulerConfig, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
-    let seed = config.seed;
     let events = RecorderSink::new(Arc::clone(&clock));
-    let writer = ApiWriter::new(client.clone(), events.recorder(&config.scheduler_name), &config, Arc::clone(&clock));
+    let writer = ApiWriter::new(client.clone(), &events, &config, Arc::clone(&clock));
     let driver = Driver {
-        core: SchedulerCore::new(config.scheduler_name.clone(), config.seed),
+        core: SchedulerCore::new(&config),
         writer,
         clock,
         reports: UnschedulableReports::default(),
@@ -53,11 +49,12 @@ pub async fn run(client: Client, config: SchedulerConfig, clock: Arc<dyn Clock>,
         start: Instant::now(),
     };
     let write_events = events.run(client.clone(), shutdown.clone());
-    tokio::join!(driver.run(watch_all(&client, seed), shutdown), write_events);
+    tokio::join!(driver.run(watch_all(&client, &config), shutdown), write_events);
 }
 
-fn watch_all(client: &Client, seed: u64) -> BoxStream<'static, ObjectUpdate> {
-    stream::select_all([
+fn watch_all(client: &Client, config: &SchedulerConfig) -> BoxStream<'static, ObjectUpdate> {
+    let seed = config.seed;
+    let watches = [
         watch(client, seed, ObjectUpdate::Node),
         watch(client, seed, ObjectUpdate::Pod),
         watch(client, seed, ObjectUpdate::Claim),
@@ -66,8 +63,9 @@ fn watch_all(client: &Client, seed: u64) -> BoxStream<'static, ObjectUpdate> {
         watch(client, seed, ObjectUpdate::Budget),
         watch(client, seed, ObjectUpdate::Namespace),
         watch(client, seed, ObjectUpdate::Service),
-    ])
-    .boxed()
+    ];
+    let groups = config.has_pod_groups.then(|| watch(client, seed, ObjectUpdate::Group));
+    stream::select_all(watches.into_iter().chain(groups)).boxed()
 }
 
 fn watch<K>(client: &Client, seed: u64, wrap: fn(Update<K>) -> ObjectUpdate) -> BoxStream<'static, ObjectUpdate>
@@ -117,8 +115,7 @@ impl Driver {
                 tokio::task::yield_now().await;
                 continue;
             }
-            let until_backoff_ends = self.core.next_wake().map(|at| at.saturating_sub(self.now()));
-            let pause = until_backoff_ends.unwrap_or(QUEUE_CHECK_INTERVAL).min(QUEUE_CHECK_INTERVAL);
+            let wake = self.core.next_wake();
             tokio::select! {
                 () = shutdown.cancelled() => {}
                 update = updates.next() => match update {
@@ -126,7 +123,7 @@ impl Driver {
                     None => break,
                 },
                 Some(result) = self.writes.join_next() => self.finish_write(result),
-                () = tokio::time::sleep(pause) => {}
+                () = tokio::time::sleep_until(self.start + wake.unwrap_or_default()), if wake.is_some() => {}
             }
         }
         self.writes.shutdown().await;
@@ -145,9 +142,7 @@ impl Driver {
         while let Some(result) = self.writes.try_join_next() {
             self.finish_write(result);
         }
-        if self.reports.count() > MAX_REPORTS_BEFORE_CLEANUP {
-            self.reports.retain(|uid| self.core.is_pending(uid));
-        }
+        self.reports.clean_up(|uid| self.core.is_pending(uid));
     }
 
     fn schedule_next_pod(&mut self) {
@@ -166,6 +161,10 @@ impl Driver {
                 });
             }
             Action::BindVolumes { pod, writes } => drop(self.writes.spawn(write_volumes(writer, Arc::clone(&pod.uid), writes))),
+            Action::ReportGroup { group, result } => drop(self.writes.spawn(async move {
+                writer.report_group(&group, result).await;
+                WriteResult::Done
+            })),
             Action::ReportVolumes { pod, message } => writer.record_failure(&pod, message),
             Action::ReportUnschedulable { pod, message, preemption, no_longer_nominated } => {
                 tracing::debug!(pod = pod.full_name(), message, "no node fits");

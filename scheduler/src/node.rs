@@ -80,8 +80,8 @@ impl NodeSpec {
 
     /// Whether the node is not cordoned, or the pod tolerates that.
     pub fn is_schedulable_for(&self, pod: &PodInfo) -> bool {
-        let cordon = Taint { key: UNSCHEDULABLE_TAINT.to_owned(), value: String::new(), effect: TaintEffect::NoSchedule };
-        !self.unschedulable || cordon.is_tolerated_by(&pod.tolerations)
+        let cordon = || Taint { key: UNSCHEDULABLE_TAINT.to_owned(), value: String::new(), effect: TaintEffect::NoSchedule };
+        !self.unschedulable || cordon().is_tolerated_by(&pod.tolerations)
     }
 }
 

@@ -4,19 +4,16 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as core;
-use trireme_api::{
-    pod_resources::pod_requests,
-    selector::{LabelSelector, Operator, Requirement},
-};
+use trireme_api::pod_resources::pod_requests;
 use trireme_controlloop::{
     ObjectKey,
-    placement::{HostPort, LabelMap, NodeAffinity, Toleration, host_ports},
+    placement::{HostPort, LabelMap, NodeAffinity, NodeTerm, Toleration, host_ports},
     pod_claims::PodClaims,
 };
 
 use crate::{
-    config::DEFAULT_SCHEDULER_NAME,
-    constraints::{AffinityTerm, selector_with},
+    constraints::{AffinityTerm, SpreadConstraint},
+    profile::Profile,
     resize::effective_spec,
     resources::Resources,
 };
@@ -30,56 +27,6 @@ const DEFAULT_MEMORY_BYTES: i64 = 200 * 1024 * 1024;
 pub struct PodClass {
     pub namespace: Arc<str>,
     pub labels: LabelMap,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum WhenUnsatisfiable {
-    DoNotSchedule,
-    ScheduleAnyway,
-}
-
-/// Whether spreading ignores nodes that do not fit the pod for another reason (`nodeAffinityPolicy` and `nodeTaintsPolicy`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InclusionPolicy {
-    Honor,
-    Ignore,
-}
-
-/// One of `topologySpreadConstraints`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SpreadConstraint {
-    pub topology_key: Arc<str>,
-    pub max_skew: i64,
-    pub min_domains: i64,
-    pub when: WhenUnsatisfiable,
-    pub selector: LabelSelector,
-    pub node_affinity: InclusionPolicy,
-    pub node_taints: InclusionPolicy,
-}
-
-impl SpreadConstraint {
-    fn new(constraint: &core::TopologySpreadConstraint, labels: &LabelMap) -> Self {
-        let keyed = constraint.match_label_keys.iter().flatten().filter_map(|key| {
-            Some(Requirement { key: key.clone(), operator: Operator::In, values: vec![labels.get(key)?.clone()] })
-        });
-        let policy = |text: &Option<String>, default| match text.as_deref() {
-            Some("Honor") => InclusionPolicy::Honor,
-            Some("Ignore") => InclusionPolicy::Ignore,
-            _ => default,
-        };
-        Self {
-            topology_key: constraint.topology_key.as_str().into(),
-            max_skew: i64::from(constraint.max_skew),
-            min_domains: i64::from(constraint.min_domains.unwrap_or(1)),
-            when: match constraint.when_unsatisfiable.as_str() {
-                "ScheduleAnyway" => WhenUnsatisfiable::ScheduleAnyway,
-                _ => WhenUnsatisfiable::DoNotSchedule,
-            },
-            selector: selector_with(constraint.label_selector.as_ref(), keyed.collect()),
-            node_affinity: policy(&constraint.node_affinity_policy, InclusionPolicy::Honor),
-            node_taints: policy(&constraint.node_taints_policy, InclusionPolicy::Ignore),
-        }
-    }
 }
 
 /// Affinity to, and anti-affinity against, other pods.
@@ -139,7 +86,10 @@ pub struct PodInfo {
     /// The names of the containers' images, as [`normalized_image`] makes them.
     pub images: Vec<Arc<str>>,
     pub gated: bool,
-    pub scheduler_name: String,
+    /// Only matters while the pod has no node.
+    pub profile: Arc<Profile>,
+    /// The pod's PodGroup.
+    pub group: Option<ObjectKey>,
     /// The uid of the controller that owns the pod. Pods of one controller are spread by default.
     pub controller: Option<Arc<str>>,
     pub terminating: bool,
@@ -150,14 +100,16 @@ pub struct PodInfo {
 
 impl PodInfo {
     /// Returns `None` if the object has no spec, namespace, name or uid, which stored pods always have.
-    pub fn new(pod: &core::Pod) -> Option<Self> {
+    pub fn new(pod: &core::Pod, profile: &Arc<Profile>) -> Option<Self> {
         let meta = &pod.metadata;
         let spec = &*effective_spec(pod, pod.spec.as_ref()?);
         let namespace = meta.namespace.as_deref()?;
         let labels = meta.labels.clone().unwrap_or_default();
         let created = meta.creation_timestamp.as_ref().map_or(Timestamp::UNIX_EPOCH, |time| time.0);
         let started = pod.status.as_ref().and_then(|status| status.start_time.as_ref()).map_or(created, |time| time.0);
-        let (scored_cpu_milli, scored_memory_bytes) = scored_requests(spec);
+        let requests = Resources::requested(&pod_requests(spec));
+        let (scored_cpu_milli, scored_memory_bytes) = scored_requests(spec, &requests);
+        let group = spec.scheduling_group.as_ref().and_then(|group| group.pod_group_name.as_deref());
         let controller = meta
             .owner_references
             .iter()
@@ -169,7 +121,7 @@ impl PodInfo {
             name: meta.name.as_deref()?.into(),
             priority: spec.priority.unwrap_or(0),
             may_preempt: spec.preemption_policy.as_deref() != Some("Never"),
-            requests: Resources::requested(&pod_requests(spec)),
+            requests,
             scored_cpu_milli,
             scored_memory_bytes,
             host_ports: host_ports(spec),
@@ -181,7 +133,8 @@ impl PodInfo {
             spread: spec.topology_spread_constraints.iter().flatten().map(|each| SpreadConstraint::new(each, &labels)).collect(),
             images: spec.containers.iter().filter_map(|container| container.image.as_deref().map(normalized_image)).collect(),
             gated: spec.scheduling_gates.as_ref().is_some_and(|gates| !gates.is_empty()),
-            scheduler_name: spec.scheduler_name.clone().unwrap_or_else(|| DEFAULT_SCHEDULER_NAME.to_owned()),
+            profile: Arc::clone(profile),
+            group: group.map(|name| ObjectKey::new(namespace, name)),
             controller,
             terminating: meta.deletion_timestamp.is_some(),
             class: Arc::new(PodClass { namespace: namespace.into(), labels }),
@@ -196,6 +149,17 @@ impl PodInfo {
 
     pub fn labels(&self) -> &LabelMap {
         &self.class.labels
+    }
+
+    /// The weights and terms of the preferred node affinity, including that of the profile.
+    pub fn preferred_node_terms(&self) -> impl Iterator<Item = &(i64, NodeTerm)> {
+        self.node_affinity.preferred.iter().chain(&self.profile.added_affinity.preferred)
+    }
+
+    /// Everything that filters, scores and preemption read of a pod without claims, except for its relations to other pods.
+    pub fn needs(&self) -> impl PartialEq + std::fmt::Debug {
+        let amounts = (self.scored_cpu_milli, self.scored_memory_bytes, &self.requests, &self.host_ports);
+        (amounts, self.priority, self.may_preempt, &self.images, &self.node_affinity, &self.tolerations, &self.profile.name)
     }
 
     pub fn claim_keys(&self) -> impl Iterator<Item = ObjectKey> {
@@ -214,7 +178,14 @@ pub fn has_ended(pod: &core::Pod) -> bool {
     matches!(phase, Some("Succeeded" | "Failed"))
 }
 
-fn scored_requests(spec: &core::PodSpec) -> (i64, i64) {
+fn scored_requests(spec: &core::PodSpec, requests: &Resources) -> (i64, i64) {
+    let requests_both = |container: &core::Container| {
+        let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
+        requests.is_some_and(|requests| requests.contains_key("cpu") && requests.contains_key("memory"))
+    };
+    if spec.containers.iter().chain(spec.init_containers.iter().flatten()).all(requests_both) {
+        return (requests.cpu_milli, requests.memory_bytes);
+    }
     let mut filled = spec.clone();
     let containers = filled.containers.iter_mut().chain(filled.init_containers.iter_mut().flatten());
     for container in containers {
@@ -254,7 +225,8 @@ mod tests {
                 "spec": { "containers": [{ "name": "c", "resources": { "requests": { "cpu": desired } } }] },
                 "status": { "containerStatuses": [container], "conditions": [{ "type": "PodResizePending", "reason": reason }] },
             });
-            assert_eq!(PodInfo::new(&serde_json::from_value(pod).unwrap()).unwrap().requests.cpu_milli, expected);
+            let pod = PodInfo::new(&serde_json::from_value(pod).unwrap(), &Arc::default()).unwrap();
+            assert_eq!(pod.requests.cpu_milli, expected);
         }
     }
 }

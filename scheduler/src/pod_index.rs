@@ -6,6 +6,8 @@ use std::{
     sync::Arc,
 };
 
+use trireme_controlloop::ObjectKey;
+
 use crate::{
     constraints::AffinityTerm,
     node::NodeIndex,
@@ -62,6 +64,17 @@ impl ClassIndex {
         }
     }
 
+    /// Replaces a class by the equal one of the assigned pods, so that it is in memory only once.
+    pub fn share(&self, class: &mut Arc<PodClass>) {
+        if let Some((known, _)) = self.namespaces.get(&class.namespace).and_then(|classes| classes.get_key_value(class)) {
+            *class = Arc::clone(known);
+        }
+    }
+
+    pub fn has_namespace(&self, namespace: &str) -> bool {
+        self.namespaces.contains_key(namespace)
+    }
+
     /// Calls `found` with nodes and numbers of live pods, for the classes of one namespace that `matches` accepts.
     pub fn for_each_live(&self, namespace: &str, matches: impl Fn(&PodClass) -> bool, mut found: impl FnMut(NodeIndex, usize)) {
         let classes = self.namespaces.get(namespace).into_iter().flatten();
@@ -114,6 +127,41 @@ impl ControllerIndex {
     }
 }
 
+/// Live pods by their PodGroup.
+#[derive(Clone, Debug, Default)]
+pub struct GroupIndex {
+    /// The number of pods in all, and on each node.
+    groups: HashMap<ObjectKey, (usize, Counts)>,
+}
+
+impl GroupIndex {
+    pub fn add(&mut self, pod: &PodInfo, node: NodeIndex) {
+        if let Some(group) = pod.group.as_ref().filter(|_| !pod.terminating) {
+            let (total, counts) = self.groups.entry(group.clone()).or_default();
+            *total += 1;
+            increase(counts, node);
+        }
+    }
+
+    pub fn remove(&mut self, pod: &PodInfo, node: NodeIndex) {
+        let Some(group) = pod.group.as_ref().filter(|_| !pod.terminating) else { return };
+        let Some((total, counts)) = self.groups.get_mut(group) else { return };
+        decrease(counts, node);
+        *total -= 1;
+        if *total == 0 {
+            self.groups.remove(group);
+        }
+    }
+
+    pub fn count(&self, group: &ObjectKey) -> usize {
+        self.groups.get(group).map_or(0, |(total, _)| *total)
+    }
+
+    pub fn nodes(&self, group: &ObjectKey) -> impl Iterator<Item = NodeIndex> {
+        self.groups.get(group).into_iter().flat_map(|(_, counts)| counts.keys().copied())
+    }
+}
+
 /// How an affinity term of an assigned pod affects new pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum TermRole {
@@ -122,6 +170,21 @@ pub enum TermRole {
     /// Has the weight, which is negative for anti-affinity.
     Preferred(i64),
 }
+
+impl TermRole {
+    /// The weight of such a term in the scores for a new pod that it matches, if it has one.
+    pub fn weight_for(self, pod: &PodInfo) -> Option<i64> {
+        let is_ignored = pod.profile.ignores_preferred_terms_of_existing_pods && pod.affinity.preferred.is_empty();
+        match self {
+            Self::RequiredAffinity if !is_ignored => Some(pod.profile.hard_pod_affinity_weight),
+            Self::Preferred(weight) if !is_ignored => Some(weight),
+            _ => None,
+        }
+    }
+}
+
+/// The role and the [identity](AffinityTerm::identity) of a term.
+pub type TermKey = (TermRole, Arc<str>);
 
 /// One term, and the nodes whose pods have it.
 #[derive(Clone, Debug)]
@@ -140,10 +203,10 @@ impl TermEntry {
 /// The distinct affinity terms of all assigned pods.
 #[derive(Clone, Debug, Default)]
 pub struct TermIndex {
-    entries: BTreeMap<(TermRole, Arc<str>), TermEntry>,
+    entries: BTreeMap<TermKey, TermEntry>,
 }
 
-fn terms_of(pod: &PodInfo) -> impl Iterator<Item = (TermRole, &AffinityTerm)> {
+pub fn terms_of(pod: &PodInfo) -> impl Iterator<Item = (TermRole, &AffinityTerm)> {
     let affinity = &pod.affinity;
     let anti = affinity.required_anti.iter().map(|term| (TermRole::RequiredAntiAffinity, term));
     let required = affinity.required.iter().map(|term| (TermRole::RequiredAffinity, term));
@@ -169,6 +232,10 @@ impl TermIndex {
                 self.entries.remove(&key);
             }
         }
+    }
+
+    pub fn pods_by_node(&self, key: &TermKey) -> impl Iterator<Item = (NodeIndex, usize)> {
+        self.entries.get(key).into_iter().flat_map(TermEntry::nodes)
     }
 
     pub fn entries(&self) -> impl Iterator<Item = (TermRole, &TermEntry)> {

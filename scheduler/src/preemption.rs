@@ -1,20 +1,26 @@
 //! DefaultPreemption: finds a node where a pod fits once pods of lower priority are deleted.
 
-use std::{cmp::Reverse, sync::Arc};
+use std::{
+    borrow::Cow,
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap, VecDeque},
+    sync::Arc,
+};
 
 use jiff::Timestamp;
 
 use crate::{
     cluster::Cluster,
-    diagnosis::{Diagnosis, ReasonCounts},
+    diagnosis::ReasonCounts,
     node::NodeIndex,
-    plugins::{Filters, Rejection},
+    plugins::{self, VolumeFilter},
     pod::PodInfo,
+    rejection::{Rejection, RejectionCode},
+    tallies::Tallies,
 };
 
-/// The search stops after this many nodes with possible victims, or after a tenth of all nodes if that is more (Kubernetes'
-/// `minCandidateNodesAbsolute`). It goes on while all of them violate a disruption budget.
-const MIN_CANDIDATES: usize = 100;
+const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
+const NO_VICTIMS: &str = "No preemption victims found for incoming pod";
 
 /// A node, and the pods to delete there.
 #[derive(Clone, Debug)]
@@ -24,109 +30,167 @@ pub struct PreemptionPlan {
     pub victims: Vec<Arc<PodInfo>>,
 }
 
-/// The order of plans, with the best one first: see [`cost`].
-type Cost = (i32, i64, usize, Reverse<Timestamp>);
+type Reasons = Vec<Cow<'static, str>>;
 
-/// Finds the plan that violates disruption budgets least, and among those the one with the lowest [`cost`].
-/// The search changes the cluster temporarily and restores it.
-///
-/// # Errors
-/// The reason why there is no plan. It follows `preemption:` in the pod's message.
-pub fn find_plan(pod: &PodInfo, cluster: &mut Cluster, diagnosis: &Diagnosis) -> Result<PreemptionPlan, String> {
-    if !pod.may_preempt {
-        return Err("not eligible due to preemptionPolicy=Never.".to_owned());
+/// Compares plans as Kubernetes does. Less is better, in the order of the fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Cost {
+    budget_violations: usize,
+    highest_priority: i32,
+    priority_sum: i64,
+    victims: usize,
+    /// When the first of the most important victims started.
+    started: Reverse<Timestamp>,
+    node: NodeIndex,
+}
+
+impl Cost {
+    fn new(victims: &[Arc<PodInfo>], node: NodeIndex, cluster: &Cluster) -> Self {
+        let mut exceeds_budget = cluster.budgets.trial();
+        let highest_priority = victims.iter().map(|victim| victim.priority).max().unwrap_or(i32::MIN);
+        let of_highest = victims.iter().filter(|victim| victim.priority == highest_priority);
+        Self {
+            budget_violations: victims.iter().filter(|victim| exceeds_budget(victim)).count(),
+            highest_priority,
+            // The offset makes every term positive, so that each additional pod increases the sum even if its priority is negative.
+            priority_sum: victims.iter().map(|victim| i64::from(victim.priority) + i64::from(i32::MAX) + 1).sum(),
+            victims: victims.len(),
+            started: Reverse(of_highest.map(|victim| victim.started).min().unwrap_or(Timestamp::MAX)),
+            node,
+        }
     }
-    if waits_for_victims(pod, cluster, diagnosis) {
-        return Err("not eligible due to a terminating pod on the nominated node.".to_owned());
+}
+
+/// The search for victims. It keeps its results, so that the next pod of the same shape only examines the nodes that have changed.
+#[derive(Debug)]
+pub struct VictimSearch {
+    unexamined: VecDeque<NodeIndex>,
+    examined: HashMap<NodeIndex, Result<Cost, Reasons>>,
+    candidates: BTreeMap<Cost, Vec<Arc<PodInfo>>>,
+    /// Why the other nodes are no candidates.
+    reasons: ReasonCounts,
+    budgets_version: u64,
+}
+
+impl VictimSearch {
+    /// Preemption does not help on the cluster's other nodes.
+    pub fn among(nodes: impl Iterator<Item = NodeIndex>, cluster: &Cluster) -> Self {
+        let unexamined: VecDeque<NodeIndex> = nodes.collect();
+        let mut reasons = ReasonCounts::default();
+        reasons.add(NOT_HELPFUL, cluster.node_count() - unexamined.len());
+        Self {
+            unexamined,
+            examined: HashMap::new(),
+            candidates: BTreeMap::new(),
+            reasons,
+            budgets_version: cluster.budgets.version,
+        }
     }
-    let mut reasons = ReasonCounts::default();
-    reasons.add_times("Preemption is not helpful for scheduling", diagnosis.nodes - diagnosis.preemptible.len());
-    let enough = MIN_CANDIDATES.max(diagnosis.nodes / 10);
-    let mut candidates: Vec<(usize, NodeIndex, Vec<Arc<PodInfo>>)> = Vec::new();
-    let mut keeps_budgets = false;
-    for &index in &diagnosis.preemptible {
-        match find_victims(pod, cluster, index) {
-            Ok(victims) => {
-                let mut exceeds_budget = cluster.budgets.trial();
-                let violations = victims.iter().filter(|victim| exceeds_budget(victim)).count();
-                keeps_budgets |= violations == 0;
-                candidates.push((violations, index, victims));
+
+    /// Must be called for a node whose pods have changed.
+    pub fn forget(&mut self, node: NodeIndex) {
+        match self.examined.remove(&node) {
+            None => return,
+            Some(Ok(cost)) => _ = self.candidates.remove(&cost),
+            Some(Err(reasons)) => reasons.iter().for_each(|reason| self.reasons.remove(reason)),
+        }
+        self.unexamined.push_front(node);
+    }
+
+    /// Finds the cheapest plan for a pod that fits no node. The search changes the cluster and the tallies, and restores them.
+    ///
+    /// # Errors
+    /// The reason why there is no plan. It follows `preemption:` in the pod's message.
+    pub fn find_plan(&mut self, pod: &PodInfo, tallies: &mut Tallies, cluster: &mut Cluster) -> Result<PreemptionPlan, String> {
+        if std::mem::replace(&mut self.budgets_version, cluster.budgets.version) != cluster.budgets.version {
+            let outdated: Vec<NodeIndex> = self.candidates.keys().map(|cost| cost.node).collect();
+            outdated.into_iter().for_each(|node| self.forget(node));
+        }
+        let enough = pod.profile.preemption.map_or(0, |limit| limit.absolute.max(cluster.node_count() * limit.percentage / 100));
+        // The search goes on while all candidates violate a disruption budget.
+        while self.candidates.len() < enough || self.candidates.keys().next().is_none_or(|cost| cost.budget_violations > 0) {
+            let Some(node) = self.unexamined.pop_front() else { break };
+            let result = Trial { pod, node, tallies: &mut *tallies, cluster: &mut *cluster }.find_victims().map(|victims| {
+                let cost = Cost::new(&victims, node, cluster);
+                self.candidates.insert(cost, victims);
+                cost
+            });
+            result.as_ref().err().into_iter().flatten().for_each(|reason| self.reasons.add(reason.clone(), 1));
+            self.examined.insert(node, result);
+        }
+        let plan = self.candidates.first_key_value().and_then(|(cost, victims)| {
+            Some(PreemptionPlan { node: Arc::clone(&cluster.node(cost.node)?.0.name), victims: victims.clone() })
+        });
+        plan.ok_or_else(|| self.reasons.message(cluster.node_count()))
+    }
+}
+
+/// Tries how a pod fits a node without some of the node's pods.
+struct Trial<'a> {
+    pod: &'a PodInfo,
+    node: NodeIndex,
+    tallies: &'a mut Tallies,
+    cluster: &'a mut Cluster,
+}
+
+impl Trial<'_> {
+    /// The fewest pods to delete so that the pod fits, or the reasons why it cannot fit.
+    fn find_victims(mut self) -> Result<Vec<Arc<PodInfo>>, Reasons> {
+        if self.check().is_err_and(|rejection| rejection.code == RejectionCode::UnschedulableAndUnresolvable) {
+            return Err(vec![NOT_HELPFUL.into()]);
+        }
+        let lower = self.possible_victims();
+        if lower.is_empty() {
+            return Err(vec![NO_VICTIMS.into()]);
+        }
+        lower.iter().for_each(|other| self.remove(other));
+        let result = self.check();
+        let mut victims = Vec::new();
+        for other in lower {
+            self.put_back(&other);
+            if result.is_ok() && self.check().is_err() {
+                self.remove(&other);
+                victims.push(other);
             }
-            Err(texts) => texts.into_iter().for_each(|text| reasons.add(text)),
         }
-        if candidates.len() >= enough && keeps_budgets {
-            break;
+        victims.iter().for_each(|victim| self.put_back(victim));
+        match result {
+            Ok(()) if victims.is_empty() => Err(vec![NO_VICTIMS.into()]),
+            Ok(()) => Ok(victims),
+            Err(rejection) => Err(rejection.reasons),
         }
     }
-    let best = candidates.into_iter().min_by_key(|(violations, _, victims)| (*violations, cost(victims)));
-    let plan = best.and_then(|(_, index, victims)| {
-        let (node, _) = cluster.node(index)?;
-        Some(PreemptionPlan { node: Arc::clone(&node.name), victims })
-    });
-    plan.ok_or_else(|| reasons.message(diagnosis.nodes))
-}
 
-/// Whether pods of lower priority are already terminating on the pod's nominated node.
-fn waits_for_victims(pod: &PodInfo, cluster: &Cluster, diagnosis: &Diagnosis) -> bool {
-    let nominated = cluster.nominated_node(&pod.uid).filter(|index| diagnosis.preemptible.contains(index));
-    let node = nominated.and_then(|index| cluster.node(index));
-    node.is_some_and(|(node, _)| node.pods.values().any(|other| other.terminating && other.priority < pod.priority))
-}
-
-/// Compares plans as Kubernetes does. Less is better, in this order: the highest priority among the victims, the sum of their
-/// priorities, their number, and how long the most important ones have run.
-fn cost(victims: &[Arc<PodInfo>]) -> Cost {
-    let highest = victims.iter().map(|victim| victim.priority).max().unwrap_or(i32::MIN);
-    // The offset makes every term positive, so that each additional pod increases the sum even if its priority is negative.
-    let sum = victims.iter().map(|victim| i64::from(victim.priority) + i64::from(i32::MAX) + 1).sum();
-    let of_highest = victims.iter().filter(|victim| victim.priority == highest);
-    let earliest = of_highest.map(|victim| victim.started).min().unwrap_or(Timestamp::MAX);
-    (highest, sum, victims.len(), Reverse(earliest))
-}
-
-/// The fewest pods to delete on a node so that `pod` fits, or the reasons why it cannot fit.
-fn find_victims(
-    pod: &PodInfo,
-    cluster: &mut Cluster,
-    index: NodeIndex,
-) -> Result<Vec<Arc<PodInfo>>, Vec<std::borrow::Cow<'static, str>>> {
-    let Some((node, _)) = cluster.node(index) else { return Err(Vec::new()) };
-    let mut lower: Vec<Arc<PodInfo>> = node.pods.values().filter(|other| other.priority < pod.priority).cloned().collect();
-    if lower.is_empty() {
-        return Err(vec!["No preemption victims found for incoming pod".into()]);
+    /// The pods of lower priority, in the order in which they are spared: those that a budget protects, then by priority and age.
+    fn possible_victims(&self) -> Vec<Arc<PodInfo>> {
+        let priority = self.pod.priority;
+        let Some((node, _)) = self.cluster.node(self.node).filter(|_| self.cluster.has_pods_below(priority)) else {
+            return Vec::new();
+        };
+        let mut lower: Vec<Arc<PodInfo>> = node.pods.values().filter(|other| other.priority < priority).cloned().collect();
+        lower.sort_by(|left, right| {
+            (Reverse(left.priority), left.started, &left.uid).cmp(&(Reverse(right.priority), right.started, &right.uid))
+        });
+        let mut exceeds_budget = self.cluster.budgets.trial();
+        let (protected, others): (Vec<_>, Vec<_>) = lower.into_iter().partition(|other| exceeds_budget(other));
+        [protected, others].concat()
     }
-    // The most important pod comes first: higher priority, then earlier start.
-    lower.sort_by(|left, right| {
-        (Reverse(left.priority), left.started, &left.uid).cmp(&(Reverse(right.priority), right.started, &right.uid))
-    });
-    // Pods that a budget protects are the first to be spared.
-    let mut exceeds_budget = cluster.budgets.trial();
-    let (mut lower, unprotected): (Vec<_>, Vec<_>) = lower.into_iter().partition(move |other| exceeds_budget(other));
-    lower.extend(unprotected);
-    for other in &lower {
-        let removed = cluster.unassign(&other.uid);
+
+    fn remove(&mut self, other: &PodInfo) {
+        let removed = self.cluster.unassign(&other.uid);
         assert!(removed.is_some(), "the pods of a node are assigned to it");
+        self.tallies.count(other, self.node, -1, self.pod, self.cluster);
     }
-    let result = check_filters(pod, cluster, index);
-    let mut victims = Vec::new();
-    for other in lower {
-        cluster.assign_at(&other, index);
-        if result.is_ok() && check_filters(pod, cluster, index).is_err() {
-            cluster.unassign(&other.uid);
-            victims.push(other);
-        }
-    }
-    victims.iter().for_each(|victim| cluster.assign_at(victim, index));
-    match result {
-        Ok(()) if victims.is_empty() => Err(vec!["No preemption victims found for incoming pod".into()]),
-        Ok(()) => Ok(victims),
-        Err(rejection) => Err(rejection.reasons),
-    }
-}
 
-fn check_filters(pod: &PodInfo, cluster: &Cluster, index: NodeIndex) -> Result<(), Rejection> {
-    match cluster.node(index) {
-        Some((node, spec)) => Filters::new(pod, cluster).check(node, spec),
-        None => unreachable!("a candidate node exists during the search"),
+    fn put_back(&mut self, other: &Arc<PodInfo>) {
+        self.cluster.assign_at(other, self.node);
+        self.tallies.count(other, self.node, 1, self.pod, self.cluster);
+    }
+
+    fn check(&self) -> Result<(), Rejection> {
+        let Some((node, spec)) = self.cluster.node(self.node) else { unreachable!("a node exists while it is examined") };
+        plugins::check_alone(self.pod, node, spec)?;
+        VolumeFilter::new(self.pod, &self.cluster.storage).check(&node.name, spec)?;
+        self.tallies.check(&self.tallies.cells(self.node))
     }
 }

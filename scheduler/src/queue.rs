@@ -1,37 +1,38 @@
 //! The queue of pods without a node. As in Kubernetes, a pod is active (ready to be scheduled), in back-off, or unschedulable
 //! until an event that may help it. Times are durations since a fixed moment.
+//!
+//! Unschedulable pods that would all fail in the same way wait in one line. An event wakes only the first of a line, and that one
+//! wakes the next unless it returns to the line. So the cost of an event does not depend on the number of pods in a line.
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Arc,
     time::Duration,
 };
 
-use crate::{plugins::Plugin, pod::PodInfo};
+use trireme_controlloop::ObjectKey;
 
-const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+use crate::{config::Backoff, node::NodeIndex, pod::PodInfo, queueing_hints::line_name, rejection::Plugin};
+
 /// An unschedulable pod is retried after this time even without an event that may help it.
 const MAX_UNSCHEDULABLE_TIME: Duration = Duration::from_secs(5 * 60);
 
-/// The order of active pods: highest priority first, then longest in the queue.
-type ActiveKey = (Reverse<i32>, u64, Arc<str>);
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum PodState {
-    Active(ActiveKey),
-    /// Has the time when the back-off ends.
-    Backoff(Duration),
+    Active,
+    Backoff {
+        until: Duration,
+    },
     /// No node fits the pod.
     Unschedulable {
-        since: Duration,
-        /// The filters that rejected nodes.
-        plugins: BTreeSet<Plugin>,
+        line: Arc<str>,
+        backoff_until: Duration,
+        until: Duration,
     },
     /// The pod has scheduling gates.
     Gated,
-    /// Returned by [`SchedulingQueue::pop`], and not bound or failed yet.
+    /// The pod is being scheduled or bound.
     InFlight,
 }
 
@@ -42,166 +43,206 @@ struct Entry {
     sequence: u64,
     attempts: u32,
     state: PodState,
-    /// When the last attempt failed.
-    failed_at: Duration,
+    /// The line whose next pod this one must wake.
+    woken_from: Option<Arc<str>>,
+}
+
+/// Pods by a key and their sequence number.
+type Ordered<K> = BTreeMap<(K, u64), Arc<PodInfo>>;
+
+#[derive(Debug, Default)]
+struct Line {
+    /// The filters that rejected nodes. Without any, every event may help.
+    plugins: BTreeSet<Plugin>,
+    /// By the end of their back-off. Never empty.
+    pods: Ordered<Duration>,
 }
 
 /// The pods without a node, by uid.
 #[derive(Debug, Default)]
 pub struct SchedulingQueue {
+    backoff: Backoff,
     entries: HashMap<Arc<str>, Entry>,
-    active: BTreeSet<ActiveKey>,
-    backoff: BTreeSet<(Duration, Arc<str>)>,
+    active: Ordered<Reverse<i32>>,
+    /// When pods become active by themselves.
+    timers: Ordered<Duration>,
+    lines: HashMap<Arc<str>, Line>,
+    /// The pods of each PodGroup that are neither gated nor in flight, in the order of `active`.
+    groups: HashMap<ObjectKey, Ordered<Reverse<i32>>>,
     next_sequence: u64,
 }
 
-/// The back-off after a number of attempts: 1 s, doubled with each attempt, up to 10 s.
-fn backoff_after(attempts: u32) -> Duration {
-    INITIAL_BACKOFF.saturating_mul(1 << attempts.saturating_sub(1).min(4)).min(MAX_BACKOFF)
-}
-
 impl SchedulingQueue {
-    pub fn new() -> Self {
-        Self::default()
+    pub fn new(backoff: Backoff) -> Self {
+        Self { backoff, ..Self::default() }
     }
 
-    /// Adds a pod, or updates it. A pod with a relevant change becomes active, because it may fit now.
+    /// Adds a pod, or updates one that has changed. It then becomes active, because it may fit now.
     pub fn add_or_update(&mut self, pod: Arc<PodInfo>) {
-        let uid = Arc::clone(&pod.uid);
-        let Some(entry) = self.entries.get_mut(&uid) else {
-            let sequence = self.next_sequence;
-            self.next_sequence += 1;
-            let entry = Entry { pod, sequence, attempts: 0, state: PodState::InFlight, failed_at: Duration::ZERO };
-            self.entries.insert(Arc::clone(&uid), entry);
-            return self.activate(&uid);
+        let mut entry = match self.take(&pod.uid) {
+            Some(entry) => entry,
+            None => {
+                self.next_sequence += 1;
+                Entry { pod: Arc::clone(&pod), sequence: self.next_sequence, attempts: 0, state: ready(&pod), woken_from: None }
+            }
         };
-        if *entry.pod == *pod {
-            return;
+        if !matches!(entry.state, PodState::InFlight | PodState::Backoff { .. }) {
+            entry.state = ready(&pod);
         }
         entry.pod = pod;
-        match entry.state {
-            PodState::InFlight | PodState::Backoff(_) => {}
-            PodState::Active(_) | PodState::Unschedulable { .. } | PodState::Gated => self.activate(&uid),
+        self.put(entry);
+    }
+
+    pub fn remove(&mut self, uid: &str, now: Duration) {
+        self.wake_next(uid, now);
+        self.take(uid);
+    }
+
+    /// Removes an entry from all indexes. Only this function and [`Self::put`] change them.
+    fn take(&mut self, uid: &str) -> Option<Entry> {
+        let entry = self.entries.remove(uid)?;
+        let rank = (Reverse(entry.pod.priority), entry.sequence);
+        match &entry.state {
+            PodState::Gated | PodState::InFlight => return Some(entry),
+            PodState::Active => _ = self.active.remove(&rank),
+            PodState::Backoff { until } => _ = self.timers.remove(&(*until, entry.sequence)),
+            PodState::Unschedulable { line, backoff_until, until } => {
+                self.timers.remove(&(*until, entry.sequence));
+                if self.lines.get_mut(line).is_some_and(|it| removes_last(&mut it.pods, (*backoff_until, entry.sequence))) {
+                    self.lines.remove(line);
+                }
+            }
+        }
+        if let Some(group) = &entry.pod.group
+            && self.groups.get_mut(group).is_some_and(|pods| removes_last(pods, rank))
+        {
+            self.groups.remove(group);
+        }
+        Some(entry)
+    }
+
+    fn put(&mut self, entry: Entry) {
+        let (pod, rank) = (|| Arc::clone(&entry.pod), (Reverse(entry.pod.priority), entry.sequence));
+        match &entry.state {
+            PodState::Gated | PodState::InFlight => {}
+            PodState::Active => _ = self.active.insert(rank, pod()),
+            PodState::Backoff { until } => _ = self.timers.insert((*until, entry.sequence), pod()),
+            PodState::Unschedulable { line, backoff_until, until } => {
+                self.timers.insert((*until, entry.sequence), pod());
+                self.lines.entry(Arc::clone(line)).or_default().pods.insert((*backoff_until, entry.sequence), pod());
+            }
+        }
+        if let Some(group) = entry.pod.group.as_ref().filter(|_| !matches!(entry.state, PodState::Gated | PodState::InFlight)) {
+            self.groups.entry(group.clone()).or_default().insert(rank, pod());
+        }
+        self.entries.insert(Arc::clone(&entry.pod.uid), entry);
+    }
+
+    fn change(&mut self, uid: &str, change: impl FnOnce(&mut Entry)) {
+        if let Some(mut entry) = self.take(uid) {
+            change(&mut entry);
+            self.put(entry);
         }
     }
 
-    pub fn remove(&mut self, uid: &str) {
-        if let Some(entry) = self.entries.remove(uid) {
-            self.leave_state(&entry.state, uid);
-        }
+    pub fn activate(&mut self, uid: &str) {
+        self.change(uid, |entry| entry.state = ready(&entry.pod));
     }
 
-    fn leave_state(&mut self, state: &PodState, uid: &str) {
-        match state {
-            PodState::Active(key) => {
-                self.active.remove(key);
-            }
-            PodState::Backoff(until) => {
-                self.backoff.remove(&(*until, uid.into()));
-            }
-            PodState::Unschedulable { .. } | PodState::Gated | PodState::InFlight => {}
-        }
-    }
-
-    fn set_state(&mut self, uid: &str, state: PodState) {
-        let Some(entry) = self.entries.get_mut(uid) else { return };
-        let old = std::mem::replace(&mut entry.state, state.clone());
-        let uid = Arc::clone(&entry.pod.uid);
-        self.leave_state(&old, &uid);
-        match state {
-            PodState::Active(key) => {
-                self.active.insert(key);
-            }
-            PodState::Backoff(until) => {
-                self.backoff.insert((until, uid));
-            }
-            PodState::Unschedulable { .. } | PodState::Gated | PodState::InFlight => {}
-        }
-    }
-
-    /// Makes a pod active, or gated if it has scheduling gates.
-    fn activate(&mut self, uid: &str) {
-        let Some(entry) = self.entries.get(uid) else { return };
-        let key = (Reverse(entry.pod.priority), entry.sequence, Arc::clone(&entry.pod.uid));
-        let state = if entry.pod.gated { PodState::Gated } else { PodState::Active(key) };
-        self.set_state(uid, state);
-    }
-
-    /// Returns the next pod to schedule. It remains in the queue as in flight until it is removed or the attempt fails.
+    /// Starts an attempt for the next active pod.
     pub fn pop(&mut self) -> Option<Arc<PodInfo>> {
-        let uid = self.active.first().map(|(_, _, uid)| Arc::clone(uid))?;
-        self.set_state(&uid, PodState::InFlight);
-        let entry = self.entries.get_mut(&uid)?;
-        entry.attempts = entry.attempts.saturating_add(1);
-        Some(Arc::clone(&entry.pod))
+        let pod = self.active.values().next().cloned()?;
+        self.start_attempt(&pod.uid);
+        Some(pod)
     }
 
-    /// No node fits the pod. `plugins` are the filters that rejected nodes.
-    pub fn mark_unschedulable(&mut self, uid: &str, plugins: BTreeSet<Plugin>, now: Duration) {
-        if let Some(entry) = self.entries.get_mut(uid) {
-            entry.failed_at = now;
-            self.set_state(uid, PodState::Unschedulable { since: now, plugins });
+    /// The pod remains in the queue as in flight until it is removed or the attempt fails.
+    pub fn start_attempt(&mut self, uid: &str) {
+        self.change(uid, |entry| (entry.state, entry.attempts) = (PodState::InFlight, entry.attempts.saturating_add(1)));
+    }
+
+    /// Wakes the next pod of the line that this pod came from. Call it when the pod has found a node.
+    pub fn wake_next(&mut self, uid: &str, now: Duration) {
+        if let Some(line) = self.entries.get_mut(uid).and_then(|entry| entry.woken_from.take()) {
+            self.wake_first(line, now);
+        }
+    }
+
+    /// The pod still waits until its back-off ends.
+    fn wake_first(&mut self, line: Arc<str>, now: Duration) {
+        let Some((&(until, _), pod)) = self.lines.get(&line).and_then(|line| line.pods.first_key_value()) else { return };
+        self.change(&Arc::clone(&pod.uid), |entry| {
+            entry.state = if until > now { PodState::Backoff { until } } else { ready(&entry.pod) };
+            entry.woken_from = Some(line);
+        });
+    }
+
+    /// No node fits the pod. `plugins` are the filters that rejected nodes. A nominated pod has a line of its own.
+    pub fn mark_unschedulable(&mut self, pod: &PodInfo, plugins: BTreeSet<Plugin>, nominated: Option<NodeIndex>, now: Duration) {
+        let name = line_name(pod, &plugins, nominated);
+        let line = self.lines.get_key_value(name.as_str()).map_or_else(|| name.into(), |(known, _)| Arc::clone(known));
+        if let Some(entry) = self.entries.get_mut(&pod.uid) {
+            entry.woken_from.take_if(|earlier| *earlier == line);
+        }
+        self.wake_next(&pod.uid, now);
+        let backoff = self.backoff;
+        self.change(&pod.uid, |entry| {
+            let (backoff_until, until) = (now + backoff.after(entry.attempts), now + MAX_UNSCHEDULABLE_TIME);
+            entry.state = PodState::Unschedulable { line: Arc::clone(&line), backoff_until, until };
+        });
+        if let Some(line) = self.lines.get_mut(&line) {
+            line.plugins = plugins;
         }
     }
 
     /// The attempt failed for another reason, so the pod is retried after its back-off.
     pub fn back_off(&mut self, uid: &str, now: Duration) {
-        if let Some(entry) = self.entries.get_mut(uid) {
-            entry.failed_at = now;
-            let until = now + backoff_after(entry.attempts);
-            self.set_state(uid, PodState::Backoff(until));
-        }
+        let backoff = self.backoff;
+        self.change(uid, |entry| entry.state = PodState::Backoff { until: now + backoff.after(entry.attempts) });
     }
 
-    /// Retries unschedulable pods for which `may_help` returns true for one of the filters that rejected nodes. They still wait
-    /// until their back-off ends.
+    /// Wakes the lines for which `may_help` returns true for one of the filters that rejected nodes.
     pub fn requeue_if(&mut self, now: Duration, may_help: impl Fn(&PodInfo, Plugin) -> bool) {
-        let helped: Vec<Arc<str>> = self
-            .entries
-            .values()
-            .filter(|entry| match &entry.state {
-                PodState::Unschedulable { plugins, .. } => {
-                    plugins.is_empty() || plugins.iter().any(|plugin| may_help(&entry.pod, *plugin))
-                }
-                _ => false,
-            })
-            .map(|entry| Arc::clone(&entry.pod.uid))
-            .collect();
-        helped.iter().for_each(|uid| self.requeue(uid, now));
-    }
-
-    fn requeue(&mut self, uid: &str, now: Duration) {
-        let Some(entry) = self.entries.get(uid) else { return };
-        let until = entry.failed_at + backoff_after(entry.attempts);
-        if until > now { self.set_state(uid, PodState::Backoff(until)) } else { self.activate(uid) }
+        let is_helped = |line: &Line| {
+            let first = line.pods.values().next();
+            first.is_some_and(|pod| line.plugins.is_empty() || line.plugins.iter().any(|plugin| may_help(pod, *plugin)))
+        };
+        let helped: Vec<Arc<str>> = self.lines.iter().filter(|(_, line)| is_helped(line)).map(|(name, _)| name.clone()).collect();
+        helped.into_iter().for_each(|line| self.wake_first(line, now));
     }
 
     /// Activates pods whose back-off is over, and those that were unschedulable for [`MAX_UNSCHEDULABLE_TIME`].
     pub fn advance(&mut self, now: Duration) {
-        while let Some((until, uid)) = self.backoff.first().cloned() {
-            if until > now {
-                break;
-            }
-            self.activate(&uid);
+        while let Some((_, pod)) = self.timers.first_key_value().filter(|((until, _), _)| *until <= now) {
+            self.activate(&Arc::clone(&pod.uid));
         }
-        let is_overdue = |entry: &&Entry| match entry.state {
-            PodState::Unschedulable { since, .. } => now >= since + MAX_UNSCHEDULABLE_TIME,
-            _ => false,
-        };
-        let overdue: Vec<Arc<str>> = self.entries.values().filter(is_overdue).map(|entry| Arc::clone(&entry.pod.uid)).collect();
-        overdue.iter().for_each(|uid| self.activate(uid));
     }
 
-    /// When the next back-off ends.
-    pub fn next_backoff(&self) -> Option<Duration> {
-        self.backoff.first().map(|(until, _)| *until)
+    /// When [`Self::advance`] has something to do.
+    pub fn next_timer(&self) -> Option<Duration> {
+        self.timers.keys().next().map(|(until, _)| *until)
+    }
+
+    /// The pods of a PodGroup that could be scheduled.
+    pub fn members(&self, group: &ObjectKey) -> impl ExactSizeIterator<Item = &Arc<PodInfo>> {
+        self.groups.get(group).map(BTreeMap::values).unwrap_or_default()
     }
 
     pub fn has_active(&self) -> bool {
         !self.active.is_empty()
     }
 
-    pub fn contains(&self, uid: &str) -> bool {
-        self.entries.contains_key(uid)
+    pub fn get(&self, uid: &str) -> Option<&Arc<PodInfo>> {
+        self.entries.get(uid).map(|entry| &entry.pod)
     }
+}
+
+fn ready(pod: &PodInfo) -> PodState {
+    if pod.gated { PodState::Gated } else { PodState::Active }
+}
+
+/// Removes a pod, and returns whether none is left.
+fn removes_last<K: Ord>(pods: &mut Ordered<K>, key: (K, u64)) -> bool {
+    pods.remove(&key);
+    pods.is_empty()
 }

@@ -1,13 +1,15 @@
 //! Which events may help an unschedulable pod, for each filter that rejected nodes (Kubernetes' queueing hints, KEP-4247). In
 //! doubt the answer is yes: an unnecessary attempt costs little, a pod that waits without reason costs much.
 
+use std::collections::BTreeSet;
+
 use trireme_controlloop::ObjectKey;
 
 use crate::{
-    constraints::{AffinityTerm, Namespaces},
-    node::NodeSpec,
-    plugins::Plugin,
-    pod::{PodInfo, WhenUnsatisfiable},
+    constraints::{AffinityTerm, Namespaces, WhenUnsatisfiable},
+    node::{NodeIndex, NodeSpec},
+    pod::PodInfo,
+    rejection::Plugin,
 };
 
 /// A change in the cluster. An assigned pod is one that has a node.
@@ -32,6 +34,15 @@ pub enum ClusterEvent<'a> {
     ClaimChanged(&'a ObjectKey),
     /// A StorageClass, or a volume that any claim can take.
     StorageOfferChanged,
+    GroupAdded(&'a ObjectKey),
+}
+
+/// A text that is equal for pods that these plugins rejected, if the same events help them and all fail as long as one does.
+pub fn line_name(pod: &PodInfo, plugins: &BTreeSet<Plugin>, nominated: Option<NodeIndex>) -> String {
+    let own = (nominated.is_some() || !pod.claims.0.is_empty()).then_some(&pod.uid);
+    let counts_pods = plugins.contains(&Plugin::PodTopologySpread) || plugins.contains(&Plugin::InterPodAffinity);
+    let relations = counts_pods.then_some((&pod.class, &pod.controller));
+    format!("{:?}", (plugins, own, pod.needs(), &pod.group, &pod.affinity, &pod.spread, relations))
 }
 
 /// Whether `plugin`, which rejected nodes for the pod, may accept one after the event.
@@ -60,6 +71,7 @@ pub fn may_help(event: ClusterEvent<'_>, pod: &PodInfo, plugin: Plugin, namespac
                 && pod.claim_keys().any(|own| own == *claim)
         }
         ClusterEvent::StorageOfferChanged => plugin == Plugin::VolumeBinding,
+        ClusterEvent::GroupAdded(group) => pod.group.as_ref() == Some(group),
     }
 }
 
@@ -67,7 +79,7 @@ fn node_may_help(name: &str, old: Option<&NodeSpec>, new: &NodeSpec, pod: &PodIn
     let is_new = old.is_none();
     let changed = |differs: fn(&NodeSpec, &NodeSpec) -> bool| old.is_none_or(|old| differs(old, new));
     match plugin {
-        Plugin::SchedulingGates => false,
+        Plugin::SchedulingGates | Plugin::GangScheduling => false,
         Plugin::NodeUnschedulable => {
             new.is_schedulable_for(pod) && changed(|old, new| old.unschedulable != new.unschedulable || old.taints != new.taints)
         }
@@ -107,8 +119,9 @@ fn selects_any(terms: &[AffinityTerm], other: &PodInfo, namespaces: &Namespaces)
     terms.iter().any(|term| term.matches(other.namespace(), other.labels(), namespaces))
 }
 
-/// Whether one of the pod's hard spread constraints counts the other pod.
+/// Whether one of the pod's hard spread constraints may count the other pod. Without its own, it has those of its profile.
 fn is_counted(pod: &PodInfo, other: &PodInfo) -> bool {
     let hard = pod.spread.iter().filter(|constraint| constraint.when == WhenUnsatisfiable::DoNotSchedule);
-    pod.namespace() == other.namespace() && hard.into_iter().any(|constraint| constraint.selector.matches(other.labels()))
+    pod.namespace() == other.namespace()
+        && (pod.spread.is_empty() || hard.into_iter().any(|constraint| constraint.selector.matches(other.labels())))
 }

@@ -7,6 +7,8 @@ use jiff::{SignedDuration, Timestamp};
 
 /// An unchanged status is written again after this time.
 const REPEAT_AFTER: SignedDuration = SignedDuration::from_mins(6);
+/// Fewer reports are never cleaned up.
+const MIN_REPORTS_TO_CLEAN_UP: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnschedulableReport {
@@ -22,6 +24,7 @@ pub struct UnschedulableReport {
 #[derive(Debug, Default)]
 pub struct UnschedulableReports {
     reports: HashMap<Arc<str>, UnschedulableReport>,
+    left_by_clean_up: usize,
 }
 
 impl UnschedulableReports {
@@ -38,17 +41,16 @@ impl UnschedulableReports {
         report
     }
 
-    /// Removes the reports of pods that no longer wait.
-    pub fn retain(&mut self, is_waiting: impl Fn(&str) -> bool) {
-        self.reports.retain(|uid, _| is_waiting(uid));
+    /// Removes the reports of pods that no longer wait, each time the number of reports has doubled.
+    pub fn clean_up(&mut self, is_waiting: impl Fn(&str) -> bool) {
+        if self.reports.len() >= MIN_REPORTS_TO_CLEAN_UP.max(2 * self.left_by_clean_up) {
+            self.reports.retain(|uid, _| is_waiting(uid));
+            self.left_by_clean_up = self.reports.len();
+        }
     }
 
     pub fn remove(&mut self, uid: &str) {
         self.reports.remove(uid);
-    }
-
-    pub fn count(&self) -> usize {
-        self.reports.len()
     }
 }
 
@@ -70,7 +72,18 @@ mod tests {
         assert_eq!(update("b", 3), (true, at(1)));
         assert_eq!(update("b", 4), (false, at(1)));
         assert_eq!(update("b", 3 + 360), (true, at(1)));
-        reports.retain(|_| false);
-        assert_eq!(reports.count(), 0);
+    }
+
+    #[test]
+    fn cleaning_up_costs_a_constant_for_each_report() {
+        let (mut reports, checks) = (UnschedulableReports::default(), std::cell::Cell::new(0));
+        for number in 0..10_000 {
+            reports.update(&number.to_string().into(), String::new(), Timestamp::UNIX_EPOCH);
+            reports.clean_up(|uid| {
+                checks.set(checks.get() + 1);
+                uid.ends_with('0')
+            });
+        }
+        assert!(checks.get() <= 20_000 && reports.reports.len() <= 2000, "{checks:?} {}", reports.reports.len());
     }
 }

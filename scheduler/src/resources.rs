@@ -46,6 +46,15 @@ impl Resources {
         resources
     }
 
+    pub fn get(&self, name: &str) -> i64 {
+        match name {
+            "cpu" => self.cpu_milli,
+            "memory" => self.memory_bytes,
+            "ephemeral-storage" => self.ephemeral_bytes,
+            other => self.extended.get(other).copied().unwrap_or(0),
+        }
+    }
+
     pub fn add(&mut self, other: &Self) {
         self.combine(other, 1);
     }

@@ -1,4 +1,7 @@
-//! Chooses the node for one pod: filters the nodes, then takes one with the highest score.
+//! Chooses the node for one pod: one with the highest score among those that pass the filters.
+//!
+//! Most pods get the best of all nodes from a [`Ranking`]. For the others, the [`plugins`] look at a part of the nodes, as in
+//! Kubernetes.
 
 use std::sync::Arc;
 
@@ -10,6 +13,13 @@ use crate::{
     node::NodeIndex,
     plugins::{self, Filters},
     pod::PodInfo,
+    preemption::{PreemptionPlan, VictimSearch},
+    ranking::{Ranking, Rankings},
+    tallies::{
+        Tallies,
+        domains::{DomainCache, Domains},
+        rule::rules,
+    },
 };
 
 /// The search for feasible nodes never stops before it has found this many (Kubernetes' `minFeasibleNodesToFind`).
@@ -21,41 +31,58 @@ pub enum Decision {
     Unschedulable(Diagnosis),
 }
 
-/// Schedules pods one by one, and keeps the state that decisions share.
+/// Schedules pods one by one, and keeps the state that decisions share. All calls must be for the same cluster.
 #[derive(Debug)]
 pub struct ScheduleAlgorithm {
     /// Breaks ties between nodes with the same score.
     rng: StdRng,
     /// Where the next search for feasible nodes starts, so that in large clusters all nodes are considered in turn.
     next_start: usize,
+    rankings: Rankings,
+    domains: DomainCache,
 }
 
 impl ScheduleAlgorithm {
     /// The same seed and the same pods on the same cluster lead to the same decisions.
     pub fn new(seed: u64) -> Self {
-        Self { rng: StdRng::seed_from_u64(seed), next_start: 0 }
+        Self { rng: StdRng::seed_from_u64(seed), next_start: 0, rankings: Rankings::default(), domains: DomainCache::default() }
     }
 
-    /// Chooses the node for one pod. Before the call, [`Cluster::update_node_order`] must have run. After it, the caller must
-    /// assign the pod to its node ([`Cluster::assign`]) before it schedules the next one.
-    pub fn schedule(&mut self, pod: &PodInfo, cluster: &Cluster) -> Decision {
+    /// See [`Rankings::get`].
+    pub fn ranking(&mut self, pod: &Arc<PodInfo>, cluster: &Cluster) -> Option<&mut Ranking> {
+        self.rankings.get(pod, cluster, &mut self.domains, &mut self.rng)
+    }
+
+    pub fn domains(&mut self, topology_key: &Arc<str>, cluster: &Cluster) -> Arc<Domains> {
+        self.domains.get(topology_key, cluster)
+    }
+
+    /// Chooses the node for one pod. The caller must assign the pod to it ([`Cluster::assign`]) before it schedules the next one.
+    pub fn schedule(&mut self, pod: &Arc<PodInfo>, cluster: &mut Cluster) -> Decision {
+        if let Some(ranking) = self.ranking(pod, cluster) {
+            return decide(ranking.best_node().ok_or_else(|| ranking.diagnosis(cluster)), cluster);
+        }
+        if let Some(names) = pod.node_affinity.only_names() {
+            let named: Vec<NodeIndex> = names.into_iter().filter_map(|name| cluster.node_named(name)).collect();
+            return self.schedule_among(pod, cluster, &named);
+        }
+        cluster.update_node_order();
+        self.schedule_among(pod, cluster, cluster.nodes_in_order())
+    }
+
+    /// As [`Self::schedule`], for a pod that may only use some nodes.
+    pub fn schedule_among(&mut self, pod: &PodInfo, cluster: &Cluster, candidates: &[NodeIndex]) -> Decision {
         let filters = Filters::new(pod, cluster);
         if let Some(obstacle) = filters.claim_obstacle() {
-            return Decision::Unschedulable(Diagnosis::of_claims(cluster.nodes_in_order().len(), obstacle));
+            return Decision::Unschedulable(Diagnosis::of_claims(cluster.node_count(), obstacle));
         }
-        let nominated = cluster.nominated_node(&pod.uid).filter(|index| passes(&filters, cluster, *index));
-        let feasible = match nominated {
-            Some(index) => vec![index],
-            None => match self.find_feasible_nodes(pod, &filters, cluster) {
-                Ok(feasible) => feasible,
-                Err(diagnosis) => return Decision::Unschedulable(diagnosis),
-            },
+        let is_candidate = |index: &NodeIndex| candidates.len() == cluster.node_count() || candidates.contains(index);
+        let passes = |index: &NodeIndex| cluster.node(*index).is_some_and(|(node, spec)| filters.check(node, spec).is_ok());
+        let chosen = match cluster.nominated_node(&pod.uid).filter(is_candidate).filter(passes) {
+            Some(nominated) => Ok(nominated),
+            None => self.find_feasible_nodes(pod, &filters, cluster, candidates).map(|all| self.choose_best(pod, cluster, &all)),
         };
-        let chosen = self.choose_best_node(pod, cluster, &feasible);
-        match cluster.node(chosen) {
-            Some((node, _)) => Decision::Node(Arc::clone(&node.name)),
-            None => unreachable!("a feasible node exists"),
-        }
+        decide(chosen, cluster)
     }
 
     fn find_feasible_nodes(
@@ -63,36 +90,29 @@ impl ScheduleAlgorithm {
         pod: &PodInfo,
         filters: &Filters<'_>,
         cluster: &Cluster,
+        candidates: &[NodeIndex],
     ) -> Result<Vec<NodeIndex>, Diagnosis> {
-        let all = cluster.nodes_in_order();
-        let mut diagnosis = Diagnosis::new(all.len());
-        let named: Option<Vec<NodeIndex>> =
-            pod.node_affinity.only_names().map(|names| names.into_iter().filter_map(|name| cluster.node_named(name)).collect());
-        let candidates: &[NodeIndex] = named.as_deref().unwrap_or(all);
-        diagnosis.add_skipped_nodes(all.len() - candidates.len());
-        let enough = feasible_nodes_to_find(candidates.len());
+        let mut diagnosis = Diagnosis::new(cluster.node_count());
+        diagnosis.add_skipped_nodes(cluster.node_count() - candidates.len());
+        let enough = feasible_nodes_to_find(candidates.len(), pod.profile.percentage_of_nodes_to_score);
         let mut feasible = Vec::new();
-        let mut visited = 0;
-        let start = if candidates.is_empty() { 0 } else { self.next_start % candidates.len() };
+        let start = self.next_start.checked_rem(candidates.len()).unwrap_or(0);
         for &index in candidates[start..].iter().chain(&candidates[..start]) {
             if feasible.len() == enough {
                 break;
             }
-            visited += 1;
+            self.next_start = self.next_start.wrapping_add(1);
             let Some((node, spec)) = cluster.node(index) else { continue };
             match filters.check(node, spec) {
                 Ok(()) => feasible.push(index),
-                Err(rejection) => diagnosis.add_rejection(index, rejection),
+                Err(rejection) => diagnosis.add_rejection(index, &rejection),
             }
-        }
-        if named.is_none() {
-            self.next_start = start + visited;
         }
         if feasible.is_empty() { Err(diagnosis) } else { Ok(feasible) }
     }
 
     /// Chooses randomly between the nodes with the highest score.
-    fn choose_best_node(&mut self, pod: &PodInfo, cluster: &Cluster, feasible: &[NodeIndex]) -> NodeIndex {
+    fn choose_best(&mut self, pod: &PodInfo, cluster: &Cluster, feasible: &[NodeIndex]) -> NodeIndex {
         if let [only] = feasible {
             return *only;
         }
@@ -102,18 +122,50 @@ impl ScheduleAlgorithm {
             feasible.iter().zip(scores).filter(|(_, score)| *score == highest).map(|(index, _)| *index).collect();
         best[self.rng.random_range(0..best.len())]
     }
-}
 
-fn passes(filters: &Filters<'_>, cluster: &Cluster, index: NodeIndex) -> bool {
-    cluster.node(index).is_some_and(|(node, spec)| filters.check(node, spec).is_ok())
-}
-
-/// How many feasible nodes are enough to choose from (Kubernetes' `numFeasibleNodesToFind`): all in small clusters, at least 5 %
-/// in very large ones.
-fn feasible_nodes_to_find(nodes: usize) -> usize {
-    if nodes <= MIN_FEASIBLE_NODES {
-        return nodes;
+    /// Finds pods to preempt for one that [`Self::schedule`] has just found unschedulable.
+    ///
+    /// # Errors
+    /// The reason why there is no plan. It follows `preemption:` in the pod's message.
+    pub fn preempt(
+        &mut self,
+        pod: &Arc<PodInfo>,
+        cluster: &mut Cluster,
+        diagnosis: &Diagnosis,
+    ) -> Result<PreemptionPlan, String> {
+        if !pod.may_preempt {
+            return Err("not eligible due to preemptionPolicy=Never.".to_owned());
+        }
+        if let Some(ranking) = self.ranking(pod, cluster) {
+            return ranking.find_plan(cluster);
+        }
+        if waits_for_victims(pod, cluster, diagnosis) {
+            return Err("not eligible due to a terminating pod on the nominated node.".to_owned());
+        }
+        let filters = rules(pod, cluster).into_iter().filter(|rule| rule.effect.is_filter()).collect();
+        let mut tallies = Tallies::new(filters, pod, cluster, &mut self.domains);
+        VictimSearch::among(diagnosis.preemptible.iter().copied(), cluster).find_plan(pod, &mut tallies, cluster)
     }
-    let percentage = 50_usize.saturating_sub(nodes / 125).max(5);
+}
+
+fn decide(chosen: Result<NodeIndex, Diagnosis>, cluster: &Cluster) -> Decision {
+    match chosen.map(|index| cluster.node(index)) {
+        Ok(Some((node, _))) => Decision::Node(Arc::clone(&node.name)),
+        Ok(None) => unreachable!("a feasible node exists"),
+        Err(diagnosis) => Decision::Unschedulable(diagnosis),
+    }
+}
+
+/// Whether pods of lower priority are already terminating on the pod's nominated node.
+fn waits_for_victims(pod: &PodInfo, cluster: &Cluster, diagnosis: &Diagnosis) -> bool {
+    let nominated = cluster.nominated_node(&pod.uid).filter(|index| diagnosis.preemptible.contains(index));
+    let node = nominated.and_then(|index| cluster.node(index));
+    node.is_some_and(|(node, _)| node.pods.values().any(|other| other.terminating && other.priority < pod.priority))
+}
+
+/// How many feasible nodes are enough to choose from (Kubernetes' `numFeasibleNodesToFind`). Without a percentage: all in small
+/// clusters, and at least 5% in very large ones.
+fn feasible_nodes_to_find(nodes: usize, percentage: usize) -> usize {
+    let percentage = if percentage > 0 { percentage } else { 50_usize.saturating_sub(nodes / 125).max(5) };
     (nodes * percentage / 100).max(MIN_FEASIBLE_NODES)
 }

@@ -17,8 +17,6 @@ use crate::{cluster::Cluster, pod::PodInfo, volumes::topology::PlacedVolume};
 
 /// After this time an event says what the pod waits for.
 const NOTICE_AFTER: Duration = Duration::from_secs(10);
-/// After this time the pod loses its place (Kubernetes' `bindTimeoutSeconds`).
-const TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Debug)]
 pub struct WaitingPod {
@@ -51,11 +49,15 @@ impl WaitingPod {
                 _ => unbound = Some(name(&claim.metadata)),
             }
         }
-        if unbound.is_some() && now >= self.since + TIMEOUT { Err("context deadline exceeded".to_owned()) } else { Ok(unbound) }
+        if unbound.is_some() && now >= self.since + self.pod.profile.bind_timeout {
+            Err("context deadline exceeded".to_owned())
+        } else {
+            Ok(unbound)
+        }
     }
 
     fn alarms(&self) -> [(Duration, Arc<str>); 2] {
-        [NOTICE_AFTER, TIMEOUT].map(|delay| (self.since + delay, Arc::clone(&self.pod.uid)))
+        [NOTICE_AFTER, self.pod.profile.bind_timeout].map(|delay| (self.since + delay, Arc::clone(&self.pod.uid)))
     }
 }
 

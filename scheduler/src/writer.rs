@@ -1,9 +1,8 @@
 //! The scheduler's writes to the API server: bindings, pod conditions, events, and the deletion of preempted pods.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use jiff::Timestamp;
-use k8s_openapi::api::core::v1 as core;
+use k8s_openapi::api::{core::v1 as core, scheduling::v1alpha2::PodGroup};
 use kube::{
     Api, Client,
     api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions},
@@ -11,7 +10,7 @@ use kube::{
 use serde_json::{Value, json};
 use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    EventDetails, EventKind, Recorder,
+    EventDetails, EventKind, ObjectKey, Recorder, RecorderSink,
     error::{is_conflict, is_not_found},
     volumes::VolumeWrite,
 };
@@ -34,8 +33,8 @@ fn may_be_applied(error: &kube::Error) -> bool {
 pub struct ApiWriter {
     client: Client,
     clock: Arc<dyn Clock>,
-    recorder: Recorder,
-    scheduler_name: Arc<str>,
+    /// By the name of each profile.
+    recorders: Arc<HashMap<String, Recorder>>,
 }
 
 fn reference(pod: &PodInfo) -> core::ObjectReference {
@@ -50,8 +49,13 @@ fn reference(pod: &PodInfo) -> core::ObjectReference {
 }
 
 impl ApiWriter {
-    pub fn new(client: Client, recorder: Recorder, config: &SchedulerConfig, clock: Arc<dyn Clock>) -> Self {
-        Self { client, clock, recorder, scheduler_name: config.scheduler_name.as_str().into() }
+    pub fn new(client: Client, events: &RecorderSink, config: &SchedulerConfig, clock: Arc<dyn Clock>) -> Self {
+        let recorders = config.profiles.iter().map(|profile| (profile.name.clone(), events.recorder(&profile.name)));
+        Self { client, clock, recorders: Arc::new(recorders.collect()) }
+    }
+
+    fn recorder(&self, pod: &PodInfo) -> &Recorder {
+        &self.recorders[&pod.profile.name]
     }
 
     fn pods(&self, pod: &PodInfo) -> Api<core::Pod> {
@@ -73,7 +77,7 @@ impl ApiWriter {
             "target": { "apiVersion": "v1", "kind": "Node", "name": node },
         });
         // The time is taken before the node can see the pod, so that lists show this event before the node's own events.
-        let at = self.recorder.now();
+        let at = self.recorder(pod).now();
         let mut may_be_bound = false;
         loop {
             let bound: Result<Value, _> =
@@ -91,7 +95,7 @@ impl ApiWriter {
             }
         }
         let message = format!("Successfully assigned {} to {node}", pod.full_name());
-        self.record(at, pod, EventKind::Normal, "Scheduled", "Binding", message);
+        self.recorder(pod).record(at, details(pod, EventKind::Normal, "Scheduled", "Binding", message));
         Ok(())
     }
 
@@ -100,7 +104,8 @@ impl ApiWriter {
     }
 
     pub fn record_failure(&self, pod: &PodInfo, message: String) {
-        self.record(self.recorder.now(), pod, EventKind::Warning, "FailedScheduling", "Scheduling", message);
+        let recorder = self.recorder(pod);
+        recorder.record(recorder.now(), details(pod, EventKind::Warning, "FailedScheduling", "Scheduling", message));
     }
 
     /// Writes an event and the pod's status: why no node fits, and with a plan the node to which the pod is nominated.
@@ -125,7 +130,7 @@ impl ApiWriter {
     /// Deletes the victims of a plan, so that `pod` fits.
     pub async fn preempt(&self, pod: &PodInfo, plan: &PreemptionPlan) {
         for victim in plan.victims.iter().filter(|victim| !victim.terminating) {
-            let message = format!("{}: preempting to accommodate a higher priority pod", self.scheduler_name);
+            let message = format!("{}: preempting to accommodate a higher priority pod", pod.profile.name);
             let condition = json!({ "conditions": [{
                 "type": "DisruptionTarget",
                 "status": "True",
@@ -140,7 +145,8 @@ impl ApiWriter {
             match self.pods(victim).delete(&victim.name, &parameters).await {
                 Ok(_) => {
                     let message = format!("Preempted by pod {} on node {}", pod.uid, plan.node);
-                    self.record(self.recorder.now(), victim, EventKind::Normal, "Preempted", "Preempting", message);
+                    let recorder = self.recorder(pod);
+                    recorder.record(recorder.now(), details(victim, EventKind::Normal, "Preempted", "Preempting", message));
                 }
                 Err(kube::Error::Api(status)) if status.code == 404 => {}
                 Err(error) => tracing::warn!(pod = victim.full_name(), %error, "failed to preempt a pod"),
@@ -162,7 +168,24 @@ impl ApiWriter {
         }
     }
 
-    fn record(&self, at: Timestamp, pod: &PodInfo, kind: EventKind, reason: &'static str, action: &'static str, message: String) {
-        self.recorder.record(at, EventDetails { involved: reference(pod), kind, reason, action: Some(action), message });
+    /// Writes the condition `PodGroupScheduled`.
+    pub async fn report_group(&self, group: &ObjectKey, result: Result<(), String>) {
+        let (status, reason) = if result.is_ok() { ("True", "Scheduled") } else { ("False", "Unschedulable") };
+        let patch = Patch::Strategic(json!({ "status": { "conditions": [{
+            "type": "PodGroupScheduled",
+            "status": status,
+            "reason": reason,
+            "message": result.err().unwrap_or_default(),
+            "lastTransitionTime": self.clock.now().to_string(),
+        }] } }));
+        let groups: Api<PodGroup> = Api::namespaced(self.client.clone(), &group.namespace);
+        match groups.patch_status(&group.name, &PatchParams::default(), &patch).await {
+            Err(error) if !is_not_found(&error) => tracing::warn!(%group, %error, "failed to write a pod group's status"),
+            _ => {}
+        }
     }
+}
+
+fn details(pod: &PodInfo, kind: EventKind, reason: &'static str, action: &'static str, message: String) -> EventDetails {
+    EventDetails { involved: reference(pod), kind, reason, action: Some(action), message }
 }

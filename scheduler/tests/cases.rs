@@ -2,14 +2,18 @@
 
 mod common;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use common::{NodeCase, PodCase, set_node};
 use serde::Deserialize;
 use trireme_controlloop::placement::LabelMap;
 use trireme_scheduler::{
     cluster::Cluster,
-    preemption::{PreemptionPlan, find_plan},
+    preemption::PreemptionPlan,
+    profile::Profile,
     schedule::{Decision, ScheduleAlgorithm},
 };
 
@@ -17,6 +21,9 @@ use trireme_scheduler::{
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct Case {
     name: String,
+    /// As in a KubeSchedulerConfiguration.
+    #[serde(default)]
+    profile: Option<serde_json::Value>,
     nodes: Vec<NodeCase>,
     #[serde(default)]
     budgets: Vec<trireme_controlloop::disruption_budget::DisruptionBudget>,
@@ -60,10 +67,9 @@ struct StepResult {
     preempts: Option<(String, BTreeSet<String>)>,
 }
 
-fn run_step(step: &Step, cluster: &mut Cluster, algorithm: &mut ScheduleAlgorithm) -> StepResult {
+fn run_step(step: &Step, profile: &Arc<Profile>, cluster: &mut Cluster, algorithm: &mut ScheduleAlgorithm) -> StepResult {
     let mut result = StepResult::default();
-    for pod in step.pod.infos() {
-        cluster.update_node_order();
+    for pod in step.pod.infos_with(profile) {
         match algorithm.schedule(&pod, cluster) {
             Decision::Node(node) => {
                 cluster.assign(&pod, &node);
@@ -72,7 +78,7 @@ fn run_step(step: &Step, cluster: &mut Cluster, algorithm: &mut ScheduleAlgorith
                 *result.per_zone.entry(zone).or_default() += 1;
             }
             Decision::Unschedulable(diagnosis) => {
-                let plan = find_plan(&pod, cluster, &diagnosis);
+                let plan = algorithm.preempt(&pod, cluster, &diagnosis);
                 result.message = Some(diagnosis.message(plan.as_ref().err().map(String::as_str)));
                 let names = |plan: PreemptionPlan| plan.victims.iter().map(|victim| victim.name.to_string()).collect();
                 result.preempts = plan.ok().map(|plan| (plan.node.to_string(), names(plan)));
@@ -93,8 +99,9 @@ fn run_case(case: &Case, seed: u64) {
         cluster.assign(&pod, &node);
     }
     let mut algorithm = ScheduleAlgorithm::new(seed);
+    let profile = &common::config(case.profile.as_slice()).profiles[0];
     for step in &case.schedule {
-        let result = run_step(step, &mut cluster, &mut algorithm);
+        let result = run_step(step, profile, &mut cluster, &mut algorithm);
         let case_name = || format!("{}: pod {} with seed {seed}", case.name, step.pod.name);
         assert_eq!(result.message, step.message, "{}", case_name());
         if step.message.is_some() {

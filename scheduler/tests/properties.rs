@@ -12,7 +12,6 @@ use trireme_scheduler::{
     cluster::Cluster,
     plugins::{self, Filters},
     pod::PodInfo,
-    preemption::find_plan,
     schedule::{Decision, ScheduleAlgorithm},
 };
 
@@ -110,10 +109,9 @@ proptest! {
                     pods.remove(&name);
                 }
                 Step::Preempt(choice) => {
-                    cluster.update_node_order();
                     let incoming = pod(98, choice);
-                    if let Decision::Unschedulable(diagnosis) = algorithm.schedule(&incoming, &cluster) {
-                        let plan = find_plan(&incoming, &mut cluster, &diagnosis);
+                    if let Decision::Unschedulable(diagnosis) = algorithm.schedule(&incoming, &mut cluster) {
+                        let plan = algorithm.preempt(&incoming, &mut cluster, &diagnosis);
                         let victims = plan.map_or_else(|_| Vec::new(), |plan| plan.victims);
                         prop_assert!(victims.iter().all(|victim| victim.priority < incoming.priority));
                     }
@@ -133,9 +131,8 @@ proptest! {
         sizes.iter().enumerate().for_each(|(number, (zone, cpu))| set_node(&mut cluster, &node(number, *zone, *cpu)));
         let mut algorithm = ScheduleAlgorithm::new(seed);
         for (name, choice) in choices.into_iter().enumerate() {
-            cluster.update_node_order();
             let pod = pod(name, choice);
-            if let Decision::Node(node) = algorithm.schedule(&pod, &cluster) {
+            if let Decision::Node(node) = algorithm.schedule(&pod, &mut cluster) {
                 cluster.assign(&pod, &node);
             }
         }
@@ -162,9 +159,8 @@ fn a_large_cluster_is_filled_evenly() {
     let mut algorithm = ScheduleAlgorithm::new(1);
     let mut per_zone: BTreeMap<(usize, String), usize> = BTreeMap::new();
     for name in 0..5000 {
-        cluster.update_node_order();
         let pod = pod(name, (name % 10, 0, false, 0));
-        let Decision::Node(node) = algorithm.schedule(&pod, &cluster) else { panic!("every pod fits") };
+        let Decision::Node(node) = algorithm.schedule(&pod, &mut cluster) else { panic!("every pod fits") };
         cluster.assign(&pod, &node);
         let index = cluster.node_named(&node).unwrap();
         *per_zone.entry((name % 10, cluster.node(index).unwrap().1.zone().1.to_owned())).or_default() += 1;

@@ -10,8 +10,10 @@ use trireme_controlloop::{
     volumes::{SELECTED_NODE, VolumeExt, VolumeWrite},
 };
 use trireme_scheduler::{
+    SchedulerConfig,
+    action::{Action, ObjectUpdate},
     node::{HOSTNAME_LABEL, ZONE_LABEL},
-    scheduler_core::{Action, ObjectUpdate, SchedulerCore},
+    scheduler_core::SchedulerCore,
 };
 
 #[derive(Default, Deserialize)]
@@ -105,21 +107,15 @@ fn describe(action: &Action) -> String {
         Action::ReportUnschedulable { pod, message, .. } | Action::ReportVolumes { pod, message } => {
             format!("{}: {message}", pod.name)
         }
+        Action::ReportGroup { .. } => panic!("no pod has a group"),
     }
 }
 
 fn ready_core(seed: u64) -> SchedulerCore {
-    let mut core = SchedulerCore::new("default-scheduler".to_owned(), seed);
+    let mut core = SchedulerCore::new(&SchedulerConfig { seed, ..SchedulerConfig::default() });
     ["node/a", "node/b", "sc/late"].into_iter().for_each(|id| set(&mut core, id, &json!({}), Duration::ZERO));
     set(&mut core, "sc/manual", &json!({"provisioner": "kubernetes.io/no-provisioner"}), Duration::ZERO);
-    for listed in [
-        ObjectUpdate::Node(Update::Listed),
-        ObjectUpdate::Pod(Update::Listed),
-        ObjectUpdate::Namespace(Update::Listed),
-        ObjectUpdate::Service(Update::Listed),
-        ObjectUpdate::Claim(Update::Listed),
-        ObjectUpdate::Volume(Update::Listed),
-    ] {
+    for listed in ObjectUpdate::first_lists() {
         assert!(!core.is_ready());
         core.apply(listed, Duration::ZERO);
     }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result, bail};
-use clap::{Args, Command};
+use clap::{ArgAction, Args, Command};
 use jiff::SignedDuration;
 use serde::Serialize;
 use trireme_api::member::{InitialMember, MemberId, cluster_id};
@@ -16,10 +16,11 @@ use trireme_containers::choice::{CONTAINERD_SOCKET, RuntimeChoice};
 use trireme_controllers::load_balancer::pool::AddressRange;
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_localcluster::api_switches::ApiSwitches;
-use trireme_nodeagent::{config::ResourceAmounts, node::eviction::EvictionThresholds, pod::sysctl::SysctlPattern};
+use trireme_nodeagent::{config::ResourceAmounts, pod::sysctl::SysctlPattern};
+use trireme_scheduler::SchedulerConfig;
 use trireme_terminal::MAX_DURATION_SECONDS;
 
-use crate::{duration_flag, master::security::SecuritySettings, parts::Part};
+use crate::{duration_flag, master::security::SecuritySettings, node::eviction_settings::EvictionSettings, parts::Part};
 
 /// The settings of `trireme master`.
 #[derive(Clone, Debug, Args, Serialize)]
@@ -90,6 +91,9 @@ pub struct MasterSettings {
     /// every master and node.
     #[arg(long, env = "TRIREME_DISABLE", value_name = "PARTS", value_delimiter = ',')]
     pub disable: Vec<Part>,
+    /// A KubeSchedulerConfiguration with the profiles of the scheduler. The same on every master.
+    #[arg(long, env = "TRIREME_SCHEDULER_CONFIG", value_name = "FILE")]
+    pub scheduler_config: Option<PathBuf>,
     #[command(flatten)]
     #[serde(flatten)]
     pub api_switches: ApiSwitches,
@@ -113,6 +117,11 @@ pub fn parse_api_switches(switches: &ApiSwitches) -> Result<(RuntimeConfig, Feat
         versions.parse().map_err(Error::msg).context("--runtime-config")?,
         gates.parse().map_err(Error::msg).context("--feature-gates")?,
     ))
+}
+
+pub fn read_scheduler_config(path: &Path) -> Result<SchedulerConfig> {
+    let read = || SchedulerConfig::parse(&std::fs::read_to_string(path)?).map_err(Error::msg);
+    read().with_context(|| format!("--scheduler-config {}", path.display()))
 }
 
 impl MasterSettings {
@@ -204,10 +213,9 @@ pub struct NodeSettings {
     #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD_CRITICAL_PODS", value_name = "DURATION",
           value_parser = duration_flag::parse)]
     pub shutdown_grace_period_critical_pods: Option<SignedDuration>,
-    /// The node accepts no more pods when less memory, disk space and so on is left than these thresholds. Signals that are not
-    /// named have no threshold.
-    #[arg(long, env = "TRIREME_EVICTION_HARD", value_name = "SIGNAL<QUANTITY,...", default_value_t)]
-    pub eviction_hard: EvictionThresholds,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub eviction: Box<EvictionSettings>,
     /// Kernel parameters that pods may set in addition to the safe ones, separated by commas. `net.core.*` allows all that start
     /// with `net.core.`. Use them at your own risk: they may disturb other pods.
     #[arg(long, env = "TRIREME_ALLOWED_UNSAFE_SYSCTLS", value_name = "PATTERNS", value_delimiter = ',')]
@@ -275,6 +283,10 @@ pub fn with_config_file(arguments: Vec<OsString>, command: &Command, depth: usiz
         let (flag, prefix) = (format!("--{name}"), format!("--{name}="));
         let is_given = arguments.iter().any(|given| given == flag.as_str() || given.to_string_lossy().starts_with(&prefix));
         if is_given || argument.get_env().is_some_and(|variable| std::env::var_os(variable).is_some()) || is_empty(&value) {
+            continue;
+        }
+        if let (ArgAction::SetTrue, Some(is_on)) = (argument.get_action(), value.as_bool()) {
+            from_file.extend(is_on.then(|| flag.into()));
             continue;
         }
         let text = flag_value(&value)
@@ -386,6 +398,13 @@ mod tests {
         assert_eq!(settings.initial_members.len(), 2);
         assert_eq!(settings.initial_members[1].peer_address, "10.0.0.2:2380");
         assert_eq!(settings.service_cidr, "10.96.0.0/12");
+    }
+
+    #[test]
+    fn a_file_can_set_a_switch() {
+        for is_on in [false, true] {
+            assert_eq!(parse(&format!("{FILE}default-storage-class: {is_on}\n"), &[]).unwrap().default_storage_class, is_on);
+        }
     }
 
     #[test]

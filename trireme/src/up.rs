@@ -34,7 +34,7 @@ use crate::{
     master::security::SecuritySettings,
     parts::Part,
     progress::Progress,
-    settings::{changed_config_file, parse_api_switches},
+    settings::{changed_config_file, parse_api_switches, read_scheduler_config},
     shutdown,
 };
 
@@ -56,6 +56,7 @@ pub async fn run(args: UpArgs, security: &SecuritySettings, now: Timestamp) -> R
     }
     security.load()?;
     let new_security = changed_config_file(&layout.security(), security)?;
+    let new_scheduler_config = changed_scheduler_config(&layout, &args)?;
     let options = options(&args)?;
     if !layout.spec().exists() {
         layout.check_ours()?;
@@ -64,11 +65,18 @@ pub async fn run(args: UpArgs, security: &SecuritySettings, now: Timestamp) -> R
     let started = Instant::now();
     let Some(lock) = Lock::take(&layout)? else {
         ensure!(new_security.is_none(), "the cluster runs with other security settings; stop it with `trireme down` first");
+        ensure!(
+            new_scheduler_config.is_none(),
+            "the cluster runs with another --scheduler-config; stop it with `trireme down` first"
+        );
         return start_missing_processes(&layout, &args, started).await;
     };
     let spec = open_cluster(&layout, &args, &options, now).await?;
     if let Some(text) = new_security {
         certificates::write_private(&layout.security(), text.as_bytes())?;
+    }
+    if let Some(text) = new_scheduler_config {
+        certificates::write_private(&layout.scheduler_config(), &text)?;
     }
     if args.detach {
         // The detached supervisor takes the lock.
@@ -78,6 +86,13 @@ pub async fn run(args: UpArgs, security: &SecuritySettings, now: Timestamp) -> R
     } else {
         run_in_foreground(layout, spec, lock, started).await
     }
+}
+
+/// The content of `--scheduler-config`, unless the cluster has it already.
+fn changed_scheduler_config(layout: &Layout, args: &UpArgs) -> Result<Option<Vec<u8>>> {
+    let Some(path) = &args.scheduler_config else { return Ok(None) };
+    read_scheduler_config(path)?;
+    Ok(Some(std::fs::read(path)?).filter(|text| std::fs::read(layout.scheduler_config()).ok().as_ref() != Some(text)))
 }
 
 /// Has the supervisor that runs already start the processes that do not run.

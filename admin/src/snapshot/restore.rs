@@ -95,6 +95,7 @@ async fn plan_cluster(target: &Path, cluster: LocalClusterArgs) -> Result<Cluste
         api_switches,
         encrypt_pods,
         node_capacity: None,
+        scheduler_config: None,
         detach: true,
         certificates: LifetimeArgs::default(),
     })

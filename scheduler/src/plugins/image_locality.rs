@@ -9,12 +9,15 @@ const MIN_BYTES: i64 = 23 * 1024 * 1024;
 /// More bytes, for each container, give no higher score.
 const MAX_BYTES_PER_CONTAINER: i64 = 1000 * 1024 * 1024;
 
-pub fn score(pod: &PodInfo, spec: &NodeSpec, cluster: &Cluster, node_count: usize) -> i64 {
+pub fn score(pod: &PodInfo, spec: &NodeSpec, cluster: &Cluster) -> i64 {
+    let node_count = cluster.node_count();
     if pod.images.is_empty() || spec.images.is_empty() || node_count == 0 {
         return 0;
     }
-    let weighted = |image: &str, bytes: i64| (bytes as f64 * cluster.nodes_with_image(image) as f64 / node_count as f64) as i64;
-    let bytes: i64 = pod.images.iter().filter_map(|image| spec.images.get(image).map(|bytes| weighted(image, *bytes))).sum();
+    let weighted = |image: &str, bytes: i64| bytes as f64 * cluster.nodes_with_image(image) as f64 / node_count as f64;
+    // A node can report any size.
+    let sizes = pod.images.iter().filter_map(|image| spec.images.get(image).map(|bytes| weighted(image, *bytes) as i64));
+    let bytes = sizes.fold(0, i64::saturating_add);
     let max_bytes = MAX_BYTES_PER_CONTAINER * pod.images.len() as i64;
     MAX_NODE_SCORE * (bytes.clamp(MIN_BYTES, max_bytes) - MIN_BYTES) / (max_bytes - MIN_BYTES)
 }

@@ -3,20 +3,15 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use super::{
-    normalize::MAX_NODE_SCORE,
-    rejection::{Plugin, Rejection, RejectionCode},
-};
+use super::normalize::normalize_range;
 use crate::{
     cluster::Cluster,
     constraints::AffinityTerm,
     node::{NodeIndex, NodeSpec, NodeState},
     pod::PodInfo,
     pod_index::TermRole,
+    rejection::Rejection,
 };
-
-/// The weight of required affinity terms of assigned pods in scores (Kubernetes' `hardPodAffinityWeight`).
-const HARD_POD_AFFINITY_WEIGHT: i64 = 1;
 
 /// A number for each domain of one topology key.
 type Domains<'a> = HashMap<&'a str, i64>;
@@ -66,20 +61,19 @@ impl<'a> AffinityFilter<'a> {
     }
 
     pub fn check(&self, spec: &NodeSpec) -> Result<(), Rejection> {
-        let reject = |code, reason: &'static str| Err(Rejection::new(Plugin::InterPodAffinity, code, reason));
         let label = |key: &str| spec.labels.get(key).map(String::as_str);
         let in_one_of = |key: &str, domains: &Domains<'_>| label(key).is_some_and(|domain| domains.contains_key(domain));
         let has_all_keys = || self.affinity.iter().all(|(term, _)| label(&term.topology_key).is_some());
         let matches_affinity = self.affinity.iter().all(|(term, domains)| in_one_of(&term.topology_key, domains));
         let may_start_group = || self.is_first_of_group && has_all_keys();
         if !(matches_affinity || may_start_group()) {
-            return reject(RejectionCode::UnschedulableAndUnresolvable, "node(s) didn't match pod affinity rules");
+            return Err(Rejection::affinity());
         }
         if self.anti_affinity.iter().any(|(term, domains)| in_one_of(&term.topology_key, domains)) {
-            return reject(RejectionCode::Unschedulable, "node(s) didn't match pod anti-affinity rules");
+            return Err(Rejection::anti_affinity());
         }
         if self.excluded.iter().any(|(key, domains)| in_one_of(key, domains)) {
-            return reject(RejectionCode::Unschedulable, "node(s) didn't satisfy existing pods anti-affinity rules");
+            return Err(Rejection::existing_anti_affinity());
         }
         Ok(())
     }
@@ -106,7 +100,7 @@ fn excluded_domains<'a>(pod: &PodInfo, cluster: &'a Cluster) -> HashMap<Arc<str>
     excluded
 }
 
-/// The scores of all candidates. The lowest becomes 0 and the highest [`MAX_NODE_SCORE`].
+/// The normalized scores of all candidates.
 pub fn scores(pod: &PodInfo, cluster: &Cluster, candidates: &[(NodeIndex, &NodeState, &NodeSpec)]) -> Vec<i64> {
     let mut sums: HashMap<Arc<str>, Domains<'_>> = HashMap::new();
     for (weight, term) in &pod.affinity.preferred {
@@ -116,11 +110,7 @@ pub fn scores(pod: &PodInfo, cluster: &Cluster, candidates: &[(NodeIndex, &NodeS
         }
     }
     for (role, entry) in cluster.terms.entries() {
-        let weight = match role {
-            TermRole::RequiredAntiAffinity => continue,
-            TermRole::RequiredAffinity => HARD_POD_AFFINITY_WEIGHT,
-            TermRole::Preferred(weight) => weight,
-        };
+        let Some(weight) = role.weight_for(pod) else { continue };
         if !entry.term.matches(pod.namespace(), pod.labels(), cluster.namespaces()) {
             continue;
         }
@@ -137,8 +127,5 @@ pub fn scores(pod: &PodInfo, cluster: &Cluster, candidates: &[(NodeIndex, &NodeS
         };
         sums.iter().map(sum_in_domain).sum()
     };
-    let raw: Vec<i64> = candidates.iter().map(|(_, _, spec)| sum(spec)).collect();
-    let lowest = raw.iter().copied().min().unwrap_or(0);
-    let range = raw.iter().copied().max().unwrap_or(0) - lowest;
-    raw.into_iter().map(|score| if range == 0 { 0 } else { MAX_NODE_SCORE * (score - lowest) / range }).collect()
+    normalize_range(candidates.iter().map(|(_, _, spec)| sum(spec)).collect())
 }

@@ -3,26 +3,23 @@
 
 mod image_locality;
 mod inter_pod_affinity;
-mod node_filters;
+pub(crate) mod node_filters;
 mod node_resources;
-mod normalize;
-mod rejection;
-mod topology_spread;
+pub(crate) mod normalize;
+pub(crate) mod topology_spread;
 mod volume_filters;
 
+pub use self::volume_filters::VolumeFilter;
 use self::{
     inter_pod_affinity::AffinityFilter,
     normalize::{normalize, normalize_reversed},
     topology_spread::SpreadFilter,
 };
-pub use self::{
-    rejection::{Plugin, Rejection, RejectionCode},
-    volume_filters::VolumeFilter,
-};
 use crate::{
     cluster::Cluster,
     node::{NodeIndex, NodeSpec, NodeState},
     pod::PodInfo,
+    rejection::{Plugin, Rejection},
 };
 
 /// All filters for one pod. What they need from the cluster is computed once, not for each node.
@@ -30,7 +27,7 @@ pub struct Filters<'a> {
     pod: &'a PodInfo,
     volumes: VolumeFilter<'a>,
     spread: SpreadFilter<'a>,
-    affinity: AffinityFilter<'a>,
+    affinity: Option<AffinityFilter<'a>>,
 }
 
 impl<'a> Filters<'a> {
@@ -39,7 +36,7 @@ impl<'a> Filters<'a> {
             pod,
             volumes: VolumeFilter::new(pod, &cluster.storage),
             spread: SpreadFilter::new(pod, cluster),
-            affinity: AffinityFilter::new(pod, cluster),
+            affinity: pod.profile.runs(Plugin::InterPodAffinity).then(|| AffinityFilter::new(pod, cluster)),
         }
     }
 
@@ -50,24 +47,30 @@ impl<'a> Filters<'a> {
 
     /// Runs the filters in Kubernetes' order until one rejects the node.
     pub fn check(&self, node: &NodeState, spec: &NodeSpec) -> Result<(), Rejection> {
-        node_filters::check(self.pod, node, spec)?;
-        node_resources::check(self.pod, node, spec)?;
+        check_alone(self.pod, node, spec)?;
         self.volumes.check(&node.name, spec)?;
         self.spread.check(spec)?;
-        self.affinity.check(spec)
+        self.affinity.as_ref().map_or(Ok(()), |affinity| affinity.check(spec))
     }
+}
+
+/// The filters that look at no other node and no volume.
+pub fn check_alone(pod: &PodInfo, node: &NodeState, spec: &NodeSpec) -> Result<(), Rejection> {
+    node_filters::check(pod, node, spec)?;
+    if pod.profile.runs(Plugin::NodeResourcesFit) { node_resources::check(pod, node, spec) } else { Ok(()) }
+}
+
+/// The weighted sum of the scores that do not depend on which other nodes are feasible.
+pub fn score_alone(pod: &PodInfo, node: &NodeState, spec: &NodeSpec, cluster: &Cluster) -> i64 {
+    let weights = &pod.profile.weights;
+    weights.node_resources_fit * node_resources::allocation(pod, node, spec)
+        + weights.balanced_allocation * node_resources::balanced_allocation(pod, node, spec)
+        + weights.image_locality * image_locality::score(pod, spec, cluster)
 }
 
 /// The weighted sum of all scores for each node of `nodes`, in the same order.
 pub fn score(pod: &PodInfo, cluster: &Cluster, nodes: &[NodeIndex]) -> Vec<i64> {
-    const TAINT_TOLERATION: i64 = 3;
-    const NODE_AFFINITY: i64 = 2;
-    const NODE_RESOURCES_FIT: i64 = 1;
-    const POD_TOPOLOGY_SPREAD: i64 = 2;
-    const INTER_POD_AFFINITY: i64 = 2;
-    const BALANCED_ALLOCATION: i64 = 1;
-    const IMAGE_LOCALITY: i64 = 1;
-
+    let weights = &pod.profile.weights;
     let candidates: Vec<(NodeIndex, &NodeState, &NodeSpec)> =
         nodes.iter().filter_map(|index| cluster.node(*index).map(|(node, spec)| (*index, node, spec))).collect();
     assert_eq!(candidates.len(), nodes.len(), "all nodes to score exist");
@@ -79,15 +82,11 @@ pub fn score(pod: &PodInfo, cluster: &Cluster, nodes: &[NodeIndex]) -> Vec<i64> 
     let each = |score: &dyn Fn(&NodeState, &NodeSpec) -> i64| -> Vec<i64> {
         candidates.iter().map(|(_, node, spec)| score(node, spec)).collect()
     };
-    add(NODE_RESOURCES_FIT, each(&|node, spec| node_resources::least_allocated(pod, node, spec)));
-    add(BALANCED_ALLOCATION, each(&|node, spec| node_resources::balanced_allocation(pod, node, spec)));
-    add(IMAGE_LOCALITY, each(&|_, spec| image_locality::score(pod, spec, cluster, cluster.nodes_in_order().len())));
-    add(TAINT_TOLERATION, normalize_reversed(each(&|_, spec| node_filters::untolerated_preferences(pod, spec))));
-    if !pod.node_affinity.preferred.is_empty() {
-        add(NODE_AFFINITY, normalize(each(&|node, spec| node_filters::preferred_affinity(pod, &node.name, spec))));
-    }
-    add(INTER_POD_AFFINITY, inter_pod_affinity::scores(pod, cluster, &candidates));
-    add(POD_TOPOLOGY_SPREAD, topology_spread::scores(pod, cluster, &candidates));
+    add(1, each(&|node, spec| score_alone(pod, node, spec, cluster)));
+    add(weights.taint_toleration, normalize_reversed(each(&|_, spec| node_filters::untolerated_preferences(pod, spec))));
+    add(weights.node_affinity, normalize(each(&|node, spec| node_filters::preferred_affinity(pod, &node.name, spec))));
+    add(weights.inter_pod_affinity, inter_pod_affinity::scores(pod, cluster, &candidates));
+    add(weights.topology_spread, topology_spread::scores(pod, cluster, &candidates));
     add(1, topology_spread::default_zone_penalties(pod, cluster, &candidates));
     totals
 }

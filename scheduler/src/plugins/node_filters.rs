@@ -3,28 +3,32 @@
 
 use trireme_controlloop::placement::{TaintEffect, Toleration};
 
-use super::rejection::{Plugin, Rejection, RejectionCode};
 use crate::{
     node::{NodeSpec, NodeState},
     pod::PodInfo,
+    rejection::{Plugin, Rejection, RejectionCode},
 };
 
 pub fn check(pod: &PodInfo, node: &NodeState, spec: &NodeSpec) -> Result<(), Rejection> {
     let reject = |plugin, reason: &'static str| Err(Rejection::new(plugin, RejectionCode::UnschedulableAndUnresolvable, reason));
-    if !spec.is_schedulable_for(pod) {
+    let profile = &*pod.profile;
+    if !spec.is_schedulable_for(pod) && profile.runs(Plugin::NodeUnschedulable) {
         return reject(Plugin::NodeUnschedulable, "node(s) were unschedulable");
     }
-    if pod.required_node.as_ref().is_some_and(|name| *name != node.name) {
+    if pod.required_node.as_ref().is_some_and(|name| *name != node.name) && profile.runs(Plugin::NodeName) {
         return reject(Plugin::NodeName, "node(s) didn't match the requested node name");
     }
-    if let Some(taint) = spec.untolerated_taint(pod) {
+    if let Some(taint) = spec.untolerated_taint(pod).filter(|_| profile.runs(Plugin::TaintToleration)) {
         let reason = format!("node(s) had untolerated taint {{{}: {}}}", taint.key, taint.value);
         return Err(Rejection::new(Plugin::TaintToleration, RejectionCode::UnschedulableAndUnresolvable, reason));
     }
-    if !pod.node_affinity.matches(&node.name, &spec.labels) {
+    if !profile.added_affinity.matches(&node.name, &spec.labels) && profile.runs(Plugin::NodeAffinity) {
+        return reject(Plugin::NodeAffinity, "node(s) didn't match scheduler-enforced node affinity");
+    }
+    if !pod.node_affinity.matches(&node.name, &spec.labels) && profile.runs(Plugin::NodeAffinity) {
         return reject(Plugin::NodeAffinity, "node(s) didn't match Pod's node affinity/selector");
     }
-    if has_port_conflict(pod, node) {
+    if has_port_conflict(pod, node) && profile.runs(Plugin::NodePorts) {
         let reason = "node(s) didn't have free ports for the requested pod ports";
         return Err(Rejection::new(Plugin::NodePorts, RejectionCode::Unschedulable, reason));
     }
@@ -52,5 +56,5 @@ pub fn untolerated_preferences(pod: &PodInfo, spec: &NodeSpec) -> i64 {
 
 /// The sum of the weights of the preferred terms that the node matches.
 pub fn preferred_affinity(pod: &PodInfo, name: &str, spec: &NodeSpec) -> i64 {
-    pod.node_affinity.preferred.iter().filter(|(_, term)| term.matches(name, &spec.labels)).map(|(weight, _)| weight).sum()
+    pod.preferred_node_terms().filter(|(_, term)| term.matches(name, &spec.labels)).map(|(weight, _)| weight).sum()
 }

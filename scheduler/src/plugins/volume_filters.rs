@@ -14,13 +14,13 @@ use trireme_controlloop::{
     volumes::{Claim, ClaimExt, ClassExt, SELECTED_NODE, Volume, VolumeExt, VolumeWrite, storage_bytes},
 };
 
-use super::rejection::{
-    Plugin, Rejection,
-    RejectionCode::{Unschedulable, UnschedulableAndUnresolvable},
-};
 use crate::{
     node::NodeSpec,
     pod::PodInfo,
+    rejection::{
+        Plugin, Rejection,
+        RejectionCode::{Unschedulable, UnschedulableAndUnresolvable},
+    },
     volumes::{
         topology::{Candidates, PlacedVolume},
         view::StorageView,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1 as core;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use trireme_scheduler::{cluster::Cluster, node::NodeSpec, pod::PodInfo};
+use trireme_scheduler::{SchedulerConfig, cluster::Cluster, node::NodeSpec, pod::PodInfo, profile::Profile};
 
 /// A node. By default it has 4 CPUs, 8Gi of memory and room for 110 pods.
 #[derive(Clone, Debug, Deserialize)]
@@ -127,8 +127,20 @@ impl PodCase {
 
     #[allow(dead_code, reason = "each test file uses a part of this module")]
     pub fn infos(&self) -> Vec<Arc<PodInfo>> {
-        self.objects().iter().map(|pod| Arc::new(PodInfo::new(pod).unwrap())).collect()
+        self.infos_with(&Arc::default())
     }
+
+    pub fn infos_with(&self, profile: &Arc<Profile>) -> Vec<Arc<PodInfo>> {
+        self.objects().iter().map(|pod| Arc::new(PodInfo::new(pod, profile).unwrap())).collect()
+    }
+}
+
+/// The settings for the `profiles` of a KubeSchedulerConfiguration.
+#[allow(dead_code, reason = "each test file uses a part of this module")]
+pub fn config(profiles: &[Value]) -> SchedulerConfig {
+    let file =
+        json!({ "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration", "profiles": profiles });
+    SchedulerConfig::parse(&file.to_string()).unwrap()
 }
 
 #[allow(dead_code, reason = "each test file uses a part of this module")]

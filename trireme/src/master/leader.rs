@@ -24,7 +24,7 @@ use trireme_storage::{model::Term, planted_bug, store::Store};
 use super::master_leases;
 use crate::{
     parts::{LOAD_BALANCERS, Part, SCHEDULER, is_enabled},
-    settings::MasterSettings,
+    settings::{MasterSettings, parse_api_switches, read_scheduler_config},
 };
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -48,6 +48,7 @@ pub struct Leader {
     /// PEM; published in every namespace.
     pub root_ca: String,
     pub ranges: AddressRanges,
+    pub scheduler: SchedulerConfig,
     pub node_grace: Duration,
     pub default_storage_class: bool,
     /// The parts that another program replaces.
@@ -83,6 +84,14 @@ impl AddressRanges {
         let gives_addresses = is_enabled(&settings.disable, LOAD_BALANCERS);
         Ok(Self { pods, load_balancers: if gives_addresses { load_balancers } else { AddressPool::default() } })
     }
+}
+
+/// # Errors
+/// When the file of `--scheduler-config` is unreadable or invalid.
+pub fn scheduler_config(settings: &MasterSettings) -> Result<SchedulerConfig> {
+    let config = settings.scheduler_config.as_deref().map(read_scheduler_config).transpose()?.unwrap_or_default();
+    let (_, gates) = parse_api_switches(&settings.api_switches)?;
+    Ok(SchedulerConfig { has_pod_groups: gates.is_on("GenericWorkload"), ..config })
 }
 
 /// Refuses a range of pods that is too small for one node, or too large to keep track of its parts.
@@ -210,7 +219,7 @@ impl Leader {
         let reconciling = stop.clone().run_until_cancelled_owned(reconciling);
         loops.spawn(async move { reconciling.await.unwrap_or_default() });
         if is_enabled(&self.disabled, SCHEDULER) {
-            let config = SchedulerConfig { seed: term.0, ..SchedulerConfig::default() };
+            let config = SchedulerConfig { seed: term.0, ..self.scheduler.clone() };
             loops.spawn(trireme_scheduler::run(scheduler, config, self.clock.clone(), stop.clone()));
         }
         loops

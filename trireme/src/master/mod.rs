@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 use trireme_api::clock::SystemClock;
 use trireme_consensus::{Consensus, Role};
+use trireme_scheduler::SchedulerConfig;
 
 use self::{
     certificates::MasterCertificates,
@@ -42,6 +43,7 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
     let certificates = MasterCertificates::load(&settings.pki_dir)?;
     let servers_config = ServersConfig::new(&settings, &certificates)?;
     let ranges = AddressRanges::new(&settings)?;
+    let scheduler = leader::scheduler_config(&settings)?;
     let Listeners { api, etcd, peer } = Listeners::bind(&settings).await?;
 
     let etcd_port = etcd.local_addr()?.port();
@@ -50,7 +52,7 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
     let servers = Servers::start(servers_config, api, etcd, &consensus);
     servers.update_certificates(&settings, &certificates, consensus.clone());
     info!(name = settings.name, zone = settings.zone, "master runs");
-    let control_loops = ControlLoops::start(&servers, &consensus, &settings, certificates.ca_pem, ranges);
+    let control_loops = ControlLoops::start(&servers, &consensus, &settings, certificates.ca_pem, ranges, scheduler);
 
     let has_failed = wait_for_end(&consensus, &shutdown).await;
 
@@ -90,6 +92,7 @@ impl ControlLoops {
         settings: &MasterSettings,
         root_ca: String,
         ranges: AddressRanges,
+        scheduler: SchedulerConfig,
     ) -> Self {
         let stop = CancellationToken::new();
         let api_server = servers.api_server.clone();
@@ -100,6 +103,7 @@ impl ControlLoops {
             advertise: settings.advertise_api,
             root_ca,
             ranges,
+            scheduler,
             node_grace: Duration::from_secs(settings.node_grace_seconds),
             default_storage_class: settings.default_storage_class,
             disabled: settings.disable.clone(),

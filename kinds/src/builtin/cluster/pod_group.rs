@@ -15,7 +15,6 @@ const POD_GROUP: &str = "scheduling.k8s.io.v1alpha2.PodGroup";
 
 pub fn workload() -> Kind {
     Kind::new(API_VERSION, "Workload")
-        .without_effect()
         .validate(|workload, old, _| workload.declared_rules("scheduling.k8s.io.v1alpha2.Workload", old))
         .columns([cells::name(), cells::age()])
 }
@@ -23,7 +22,6 @@ pub fn workload() -> Kind {
 pub fn kind() -> Kind {
     let policy = |group: &Value| if group.has("spec.schedulingPolicy.gang") { "Gang" } else { "Basic" };
     Kind::new(API_VERSION, "PodGroup")
-        .without_effect()
         .status_keeps_metadata()
         // Every read sets this default, even while its feature gate is off.
         .prepare_create(|group, _| group.set_default("spec.disruptionMode", "Pod"))

@@ -15,7 +15,7 @@ minimal:
     because: nobody owns the time that the server gives a taint
   - kinds: [PodGroup]
     ignore: [metadata.finalizers]
-    because: pod groups have no effect yet, and nothing would remove the finalizer
+    because: a PodGroup is not protected from deletion, and its pods keep their nodes without it
   - kinds: [PodCertificateRequest]
     steps: [strategic]
     ignore: [metadata.managedFields]

@@ -1,0 +1,140 @@
+//! PodGroups: pods that get their nodes together or not at all, and that may have to share a domain such as a zone.
+
+use std::{collections::HashMap, sync::Arc, time::Duration};
+
+use k8s_openapi::api::scheduling::v1alpha2::PodGroup;
+use trireme_controlloop::ObjectKey;
+
+use crate::{
+    cluster::Cluster,
+    node::NodeIndex,
+    pod::PodInfo,
+    reservation::Reservation,
+    schedule::{Decision, ScheduleAlgorithm},
+};
+
+/// What the scheduler knows about a PodGroup. Its spec cannot change.
+#[derive(Debug)]
+pub struct Group {
+    uid: Option<String>,
+    min_count: usize,
+    topology_key: Option<Arc<str>>,
+    /// Each attempt involves all pods of the group, so the group has a back-off of its own.
+    pub retry_at: Duration,
+    /// The status of the condition `PodGroupScheduled`, as far as this scheduler has written it.
+    pub reported: Option<bool>,
+}
+
+#[derive(Debug, Default)]
+pub struct Groups(pub HashMap<ObjectKey, Group>);
+
+impl Groups {
+    /// Returns whether the group is new.
+    pub fn set(&mut self, object: &PodGroup) -> bool {
+        let key = ObjectKey::of(object);
+        if self.0.get(&key).is_some_and(|known| known.uid == object.metadata.uid) {
+            return false;
+        }
+        let gang = object.spec.scheduling_policy.gang.as_ref();
+        let topology = object.spec.scheduling_constraints.as_ref().and_then(|constraints| constraints.topology.as_ref()?.first());
+        let group = Group {
+            uid: object.metadata.uid.clone(),
+            min_count: gang.and_then(|gang| usize::try_from(gang.min_count).ok()).unwrap_or(1),
+            topology_key: topology.map(|topology| topology.key.as_str().into()),
+            retry_at: Duration::ZERO,
+            reported: None,
+        };
+        self.0.insert(key, group);
+        true
+    }
+}
+
+impl Group {
+    /// How many more pods must get a node at once.
+    pub fn needed(&self, key: &ObjectKey, cluster: &Cluster) -> usize {
+        self.min_count.saturating_sub(cluster.groups.count(key)).max(1)
+    }
+
+    pub fn has_topology(&self) -> bool {
+        self.topology_key.is_some()
+    }
+
+    /// Reserves nodes for at least as many of the `pods` as are [needed](Self::needed), or for none.
+    ///
+    /// # Errors
+    /// Why too few of them fit.
+    pub fn place(
+        &self,
+        key: &ObjectKey,
+        pods: &[Arc<PodInfo>],
+        algorithm: &mut ScheduleAlgorithm,
+        cluster: &mut Cluster,
+    ) -> Result<Vec<Reservation>, String> {
+        let needed = self.needed(key, cluster);
+        let Some(topology_key) = &self.topology_key else {
+            return reserve_all(pods, needed, cluster, |pod, cluster| algorithm.schedule(pod, cluster));
+        };
+        let domains = algorithm.domains(topology_key, cluster);
+        let mut placements: Vec<&[NodeIndex]> = match cluster.groups.nodes(key).find_map(|node| domains.of(node)) {
+            Some(domain_of_earlier_pods) => vec![&domains.nodes[domain_of_earlier_pods]],
+            None => domains.nodes.iter().map(Vec::as_slice).collect(),
+        };
+        let mut message = format!("0/{} placements are available: not enough room in one {topology_key}", placements.len());
+        let smallest = Smallest::of(pods);
+        // The emptiest domain comes first, so that groups spread.
+        placements.retain(|nodes| smallest.fitting(nodes, cluster) >= needed);
+        placements.sort_by_cached_key(|nodes| std::cmp::Reverse(smallest.fitting(nodes, cluster)));
+        for nodes in placements {
+            match reserve_all(pods, needed, cluster, |pod, cluster| algorithm.schedule_among(pod, cluster, nodes)) {
+                Ok(reservations) => return Ok(reservations),
+                Err(why) => message = format!("no {topology_key} has room for the group; in the last one, {why}"),
+            }
+        }
+        Err(message)
+    }
+}
+
+fn reserve_all(
+    pods: &[Arc<PodInfo>],
+    needed: usize,
+    cluster: &mut Cluster,
+    mut schedule: impl FnMut(&Arc<PodInfo>, &mut Cluster) -> Decision,
+) -> Result<Vec<Reservation>, String> {
+    let (mut reservations, mut failures) = (Vec::new(), 0);
+    for pod in pods {
+        match schedule(pod, cluster) {
+            Decision::Node(node) => reservations.push(Reservation::make(Arc::clone(pod), node, cluster)),
+            Decision::Unschedulable(_) if failures + needed < pods.len() => failures += 1,
+            Decision::Unschedulable(diagnosis) => {
+                let message = format!("only {} of {needed} pods fit: {}", reservations.len(), diagnosis.message(None));
+                reservations.into_iter().for_each(|reservation| reservation.cancel(cluster));
+                return Err(message);
+            }
+        }
+    }
+    Ok(reservations)
+}
+
+/// The smallest requests among some pods. They rule out most domains without a trial.
+struct Smallest {
+    cpu_milli: i64,
+    memory_bytes: i64,
+}
+
+impl Smallest {
+    fn of(pods: &[Arc<PodInfo>]) -> Self {
+        let least = |amount: fn(&PodInfo) -> i64| pods.iter().map(|pod| amount(pod)).min().unwrap_or(0);
+        Self { cpu_milli: least(|pod| pod.requests.cpu_milli), memory_bytes: least(|pod| pod.requests.memory_bytes) }
+    }
+
+    /// At most this many of the pods fit on the nodes.
+    fn fitting(&self, nodes: &[NodeIndex], cluster: &Cluster) -> usize {
+        let on_each = nodes.iter().filter_map(|index| cluster.node(*index)).map(|(node, spec)| {
+            let by_cpu = (spec.allocatable.cpu_milli - node.requested.cpu_milli).checked_div(self.cpu_milli);
+            let by_memory = (spec.allocatable.memory_bytes - node.requested.memory_bytes).checked_div(self.memory_bytes);
+            let pods = by_cpu.into_iter().chain(by_memory).fold(spec.max_pods - node.pods.len() as i64, i64::min);
+            usize::try_from(pods).unwrap_or(0)
+        });
+        on_each.fold(0, usize::saturating_add)
+    }
+}

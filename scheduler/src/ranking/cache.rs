@@ -1,0 +1,60 @@
+//! The rankings of the latest shapes.
+
+use std::sync::Arc;
+
+use rand::rngs::StdRng;
+
+use super::nodes::Ranking;
+use crate::{
+    cluster::Cluster,
+    pod::PodInfo,
+    tallies::{domains::DomainCache, rule::rules},
+};
+
+const MAX_RANKINGS: usize = 32;
+/// Each bucket has a cell for each rule.
+const MAX_RULES: usize = 32;
+/// A ranking whose rules count pods on at most this many nodes is given to a similar shape. So thousands of small Deployments share
+/// one, and each large one keeps its own.
+const MAX_NODES_TO_RECOUNT: usize = 64;
+
+#[derive(Debug, Default)]
+pub struct Rankings {
+    /// The most recently used comes last.
+    rankings: Vec<Ranking>,
+}
+
+impl Rankings {
+    /// The current ranking for the pod's shape. `None` for a pod that has a shape of its own, or can only use a few nodes.
+    pub fn get(
+        &mut self,
+        pod: &Arc<PodInfo>,
+        cluster: &Cluster,
+        domains: &mut DomainCache,
+        rng: &mut StdRng,
+    ) -> Option<&mut Ranking> {
+        let names_nodes = pod.required_node.is_some() || pod.node_affinity.only_names().is_some();
+        if names_nodes || !pod.claims.0.is_empty() || cluster.nominated_node(&pod.uid).is_some() {
+            return None;
+        }
+        let rules = Some(rules(pod, cluster)).filter(|rules| rules.len() <= MAX_RULES)?;
+        self.rankings.retain(|ranking| cluster.journal.can_continue_from(ranking.position));
+        let similar = || self.rankings.iter().enumerate().rev().filter(|(_, ranking)| ranking.can_serve(pod, &rules));
+        let found = similar()
+            .find(|(_, ranking)| ranking.counts_the_pods_of(&rules))
+            .or_else(|| similar().find(|(_, ranking)| ranking.counted_nodes() <= MAX_NODES_TO_RECOUNT));
+        let ranking = match found.map(|(at, _)| at) {
+            Some(at) => {
+                let mut ranking = self.rankings.remove(at);
+                ranking.update(pod, rules, cluster, rng);
+                ranking
+            }
+            None => Ranking::new(pod, rules, cluster, domains, rng),
+        };
+        if self.rankings.len() == MAX_RANKINGS {
+            self.rankings.remove(0);
+        }
+        self.rankings.push(ranking);
+        self.rankings.last_mut()
+    }
+}

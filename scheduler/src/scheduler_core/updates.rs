@@ -1,0 +1,200 @@
+//! Applies the updates from the watches, and retries the pods that they may help.
+
+use std::{sync::Arc, time::Duration};
+
+use k8s_openapi::api::{core::v1 as core, scheduling::v1alpha2::PodGroup, storage::v1::StorageClass};
+use trireme_controlloop::{
+    ObjectKey, Update,
+    volumes::{Claim, Volume, VolumeExt},
+};
+
+use super::SchedulerCore;
+use crate::{
+    action::ObjectUpdate,
+    node::NodeSpec,
+    pod::{PodInfo, has_ended},
+    profile::DEFAULT_SCHEDULER_NAME,
+    queueing_hints::ClusterEvent,
+};
+
+impl SchedulerCore {
+    pub fn apply(&mut self, update: ObjectUpdate, now: Duration) {
+        match update {
+            ObjectUpdate::Node(update) => self.apply_node(update, now),
+            ObjectUpdate::Pod(update) => self.apply_pod(update, now),
+            ObjectUpdate::Claim(update) => self.apply_claim(update, now),
+            ObjectUpdate::Volume(update) => self.apply_volume(update, now),
+            ObjectUpdate::StorageClass(update) => self.apply_class(update, now),
+            ObjectUpdate::Budget(Update::Present(budget)) => self.cluster.budgets.set(&budget),
+            ObjectUpdate::Budget(Update::Gone { key, .. }) => self.cluster.budgets.remove(&key),
+            // Scheduling does not wait for this list, because `--runtime-config` can switch budgets off.
+            ObjectUpdate::Budget(Update::Listed) => {}
+            ObjectUpdate::Namespace(update) => self.apply_namespace(update, now),
+            ObjectUpdate::Service(update) => self.apply_service(update),
+            ObjectUpdate::Group(update) => self.apply_group(update, now),
+        }
+    }
+
+    fn apply_node(&mut self, update: Update<core::Node>, now: Duration) {
+        match update {
+            Update::Present(node) => self.set_node(&node, now),
+            Update::Gone { key, .. } => {
+                self.cluster.remove_node(&key.name);
+                self.requeue_pods(ClusterEvent::NodeDeleted, now);
+            }
+            Update::Listed => self.listed.nodes = true,
+        }
+    }
+
+    fn set_node(&mut self, node: &core::Node, now: Duration) {
+        let Some(name) = node.metadata.name.as_deref() else { return };
+        let spec = Arc::new(NodeSpec::new(node));
+        let old = self.cluster.set_node(name, Arc::clone(&spec));
+        if old.as_ref() != Some(&spec) {
+            self.requeue_pods(ClusterEvent::NodeChanged { name, old: old.as_deref(), new: &spec }, now);
+        }
+    }
+
+    fn apply_pod(&mut self, update: Update<core::Pod>, now: Duration) {
+        match update {
+            Update::Present(pod) => self.set_pod(&pod, now),
+            Update::Gone { uid, .. } => self.remove_pod(&uid, now),
+            Update::Listed => self.listed.pods = true,
+        }
+    }
+
+    fn set_pod(&mut self, object: &core::Pod, now: Duration) {
+        let name = object.spec.as_ref().and_then(|spec| spec.scheduler_name.as_deref()).unwrap_or(DEFAULT_SCHEDULER_NAME);
+        let profile = self.profiles.iter().find(|profile| profile.name == name);
+        let is_ours = profile.is_some();
+        let Some(mut pod) = profile.or(self.profiles.first()).and_then(|profile| PodInfo::new(object, profile)) else { return };
+        self.cluster.classes.share(&mut pod.class);
+        let pod = Arc::new(pod);
+        if has_ended(object) {
+            return self.remove_pod(&pod.uid, now);
+        }
+        if let Some(node) = &pod.required_node {
+            return self.set_assigned_pod(&pod, node, now);
+        }
+        if self.assumed.contains(&pod.uid) && !(pod.terminating && self.waiting.remove(&pod.uid).is_some()) {
+            // This update is older than the binding.
+            return;
+        }
+        if !is_ours || pod.terminating {
+            return self.remove_pod(&pod.uid, now);
+        }
+        let nominated = object.status.as_ref().and_then(|status| status.nominated_node_name.as_deref());
+        if let Some(node) = nominated.filter(|name| !name.is_empty() && self.cluster.nominated_node(&pod.uid).is_none()) {
+            self.cluster.nominate(&pod, Some(node));
+        }
+        if self.queue.get(&pod.uid) != Some(&pod) {
+            self.queue.add_or_update(pod);
+        }
+    }
+
+    fn set_assigned_pod(&mut self, pod: &Arc<PodInfo>, node: &str, now: Duration) {
+        self.queue.remove(&pod.uid, now);
+        self.waiting.remove(&pod.uid);
+        let was_assumed = self.assumed.remove(&pod.uid);
+        let old = self.cluster.assigned_pod(&pod.uid).cloned();
+        if old.as_ref() == Some(pod) {
+            return;
+        }
+        self.cluster.assign(pod, node);
+        match old.filter(|_| !was_assumed) {
+            None => self.requeue_pods(ClusterEvent::AssignedPodAdded(pod), now),
+            Some(old) => self.requeue_pods(ClusterEvent::AssignedPodUpdated { old: &old, new: pod }, now),
+        }
+    }
+
+    fn remove_pod(&mut self, uid: &str, now: Duration) {
+        self.queue.remove(uid, now);
+        self.waiting.remove(uid);
+        self.assumed.remove(uid);
+        if let Some(pod) = self.cluster.remove_nomination(uid) {
+            self.requeue_pods(ClusterEvent::AssignedPodDeleted(&pod), now);
+        }
+        if let Some((pod, _)) = self.cluster.remove_pod(uid) {
+            self.requeue_pods(ClusterEvent::AssignedPodDeleted(&pod), now);
+        }
+    }
+
+    fn apply_claim(&mut self, update: Update<Claim>, now: Duration) {
+        match update {
+            Update::Present(claim) => {
+                let key = ObjectKey::of(&claim);
+                self.cluster.storage.observe_claim(claim);
+                self.on_claim_changed(&key, now);
+            }
+            Update::Gone { key, .. } => {
+                self.cluster.storage.remove_claim(&key);
+                self.on_claim_changed(&key, now);
+            }
+            Update::Listed => self.listed.claims = true,
+        }
+    }
+
+    fn apply_volume(&mut self, update: Update<Volume>, now: Duration) {
+        let volumes = &mut self.cluster.storage.volumes;
+        let (old_claim, new_claim) = match update {
+            Update::Present(volume) => {
+                let claims = (volumes.get(&ObjectKey::of(&volume).name).and_then(VolumeExt::claim_key), volume.claim_key());
+                volumes.observe(Arc::new(volume));
+                if claims.1.is_none() {
+                    self.requeue_pods(ClusterEvent::StorageOfferChanged, now);
+                }
+                claims
+            }
+            Update::Gone { key, .. } => (volumes.remove(&key.name).and_then(|volume| volume.get().claim_key()), None),
+            Update::Listed => return self.listed.volumes = true,
+        };
+        old_claim.iter().filter(|_| old_claim != new_claim).chain(&new_claim).for_each(|claim| self.on_claim_changed(claim, now));
+    }
+
+    fn apply_class(&mut self, update: Update<StorageClass>, now: Duration) {
+        match update {
+            Update::Present(class) => {
+                self.cluster.storage.classes.insert(ObjectKey::of(&class).name, class);
+                self.requeue_pods(ClusterEvent::StorageOfferChanged, now);
+            }
+            Update::Gone { key, .. } => drop(self.cluster.storage.classes.remove(&key.name)),
+            // `--runtime-config` can switch classes off, so only pods that need one wait for it.
+            Update::Listed => {}
+        }
+    }
+
+    fn apply_namespace(&mut self, update: Update<core::Namespace>, now: Duration) {
+        match update {
+            Update::Present(namespace) => {
+                let name = namespace.metadata.name.unwrap_or_default();
+                self.cluster.set_namespace(&name, namespace.metadata.labels.unwrap_or_default());
+                self.requeue_pods(ClusterEvent::NamespaceLabelsChanged, now);
+            }
+            Update::Gone { key, .. } => self.cluster.remove_namespace(&key.name),
+            Update::Listed => self.listed.namespaces = true,
+        }
+    }
+
+    fn apply_service(&mut self, update: Update<core::Service>) {
+        match update {
+            Update::Present(service) => {
+                let key = ObjectKey::of(&service);
+                let selector = service.spec.and_then(|spec| spec.selector).unwrap_or_default();
+                self.cluster.set_service(&key.namespace, &key.name, &selector);
+            }
+            Update::Gone { key, .. } => self.cluster.remove_service(&key.namespace, &key.name),
+            Update::Listed => self.listed.services = true,
+        }
+    }
+
+    fn apply_group(&mut self, update: Update<PodGroup>, now: Duration) {
+        match update {
+            Update::Present(group) if self.groups.set(&group) => {
+                self.requeue_pods(ClusterEvent::GroupAdded(&ObjectKey::of(&group)), now);
+            }
+            Update::Gone { key, .. } => drop(self.groups.0.remove(&key)),
+            // Only the pods of a group wait for it.
+            Update::Present(_) | Update::Listed => {}
+        }
+    }
+}
