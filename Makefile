@@ -122,6 +122,10 @@ bench-store: dist bench-program packages-bench-store ## Measure the store side b
 bench-api: dist bench-program ## Measure the Kubernetes API of three masters, with the release binary; ARGS go to `trireme bench api`
 	bin/trireme-bench api --binary $(CARGO_TARGET_DIR)/dist/trireme -- $(ARGS)
 
+.PHONY: bench-scale
+bench-scale: dist ## Fill and break a cluster of 1,000 hollow nodes, with the release binary; ARGS go to `trireme bench scale`
+	bin/trireme bench scale --report bin/scale $(ARGS)
+
 .PHONY: bench-pods
 bench-pods: dist bench-program packages-bench ## Measure how soon pods run and are gone, and what idle ones cost, with the release binary
 	@$(if $(AS_ROOT),sudo -v)

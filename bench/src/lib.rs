@@ -1,7 +1,8 @@
 //! Benchmarks.
 //!
 //! The library is the command `trireme bench`, which measures any server of the Kubernetes API (see [`api`]) or of the etcd API
-//! (see [`store`]). The program `trireme-bench` is for developers: it starts local clusters, and measures them with that command or
+//! (see [`store`]), a large cluster of its own ([`scale`]), or the [`scheduler`] alone.
+//! The program `trireme-bench` is for developers: it starts local clusters, and measures them with that command or
 //! directly. See `main.rs`.
 
 #![forbid(unsafe_code)]
@@ -9,14 +10,23 @@
 
 mod api;
 mod measure;
+pub mod measured_cluster;
 pub mod memory;
 pub mod processor;
+mod scale;
+mod scheduler;
+pub mod stopwatch;
 mod store;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
 
-use self::{api::args::ApiArgs, store::StoreArgs};
+use self::{
+    api::args::ApiArgs,
+    scale::{args::ScaleArgs, fleet::FleetArgs},
+    scheduler::SchedulerArgs,
+    store::StoreArgs,
+};
 
 #[derive(Debug, Args)]
 pub struct BenchArgs {
@@ -28,6 +38,13 @@ pub struct BenchArgs {
 enum BenchCommand {
     /// Drive one cluster, or two side by side, over the Kubernetes API: Trireme's own or any other.
     Api(Box<ApiArgs>),
+    /// Start a cluster with thousands of hollow nodes, fill it, break it, and check the SLO.
+    Scale(Box<ScaleArgs>),
+    /// Run the hollow nodes of one zone. `scale` starts this.
+    #[command(hide = true)]
+    Fleet(FleetArgs),
+    /// Measure the scheduler alone, without a cluster.
+    Scheduler(SchedulerArgs),
     /// Drive one store, or two side by side, over the etcd API: Trireme's own or etcd's.
     Store(Box<StoreArgs>),
 }
@@ -40,6 +57,14 @@ pub async fn run(args: BenchArgs) -> anyhow::Result<()> {
             tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the async runtime")?;
         match args.command {
             BenchCommand::Api(args) => runtime.block_on(api::run(*args)),
+            BenchCommand::Scale(args) => runtime.block_on(scale::run(*args)),
+            BenchCommand::Fleet(args) => {
+                let ended = runtime.block_on(scale::fleet::run(args));
+                // The read of the standard input cannot be cancelled.
+                runtime.shutdown_background();
+                ended
+            }
+            BenchCommand::Scheduler(args) => scheduler::run(&args),
             BenchCommand::Store(args) => runtime.block_on(store::run(*args)),
         }
     };

@@ -5,8 +5,7 @@ use std::{path::PathBuf, process::Command};
 use anyhow::{Result, ensure};
 use clap::Args;
 use nix::sys::signal::{SigSet, Signal};
-
-use crate::measured_cluster::{MeasuredCluster, binary};
+use trireme_bench::measured_cluster::{MeasuredCluster, binary};
 
 #[derive(Debug, Args)]
 pub struct LocalApiArgs {

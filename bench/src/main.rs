@@ -7,10 +7,8 @@ mod compare_etcd;
 mod curl;
 mod dns;
 mod local_api;
-mod measured_cluster;
 mod pods;
 mod services;
-mod stopwatch;
 
 use std::process::ExitCode;
 

@@ -13,6 +13,7 @@ use kube::{
 };
 use trireme_containers::image::build::busybox_image;
 use trireme_localcluster::harness::{self, LocalCluster, MasterStatus, output};
+use trireme_terminal::remark;
 use trireme_transport::tls::install_provider;
 
 use crate::stopwatch::now;
@@ -93,7 +94,7 @@ impl MeasuredCluster {
 impl Drop for MeasuredCluster {
     fn drop(&mut self) {
         if let Err(error) = self.local.run(&["down", "--purge"]) {
-            eprintln!("trireme-bench: failed to delete the cluster in {}: {error:#}", self.local.layout().root().display());
+            remark!("failed to delete the cluster in {}: {error:#}", self.local.layout().root().display());
         }
     }
 }

@@ -4,14 +4,22 @@ use anyhow::{Context, Result};
 
 /// The resident memory (`VmRSS`) of a process, in KiB.
 pub fn resident_kib(pid: i64) -> Result<u64> {
-    let path = format!("/proc/{pid}/status");
-    let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {path}"))?;
-    parse_resident_kib(&text).with_context(|| format!("{path} has no VmRSS"))
+    read_kib(&format!("/proc/{pid}/status"), "VmRSS:")
 }
 
-/// Finds the line `VmRSS:   123 kB`.
-fn parse_resident_kib(status: &str) -> Option<u64> {
-    status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?.parse().ok()
+/// The memory that new processes can use without swapping, in KiB.
+pub fn available_kib() -> Result<u64> {
+    read_kib("/proc/meminfo", "MemAvailable:")
+}
+
+fn read_kib(path: &str, field: &str) -> Result<u64> {
+    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
+    parse_kib(&text, field).with_context(|| format!("{path} has no {field}"))
+}
+
+/// Finds a line such as `VmRSS:   123 kB`.
+fn parse_kib(text: &str, field: &str) -> Option<u64> {
+    text.lines().find_map(|line| line.strip_prefix(field))?.split_whitespace().next()?.parse().ok()
 }
 
 #[cfg(test)]
@@ -20,7 +28,7 @@ mod tests {
 
     #[test]
     fn the_resident_memory_is_parsed() {
-        assert_eq!(parse_resident_kib("VmPeak:\t 9 kB\nVmRSS:\t   51234 kB\n"), Some(51234));
-        assert_eq!(parse_resident_kib("Name: kthread\n"), None);
+        assert_eq!(parse_kib("VmPeak:\t 9 kB\nVmRSS:\t   51234 kB\n", "VmRSS:"), Some(51234));
+        assert_eq!(parse_kib("Name: kthread\n", "VmRSS:"), None);
     }
 }

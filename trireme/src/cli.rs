@@ -80,7 +80,7 @@ pub enum Command {
     Pki(PkiArgs),
     /// Show or renew certificates.
     Certs(CertsArgs),
-    /// Measure a running cluster.
+    /// Measure a running cluster, a large one on this machine, or the scheduler.
     Bench(BenchArgs),
     /// Print the version.
     Version(VersionArgs),

@@ -11,9 +11,8 @@ mod watchers;
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use futures::future::join_all;
-use tokio::signal::unix::{SignalKind, signal};
 use trireme_terminal::remark;
 
 use self::{
@@ -25,6 +24,7 @@ use self::{
 use crate::measure::{
     self,
     report::{self, Figures, Report},
+    until_signal,
 };
 
 struct Load {
@@ -91,15 +91,6 @@ pub async fn run(args: ApiArgs) -> Result<()> {
     let printed = report.print(args.output);
     let cleaned = if args.keep { Ok(()) } else { until_signal(clean_up(&namespaces)).await };
     measured.and(printed).and(cleaned)
-}
-
-async fn until_signal(work: impl Future<Output = Result<()>>) -> Result<()> {
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    tokio::select! {
-        result = work => result,
-        _ = interrupt.recv() => bail!("interrupted"),
-        _ = terminate.recv() => bail!("terminated"),
-    }
 }
 
 async fn clean_up(namespaces: &[Namespace]) -> Result<()> {

@@ -10,10 +10,11 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
+use trireme_bench::{measured_cluster::MeasuredCluster, stopwatch::now};
 use trireme_localcluster::harness::MasterStatus;
 
 use super::fault::Fault;
-use crate::{curl::Curl, measured_cluster::MeasuredCluster, stopwatch::now};
+use crate::curl::Curl;
 
 /// How long writes may fail before the measurement stops.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);

@@ -12,9 +12,8 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use trireme_bench::measured_cluster::MeasuredCluster;
 use trireme_localcluster::harness::ProcessStatus;
-
-use crate::measured_cluster::MeasuredCluster;
 
 /// nftables rules that silently drop every packet that enters or leaves a network namespace.
 const DISCONNECT: &str = "\

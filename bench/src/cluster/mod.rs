@@ -11,16 +11,16 @@ use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result};
 use clap::Args;
-use trireme_bench::memory::resident_kib;
+use trireme_bench::{
+    measured_cluster::{MeasuredCluster, binary},
+    memory::resident_kib,
+    stopwatch::now,
+};
 
 use self::{
     failover::Failover,
     fault::Fault,
     report::{Memory, Report},
-};
-use crate::{
-    measured_cluster::{MeasuredCluster, binary},
-    stopwatch::now,
 };
 
 #[derive(Debug, Args)]

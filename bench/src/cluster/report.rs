@@ -2,8 +2,9 @@
 
 use std::{fmt, time::Duration};
 
+use trireme_bench::stopwatch::median;
+
 use super::fault::Fault;
-use crate::stopwatch::median;
 
 /// The resident memory of one process, in KiB.
 pub struct Memory {

@@ -3,8 +3,9 @@
 use std::{path::Path, time::Duration};
 
 use anyhow::{Result, ensure};
+use trireme_bench::stopwatch::now;
 
-use crate::{curl::Curl, stopwatch::now};
+use crate::curl::Curl;
 
 /// How long a store may take to serve.
 const SERVING_TIMEOUT: Duration = Duration::from_secs(300);

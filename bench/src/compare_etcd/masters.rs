@@ -6,9 +6,9 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use trireme_bench::measured_cluster::MeasuredCluster;
 
 use super::health::wait_until_healthy;
-use crate::measured_cluster::MeasuredCluster;
 
 /// The running masters. Dropping it stops them and deletes their data.
 pub struct Masters {

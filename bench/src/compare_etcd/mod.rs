@@ -11,11 +11,12 @@ use std::{path::PathBuf, process::Command};
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use trireme_bench::measured_cluster::binary;
 use trireme_localcluster::harness::TestAuthority;
 use trireme_transport::certificates::admin_paths;
 
 use self::{etcd::Etcd, masters::Masters};
-use crate::{curl::tls_flags, measured_cluster::binary};
+use crate::curl::tls_flags;
 
 /// Long enough for snapshots of a million keys.
 const UPKEEP_SECONDS: &str = "30";

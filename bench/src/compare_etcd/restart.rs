@@ -3,10 +3,12 @@
 use std::{path::Path, time::Duration};
 
 use anyhow::Result;
-use trireme_bench::memory::resident_kib;
+use trireme_bench::{
+    memory::resident_kib,
+    stopwatch::{median, now},
+};
 
 use super::{etcd::Etcd, masters::Masters};
-use crate::stopwatch::{median, now};
 
 /// How often each store is restarted. The report shows the median.
 const RESTARTS: usize = 5;

@@ -7,9 +7,9 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use hdrhistogram::Histogram;
+use trireme_bench::stopwatch::now;
 
 use super::servers::service_name;
-use crate::stopwatch::now;
 
 /// How long a server may take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(30);

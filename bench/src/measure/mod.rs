@@ -1,10 +1,11 @@
-//! What `trireme bench store` and `trireme bench api` share: connections, clients that send requests, and the report.
+//! What the benchmarks of `trireme bench` share: connections, clients that send requests, and the report.
 
 pub mod connection;
 pub mod load;
 pub mod report;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
+use tokio::signal::unix::{SignalKind, signal};
 
 /// The loads that `--only` selects. A name selects itself and all names that continue it after a dash.
 ///
@@ -19,4 +20,14 @@ pub fn select<L>(loads: Vec<L>, only: &[String], name: fn(&L) -> &str) -> Result
         loads.iter().map(name).collect::<Vec<_>>().join(", ")
     );
     Ok(loads.into_iter().filter(|load| only.is_empty() || only.iter().any(|prefix| selects(prefix, load))).collect())
+}
+
+/// Runs `work`, and fails at SIGINT or SIGTERM.
+pub async fn until_signal(work: impl Future<Output = Result<()>>) -> Result<()> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    tokio::select! {
+        result = work => result,
+        _ = interrupt.recv() => bail!("interrupted"),
+        _ = terminate.recv() => bail!("terminated"),
+    }
 }

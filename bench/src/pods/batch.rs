@@ -10,8 +10,7 @@ use kube::{
     api::{ApiResource, DeleteParams, DynamicObject, GroupVersionKind, ListParams, PostParams, WatchEvent, WatchParams},
 };
 use serde_json::json;
-
-use crate::{measured_cluster::IMAGE, stopwatch::now};
+use trireme_bench::{measured_cluster::IMAGE, stopwatch::now};
 
 pub const GRACE_SECONDS: u32 = 2;
 const WATCH_SECONDS: u32 = 240;

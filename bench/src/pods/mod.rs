@@ -8,10 +8,13 @@ use anyhow::{Context, Result};
 use clap::Args;
 use hdrhistogram::Histogram;
 use nix::unistd::Pid;
-use trireme_bench::{memory::resident_kib, processor::cpu_seconds};
+use trireme_bench::{
+    measured_cluster::{MeasuredCluster, binary},
+    memory::resident_kib,
+    processor::cpu_seconds,
+};
 
 use self::batch::{GRACE_SECONDS, Pods};
-use crate::measured_cluster::{MeasuredCluster, binary};
 
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 /// The default of `--max-pods`.

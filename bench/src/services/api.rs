@@ -7,8 +7,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use http::Request;
 use kube::Client;
 use serde_json::{Value, json};
-
-use crate::{measured_cluster::IMAGE, stopwatch::now};
+use trireme_bench::{measured_cluster::IMAGE, stopwatch::now};
 
 /// The port of each Service, and of the server behind it.
 pub const PORT: u16 = 18080;

@@ -10,14 +10,14 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use hdrhistogram::Histogram;
 use tokio::runtime::Runtime;
+use trireme_bench::{
+    measured_cluster::{MeasuredCluster, binary},
+    stopwatch::now,
+};
 
 use self::{
     api::{Api, PORT},
     pod::Pod,
-};
-use crate::{
-    measured_cluster::{MeasuredCluster, binary},
-    stopwatch::now,
 };
 
 /// Between two changes, so that none waits for the one before.

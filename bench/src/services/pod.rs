@@ -13,8 +13,7 @@ use nix::{
     sched::{CloneFlags, setns},
     time::ClockId,
 };
-
-use crate::stopwatch::{median, now};
+use trireme_bench::stopwatch::{median, now};
 
 /// How long a node may take to follow a change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -428,10 +428,12 @@ async fn pods_that_were_deleted_without_the_agent_are_cleaned_up() {
 #[tokio::test]
 async fn a_fleet_runs_many_nodes() {
     let api = api_server();
-    let shutdown = CancellationToken::new();
-    let fleet = trireme_nodeagent::FleetConfig { ramp: Duration::ZERO, ..Default::default() };
-    let run = trireme_nodeagent::run_hollow_fleet(api.client(), 20, fleet, Arc::new(SystemClock), shutdown.clone());
-    let running_fleet = tokio::spawn(run);
+    let fleet =
+        trireme_nodeagent::FleetConfig { zone: "a".to_owned(), heartbeat: Duration::from_secs(10), pause: Duration::ZERO };
+    let client = api.client();
+    let connect = move |_: &str| Ok::<_, trireme_nodeagent::NodeAgentError>(client.clone());
+    let running_fleet =
+        tokio::spawn(async move { trireme_nodeagent::run_hollow_fleet(0..20, &fleet, connect, Arc::new(SystemClock)).await });
     for number in 0..20 {
         let node = format!("/api/v1/nodes/hollow-{number}");
         api.until_at(&node, "ready", |node| condition(node, "Ready") == "True").await;
@@ -441,6 +443,6 @@ async fn a_fleet_runs_many_nodes() {
     api.put_at(POD, pod);
     let pod = api.until_at(POD, "running", running).await;
     assert!(pod["status"]["podIP"].as_str().unwrap().starts_with("10.88."));
-    shutdown.cancel();
-    running_fleet.await.unwrap().unwrap();
+    running_fleet.abort();
+    assert!(running_fleet.await.unwrap_err().is_cancelled());
 }
