@@ -58,3 +58,11 @@ fn a_change_is_completed_if_nobody_reads_the_output() {
     }
     assert_eq!(cluster.status()["masters"].as_array().map(Vec::len), Some(4));
 }
+
+/// They would destroy RocksDB's static variables under its threads, and the last line of a master would be that of an abort.
+#[test]
+fn the_exit_handlers_of_libraries_do_not_run() {
+    let output = Command::new(binary()).arg("version").env("LD_DEBUG", "files").output().unwrap();
+    let calls = stderr(&output);
+    assert!(output.status.success() && calls.contains("calling init") && !calls.contains("calling fini"), "{calls}");
+}

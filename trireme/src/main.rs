@@ -4,7 +4,7 @@
 //! its own about objects, pods or the store. Start at [`cli`], then read [`master`] and [`node`], which put the two kinds of
 //! processes together.
 
-// `processor` needs unsafe code, because its check runs before `main`.
+// Only the check of the processor before `main`, and the end of the process, need unsafe code.
 #![deny(unsafe_code)]
 // These panic if the output cannot be written. `say!` and `remark!` do not.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -55,13 +55,19 @@ fn main() -> ExitCode {
     if arguments.get(1).is_some_and(|first| first == SHIM) {
         return shim_main(&arguments[2..]);
     }
-    match run(arguments).and_then(|()| trireme_terminal::finish()) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            remark!("trireme: {error:#}");
-            ExitCode::FAILURE
-        }
+    let result = run(arguments).and_then(|()| trireme_terminal::finish());
+    if let Err(error) = &result {
+        remark!("trireme: {error:#}");
     }
+    exit_without_handlers(result.is_err().into())
+}
+
+/// The C library's `exit` would destroy RocksDB's static variables while other threads still use or close a database. RocksDB then
+/// aborts the process with "pthread lock: Invalid argument", which hides the real exit code and the last line of the log.
+#[allow(unsafe_code)]
+fn exit_without_handlers(code: i32) -> ! {
+    // SAFETY: `_exit` has no preconditions. All output has been flushed.
+    unsafe { nix::libc::_exit(code) }
 }
 
 fn run(arguments: Vec<OsString>) -> Result<()> {
