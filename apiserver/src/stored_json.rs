@@ -59,11 +59,11 @@ fn metadata_start(json: &[u8]) -> Option<usize> {
 fn string_end(json: &[u8], start: usize) -> Option<usize> {
     let mut position = start + 1;
     loop {
-        match json.get(position)? {
-            b'\\' => position += 2,
-            b'"' => return Some(position + 1),
-            _ => position += 1,
+        position += memchr::memchr2(b'\\', b'"', json.get(position..)?)?;
+        if json[position] == b'"' {
+            return Some(position + 1);
         }
+        position += 2;
     }
 }
 

@@ -32,7 +32,7 @@ const LOG: [Keyspace; 2] = [Keyspace::Meta, Keyspace::Log];
 impl RocksOptions {
     /// For the engine of a [`crate::state_machine::StateMachine`].
     pub fn for_state() -> Self {
-        Self { purpose: Purpose::State, block_cache_bytes: 64 << 20, write_buffer_bytes: 8 << 20 }
+        Self { purpose: Purpose::State, block_cache_bytes: 32 << 20, write_buffer_bytes: 8 << 20 }
     }
 
     /// For the engine of a [`crate::log::RaftLog`].
