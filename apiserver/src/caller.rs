@@ -1,9 +1,8 @@
 //! The first steps of every request: authentication, impersonation and authorization.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use http::request::Parts;
-use tokio::time::Instant;
 use trireme_kinds::status::Status;
 use trireme_transport::identity::MASTERS;
 
@@ -27,9 +26,21 @@ impl ApiServer {
         parts: &mut Parts,
         route: &Route,
         query: &Query,
+        trail: Option<&mut Trail>,
+    ) -> Result<RequestContext, Status> {
+        let is_timed = !connection.is_in(MASTERS);
+        let check = pin!(self.check_access(connection, parts, route, query, trail));
+        if is_timed { self.metrics.access_checks.time(check).await } else { check.await }
+    }
+
+    async fn check_access(
+        &self,
+        connection: RequestContext,
+        parts: &mut Parts,
+        route: &Route,
+        query: &Query,
         mut trail: Option<&mut Trail>,
     ) -> Result<RequestContext, Status> {
-        let started = (!connection.is_in(MASTERS)).then(Instant::now);
         let mut authenticated = match parts.extensions.get() {
             Some(RefusedCertificate) => Err(Status::unauthorized()),
             None => self.authenticate(connection, parts).await,
@@ -46,10 +57,12 @@ impl ApiServer {
             }
             context.user = Arc::new(user);
         }
-        let decision = self.authorize(&context.user, &attributes).await;
-        if let Some(started) = started {
-            self.metrics.access_checks.observe(started.elapsed().as_secs_f64());
+        // The audit log names the first binding in Kubernetes' order. Masters and nodes have no use for roles.
+        let needs_chain = context.audit.is_on() || context.is_in(MASTERS) || context.node_name().is_some();
+        if !needs_chain && self.is_allowed_by_a_role(&context.user, &attributes) {
+            return Ok(context);
         }
+        let decision = self.authorize(&context.user, &attributes).await;
         if context.audit.is_on() {
             context.audit.annotate("authorization.k8s.io/reason", &decision.reason());
             if !matches!(decision, Decision::Failed(_)) {

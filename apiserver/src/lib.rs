@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 #![expect(clippy::result_large_err, reason = "an error ends its request; it is not on a hot path")]
 
+mod access_timer;
 mod action;
 mod admission;
 mod answer;

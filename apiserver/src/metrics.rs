@@ -12,15 +12,15 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use crate::{cache::Caches, router::path::ResourcePath};
+use crate::{
+    access_timer::AccessTimer,
+    cache::{Caches, Filter},
+    router::path::ResourcePath,
+};
 
 /// Upper bounds in seconds, as in Kubernetes' `apiserver_request_duration_seconds`.
 const DURATION_BUCKETS: [f64; 22] =
     [0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0];
-
-/// Upper bounds in microseconds.
-const ACCESS_CHECK_BUCKETS: [u32; 20] =
-    [1, 2, 3, 4, 5, 6, 8, 10, 12, 15, 18, 20, 25, 35, 50, 100, 1000, 10_000, 100_000, 1_000_000];
 
 /// The labels by which requests are counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -84,15 +84,18 @@ pub struct Metrics {
     terminated: Family<ResourceLabels, Gauge>,
     applied: Gauge<i64, AtomicI64>,
     pub streams: Gauge,
-    pub access_checks: Histogram,
+    full_lists: Counter,
+    pub access_checks: AccessTimer,
     /// Set when the server begins to stop.
     pub is_stopping: AtomicBool,
 }
 
 impl Default for Metrics {
     fn default() -> Self {
+        let mut registry = Registry::default();
+        let access_checks = AccessTimer::new(&mut registry);
         let metrics = Self {
-            registry: Mutex::new(Registry::default()),
+            registry: Mutex::new(registry),
             requests: Family::default(),
             durations: Family::new_with_constructor(|| Histogram::new(DURATION_BUCKETS)),
             in_flight: Family::default(),
@@ -101,7 +104,8 @@ impl Default for Metrics {
             terminated: Family::default(),
             applied: Gauge::default(),
             streams: Gauge::default(),
-            access_checks: Histogram::new(ACCESS_CHECK_BUCKETS.map(|micros| f64::from(micros) / 1e6)),
+            full_lists: Counter::default(),
+            access_checks,
             is_stopping: AtomicBool::new(false),
         };
         let mut registry = metrics.registry.lock();
@@ -115,8 +119,8 @@ impl Default for Metrics {
         let help = "The revision up to which the watch caches hold everything";
         registry.register("apiserver_watch_cache_resource_version", help, metrics.applied.clone());
         registry.register("apiserver_open_streams", "Open commands, logs and proxied requests", metrics.streams.clone());
-        let help = "Time to authenticate and authorize a request, except with a certificate of system:masters";
-        registry.register("trireme_access_check_duration_seconds", help, metrics.access_checks.clone());
+        let help = "Lists of all objects of a kind, also in pages or at the start of a watch";
+        registry.register("trireme_full_lists", help, metrics.full_lists.clone());
         drop(registry);
         metrics
     }
@@ -148,6 +152,13 @@ impl Metrics {
         let RequestLabels { verb, group, version, resource, subresource, scope } = labels.clone();
         self.requests.get_or_create(&AnswerLabels { verb, group, version, resource, subresource, scope, code }).inc();
         self.durations.get_or_create(labels).observe(took.as_secs_f64());
+    }
+
+    /// Call it when a client starts to read the current objects.
+    pub fn count_list(&self, filter: &Filter) {
+        if filter.namespace.is_none() && filter.selects_everything() {
+            self.full_lists.inc();
+        }
     }
 
     /// Lets `register` add metrics.

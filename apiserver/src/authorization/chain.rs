@@ -39,6 +39,12 @@ impl ApiServer {
         Box::pin(self.decide_again(user, attributes, decision)).await
     }
 
+    /// A short cut for callers that need no reason. If it is false, [`ApiServer::authorize`] decides.
+    pub(crate) fn is_allowed_by_a_role(&self, user: &UserInfo, attributes: &Attributes<'_>) -> bool {
+        // No authorizer before RBAC can deny.
+        self.rbac.allows_quickly(user, attributes) && !self.is_policy_stale()
+    }
+
     /// # Errors
     /// 403 with Kubernetes' message, or 503 on a master that cannot tell whether its roles are current.
     pub(crate) async fn require(&self, user: &UserInfo, attributes: &Attributes<'_>) -> Result<(), Status> {
@@ -91,7 +97,7 @@ impl ApiServer {
                 if rule.allows(attributes) {
                     return Decision::Allow(Reason::Rbac(grant));
                 }
-                comparisons += rule.verbs.len() + rule.groups.len() + rule.resources.len() + rule.names.len() + rule.urls.len();
+                comparisons += rule.comparisons();
                 if comparisons > COMPARISONS_PER_TURN {
                     comparisons = 0;
                     tokio::task::yield_now().await;

@@ -18,7 +18,12 @@ use crate::measure::{
 };
 
 const ACCOUNTS: u64 = 16;
-const BUCKET_PREFIX: &str = "trireme_access_check_duration_seconds_bucket{le=\"";
+/// The histogram of each figure, and the share of all checks that it covers.
+const PERCENTILES: [(Figure, &str, f64); 3] = [
+    (Figure::AccessCheckP50Microseconds, "trireme_access_check_duration_seconds", 0.5),
+    (Figure::AccessCheckP99Microseconds, "trireme_access_check_duration_seconds", 0.99),
+    (Figure::AccessCheckCpuP99Microseconds, "trireme_access_check_cpu_seconds", 0.99),
+];
 /// How long a server may take to follow a change of a binding.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -38,12 +43,13 @@ pub async fn read(namespace: &Namespace, roles: u64, duration: Duration) -> Resu
         client.send(Method::GET, &path, "").await?;
         Ok((client, path))
     };
-    let before = checks_by_bound(target).await?;
+    let before = metrics_of_all(target).await?;
     let mut figures = target.measure(load::run(readers, Duration::ZERO, duration, get)).await?;
-    let mut checks = checks_by_bound(target).await?;
-    checks.iter_mut().for_each(|(bound, count)| *count -= before.get(bound).unwrap_or(&0.0));
-    let total = checks.values().last().copied().unwrap_or_default();
-    for (figure, share) in [(Figure::AccessCheckP50Microseconds, 0.5), (Figure::AccessCheckP99Microseconds, 0.99)] {
+    let after = metrics_of_all(target).await?;
+    for (figure, histogram, share) in PERCENTILES {
+        let (earlier, mut checks) = (checks_by_bound(&before, histogram)?, checks_by_bound(&after, histogram)?);
+        checks.iter_mut().for_each(|(bound, count)| *count -= earlier.get(bound).unwrap_or(&0.0));
+        let total = checks.values().last().copied().unwrap_or_default();
         figures.extend(checks.iter().find(|(_, count)| **count >= total * share).map(|(bound, _)| (figure, *bound as f64)));
     }
     namespace.config_maps.resize(target, 0).await?;
@@ -90,16 +96,19 @@ async fn wait_for(client: &mut Client, path: &str, wanted: StatusCode) -> Result
     }
 }
 
-/// How many checks of all servers took at most a number of microseconds. Empty for other servers than Trireme.
-async fn checks_by_bound(target: &Target) -> Result<BTreeMap<u64, f64>> {
-    let mut counts = BTreeMap::new();
+async fn metrics_of_all(target: &Target) -> Result<String> {
+    let mut metrics = String::new();
     for mut client in target.client_of_each_server().await? {
-        let metrics = client.send(Method::GET, "/metrics", "").await?;
-        for (seconds, count) in
-            str::from_utf8(&metrics)?.lines().filter_map(|line| line.strip_prefix(BUCKET_PREFIX)?.split_once("\"} "))
-        {
-            *counts.entry((seconds.parse::<f64>()? * 1e6).round() as u64).or_default() += count.parse::<f64>()?;
-        }
+        metrics += str::from_utf8(&client.send(Method::GET, "/metrics", "").await?)?;
+    }
+    Ok(metrics)
+}
+
+/// How many checks took at most a number of microseconds. Empty for other servers than Trireme.
+fn checks_by_bound(metrics: &str, histogram: &str) -> Result<BTreeMap<u64, f64>> {
+    let (prefix, mut counts) = (format!("{histogram}_bucket{{le=\""), BTreeMap::new());
+    for (seconds, count) in metrics.lines().filter_map(|line| line.strip_prefix(&prefix)?.split_once("\"} ")) {
+        *counts.entry((seconds.parse::<f64>()? * 1e6).round() as u64).or_default() += count.parse::<f64>()?;
     }
     Ok(counts)
 }

@@ -27,13 +27,15 @@ pub enum Figure {
     /// The time that a server needs for authentication and authorization.
     AccessCheckP50Microseconds,
     AccessCheckP99Microseconds,
+    /// The same without the time in which the thread does not run.
+    AccessCheckCpuP99Microseconds,
 }
 
 /// One run of one load against one target.
 pub type Figures = BTreeMap<Figure, f64>;
 
 /// The columns of the table, with their headings and numbers of decimals.
-const COLUMNS: [(Figure, &str, usize); 14] = [
+const COLUMNS: [(Figure, &str, usize); 15] = [
     (Figure::OperationsPerSecond, "OPS/S", 1),
     (Figure::P50Milliseconds, "P50 MS", 2),
     (Figure::P99Milliseconds, "P99 MS", 2),
@@ -48,6 +50,7 @@ const COLUMNS: [(Figure, &str, usize); 14] = [
     (Figure::FailedLists, "FAILED", 0),
     (Figure::AccessCheckP50Microseconds, "AUTH P50 US", 0),
     (Figure::AccessCheckP99Microseconds, "AUTH P99 US", 0),
+    (Figure::AccessCheckCpuP99Microseconds, "AUTH CPU P99 US", 0),
 ];
 
 /// The medians of one load against one target.

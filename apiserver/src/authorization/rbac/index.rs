@@ -16,12 +16,15 @@ use super::{
     binding::{Binding, GROUP, Subject},
 };
 use crate::{
+    authorization::Attributes,
     cache::{FollowedChange, Follower},
     user::UserInfo,
 };
 
 /// How many missing roles a message names.
 const MISSING_ROLES_LIMIT: usize = 16;
+/// About 10 µs.
+const QUICK_COMPARISONS_LIMIT: usize = 2000;
 /// The namespace of ClusterRoles and ClusterRoleBindings.
 const CLUSTER: &str = "";
 
@@ -79,6 +82,28 @@ impl RbacIndex {
             }
         }
         held
+    }
+
+    /// True only if a role of [`RbacIndex::held_by`] allows the request. It starts with the user's own bindings in the namespace,
+    /// because these allow most requests, and allocates nothing. It holds the lock, so it gives up after many groups or rules.
+    pub fn allows_quickly(&self, user: &UserInfo, request: &Attributes<'_>) -> bool {
+        let Some(mut comparisons_left) = QUICK_COMPARISONS_LIMIT.checked_sub(user.groups.len()) else { return false };
+        let policy = self.0.read();
+        let (cluster, local) = policy.scopes_of(request.namespace);
+        let scopes = || [local, cluster].into_iter().flatten();
+        let own = scopes().filter_map(|scope| scope.users.get(user.name.as_str()));
+        let of_groups = scopes().flat_map(|scope| user.groups.iter().filter_map(|group| scope.groups.get(group.as_str())));
+        for grant in own.chain(of_groups).flat_map(BTreeMap::values) {
+            for rule in resolve(&grant.binding.role, (cluster, local)).into_iter().flat_map(|rules| rules.iter()) {
+                comparisons_left = comparisons_left.saturating_sub(rule.comparisons());
+                if comparisons_left == 0 || rule.allows(request) {
+                    return comparisons_left > 0;
+                }
+            }
+            let Some(left) = comparisons_left.checked_sub(1) else { return false };
+            comparisons_left = left;
+        }
+        false
     }
 
     /// The rules that a binding in a namespace would give.
@@ -213,5 +238,64 @@ impl Scope {
                 table.remove(key);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    const NAMESPACES: [&str; 3] = [CLUSTER, "a", "b"];
+    const NAMES: [&str; 3] = ["x", "y", "z"];
+
+    fn add_role(index: &RbacIndex, namespace: &str, name: &str, verbs: &[&str]) {
+        let rules = Rule::all_of(&json!({ "rules": [{ "apiGroups": [""], "resources": ["pods"], "verbs": verbs }] }));
+        index.0.write().apply(Update { namespace, name, object: Object::Role(Some(rules)) });
+    }
+
+    fn add_binding(index: &RbacIndex, namespace: &str, name: &str, role: (&str, &str), subject: (&str, &str)) {
+        let binding =
+            json!({ "roleRef": { "kind": role.0, "name": role.1 }, "subjects": [{ "kind": subject.0, "name": subject.1 }] });
+        index.0.write().apply(Update { namespace, name, object: Object::Binding(Binding::read(namespace, name, &binding)) });
+    }
+
+    fn request<'a>(verb: &'a str, namespace: &'a str) -> Attributes<'a> {
+        Attributes { verb, resource: "pods", namespace, ..Attributes::default() }
+    }
+
+    fn user() -> UserInfo {
+        UserInfo { name: "x".to_owned(), groups: vec!["y".to_owned()], ..UserInfo::default() }
+    }
+
+    proptest! {
+        #[test]
+        fn the_quick_check_agrees_with_the_held_roles(
+            roles in prop::collection::vec([0..3_usize, 0..3, 0..3], 0..9),
+            bindings in prop::collection::vec([0..3_usize, 0..2, 0..3, 0..2, 0..3], 0..12),
+        ) {
+            let index = RbacIndex::default();
+            for [namespace, name, verb] in roles {
+                add_role(&index, NAMESPACES[namespace], NAMES[name], &[NAMES[verb]]);
+            }
+            for (number, [namespace, role_kind, role, subject_kind, subject]) in bindings.into_iter().enumerate() {
+                let role = (["Role", "ClusterRole"][role_kind], NAMES[role]);
+                add_binding(&index, NAMESPACES[namespace], &number.to_string(), role, (["User", "Group"][subject_kind], NAMES[subject]));
+            }
+            for request in NAMESPACES.into_iter().flat_map(|namespace| NAMES.map(|verb| request(verb, namespace))) {
+                let is_allowed = index.held_by(&user(), request.namespace).rules().any(|rule| rule.allows(&request));
+                prop_assert_eq!(index.allows_quickly(&user(), &request), is_allowed);
+            }
+        }
+    }
+
+    #[test]
+    fn the_quick_check_gives_up_on_a_large_role() {
+        let index = RbacIndex::default();
+        add_role(&index, "a", "large", &["get"; QUICK_COMPARISONS_LIMIT]);
+        add_binding(&index, "a", "large", ("Role", "large"), ("User", "x"));
+        assert!(!index.allows_quickly(&user(), &request("get", "a")));
     }
 }

@@ -63,6 +63,11 @@ impl Rule {
         has_target && self.has_verb(request.verb)
     }
 
+    /// How many texts [`Rule::allows`] compares at most, and one for the rule itself.
+    pub fn comparisons(&self) -> usize {
+        1 + self.verbs.len() + self.groups.len() + self.resources.len() + self.names.len() + self.urls.len()
+    }
+
     pub fn has_verb(&self, verb: &str) -> bool {
         self.verbs.iter().any(|own| is_or_all(own, verb))
     }
