@@ -189,6 +189,19 @@ impl ApiServer {
         self.caches.read_barrier(&self.read_barrier).await.map(drop).map_err(|error| status_of(&error))
     }
 
+    /// Waits until the caches have every acknowledged write. Returns a resourceVersion that includes them all.
+    ///
+    /// # Errors
+    /// When this master cannot reach a quorum.
+    pub async fn newest_version(&self) -> Result<u64, Status> {
+        self.catch_up().await.map(|()| self.caches.applied().0)
+    }
+
+    /// Whether a leader has written the role with which the control loops read objects.
+    pub fn has_role_of_informers(&self) -> bool {
+        self.is_serving() && self.rbac.has_cluster_role_and_binding(crate::context::CONTROLLER_MANAGER)
+    }
+
     /// A random (version 4) UID.
     pub(crate) fn new_uid(&self) -> Uuid {
         let bytes: [u8; 16] = self.random.lock().random();

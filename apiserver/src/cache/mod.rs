@@ -12,6 +12,7 @@ mod filter;
 mod follower;
 mod history;
 mod index;
+mod node_changes;
 mod object;
 mod pinned_snapshots;
 mod resource;

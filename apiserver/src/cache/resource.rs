@@ -22,6 +22,7 @@ use super::{
     bucket::Bucket,
     by_node::PathsByNode,
     index::{Watcher, WatcherIndex},
+    node_changes::NodeChanges,
     object::ObjectReader,
     pinned_snapshots::PinnedSnapshots,
 };
@@ -77,6 +78,7 @@ struct State {
     replaced_bytes: u64,
     watchers: WatcherIndex,
     by_node: PathsByNode,
+    node_changes: NodeChanges,
     /// The last revision of a cache that the feeder no longer feeds.
     retired_at: Option<Revision>,
 }
@@ -90,6 +92,7 @@ impl State {
             let Some(dropped) = self.ring.pop_front() else { return };
             self.ring_bytes = self.ring_bytes.saturating_sub(dropped.size_bytes());
             self.ring_floor = dropped.revision;
+            self.node_changes.on_dropped_event(&dropped, |node| self.by_node.on(node).next().is_some());
             if is_loaded {
                 self.unloadable = dropped.revision;
             }
@@ -145,6 +148,7 @@ impl ResourceCache {
                 replaced_bytes: 0,
                 watchers: WatcherIndex::default(),
                 by_node: PathsByNode::default(),
+                node_changes: NodeChanges::default(),
                 retired_at: None,
             }),
             loading_snapshot: tokio::sync::Mutex::default(),
@@ -229,7 +233,11 @@ impl ResourceCache {
     /// When the ring no longer has all events since then.
     pub fn subscribe(self: &Arc<Self>, filter: Filter, after: Revision) -> Result<Subscription, SubscribeError> {
         let mut state = self.state.lock();
-        if after < state.ring_floor {
+        let of_node = if let Bucket::Node(node) = self.bucket(&filter) { Some(state.node_changes.of(&node)) } else { None };
+        if of_node.is_some_and(|changes| changes.newest <= after) {
+            return Ok(self.register(&mut state, filter, VecDeque::new()));
+        }
+        if after < of_node.map_or(state.ring_floor, |changes| changes.floor.min(state.ring_floor)) {
             return Err(SubscribeError::TooOld { requested: after, oldest: state.ring_floor });
         }
         let start = state.ring.partition_point(|event| event.revision <= after);
@@ -279,6 +287,7 @@ impl ResourceCache {
             state.replaced_bytes += previous.as_deref().map_or(0, size_bytes);
             let event = Arc::new(CacheEvent::new(revision, current, previous));
             state.ring_bytes += event.size_bytes();
+            state.node_changes.on_new_event(&event);
             events.push(event);
         }
         self.deliver(&mut state, &events);
@@ -347,6 +356,7 @@ impl ResourceCache {
     pub(super) fn replace(&self, objects: ObjectMap, revision: Revision) {
         let mut state = self.state.lock();
         state.by_node = PathsByNode::of(&objects);
+        state.node_changes = NodeChanges::starting_at(revision);
         state.objects = objects;
         state.revision = revision;
         state.ring.clear();
@@ -362,6 +372,7 @@ impl ResourceCache {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
     use trireme_kinds::builtin;
 
     use super::*;
@@ -427,6 +438,68 @@ mod tests {
         assert_eq!(paths("spec.nodeName%3Dn1"), ["a/x", "b/x"]);
         assert_eq!(paths("spec.nodeName%3Dn3"), [""; 0]);
         assert_eq!(paths("spec.nodeName%3D").len(), 4, "pods without a node are not indexed");
+    }
+
+    fn pod_cache(ring_capacity: usize) -> Arc<ResourceCache> {
+        let pods = builtin::default_registry().get("", "v1", "pods").expect("pods").clone();
+        Arc::new(ResourceCache::new(pods, ring_capacity).expect("a cache"))
+    }
+
+    /// Each change is the number of a pod, and that of its node unless the pod is deleted.
+    fn change_pods(cache: &ResourceCache, revision: u64, changes: impl IntoIterator<Item = (u8, Option<u8>)>) {
+        let changes = changes.into_iter().map(|(pod, node)| {
+            let (path, stored) = (format!("n/{pod}"), |node| format!(r#"{{"metadata":{{}},"spec":{{"nodeName":"{node}"}}}}"#));
+            let object = node.and_then(|node| cache.parse(&path, stored(node).as_bytes(), Revision(revision)));
+            (path, object)
+        });
+        cache.apply(Revision(revision), changes.collect());
+    }
+
+    /// What the watch of a node gets when it resumes; `None` if it is too old.
+    fn missed_by(cache: &Arc<ResourceCache>, node: u8, after: u64) -> Option<Vec<String>> {
+        let query = Query::parse(Some(&format!("fieldSelector=spec.nodeName%3D{node}")));
+        let mut watch = cache.subscribe(Filter::parse(cache.resource(), None, None, &query).ok()?, Revision(after)).ok()?;
+        let mut events = Vec::new();
+        while let TryNext::Delivery(delivery) = watch.try_next() {
+            match delivery {
+                Delivery::Event(event) => events.push(event),
+                Delivery::Transaction(all) => events.extend(all),
+                Delivery::Expired => return None,
+            }
+        }
+        Some(events.iter().map(|event| format!("{:?} {} {}", event.kind, event.object().path, event.change.revision)).collect())
+    }
+
+    #[test]
+    fn a_node_resumes_although_the_events_of_other_nodes_are_gone() {
+        let cache = pod_cache(2);
+        for (revision, pod) in (1..).zip([1, 2, 2, 2, 1, 2]) {
+            change_pods(&cache, revision, [(pod, Some(pod))]);
+        }
+        assert_eq!(missed_by(&cache, 1, 1), Some(vec!["Modified n/1 5".to_owned()]));
+        assert_eq!(missed_by(&cache, 3, 1), Some(Vec::new()));
+        assert_eq!((missed_by(&cache, 1, 0), missed_by(&cache, 2, 1)), (None, None));
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(64))]
+        #[test]
+        fn a_node_that_resumes_misses_nothing(
+            transactions in prop::collection::vec(prop::collection::btree_map(0..4_u8, prop::option::of(0..4_u8), 1..3), 1..20),
+        ) {
+            let cache = pod_cache(3);
+            let (mut nodes, mut history) = ([None; 4], Vec::new());
+            for (revision, changes) in (1..).zip(&transactions) {
+                change_pods(&cache, revision, changes.clone());
+                for (&pod, &node) in changes {
+                    history.push((revision, [std::mem::replace(&mut nodes[usize::from(pod)], node), node]));
+                }
+            }
+            for (node, after) in (0..4).flat_map(|node| (0..=transactions.len() as u64).map(move |after| (node, after))) {
+                let missed = history.iter().filter(|(revision, nodes)| *revision > after && nodes.contains(&Some(node))).count();
+                prop_assert!(missed_by(&cache, node, after).is_none_or(|events| events.len() == missed));
+            }
+        }
     }
 
     #[tokio::test]

@@ -47,18 +47,19 @@ pub async fn collect(
         let Some(revision) = token.revision else {
             server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
             let snapshot = server.cache(&request.resource)?.snapshot(server.caches.applied());
-            return page_of(server, request, options, filter, &snapshot, Some(&token.after)).await;
+            return page_of(server, request, options, filter, &snapshot).await;
         };
-        return page_at(server, request, options, filter, revision, Some(&token.after)).await;
+        return page_at(server, request, options, filter, revision).await;
     }
+    server.metrics.count_list(filter);
     match (options.revision, options.revision_match) {
         (None, _) => {
             server.caches.read_barrier(&server.read_barrier).await.map_err(|error| status_of(&error))?;
         }
-        (Some(revision), Some(RevisionMatch::Exact)) => return page_at(server, request, options, filter, revision, None).await,
+        (Some(revision), Some(RevisionMatch::Exact)) => return page_at(server, request, options, filter, revision).await,
         // As documented for Kubernetes, the default for a list with a limit is `Exact`.
         (Some(revision), None) if options.limit.is_some() && revision.0 > 0 => {
-            return page_at(server, request, options, filter, revision, None).await;
+            return page_at(server, request, options, filter, revision).await;
         }
         (Some(revision), _) => server
             .caches
@@ -67,13 +68,12 @@ pub async fn collect(
             .map_err(|behind| too_large_resource_version(behind.requested, behind.current))?,
     }
     let (applied, cache) = (server.caches.applied(), server.cache(&request.resource)?);
-    // A list in pages pins its snapshot, which then must be complete.
-    let snapshot = if options.limit.is_some() {
-        cache.snapshot(applied)
-    } else {
-        cache.snapshot_for(&filter.before_conversion(&request.resource), applied)
-    };
-    page_of(server, request, options, filter, &snapshot, None).await
+    let mut snapshot = cache.snapshot_for(&filter.before_conversion(&request.resource), applied);
+    // A list of several pages pins its snapshot, which then must be complete.
+    if options.limit.is_some_and(|limit| snapshot.objects.len() > limit) {
+        snapshot = cache.snapshot(applied);
+    }
+    page_of(server, request, options, filter, &snapshot).await
 }
 
 /// A page of the objects at `revision`.
@@ -83,21 +83,20 @@ async fn page_at(
     options: &ListOptions,
     filter: &Filter,
     revision: Revision,
-    after: Option<&str>,
 ) -> Result<ListAnswer, Status> {
     server.caches.wait_for(revision).await.map_err(|behind| too_large_resource_version(behind.requested, behind.current))?;
     let snapshot = server.cache(&request.resource)?.snapshot_at(&server.store, revision).await.map_err(|error| match error {
-        StoreError::Compacted { .. } => compacted_error(after),
+        StoreError::Compacted { .. } => compacted_error(options.continue_token.as_ref()),
         other => status_of(&other),
     })?;
-    page_of(server, request, options, filter, &snapshot, after).await
+    page_of(server, request, options, filter, &snapshot).await
 }
 
 /// The error for a compacted revision. For a page after the first, it contains a token that continues with the current objects.
-fn compacted_error(after: Option<&str>) -> Status {
-    let Some(after) = after else { return Status::expired("The resourceVersion for the provided list is too old.") };
+fn compacted_error(token: Option<&ContinueToken>) -> Status {
+    let Some(token) = token else { return Status::expired("The resourceVersion for the provided list is too old.") };
     let mut status = Status::expired(INCONSISTENT_CONTINUE);
-    status.continue_token = Some(ContinueToken { revision: None, after: after.to_owned() }.encode());
+    status.continue_token = Some(ContinueToken { revision: None, after: token.after.clone(), remaining: None }.encode());
     status
 }
 
@@ -108,17 +107,22 @@ async fn page_of(
     options: &ListOptions,
     filter: &Filter,
     snapshot: &Snapshot,
-    after: Option<&str>,
 ) -> Result<ListAnswer, Status> {
     let revision = snapshot.revision;
     // resourceVersion=0 has no pages, as in Kubernetes (`computeListLimit` in `k8s.io/apiserver/pkg/storage/cacher`).
     let limit = options.limit.filter(|_| options.revision != Some(Revision(0))).unwrap_or(usize::MAX);
+    let token = options.continue_token.as_ref();
+    let after = token.map(|token| token.after.as_str());
     let (objects, is_cut) = server.select(&request.resource, snapshot, filter, after, limit).await?;
     if is_cut && let Ok(cache) = server.cache(&request.resource) {
         cache.pin(snapshot, 0);
     }
     let last = objects.last().filter(|_| is_cut && filter.selects_everything());
-    let remaining = last.map(|last| snapshot.iter(filter.namespace.as_deref(), Some(&last.path)).count() as u64);
+    let remaining = last.map(|last| match (token.and_then(|token| token.remaining), after, &filter.namespace) {
+        (Some(before), ..) => before.saturating_sub(objects.len() as u64),
+        (None, None, None) => (snapshot.objects.len() - objects.len()) as u64,
+        _ => snapshot.iter(filter.namespace.as_deref(), Some(&last.path)).count() as u64,
+    });
     Ok(answer(request, objects, revision, is_cut, remaining))
 }
 
@@ -130,7 +134,9 @@ fn answer(
     remaining: Option<u64>,
 ) -> ListAnswer {
     let continue_token = match objects.last() {
-        Some(last) if is_cut => Some(ContinueToken { revision: Some(revision), after: last.path.to_string() }.encode()),
+        Some(last) if is_cut => {
+            Some(ContinueToken { revision: Some(revision), after: last.path.to_string(), remaining }.encode())
+        }
         _ => None,
     };
     ListAnswer { resource: request.resource.clone(), objects, revision, continue_token, remaining }

@@ -48,6 +48,8 @@ pub struct ContinueToken {
     pub revision: Option<Revision>,
     /// The path of the last object on the previous page.
     pub after: String,
+    /// How many objects follow it, if that is known. Counting them for each page would take quadratic time.
+    pub remaining: Option<u64>,
 }
 
 impl ListOptions {
@@ -138,7 +140,8 @@ impl ContinueToken {
         use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
         // Kubernetes' tokens also have -1 for the newest revision.
         let revision = self.revision.map_or(json!(-1), |revision| json!(revision.0));
-        URL_SAFE_NO_PAD.encode(json!({ "v": "meta.k8s.io/v1", "rv": revision, "start": self.after }).to_string())
+        let token = json!({ "v": "meta.k8s.io/v1", "rv": revision, "start": self.after, "remaining": self.remaining });
+        URL_SAFE_NO_PAD.encode(token.to_string())
     }
 
     /// # Errors
@@ -153,7 +156,9 @@ impl ContinueToken {
             revision => Some(Revision(revision.as_u64().filter(|revision| *revision > 0).ok_or_else(broken)?)),
         };
         match (value["v"].as_str(), value["start"].as_str()) {
-            (Some("meta.k8s.io/v1"), Some(after)) => Ok(Self { revision, after: after.to_owned() }),
+            (Some("meta.k8s.io/v1"), Some(after)) => {
+                Ok(Self { revision, after: after.to_owned(), remaining: value["remaining"].as_u64() })
+            }
             _ => Err(broken()),
         }
     }
@@ -187,8 +192,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn tokens_are_encoded_and_decoded(revision in proptest::option::of(1..u64::MAX), after in "[a-z0-9./-]{1,60}") {
-            let token = ContinueToken { revision: revision.map(Revision), after };
+        fn tokens_are_encoded_and_decoded(revision in proptest::option::of(1..u64::MAX), after in "[a-z0-9./-]{1,60}", remaining: Option<u64>) {
+            let token = ContinueToken { revision: revision.map(Revision), after, remaining };
             prop_assert_eq!(ContinueToken::decode(&token.encode()), Ok(token));
         }
     }

@@ -16,6 +16,7 @@ use crate::{
     answer::Answer,
     body,
     cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
+    context::Origin,
     conversion::UnconvertedEvents,
     request::ApiRequest,
     store_error::{status_of, too_large_resource_version},
@@ -53,6 +54,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         Start::State => {
             let (snapshot, subscription) = cache.snapshot_and_subscribe(cache_filter, server.caches.applied());
             if options.initial_events != Some(InitialEvents::Skipped) {
+                server.metrics.count_list(&filter);
                 initial = server.select(&request.resource, &snapshot, &filter, None, usize::MAX).await?.0.into();
             }
             (subscription, snapshot.revision)
@@ -69,6 +71,8 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         || DEFAULT_WATCH_TIMEOUT + Duration::from_secs(server.random.lock().random_range(0..DEFAULT_WATCH_TIMEOUT.as_secs())),
         |seconds| Duration::from_secs(seconds).min(MAX_WATCH_TIMEOUT),
     );
+    // A new leader must know that its loops have all changes before they act.
+    let first_bookmark = if request.context.origin == Origin::ControlLoop { Duration::ZERO } else { server.bookmark_period };
     let session = Session {
         server: server.clone(),
         frames,
@@ -78,7 +82,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         unconverted: UnconvertedEvents::new(&request.resource, filter),
         sent_up_to: from,
         bookmarks: options.bookmarks,
-        next_bookmark: Box::pin(sleep(server.bookmark_period)),
+        next_bookmark: Box::pin(sleep(first_bookmark)),
         end: timeout(duration, server.shutdown.clone().cancelled_owned()).map(drop).boxed(),
         is_finished: false,
     };

@@ -9,10 +9,11 @@ use futures::TryStreamExt;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
     Api,
-    api::{ListParams, PostParams},
+    api::{ListParams, PostParams, WatchEvent, WatchParams},
     runtime::{WatchStreamExt, watcher},
 };
 use serde_json::{Value, json};
+use trireme_apiserver::RequestContext;
 use trireme_storage::{
     local::LocalStore,
     model::{Operation, Revision, Transaction},
@@ -426,4 +427,42 @@ async fn an_object_that_was_overwritten_with_invalid_data_is_missing() {
     server.store.transact(Transaction { success: vec![invalid], ..Transaction::default() }).await.expect("it is written");
     assert_eq!(watch.summary().await, ("DELETED".to_owned(), "a".to_owned()));
     assert_eq!(server.get(&format!("{MAPS}/a")).await.code, 404);
+}
+
+#[tokio::test]
+async fn the_pods_of_one_node_have_pages() {
+    const PODS: &str = "/api/v1/namespaces/default/pods";
+    let server = TestServer::start().await;
+    for (name, node) in [("a", "n1"), ("b", "n2"), ("c", "n1"), ("d", "n1")] {
+        let pod =
+            json!({ "metadata": { "name": name }, "spec": { "nodeName": node, "containers": [{ "name": "c", "image": "i" }] } });
+        assert_eq!(server.post(PODS, &pod).await.code, 201);
+    }
+    let page = async |query: &str| server.get(&format!("/api/v1/pods?{query}")).await.json();
+    let token = |page: &Value| page["metadata"]["continue"].as_str().expect("a token").to_owned();
+    let only = page("fieldSelector=spec.nodeName%3Dn1&limit=3").await;
+    assert_eq!((names(&only), &only["metadata"]["continue"]), (vec!["a", "c", "d"], &Value::Null));
+    let first = page("fieldSelector=spec.nodeName%3Dn1&limit=1").await;
+    server.delete(&format!("{PODS}/c?gracePeriodSeconds=0")).await;
+    assert_eq!(names(&page(&format!("fieldSelector=spec.nodeName%3Dn1&limit=2&continue={}", token(&first))).await), ["c", "d"]);
+    assert_eq!(names(&page(&format!("limit=9&continue={}", token(&first))).await), ["b", "c", "d"], "the snapshot is complete");
+
+    let first = page("limit=1").await;
+    let second = page(&format!("limit=1&continue={}", token(&first))).await;
+    assert_eq!([&first, &second].map(|page| page["metadata"]["remainingItemCount"].as_u64()), [Some(2), Some(1)]);
+}
+
+#[tokio::test]
+async fn a_control_loop_gets_a_bookmark_as_soon_as_its_watch_has_caught_up() {
+    let server = TestServer::start().await;
+    let start = make(&server, "a", json!({})).await;
+    make(&server, "b", json!({})).await;
+    server.post("/api/v1/namespaces", &json!({ "metadata": { "name": "other" } })).await;
+    let newest = server.api.newest_version().await.expect("a version");
+    let caller = RequestContext { user: RequestContext::master("loop").user, ..RequestContext::control_loop("loop") };
+    let maps: Api<ConfigMap> = Api::all(kube::Client::new(server.api.service(caller), "default"));
+    let events = maps.watch(&WatchParams::default().timeout(1), &start).await.expect("a watch");
+    let events: Vec<_> = events.try_collect().await.expect("events");
+    let [WatchEvent::Added(_), WatchEvent::Bookmark(bookmark)] = &events[..] else { panic!("{events:?}") };
+    assert_eq!(bookmark.metadata.resource_version, newest.to_string());
 }
