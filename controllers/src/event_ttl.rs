@@ -1,21 +1,21 @@
 //! Deletes Events that were not seen for an hour, the default of kube-apiserver's `--event-ttl`.
 //!
-//! Lists Events page by page and caches none of them. Owns nothing. It deletes an Event only in the state in which it was listed,
+//! Lists Events page by page, and remembers only those that expire before the next list. It deletes an Event only in the state in which it was listed,
 //! so that an Event that was seen again meanwhile stays.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use futures::future::{BoxFuture, join_all};
+use futures::{StreamExt, future::BoxFuture, stream};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Event;
 use kube::{
     Api, Client, ResourceExt,
     api::{DeleteParams, ListParams, Preconditions},
 };
-use tracing::{info, warn};
+use tracing::warn;
 use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    ControllerError,
+    ControllerError, Lean, ObjectKey,
     error::{Doing, is_conflict, is_not_found},
 };
 
@@ -26,8 +26,10 @@ pub const NAME: &str = "event-ttl";
 
 /// How long an Event is kept after it was last seen.
 const TIME_TO_LIVE: SignedDuration = SignedDuration::from_hours(1);
-/// How often all Events are listed.
-const CHECK_INTERVAL: Duration = Duration::from_secs(120);
+/// How often all Events are listed. A large cluster has hundreds of thousands.
+const LIST_INTERVAL: SignedDuration = SignedDuration::from_mins(15);
+/// The pause before the first list, because a new leader has more urgent work, and after a failed one.
+const START_DELAY: Duration = Duration::from_secs(60);
 const EVENTS_PER_PAGE: u32 = 500;
 /// Few, so that a large backlog does not slow down the work that users wait for.
 const CONCURRENT_DELETIONS: usize = 4;
@@ -49,63 +51,70 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     })
 }
 
+/// An Event as it was listed.
+struct Expiring {
+    at: Timestamp,
+    key: ObjectKey,
+    as_listed: Preconditions,
+}
+
 impl Collector {
     async fn run(&self) {
         loop {
-            match self.delete_expired().await {
-                Ok(0) => {}
-                Ok(deleted) => info!(deleted, "deleted expired events"),
-                Err(failure) => warn!(error = %failure, "failed to delete expired events; retrying"),
-            }
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            tokio::time::sleep(START_DELAY).await;
+            let Err(failure) = self.delete_when_expired().await;
+            warn!(error = %failure, "failed to find expired events; retrying");
         }
     }
 
-    /// Deletes all expired Events; returns how many.
-    async fn delete_expired(&self) -> Result<usize, ControllerError> {
-        let events: Api<Event> = Api::all(self.client.clone());
-        let mut page = ListParams::default().limit(EVENTS_PER_PAGE);
-        let mut deleted = 0;
+    async fn delete_when_expired(&self) -> Result<Infallible, ControllerError> {
+        loop {
+            let next_list = self.clock.now().saturating_add(LIST_INTERVAL).unwrap_or(Timestamp::MAX);
+            let mut expiring = self.list_expiring_before(next_list).await?;
+            expiring.sort_unstable_by_key(|event| event.at);
+            stream::iter(expiring).for_each_concurrent(CONCURRENT_DELETIONS, |event| self.delete_in_time(event)).await;
+            self.sleep_until(next_list).await;
+        }
+    }
+
+    async fn list_expiring_before(&self, end: Timestamp) -> Result<Vec<Expiring>, ControllerError> {
+        let events: Api<Lean<Event>> = Api::all(self.client.clone());
+        let (mut page, mut expiring) = (ListParams::default().limit(EVENTS_PER_PAGE), Vec::new());
         loop {
             let list = events.list(&page).await.doing(|| "listing events".to_owned())?;
-            let now = self.clock.now();
-            let expired: Vec<&Event> = list.items.iter().filter(|event| is_expired(event, now)).collect();
-            for batch in expired.chunks(CONCURRENT_DELETIONS) {
-                let deletions = join_all(batch.iter().map(|event| self.delete_event(event))).await;
-                deleted += deletions.into_iter().filter(|deletion| *deletion == Deletion::Deleted).count();
-            }
+            expiring.extend(list.items.into_iter().filter_map(|Lean(event)| {
+                let at = expiry(&event).filter(|at| *at < end)?;
+                let as_listed = Preconditions { uid: event.uid(), resource_version: event.resource_version() };
+                Some(Expiring { at, key: ObjectKey::of(&event), as_listed })
+            }));
             match list.metadata.continue_.filter(|token| !token.is_empty()) {
-                Some(token) => page = ListParams::default().limit(EVENTS_PER_PAGE).continue_token(&token),
-                None => return Ok(deleted),
+                Some(token) => page = page.continue_token(&token),
+                None => return Ok(expiring),
             }
+            tokio::task::yield_now().await;
         }
     }
 
-    async fn delete_event(&self, event: &Event) -> Deletion {
-        let (namespace, name) = (event.namespace().unwrap_or_default(), event.name_any());
-        let events: Api<Event> = Api::namespaced(self.client.clone(), &namespace);
-        let as_listed = Preconditions { uid: event.uid(), resource_version: event.resource_version() };
-        match events.delete(&name, &DeleteParams::default().preconditions(as_listed)).await {
-            Ok(_) => Deletion::Deleted,
-            Err(failure) if is_not_found(&failure) || is_conflict(&failure) => Deletion::Skipped,
-            Err(failure) => {
-                warn!(event = %format!("{namespace}/{name}"), error = %failure, "failed to delete an expired event; retrying");
-                Deletion::Skipped
+    async fn delete_in_time(&self, Expiring { at, key, as_listed }: Expiring) {
+        self.sleep_until(at).await;
+        let events: Api<Lean<Event>> = Api::namespaced(self.client.clone(), &key.namespace);
+        match events.delete(&key.name, &DeleteParams::default().preconditions(as_listed)).await {
+            Err(failure) if !is_not_found(&failure) && !is_conflict(&failure) => {
+                warn!(event = %key, error = %failure, "failed to delete an expired event; retrying later");
             }
+            _ => {}
+        }
+    }
+
+    async fn sleep_until(&self, time: Timestamp) {
+        if let Ok(pause) = Duration::try_from(time.duration_since(self.clock.now())) {
+            tokio::time::sleep(pause).await;
         }
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Deletion {
-    Deleted,
-    /// Another client deleted it, it was seen again, or the request failed.
-    Skipped,
-}
-
-/// Whether the Event was last seen more than [`TIME_TO_LIVE`] ago.
-fn is_expired(event: &Event, now: Timestamp) -> bool {
-    last_seen(event).is_some_and(|seen| now.duration_since(seen) > TIME_TO_LIVE)
+fn expiry(event: &Event) -> Option<Timestamp> {
+    last_seen(event)?.checked_add(TIME_TO_LIVE).ok()
 }
 
 /// The newest time in the Event. Old and new API versions write different fields.
@@ -125,8 +134,8 @@ mod tests {
     use serde_json::{Value, json};
     use trireme_controlloop::testing::FakeApi;
 
-    use super::{TIME_TO_LIVE, is_expired};
-    use crate::testing::{RunningController, with};
+    use super::expiry;
+    use crate::testing::{PausedClock, RunningController, with};
 
     fn event(name: &str, more: Value) -> Value {
         let old = "2026-01-01T00:00:00Z";
@@ -137,9 +146,7 @@ mod tests {
 
     #[test]
     fn the_newest_time_counts() {
-        let now: Timestamp = "2026-01-01T01:00:00Z".parse().unwrap();
-        let later = now.checked_add(jiff::SignedDuration::from_secs(1)).unwrap();
-        assert_eq!(later.duration_since("2026-01-01T00:00:00Z".parse().unwrap()).as_secs(), TIME_TO_LIVE.as_secs() + 1);
+        let in_an_hour: Timestamp = "2026-01-01T01:00:00Z".parse().unwrap();
         let cases = [
             (json!({}), true),
             (json!({"lastTimestamp": "2026-01-01T00:00:02Z"}), false),
@@ -149,25 +156,28 @@ mod tests {
         ];
         for (more, expired) in cases {
             let event = serde_json::from_value(event("e", more.clone())).unwrap();
-            assert_eq!(is_expired(&event, later), expired, "{more}");
-            assert!(!is_expired(&event, now), "{more}");
+            assert_eq!(expiry(&event).unwrap() <= in_an_hour, expired, "{more}");
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn expired_events_are_deleted_and_others_stay() {
-        let api = FakeApi::default();
-        for number in 0..3 {
-            api.add(event(&format!("old-{number}"), json!({})));
+        let api = FakeApi::with_clock(PausedClock::start());
+        for name in ["old", "failing", "seen-again"] {
+            api.add(event(name, json!({})));
         }
-        api.add(event("new", json!({"lastTimestamp": "2999-01-01T00:00:00Z"})));
-        api.fail(Method::DELETE, "old-1", 500, 1);
+        api.add(event("newer", json!({"lastTimestamp": "2026-01-01T00:30:00Z"})));
+        api.fail(Method::DELETE, "failing", 500, 1);
         let running = RunningController::start(&api, super::NAME, super::start);
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        assert!(api.get("events", "old-1").is_some() && api.get("events", "old-0").is_none());
-        tokio::time::sleep(Duration::from_secs(121)).await;
-        let left: Vec<Value> = api.list("events").iter().map(|event| event["metadata"]["name"].clone()).collect();
-        assert_eq!(left, ["new"]);
+        let left_after = async |seconds| -> Vec<Value> {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            api.list("events").iter().map(|event| event["metadata"]["name"].clone()).collect()
+        };
+        assert_eq!(left_after(3599).await.len(), 4);
+        api.edit("events", "seen-again", |event| event["lastTimestamp"] = json!("2026-01-01T00:59:59Z"));
+        assert_eq!(left_after(2).await, ["failing", "newer", "seen-again"]);
+        assert_eq!(left_after(1800).await, ["seen-again"]);
+        assert!(api.reads().len() <= 7, "one list in 15 minutes: {:?}", api.reads());
         running.stop().await;
     }
 }

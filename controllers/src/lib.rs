@@ -125,8 +125,9 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 
 /// Runs the controllers until `shutdown` is cancelled or one of them panics. Leaves no task behind.
 ///
-/// `client` fills the shared informers and writes events.
+/// `client` writes events.
 pub async fn run(
+    informers: Informers,
     client: Client,
     client_of: AccountClients,
     config: ControllersConfig,
@@ -137,7 +138,6 @@ pub async fn run(
     let shutdown = shutdown.child_token();
     let _cancel_on_drop = shutdown.clone().drop_guard();
     let tasks = TaskTracker::new();
-    let informers = Informers::new(client.clone(), tasks.clone(), shutdown.clone(), config.seed);
     let sink = RecorderSink::new(clock.clone());
     let mut controllers = JoinSet::new();
     for (position, entry) in CONTROLLERS.iter().enumerate() {
@@ -157,6 +157,8 @@ pub async fn run(
         };
         info!(controller = entry.name, "starting");
         controllers.spawn((entry.start)(context));
+        // Its handlers have just seen every object of the informers that were filled on standby.
+        tokio::task::yield_now().await;
     }
     tasks.spawn(sink.run(client, shutdown.clone()));
     tasks.close();

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use http::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_api::clock::SystemClock;
-use trireme_controlloop::testing::{FakeApi, Stall};
+use trireme_controlloop::{
+    Informers,
+    testing::{FakeApi, Stall},
+};
 
 use crate::{
     ControllersConfig,
@@ -23,9 +26,13 @@ struct Cluster {
 }
 
 fn start() -> Cluster {
-    let api = FakeApi::default();
+    start_with(FakeApi::default())
+}
+
+fn start_with(api: FakeApi) -> Cluster {
     let shutdown = CancellationToken::new();
     let controllers = tokio::spawn(run(
+        Informers::new(api.client(), TaskTracker::new(), shutdown.clone(), 0),
         api.client(),
         crate::testing::any_account(api.client()),
         ControllersConfig::default(),
@@ -158,15 +165,7 @@ async fn controllers_survive_an_unavailable_server_and_can_stop_meanwhile() {
     for (method, times) in [(Method::GET, 40), (Method::POST, 8), (Method::PUT, 8)] {
         api.fail(method, "/api", 503, times);
     }
-    let shutdown = CancellationToken::new();
-    let controllers = tokio::spawn(run(
-        api.client(),
-        crate::testing::any_account(api.client()),
-        ControllersConfig::default(),
-        Arc::new(SystemClock),
-        shutdown.clone(),
-    ));
-    let cluster = Cluster { api, shutdown, controllers };
+    let cluster = start_with(api);
     cluster.api.add(deployment(2, "RollingUpdate"));
     cluster.wait_until("running", |api| api.get("deployments", "web").unwrap()["status"]["availableReplicas"] == 2).await;
     assert_eq!(cluster.api.list("pods").len(), 2);
@@ -424,4 +423,27 @@ fn a_replica_set_reaches_its_size_through_crashes() {
         duration: std::time::Duration::from_secs(60),
     }
     .ends_with(&json!([2, 2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn pods_that_become_ready_one_after_another_share_writes_of_the_status() {
+    let cluster = start();
+    let api = &cluster.api;
+    let ready_replicas = |api: &FakeApi| api.get("replicasets", "web").unwrap()["status"]["readyReplicas"].clone();
+    let set_ready = |pod: &Value, ready: &str| {
+        let status = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": ready}]});
+        api.edit("pods", pod["metadata"]["name"].as_str().unwrap(), |pod| pod["status"] = status);
+        tokio::time::sleep(std::time::Duration::from_millis(10))
+    };
+    api.add(replica_set("web", 30));
+    api.until("the pods exist", |api| api.list("pods").len() == 30).await;
+    for pod in api.list("pods") {
+        set_ready(&pod, "True").await;
+    }
+    api.until("all are counted", |api| ready_replicas(api) == 30).await;
+    let writes = api.requests().iter().filter(|request| request.ends_with("/web/status")).count();
+    assert!(writes <= 5, "{writes}");
+    set_ready(&api.list("pods")[0], "False").await;
+    assert_eq!(ready_replicas(api), 29, "bad news does not wait");
+    cluster.stop().await;
 }

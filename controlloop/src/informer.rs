@@ -1,23 +1,21 @@
 //! Informers: for each kind, one copy of all objects in memory, updated by a watch. They notify control loops of changes.
 
 use std::{
-    any::{Any, TypeId},
+    any::Any,
     collections::{BTreeMap, BTreeSet, HashMap},
     fmt::Debug,
     sync::Arc,
 };
 
-use futures::StreamExt;
-use kube::{Api, Client, Resource, api::ObjectMeta, runtime::watcher};
+use futures::future::BoxFuture;
+use kube::{Resource, api::ObjectMeta, core::ApiResource};
 use parking_lot::{Mutex, RwLock};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     meta::{controller_of, namespace, uid},
-    object_stream::{ObjectKey, Update, follow},
-    retry::Retry,
+    object_stream::{ObjectKey, Update},
 };
 
 /// A kind that an [`Informer`] can cache. All kinds of `k8s-openapi` implement it.
@@ -83,10 +81,10 @@ impl<K: Resource> Cache<K> {
         let key = ObjectKey::of(&object);
         let new = Arc::new(object);
         let old = self.objects.insert(key.clone(), new.clone());
-        if let Some(old) = &old {
-            self.unindex(&key, old);
+        if old.as_ref().is_none_or(|old| controller_of(old.meta()) != controller_of(new.meta())) {
+            old.iter().for_each(|old| self.unindex(&key, old));
+            self.by_owner.entry(owner_key(&*new)).or_default().insert(key);
         }
-        self.by_owner.entry(owner_key(&*new)).or_default().insert(key);
         match old {
             None => vec![Change::Added(new)],
             Some(old) if old.meta().uid != new.meta().uid => vec![Change::Deleted(old), Change::Added(new)],
@@ -113,7 +111,7 @@ pub struct Informer<K> {
 }
 
 impl<K: Watched> Informer<K> {
-    fn new() -> Arc<Self> {
+    pub(crate) fn new() -> Arc<Self> {
         Arc::new(Informer {
             cache: RwLock::new(Cache::new()),
             handlers: Mutex::new(Vec::new()),
@@ -190,61 +188,46 @@ impl<K: Watched> Informer<K> {
         }
     }
 
-    /// Keeps the cache up to date while it is polled.
-    async fn run(self: Arc<Self>, api: Api<K>, config: watcher::Config, retry: Retry) {
-        let mut updates = std::pin::pin!(follow(api, config, retry));
-        while let Some(update) = updates.next().await {
-            match update {
-                Update::Present(object) => self.update(|cache| cache.apply(object)),
-                Update::Gone { key, last_state, .. } => self.update(|cache| {
-                    let known = cache.remove(&key);
-                    known.map(|known| Change::Deleted(last_state.map_or(known, Arc::new))).into_iter().collect()
-                }),
-                Update::Listed => drop(self.synced.send_replace(true)),
-            }
+    pub(crate) fn apply(&self, update: Update<K>) {
+        match update {
+            Update::Present(object) => self.update(|cache| cache.apply(object)),
+            Update::Gone { key, last_state, .. } => self.update(|cache| {
+                let known = cache.remove(&key);
+                known.map(|known| Change::Deleted(last_state.map_or(known, Arc::new))).into_iter().collect()
+            }),
+            Update::Listed => drop(self.synced.send_replace(true)),
         }
     }
 }
 
-/// The shared informers of the process. There is one for each kind, which starts when it is first requested.
-#[derive(Clone)]
-pub struct Informers {
-    client: Client,
-    by_kind: Arc<Mutex<HashMap<TypeId, Arc<dyn Any + Send + Sync>>>>,
-    tasks: TaskTracker,
-    shutdown: CancellationToken,
-    seed: u64,
+/// An informer of any kind, for a control loop that only needs metadata.
+pub trait MetadataInformer: Any + Send + Sync {
+    fn has_resource(&self, resource: &ApiResource) -> bool;
+
+    /// Like [`Informer::on_change`]. The handler gets the metadata before and after each change, if the object exists then.
+    fn on_metadata_change(&self, handler: MetadataHandler);
+
+    /// See [`Informer::synced`].
+    fn metadata_synced(&self) -> BoxFuture<'_, ()>;
 }
 
-impl Informers {
-    /// The informers run in `tasks` until `shutdown` is cancelled.
-    pub fn new(client: Client, tasks: TaskTracker, shutdown: CancellationToken, seed: u64) -> Self {
-        Informers { client, by_kind: Arc::default(), tasks, shutdown, seed }
+pub type MetadataHandler = Box<dyn Fn(Option<&ObjectMeta>, Option<&ObjectMeta>) + Send + Sync>;
+
+impl<K: Watched> MetadataInformer for Informer<K> {
+    fn has_resource(&self, resource: &ApiResource) -> bool {
+        K::api_version(&()) == resource.api_version && K::plural(&()) == resource.plural
     }
 
-    /// A separate informer of the objects with one name, in all namespaces.
-    pub fn named<K: Watched>(&self, name: &str) -> Arc<Informer<K>> {
-        self.start(watcher::Config::default().fields(&format!("metadata.name={name}")), self.seed)
+    fn on_metadata_change(&self, handler: MetadataHandler) {
+        self.on_change(move |change| match change {
+            Change::Added(new) => handler(None, Some(new.meta())),
+            Change::Updated { old, new } => handler(Some(old.meta()), Some(new.meta())),
+            Change::Deleted(old) => handler(Some(old.meta()), None),
+        });
     }
 
-    fn start<K: Watched>(&self, config: watcher::Config, seed: u64) -> Arc<Informer<K>> {
-        let informer = Informer::new();
-        let run = informer.clone().run(Api::all(self.client.clone()), config, Retry::new(&K::kind(&()), seed));
-        self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(run));
-        informer
-    }
-
-    /// The informer of a kind over all namespaces.
-    pub fn get<K: Watched>(&self) -> Arc<Informer<K>> {
-        let mut by_kind = self.by_kind.lock();
-        let position = by_kind.len() as u64;
-        let any = by_kind
-            .entry(TypeId::of::<K>())
-            .or_insert_with(|| self.start::<K>(watcher::Config::default(), self.seed.wrapping_add(position)));
-        match any.clone().downcast::<Informer<K>>() {
-            Ok(informer) => informer,
-            Err(_) => unreachable!("each informer is stored under the type id of its kind"),
-        }
+    fn metadata_synced(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.synced())
     }
 }
 

@@ -2,18 +2,32 @@
 //! that were reported before, so that users of the stream need no special handling for lists.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{HashMap, HashSet, VecDeque},
     fmt::{Debug, Display},
+    time::Duration,
 };
 
-use futures::{Stream, StreamExt, stream};
+use futures::{
+    Stream, StreamExt,
+    stream::{self, BoxStream},
+};
 use kube::{
     Api, Resource,
-    runtime::{WatchStreamExt, watcher},
+    api::{ListParams, WatchEvent, WatchParams},
 };
 use serde::de::DeserializeOwned;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 
-use crate::retry::Retry;
+use crate::{lean::Lean, retry::Retry};
+
+const OBJECTS_PER_PAGE: u32 = 500;
+/// The server ends a watch after this time.
+const WATCH_SECONDS: u32 = 290;
+/// A watch that is silent for longer has lost its connection.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS as u64 + 5);
 
 /// Namespace and name. The namespace is empty for cluster-scoped kinds.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -54,84 +68,228 @@ pub enum Update<K> {
     Listed,
 }
 
-/// The objects that have been reported as present.
-struct Reported {
+impl<K> Update<K> {
+    /// The same update for another form of the object.
+    pub fn convert<T>(&self, convert: impl FnOnce(&K) -> T) -> Update<T> {
+        match self {
+            Self::Present(object) => Update::Present(convert(object)),
+            Self::Gone { key, uid, last_state } => {
+                Update::Gone { key: key.clone(), uid: uid.clone(), last_state: last_state.as_ref().map(convert) }
+            }
+            Self::Listed => Update::Listed,
+        }
+    }
+}
+
+/// Turns lists and events into updates.
+struct Reported<K> {
+    /// The objects that have been reported as present.
     uids: HashMap<ObjectKey, String>,
-    /// The objects of the current list so far. `None` after the end of the list.
-    listed: Option<HashSet<ObjectKey>>,
+    /// Those of them that the current list has not shown yet.
+    unlisted: HashSet<ObjectKey>,
+    /// What the user of the stream has not taken yet.
+    updates: VecDeque<Update<K>>,
 }
 
-impl Reported {
-    fn present<K: Resource>(&mut self, mut object: K) -> Vec<Update<K>> {
-        // No control loop reads them, and they need more memory than the rest of a pod. An update without them keeps them.
-        object.meta_mut().managed_fields = None;
-        let (key, uid) = (ObjectKey::of(&object), object.meta().uid.clone().unwrap_or_default());
-        if let Some(listed) = &mut self.listed {
-            listed.insert(key.clone());
-        }
-        let replaced = self.uids.insert(key.clone(), uid.clone()).filter(|earlier| *earlier != uid);
-        let gone = replaced.map(|uid| Update::Gone { key, uid, last_state: None });
-        gone.into_iter().chain([Update::Present(object)]).collect()
+impl<K: Resource> Reported<K> {
+    fn new() -> Self {
+        Self { uids: HashMap::new(), unlisted: HashSet::new(), updates: VecDeque::new() }
     }
 
-    fn updates<K: Resource>(&mut self, event: watcher::Event<K>) -> Vec<Update<K>> {
+    fn begin_list(&mut self) {
+        self.unlisted = self.uids.keys().cloned().collect();
+    }
+
+    fn end_list(&mut self) {
+        std::mem::take(&mut self.unlisted).into_iter().for_each(|key| self.gone(key, None));
+    }
+
+    fn present(&mut self, object: K) {
+        let (key, uid) = (ObjectKey::of(&object), object.meta().uid.as_deref().unwrap_or_default());
+        self.unlisted.remove(&key);
+        if self.uids.get(&key).is_none_or(|known| known != uid) {
+            self.gone(key.clone(), None);
+            self.uids.insert(key, uid.to_owned());
+        }
+        self.updates.push_back(Update::Present(object));
+    }
+
+    fn gone(&mut self, key: ObjectKey, last_state: Option<K>) {
+        if let Some(uid) = self.uids.remove(&key) {
+            self.updates.push_back(Update::Gone { key, uid, last_state });
+        }
+    }
+}
+
+/// What a stream does next.
+enum Step<K> {
+    List { continue_token: Option<String> },
+    StartWatch,
+    Read(BoxStream<'static, kube::Result<WatchEvent<Lean<K>>>>),
+}
+
+struct Follower<K> {
+    api: Api<Lean<K>>,
+    selection: ListParams,
+    retry: Retry,
+    step: Step<K>,
+    reported: Reported<K>,
+    /// All changes up to this resourceVersion have been reported.
+    version: String,
+    /// Whether a list is complete, and [`Update::Listed`] has not been reported for it yet.
+    is_list_unreported: bool,
+    required_version: watch::Receiver<Option<u64>>,
+}
+
+impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Follower<K> {
+    async fn next(&mut self) -> Update<K> {
+        loop {
+            if let Some(update) = self.reported.updates.pop_front() {
+                // Decoded objects are large, and a process can have thousands of streams.
+                if self.reported.updates.is_empty() {
+                    self.reported.updates = VecDeque::new();
+                }
+                return update;
+            }
+            if self.is_list_unreported && self.has_required_version() {
+                self.is_list_unreported = false;
+                return Update::Listed;
+            }
+            if let Err(error) = self.advance().await {
+                self.back_off(&error).await;
+            }
+        }
+    }
+
+    fn has_required_version(&self) -> bool {
+        self.required_version.borrow().is_some_and(|required| self.version.parse().unwrap_or(0) >= required)
+    }
+
+    async fn advance(&mut self) -> kube::Result<()> {
+        match std::mem::replace(&mut self.step, Step::StartWatch) {
+            Step::List { continue_token } => Box::pin(self.list_page(continue_token)).await,
+            Step::StartWatch => Box::pin(self.start_watch()).await,
+            Step::Read(mut events) => {
+                let event = tokio::select! {
+                    event = timeout(SILENCE_TIMEOUT, events.next()) => event.ok().flatten(),
+                    // A new watch of a control loop says at once how far it is, even if none of its objects has changed.
+                    Ok(()) = self.required_version.changed(), if self.is_list_unreported => None,
+                };
+                match event {
+                    Some(Err(kube::Error::SerdeError(error))) => {
+                        tracing::warn!(url = self.api.resource_url(), %error, "failed to decode an event; skipping it");
+                    }
+                    Some(event) => self.on_event(event?)?,
+                    None => return Ok(()),
+                }
+                self.step = Step::Read(events);
+                Ok(())
+            }
+        }
+    }
+
+    async fn list_page(&mut self, continue_token: Option<String>) -> kube::Result<()> {
+        self.step = Step::List { continue_token: None };
+        let is_first = continue_token.is_none();
+        let page = self.api.list(&ListParams { continue_token, limit: Some(OBJECTS_PER_PAGE), ..self.selection.clone() }).await?;
+        if is_first {
+            self.is_list_unreported = false;
+            self.reported.begin_list();
+        }
+        page.items.into_iter().for_each(|object| self.reported.present(object.0));
+        match page.metadata.continue_.filter(|token| !token.is_empty()) {
+            Some(token) => self.step = Step::List { continue_token: Some(token) },
+            None => {
+                self.reported.end_list();
+                self.retry.reset();
+                self.version = page.metadata.resource_version.unwrap_or_default();
+                (self.step, self.is_list_unreported) = (Step::StartWatch, true);
+            }
+        }
+        // Inside a master, the next page is there without waiting.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    async fn start_watch(&mut self) -> kube::Result<()> {
+        let ListParams { label_selector, field_selector, .. } = self.selection.clone();
+        let params = WatchParams { label_selector, field_selector, ..WatchParams::default() }.timeout(WATCH_SECONDS);
+        self.step = Step::Read(self.api.watch(&params, &self.version).await?.boxed());
+        Ok(())
+    }
+
+    fn on_event(&mut self, event: WatchEvent<Lean<K>>) -> kube::Result<()> {
         match event {
-            watcher::Event::Init => {
-                self.listed = Some(HashSet::new());
-                Vec::new()
+            WatchEvent::Added(Lean(object)) | WatchEvent::Modified(Lean(object)) => {
+                self.version = object.meta().resource_version.clone().unwrap_or_default();
+                self.reported.present(object);
             }
-            watcher::Event::InitApply(object) | watcher::Event::Apply(object) => self.present(object),
-            watcher::Event::InitDone => {
-                let listed = self.listed.take().unwrap_or_default();
-                let missing = self.uids.extract_if(|key, _| !listed.contains(key));
-                missing.map(|(key, uid)| Update::Gone { key, uid, last_state: None }).chain([Update::Listed]).collect()
+            WatchEvent::Deleted(Lean(object)) => {
+                self.version = object.meta().resource_version.clone().unwrap_or_default();
+                self.reported.gone(ObjectKey::of(&object), Some(object));
             }
-            watcher::Event::Delete(object) => {
-                let key = ObjectKey::of(&object);
-                let uid = self.uids.remove(&key);
-                uid.map(|uid| Update::Gone { key, uid, last_state: Some(object) }).into_iter().collect()
-            }
+            WatchEvent::Bookmark(bookmark) => self.version = bookmark.metadata.resource_version,
+            WatchEvent::Error(status) => return Err(kube::Error::Api(status)),
+        }
+        self.retry.reset();
+        Ok(())
+    }
+
+    async fn back_off(&mut self, error: &kube::Error) {
+        let code = if let kube::Error::Api(status) = error { status.code } else { 0 };
+        // The version of the watch is too old.
+        if code == 410 {
+            self.step = Step::List { continue_token: None };
+        }
+        let url = self.api.resource_url();
+        // It is routine that a custom kind is removed or changed.
+        if matches!(code, 404 | 410) {
+            tracing::debug!(url, %error, "failed to list or watch; retrying");
+        } else {
+            tracing::warn!(url, %error, "failed to list or watch; retrying");
+        }
+        tokio::select! {
+            () = sleep(self.retry.next().unwrap_or_default()) => {}
+            Ok(()) = self.required_version.changed() => self.retry.reset(),
         }
     }
 }
 
-/// A custom kind was removed (404) or changed (410), or the watch is too old.
-fn is_routine(error: &watcher::Error) -> bool {
-    use watcher::Error::{InitialListFailed, WatchError, WatchFailed, WatchStartFailed};
-    match error {
-        InitialListFailed(kube::Error::Api(status))
-        | WatchStartFailed(kube::Error::Api(status))
-        | WatchFailed(kube::Error::Api(status))
-        | WatchError(status) => matches!(status.code, 404 | 410),
-        _ => false,
-    }
-}
-
-/// Follows the objects that `api` and `config` select. The stream never ends. Errors are logged, and the list or watch is
-/// retried.
-pub fn follow<K>(api: Api<K>, config: watcher::Config, retry: Retry) -> impl Stream<Item = Update<K>> + Send
+/// Follows the objects that `api` and the selectors of `selection` select. The stream never ends. Errors are logged, and the list or
+/// watch is retried.
+pub fn follow<K>(api: Api<Lean<K>>, selection: ListParams, retry: Retry) -> impl Stream<Item = Update<K>> + Send
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
 {
-    let url = api.resource_url().to_owned();
-    let mut reported = Reported { uids: HashMap::new(), listed: None };
-    watcher(api, config).backoff(retry).flat_map(move |event| {
-        let updates = event.map(|event| reported.updates(event)).unwrap_or_else(|error| {
-            if is_routine(&error) {
-                tracing::debug!(url, %error, "failed to list or watch; retrying");
-            } else {
-                tracing::warn!(url, %error, "failed to list or watch; retrying");
-            }
-            Vec::new()
-        });
-        stream::iter(updates)
-    })
+    follow_up_to(api, selection, retry, watch::channel(Some(0)).1)
+}
+
+/// Like [`follow`], but [`Update::Listed`] waits until there is a `required_version`, and all changes up to it have been reported.
+pub(crate) fn follow_up_to<K>(
+    api: Api<Lean<K>>,
+    selection: ListParams,
+    retry: Retry,
+    required_version: watch::Receiver<Option<u64>>,
+) -> impl Stream<Item = Update<K>> + Send
+where
+    K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
+{
+    let follower = Follower {
+        api,
+        selection,
+        retry,
+        step: Step::List { continue_token: None },
+        reported: Reported::new(),
+        version: String::new(),
+        is_list_unreported: false,
+        required_version,
+    };
+    stream::unfold(Box::new(follower), |mut follower| async move { Some((follower.next().await, follower)) })
 }
 
 #[cfg(test)]
 mod tests {
     use k8s_openapi::api::core::v1::Node;
-    use kube::runtime::watcher::Event::{Apply, Delete, Init, InitApply, InitDone};
     use serde_json::json;
 
     use super::*;
@@ -140,36 +298,28 @@ mod tests {
         serde_json::from_value(json!({ "metadata": { "name": name, "uid": uid } })).unwrap()
     }
 
-    #[test]
-    fn a_new_list_reports_missing_objects_as_gone() {
-        let mut reported = Reported { uids: HashMap::new(), listed: None };
-        let mut updates = |event| -> Vec<String> {
-            let describe = |update| match update {
-                Update::Present(node) => format!("{} is there", ObjectKey::of::<Node>(&node)),
-                Update::Gone { key, uid, last_state } => format!("{key} ({uid}) is gone, {}", last_state.is_some()),
-                Update::Listed => "listed".to_owned(),
-            };
-            reported.updates(event).into_iter().map(describe).collect()
+    fn take_updates(reported: &mut Reported<Node>) -> Vec<String> {
+        let describe = |update| match update {
+            Update::Present(node) => format!("{} is there", ObjectKey::of::<Node>(&node)),
+            Update::Gone { key, uid, last_state } => format!("{key} ({uid}) is gone, {}", last_state.is_some()),
+            Update::Listed => "listed".to_owned(),
         };
-        assert!(updates(Init).is_empty());
-        assert_eq!(updates(InitApply(node("a", "1"))), ["a is there"]);
-        assert_eq!(updates(InitApply(node("b", "2"))), ["b is there"]);
-        assert_eq!(updates(InitDone), ["listed"]);
-        assert_eq!(updates(Apply(node("a", "1"))), ["a is there"]);
-        assert_eq!(updates(Apply(node("b", "3"))), ["b (2) is gone, false", "b is there"]);
-        assert_eq!(updates(Delete(node("b", "3"))), ["b (3) is gone, true"]);
-        assert!(updates(Delete(node("b", "3"))).is_empty());
-        // The watch breaks, and objects change before the new list.
-        assert!(updates(Init).is_empty());
-        assert_eq!(updates(InitApply(node("c", "4"))), ["c is there"]);
-        assert_eq!(updates(InitDone), ["a (1) is gone, false", "listed"]);
+        reported.updates.drain(..).map(describe).collect()
     }
 
     #[test]
-    fn managed_fields_are_not_kept() {
-        let object: k8s_openapi::api::core::v1::Pod =
-            serde_json::from_value(json!({ "metadata": { "managedFields": [{}] } })).unwrap();
-        let updates = Reported { uids: HashMap::new(), listed: None }.present(object);
-        assert!(matches!(&updates[..], [Update::Present(pod)] if pod.metadata.managed_fields.is_none()));
+    fn a_new_list_reports_missing_objects_as_gone() {
+        let mut reported = Reported::new();
+        [("a", "1"), ("b", "2"), ("d", "5")].into_iter().for_each(|(name, uid)| reported.present(node(name, uid)));
+        assert_eq!(take_updates(&mut reported), ["a is there", "b is there", "d is there"]);
+        reported.present(node("b", "3"));
+        assert_eq!(take_updates(&mut reported), ["b (2) is gone, false", "b is there"]);
+        (0..2).for_each(|_| reported.gone(ObjectKey::new("", "b"), Some(node("b", "3"))));
+        assert_eq!(take_updates(&mut reported), ["b (3) is gone, true"]);
+        // The watch breaks, and objects change before the new list.
+        reported.begin_list();
+        [("c", "4"), ("d", "5")].into_iter().for_each(|(name, uid)| reported.present(node(name, uid)));
+        reported.end_list();
+        assert_eq!(take_updates(&mut reported), ["c is there", "d is there", "a (1) is gone, false"]);
     }
 }

@@ -1,7 +1,6 @@
 //! The claims that a pod uses. A pod without claims needs no allocation for them.
 
-use k8s_openapi::api::core::v1::{PersistentVolumeClaimVolumeSource, PodSpec};
-use serde::{Deserialize, de::IgnoredAny};
+use k8s_openapi::api::core::v1::PodSpec;
 
 use crate::object_stream::ObjectKey;
 
@@ -21,28 +20,8 @@ impl PodClaim {
     }
 }
 
-/// Can be decoded from `spec.volumes`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(from = "Option<Vec<VolumeFields>>")]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PodClaims(pub Box<[PodClaim]>);
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct VolumeFields {
-    name: String,
-    persistent_volume_claim: Option<PersistentVolumeClaimVolumeSource>,
-    ephemeral: Option<IgnoredAny>,
-}
-
-impl From<Option<Vec<VolumeFields>>> for PodClaims {
-    fn from(volumes: Option<Vec<VolumeFields>>) -> Self {
-        let claims = volumes.into_iter().flatten().filter_map(|volume| match volume.persistent_volume_claim {
-            Some(source) => Some(PodClaim::Named(source.claim_name)),
-            None => volume.ephemeral.map(|_| PodClaim::Ephemeral(volume.name)),
-        });
-        Self(claims.collect())
-    }
-}
 
 impl PodClaims {
     pub fn of(spec: &PodSpec) -> Self {

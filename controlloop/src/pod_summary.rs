@@ -3,37 +3,36 @@
 
 use k8s_openapi::{
     Metadata, NamespaceResourceScope, Resource,
-    api::core::v1::{ContainerPort, Pod, PodCondition, PodIP, PodSpec, Toleration},
+    api::core::v1::{
+        Container, ContainerPort, ContainerStatus, Pod, PodCondition, PodIP, PodSpec, PodStatus, ResourceRequirements, Toleration,
+    },
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
 };
 use kube::{
     Api, Client,
     api::{Patch, PatchParams},
 };
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use trireme_api::quantity::Quantity;
 
-use crate::{object_stream::ObjectKey, placement::NodeAffinity, pod_claims::PodClaims};
+use crate::{lean::Lean, object_stream::ObjectKey, placement::NodeAffinity, pod_claims::PodClaims};
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default)]
+#[serde(from = "Lean<Pod>")]
 pub struct PodSummary {
     pub metadata: ObjectMeta,
     pub spec: Option<SpecSummary>,
     pub status: Option<StatusSummary>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct SpecSummary {
     pub node_name: Option<String>,
     /// The only node that the pod's affinity allows, if it names one. Pods of a DaemonSet have it.
-    #[serde(rename = "affinity", deserialize_with = "required_node")]
     pub required_node: Option<Box<str>>,
     pub hostname: Option<String>,
     pub subdomain: Option<String>,
-    #[serde(rename = "volumes")]
     pub claims: PodClaims,
     pub resources: ResourcesSummary,
     pub tolerations: Option<Box<[Toleration]>>,
@@ -41,36 +40,33 @@ pub struct SpecSummary {
     pub init_containers: Option<Box<[ContainerSummary]>>,
 }
 
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ContainerSummary {
-    #[serde(default)]
     pub name: Box<str>,
-    #[serde(default)]
     pub resources: ResourcesSummary,
     pub restart_policy: Option<String>,
     pub ports: Option<Box<[ContainerPort]>>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ResourcesSummary {
     requests: Option<Box<RequestsSummary>>,
 }
 
 /// The resources that have metrics, in thousandths.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[derive(Clone, Debug, PartialEq)]
 struct RequestsSummary {
-    #[serde(default, deserialize_with = "millis")]
     cpu: Option<i64>,
-    #[serde(default, deserialize_with = "millis")]
     memory: Option<i64>,
 }
 
-fn millis<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<i64>, D::Error> {
-    Ok(Value::deserialize(deserializer)?.as_str().and_then(|text| Quantity::parse(text).ok()).map(Quantity::millis))
-}
-
 impl ResourcesSummary {
+    fn of(resources: Option<&ResourceRequirements>) -> Self {
+        let requests = resources.and_then(|resources| resources.requests.as_ref());
+        let millis = |resource: &str| Quantity::parse(&requests?.get(resource)?.0).ok().map(Quantity::millis);
+        Self { requests: requests.map(|_| Box::new(RequestsSummary { cpu: millis("cpu"), memory: millis("memory") })) }
+    }
+
     pub fn request_millis(&self, resource: &str) -> Option<i64> {
         match resource {
             "cpu" => self.requests.as_ref()?.cpu,
@@ -80,41 +76,41 @@ impl ResourcesSummary {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug, PartialEq)]
 pub struct StatusSummary {
     pub phase: Option<String>,
     pub start_time: Option<Time>,
     pub conditions: Option<Box<[PodCondition]>>,
-    #[serde(rename = "podIP")]
     pub pod_ip: Option<String>,
-    #[serde(rename = "podIPs")]
     pub pod_ips: Option<Box<[PodIP]>>,
     pub init_container_statuses: Option<Box<[ContainerStatusSummary]>>,
     pub container_statuses: Option<Box<[ContainerStatusSummary]>>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ContainerStatusSummary {
     pub name: Box<str>,
     pub restart_count: i32,
     pub state: StateSummary,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct StateSummary {
     pub terminated: Option<Box<TerminatedSummary>>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct TerminatedSummary {
     pub exit_code: i32,
     pub finished_at: Option<Time>,
 }
 
 impl PodSummary {
+    pub fn of(pod: &Pod) -> Self {
+        let (spec, status) = (pod.spec.as_ref().map(SpecSummary::of), pod.status.as_ref().map(StatusSummary::of));
+        Self { metadata: pod.metadata.clone(), spec, status }
+    }
+
     /// Merges fields into the pod's status. Conditions are merged by their type.
     ///
     /// # Errors
@@ -127,9 +123,64 @@ impl PodSummary {
     }
 }
 
-fn required_node<'de, D: Deserializer<'de>>(affinity: D) -> Result<Option<Box<str>>, D::Error> {
-    let affinity = NodeAffinity::new(&PodSpec { affinity: Option::deserialize(affinity)?, ..PodSpec::default() });
-    Ok(affinity.only_names().filter(|names| names.len() == 1).and_then(|mut names| names.pop_first()).map(Box::from))
+impl From<Lean<Pod>> for PodSummary {
+    fn from(Lean(pod): Lean<Pod>) -> Self {
+        Self::of(&pod)
+    }
+}
+
+impl SpecSummary {
+    fn of(spec: &PodSpec) -> Self {
+        let containers = |containers: &[Container]| containers.iter().map(ContainerSummary::of).collect();
+        let affinity = spec.affinity.as_ref().map(|_| NodeAffinity::new(spec));
+        let names = affinity.as_ref().and_then(NodeAffinity::only_names);
+        Self {
+            node_name: spec.node_name.clone(),
+            required_node: names.filter(|names| names.len() == 1).and_then(|mut names| names.pop_first()).map(Box::from),
+            hostname: spec.hostname.clone(),
+            subdomain: spec.subdomain.clone(),
+            claims: PodClaims::of(spec),
+            resources: ResourcesSummary::of(spec.resources.as_ref()),
+            tolerations: spec.tolerations.as_deref().map(Box::from),
+            containers: containers(&spec.containers),
+            init_containers: spec.init_containers.as_deref().map(containers),
+        }
+    }
+}
+
+impl ContainerSummary {
+    fn of(container: &Container) -> Self {
+        Self {
+            name: container.name.as_str().into(),
+            resources: ResourcesSummary::of(container.resources.as_ref()),
+            restart_policy: container.restart_policy.clone(),
+            ports: container.ports.as_deref().map(Box::from),
+        }
+    }
+}
+
+impl StatusSummary {
+    fn of(status: &PodStatus) -> Self {
+        let containers = |statuses: &[ContainerStatus]| statuses.iter().map(ContainerStatusSummary::of).collect();
+        Self {
+            phase: status.phase.clone(),
+            start_time: status.start_time.clone(),
+            conditions: status.conditions.as_deref().map(Box::from),
+            pod_ip: status.pod_ip.clone(),
+            pod_ips: status.pod_ips.as_deref().map(Box::from),
+            init_container_statuses: status.init_container_statuses.as_deref().map(containers),
+            container_statuses: status.container_statuses.as_deref().map(containers),
+        }
+    }
+}
+
+impl ContainerStatusSummary {
+    fn of(status: &ContainerStatus) -> Self {
+        let terminated = status.state.as_ref().and_then(|state| state.terminated.as_ref());
+        let terminated =
+            terminated.map(|it| Box::new(TerminatedSummary { exit_code: it.exit_code, finished_at: it.finished_at.clone() }));
+        Self { name: status.name.as_str().into(), restart_count: status.restart_count, state: StateSummary { terminated } }
+    }
 }
 
 impl Resource for PodSummary {

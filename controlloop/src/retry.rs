@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use kube::runtime::utils::Backoff;
-
 /// Delays of 0.2 s, doubled up to 5 s, with jitter. The jitter keeps thousands of clients from reconnecting at the same moment.
 /// The low maximum lets every client get its objects soon after the masters have recovered.
 pub struct Retry {
@@ -21,6 +19,11 @@ impl Retry {
         let hash = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
         Self { next: Self::INITIAL_DELAY, random: name.bytes().fold(seed ^ 0xcbf2_9ce4_8422_2325, hash) }
     }
+
+    /// Starts again with the shortest delay.
+    pub fn reset(&mut self) {
+        self.next = Self::INITIAL_DELAY;
+    }
 }
 
 impl Iterator for Retry {
@@ -32,12 +35,6 @@ impl Iterator for Retry {
         let delay = self.next.mul_f64(0.5 + jitter / 2.0);
         self.next = (self.next * 2).min(Self::MAX_DELAY);
         Some(delay)
-    }
-}
-
-impl Backoff for Retry {
-    fn reset(&mut self) {
-        self.next = Self::INITIAL_DELAY;
     }
 }
 

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 use anyhow::Result;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Node;
-use kube::{Api, Client, runtime::watcher};
+use kube::{Api, Client, api::ListParams};
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, interval_at};
 use tokio_util::sync::CancellationToken;
@@ -145,7 +145,7 @@ pub async fn follow_nodes(spec: Arc<ClusterSpec>, client: Client, shutdown: Canc
         return;
     }
     let retry = Retry::new(&spec.cluster_id, 0);
-    let mut updates = std::pin::pin!(follow(Api::<Node>::all(client), watcher::Config::default(), retry));
+    let mut updates = std::pin::pin!(follow::<Node>(Api::all(client), ListParams::default(), retry));
     let mut nodes: BTreeMap<String, Node> = BTreeMap::new();
     let mut is_listed = false;
     let mut in_use = check_ranges(Vec::new()).await;

@@ -6,12 +6,11 @@ use futures::{
     FutureExt, Stream, StreamExt,
     stream::{self, BoxStream},
 };
-use kube::{Api, Client, Resource, runtime::watcher};
-use serde::de::DeserializeOwned;
+use kube::Client;
 use tokio::{task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use trireme_api::clock::Clock;
-use trireme_controlloop::{RecorderSink, Update, error::message, object_stream::follow, retry::Retry, volumes::VolumeWrite};
+use trireme_controlloop::{Informers, PodSummary, RecorderSink, Update, error::message, informer::Watched, volumes::VolumeWrite};
 
 use crate::{
     action::{Action, ObjectUpdate},
@@ -34,46 +33,66 @@ enum WriteResult {
     Done,
 }
 
-/// Schedules pods until `shutdown` is cancelled. API errors do not end it: broken watches are retried with back-off, and failed
-/// bindings after the pod's back-off.
-pub async fn run(client: Client, config: SchedulerConfig, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
-    let events = RecorderSink::new(Arc::clone(&clock));
-    let writer = ApiWriter::new(client.clone(), &events, &config, Arc::clone(&clock));
-    let driver = Driver {
-        core: SchedulerCore::new(&config),
-        writer,
-        clock,
-        reports: UnschedulableReports::default(),
-        writes: JoinSet::new(),
-        max_in_flight: config.max_in_flight.max(1),
-        start: Instant::now(),
-    };
-    let write_events = events.run(client.clone(), shutdown.clone());
-    tokio::join!(driver.run(watch_all(&client, &config), shutdown), write_events);
+/// A scheduler that follows the cluster, and does not decide yet.
+pub struct Scheduler {
+    core: SchedulerCore,
+    config: SchedulerConfig,
+    updates: BoxStream<'static, ObjectUpdate>,
+    start: Instant,
 }
 
-fn watch_all(client: &Client, config: &SchedulerConfig) -> BoxStream<'static, ObjectUpdate> {
-    let seed = config.seed;
-    let watches = [
-        watch(client, seed, ObjectUpdate::Node),
-        watch(client, seed, ObjectUpdate::Pod),
-        watch(client, seed, ObjectUpdate::Claim),
-        watch(client, seed, ObjectUpdate::Volume),
-        watch(client, seed, ObjectUpdate::StorageClass),
-        watch(client, seed, ObjectUpdate::Budget),
-        watch(client, seed, ObjectUpdate::Namespace),
-        watch(client, seed, ObjectUpdate::Service),
+impl Scheduler {
+    /// Call it before other loops use the informers, so that they share its watches.
+    pub fn new(informers: &Informers, config: SchedulerConfig) -> Self {
+        let updates = subscribe_to_all(informers, &config);
+        Self { core: SchedulerCore::new(&config), config, updates, start: Instant::now() }
+    }
+
+    /// Keeps the view of the cluster up to date until the future is dropped. A master that becomes the leader then need not read
+    /// all pods first.
+    pub async fn stand_by(&mut self) {
+        while let Some(update) = self.updates.next().await {
+            self.core.apply(update, self.start.elapsed());
+        }
+    }
+
+    /// Schedules pods until `shutdown` is cancelled. API errors do not end it: broken watches are retried with back-off, and failed
+    /// bindings after the pod's back-off.
+    pub async fn run(self, client: Client, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
+        let Self { core, config, updates, start } = self;
+        let events = RecorderSink::new(Arc::clone(&clock));
+        let writer = ApiWriter::new(client.clone(), &events, &config, Arc::clone(&clock));
+        let driver = Driver {
+            core,
+            writer,
+            clock,
+            reports: UnschedulableReports::default(),
+            writes: JoinSet::new(),
+            max_in_flight: config.max_in_flight.max(1),
+            start,
+        };
+        let write_events = events.run(client, shutdown.clone());
+        tokio::join!(driver.run(updates, shutdown), write_events);
+    }
+}
+
+fn subscribe_to_all(informers: &Informers, config: &SchedulerConfig) -> BoxStream<'static, ObjectUpdate> {
+    let kinds = [
+        subscribe(informers, ObjectUpdate::Node),
+        informers.subscribe(PodSummary::of).map(ObjectUpdate::Pod).boxed(),
+        subscribe(informers, ObjectUpdate::Claim),
+        subscribe(informers, ObjectUpdate::Volume),
+        subscribe(informers, ObjectUpdate::StorageClass),
+        subscribe(informers, ObjectUpdate::Budget),
+        subscribe(informers, ObjectUpdate::Namespace),
+        subscribe(informers, ObjectUpdate::Service),
     ];
-    let groups = config.has_pod_groups.then(|| watch(client, seed, ObjectUpdate::Group));
-    stream::select_all(watches.into_iter().chain(groups)).boxed()
+    let groups = config.has_pod_groups.then(|| subscribe(informers, ObjectUpdate::Group));
+    stream::select_all(kinds.into_iter().chain(groups)).boxed()
 }
 
-fn watch<K>(client: &Client, seed: u64, wrap: fn(Update<K>) -> ObjectUpdate) -> BoxStream<'static, ObjectUpdate>
-where
-    K: Resource<DynamicType = ()> + Clone + DeserializeOwned + std::fmt::Debug + Send + 'static,
-{
-    let retry = Retry::new(&K::kind(&()), seed);
-    follow(Api::<K>::all(client.clone()), watcher::Config::default(), retry).map(wrap).boxed()
+fn subscribe<K: Watched>(informers: &Informers, wrap: fn(Update<K>) -> ObjectUpdate) -> BoxStream<'static, ObjectUpdate> {
+    informers.subscribe(K::clone).map(wrap).boxed()
 }
 
 async fn write_volumes(writer: ApiWriter, uid: Arc<str>, mut writes: Vec<VolumeWrite>) -> WriteResult {

@@ -38,4 +38,4 @@ mod waiting_pods;
 mod writer;
 
 pub use config::SchedulerConfig;
-pub use driver::run;
+pub use driver::Scheduler;

@@ -8,16 +8,17 @@ use common::{NodeCase, PodCase};
 use http::Method;
 use jiff::Timestamp;
 use serde_json::Value;
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_api::clock::SystemClock;
-use trireme_controlloop::testing::FakeApi;
-use trireme_scheduler::SchedulerConfig;
+use trireme_controlloop::{Informers, testing::FakeApi};
+use trireme_scheduler::{Scheduler, SchedulerConfig};
 
 /// Runs the scheduler during `scenario`, and checks that it shuts down afterwards.
 async fn with_scheduler(api: &FakeApi, scenario: impl Future<Output = ()>) {
     let client = api.client();
     let shutdown = CancellationToken::new();
-    let running = trireme_scheduler::run(client, SchedulerConfig::default(), Arc::new(SystemClock), shutdown.clone());
+    let informers = Informers::new(client.clone(), TaskTracker::new(), shutdown.clone(), 1);
+    let running = Scheduler::new(&informers, SchedulerConfig::default()).run(client, Arc::new(SystemClock), shutdown.clone());
     let scenario = async {
         scenario.await;
         shutdown.cancel();

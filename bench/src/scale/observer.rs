@@ -9,7 +9,7 @@ use std::{
 use futures::StreamExt;
 use hdrhistogram::Histogram;
 use k8s_openapi::api::core::v1::Node;
-use kube::{Api, Client, runtime::watcher};
+use kube::{Api, Client, api::ListParams};
 use tokio::time::Instant;
 use trireme_api::clock::{Clock, SystemClock};
 use trireme_controlloop::{ObjectKey, PodSummary, Update, object_stream::follow, retry::Retry};
@@ -26,6 +26,7 @@ pub struct Measured {
     pub failed_requests: u64,
     /// How often a ready node became not ready.
     pub lost_nodes: u64,
+    pub full_lists: u64,
     pub writes: Pauses,
     pub bindings: Pauses,
 }
@@ -128,8 +129,8 @@ fn creation_time(pod: &PodSummary) -> Instant {
 
 /// Never returns.
 pub async fn follow_cluster(client: &Client, observed: &RefCell<Observed>) {
-    let pods = follow(Api::<PodSummary>::all(client.clone()), watcher::Config::default(), Retry::new("pods", 0));
-    let nodes = follow(Api::<Node>::all(client.clone()), watcher::Config::default(), Retry::new("nodes", 0));
+    let pods = follow::<PodSummary>(Api::all(client.clone()), ListParams::default(), Retry::new("pods", 0));
+    let nodes = follow::<Node>(Api::all(client.clone()), ListParams::default(), Retry::new("nodes", 0));
     let pods = pods.for_each(async |update| match update {
         Update::Present(pod) => observed.borrow_mut().set_pod(&pod),
         Update::Gone { uid, .. } => observed.borrow_mut().remove_pod(&uid),

@@ -7,7 +7,6 @@ use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
     Api, Client,
     api::{DeleteParams, ListParams, ObjectMeta, Patch, PatchParams, PostParams},
-    runtime::watcher,
 };
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
@@ -40,8 +39,8 @@ impl Probe<'_> {
     }
 
     async fn watch(&self, client: &Client) {
-        let maps = Api::<ConfigMap>::default_namespaced(client.clone());
-        let mut updates = follow(maps, watcher::Config::default(), Retry::new("probe", 0)).boxed();
+        let maps = Api::default_namespaced(client.clone());
+        let mut updates = follow(maps, ListParams::default(), Retry::new("probe", 0)).boxed();
         while let Some(update) = updates.next().await {
             if let Update::Present(ConfigMap { metadata, data: None, .. }) = update
                 && let Some(sent) = metadata.name.and_then(|name| name.parse().ok())

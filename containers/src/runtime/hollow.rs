@@ -84,8 +84,9 @@ struct AddressRange {
 
 #[derive(Default)]
 struct HollowPod {
-    sandboxes: BTreeMap<String, SandboxStatus>,
-    containers: BTreeMap<String, ContainerStatus>,
+    /// The statuses are boxed, because a map with one entry has room for eleven.
+    sandboxes: BTreeMap<String, Box<SandboxStatus>>,
+    containers: BTreeMap<String, Box<ContainerStatus>>,
     /// The ids of the init containers.
     inits: HashSet<String>,
     exit: Option<(Duration, i32)>,
@@ -219,7 +220,7 @@ impl Runtime for HollowRuntime {
             created_at: now,
             addresses,
         };
-        pod.sandboxes.insert(id.clone(), status);
+        pod.sandboxes.insert(id.clone(), Box::new(status));
         Ok(id)
     }
 
@@ -265,7 +266,7 @@ impl Runtime for HollowRuntime {
     }
 
     async fn list_sandboxes(&self) -> Result<Vec<SandboxStatus>, RuntimeError> {
-        Ok(self.inner.state.lock().pods.values().flat_map(|pod| pod.sandboxes.values().cloned()).collect())
+        Ok(self.inner.state.lock().pods.values().flat_map(|pod| pod.sandboxes.values().map(Box::as_ref).cloned()).collect())
     }
 
     async fn create_container(
@@ -307,7 +308,7 @@ impl Runtime for HollowRuntime {
             if container.annotations.contains_key(INIT) {
                 pod.inits.insert(id.clone());
             }
-            pod.containers.insert(id.clone(), status);
+            pod.containers.insert(id.clone(), Box::new(status));
         }
         Ok(id)
     }
@@ -361,13 +362,16 @@ impl Runtime for HollowRuntime {
     }
 
     async fn list_containers(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
-        Ok(self.inner.state.lock().pods.values().flat_map(|pod| pod.containers.values().cloned()).collect())
+        Ok(self.inner.state.lock().pods.values().flat_map(|pod| pod.containers.values().map(Box::as_ref).cloned()).collect())
     }
 
     async fn pod_state(&self, pod: &PodIdentity) -> Result<(Vec<SandboxStatus>, Vec<ContainerStatus>), RuntimeError> {
         let state = self.inner.state.lock();
         let Some(pod) = state.pods.get(&pod.uid) else { return Ok((Vec::new(), Vec::new())) };
-        Ok((pod.sandboxes.values().cloned().collect(), pod.containers.values().cloned().collect()))
+        Ok((
+            pod.sandboxes.values().map(Box::as_ref).cloned().collect(),
+            pod.containers.values().map(Box::as_ref).cloned().collect(),
+        ))
     }
 
     async fn update_pod_cidrs(&self, cidrs: &[String]) -> Result<(), RuntimeError> {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 use trireme_controlloop::{
-    ControllerError, EventKind, Next, Recorder, WorkQueue,
+    ControllerError, EventKind, Informers, Next, Recorder, WorkQueue,
     discovery::{Scope, discover},
     run_workers,
 };
@@ -85,7 +85,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     });
     // Each item takes a few requests, one after another, so there are more workers than in other controllers.
     let workers = context.config.workers.saturating_mul(4);
-    let (interval, shutdown) = (context.config.discovery_interval, context.shutdown);
+    let (informers, interval, shutdown) = (context.informers, context.config.discovery_interval, context.shutdown);
     Box::pin(async move {
         let queue = controller.queue.clone();
         let worker = controller.clone();
@@ -93,13 +93,14 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
             let controller = worker.clone();
             async move { controller.reconcile(work).await }
         });
-        tokio::join!(work, watch_resources(controller, interval, shutdown));
+        tokio::join!(work, watch_resources(controller, informers, interval, shutdown));
     })
 }
 
 /// Repeats discovery, early if a CustomResourceDefinition changes, and runs a monitor for each resource.
-async fn watch_resources(controller: Arc<Controller>, interval: Duration, shutdown: CancellationToken) {
-    let mut monitors = Monitors::new(controller.live.client.clone(), controller.clone(), controller.sync_status.clone());
+async fn watch_resources(controller: Arc<Controller>, informers: Informers, interval: Duration, shutdown: CancellationToken) {
+    let mut monitors =
+        Monitors::new(controller.live.client.clone(), informers, controller.clone(), controller.sync_status.clone());
     let watch = async {
         loop {
             let began = Instant::now();

@@ -116,6 +116,9 @@ impl Graph {
     /// Adds or updates an object. Returns the work that follows from it.
     pub fn apply(&mut self, node: GraphNode) -> Vec<Work> {
         let mut work = Vec::new();
+        if self.nodes.get(&node.identity.uid) == Some(&node) {
+            return work;
+        }
         let uid = node.identity.uid.clone();
         let before = self.nodes.insert(uid.clone(), node.clone());
         let owners_before = before.as_ref().map(|before| before.owners.clone()).unwrap_or_default();

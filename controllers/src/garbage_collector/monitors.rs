@@ -1,4 +1,4 @@
-//! Watches the metadata of every resource. Starts and stops watches when resources are added and removed.
+//! Watches the metadata of every resource, with a shared informer if there is one. Starts and stops watches when resources are added and removed.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -9,9 +9,8 @@ use std::{
 use futures::StreamExt;
 use kube::{
     Api, Client,
-    api::{DynamicObject, PartialObjectMeta},
+    api::{DynamicObject, ListParams, ObjectMeta, PartialObjectMeta},
     core::ApiResource,
-    runtime::watcher,
 };
 use parking_lot::Mutex;
 use tokio::{
@@ -21,7 +20,9 @@ use tokio::{
 };
 use tracing::debug;
 use trireme_controlloop::{
+    Informers, Lean,
     discovery::{Discovered, Discovery},
+    informer::MetadataInformer,
     object_stream::{Update, follow},
     retry::Retry,
 };
@@ -64,6 +65,12 @@ impl SyncStatus {
     pub async fn definitions_changed(&self) {
         self.definitions_changed.notified().await;
     }
+
+    fn note_listed(&self, resource: &ApiResource) {
+        if let Some(listing) = self.listing.lock().get_mut(resource) {
+            *listing = None;
+        }
+    }
 }
 
 struct Monitor {
@@ -74,6 +81,7 @@ struct Monitor {
 /// The running monitors. They stop when this value is dropped.
 pub struct Monitors {
     client: Client,
+    informers: Informers,
     observer: Arc<dyn Observer>,
     sync_status: Arc<SyncStatus>,
     running: HashMap<ApiResource, Monitor>,
@@ -87,8 +95,8 @@ fn is_monitored(found: &Discovered) -> bool {
 }
 
 impl Monitors {
-    pub fn new(client: Client, observer: Arc<dyn Observer>, sync_status: Arc<SyncStatus>) -> Self {
-        Monitors { client, observer, sync_status, running: HashMap::new(), tasks: JoinSet::new() }
+    pub fn new(client: Client, informers: Informers, observer: Arc<dyn Observer>, sync_status: Arc<SyncStatus>) -> Self {
+        Monitors { client, informers, observer, sync_status, running: HashMap::new(), tasks: JoinSet::new() }
     }
 
     /// Starts monitors for new resources and stops those of resources that are no longer served. Resources of an API group that
@@ -127,22 +135,45 @@ impl Monitors {
     fn start(&mut self, resource: ApiResource) {
         self.sync_status.listing.lock().insert(resource.clone(), Some(Instant::now()));
         let known = Arc::default();
-        let api = Api::all_with(self.client.clone(), &resource);
-        let run = monitor(api, resource.clone(), self.observer.clone(), self.sync_status.clone(), Arc::clone(&known));
-        let task = self.tasks.spawn(run);
+        let (observer, sync_status) = (self.observer.clone(), self.sync_status.clone());
+        let task = match self.informers.of_resource(&resource) {
+            Some(informer) => self.tasks.spawn(share(informer, resource.clone(), observer, sync_status)),
+            None => {
+                let api = Api::all_with(self.client.clone(), &resource);
+                self.tasks.spawn(monitor(api, resource.clone(), observer, sync_status, Arc::clone(&known)))
+            }
+        };
         self.running.insert(resource, Monitor { task, known });
     }
 }
 
+/// Only built-in kinds have informers, so the resource is never removed.
+async fn share(informer: Arc<dyn MetadataInformer>, resource: ApiResource, observer: Arc<dyn Observer>, status: Arc<SyncStatus>) {
+    let (api_version, kind) = (resource.api_version.clone(), resource.kind.clone());
+    informer.on_metadata_change(Box::new(move |old, new| match (old, new) {
+        (Some(old), Some(new)) if has_same_node(old, new) => {}
+        (_, Some(new)) => observer.seen(GraphNode::new(&api_version, &kind, new)),
+        (old, None) => old.and_then(|old| old.uid.as_deref()).into_iter().for_each(|uid| observer.gone(uid)),
+    }));
+    informer.metadata_synced().await;
+    status.note_listed(&resource);
+}
+
+fn has_same_node(old: &ObjectMeta, new: &ObjectMeta) -> bool {
+    old.owner_references == new.owner_references
+        && old.finalizers == new.finalizers
+        && old.deletion_timestamp == new.deletion_timestamp
+}
+
 async fn monitor(
-    api: Api<PartialObjectMeta<DynamicObject>>,
+    api: Api<Lean<PartialObjectMeta<DynamicObject>>>,
     resource: ApiResource,
     observer: Arc<dyn Observer>,
     sync_status: Arc<SyncStatus>,
     known: Arc<Mutex<HashSet<String>>>,
 ) {
     let retry = Retry::new(&resource.plural, 0);
-    let mut updates = std::pin::pin!(follow(api, watcher::Config::default(), retry));
+    let mut updates = std::pin::pin!(follow(api, ListParams::default(), retry));
     while let Some(update) = updates.next().await {
         if resource.group == "apiextensions.k8s.io" && !matches!(update, Update::Listed) {
             if let Update::Gone { key, .. } = &update {
@@ -161,11 +192,7 @@ async fn monitor(
                 known.lock().remove(&uid);
                 observer.gone(&uid);
             }
-            Update::Listed => {
-                if let Some(listing) = sync_status.listing.lock().get_mut(&resource) {
-                    *listing = None;
-                }
-            }
+            Update::Listed => sync_status.note_listed(&resource),
         }
     }
 }

@@ -21,7 +21,7 @@ use kube::{
 };
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 use tracing::{debug, info, warn};
 use trireme_api::clock::Clock;
 use trireme_controlloop::{
@@ -80,6 +80,12 @@ impl Monitor {
 
     /// Runs until it is dropped.
     pub async fn run(&self) {
+        // A lost zone has many more pods than nodes. Their writes must not delay the next check of the heartbeats.
+        let (sender, receiver) = watch::channel(HashSet::new());
+        tokio::join!(self.monitor_nodes(sender), self.mark_pods(receiver));
+    }
+
+    async fn monitor_nodes(&self, unreachable: watch::Sender<HashSet<String>>) {
         let mut next_check = Instant::now();
         let mut last_check = Instant::now();
         loop {
@@ -87,7 +93,7 @@ impl Monitor {
             self.extend_heartbeats(now.saturating_duration_since(last_check));
             last_check = now;
             if now >= next_check {
-                self.check_heartbeats(now).await;
+                unreachable.send_replace(self.check_heartbeats(now).await);
                 next_check = now + self.period();
             }
             for node in self.next_evictions() {
@@ -113,16 +119,27 @@ impl Monitor {
         next
     }
 
-    async fn check_heartbeats(&self, now: Instant) {
+    /// Returns the names of the unreachable nodes.
+    async fn check_heartbeats(&self, now: Instant) -> HashSet<String> {
         let nodes = self.nodes.list();
         let unresponsive = self.update_heartbeats(&nodes, now);
         futures::stream::iter(nodes.iter().filter(|node| unresponsive.contains(name(&node.metadata))))
             .for_each_concurrent(CONCURRENT_REQUESTS, |node| self.mark_unknown(node))
             .await;
         let unknown = nodes.iter().filter(|node| unresponsive.contains(name(&node.metadata)) || is_unknown(node));
-        let pods: Vec<Arc<PodSummary>> =
-            unknown.flat_map(|node| self.index.pods(name(&node.metadata))).filter(|pod| meta::is_ready(pod)).collect();
-        futures::stream::iter(&pods).for_each_concurrent(CONCURRENT_REQUESTS, |pod| self.mark_not_ready(pod)).await;
+        unknown.map(|node| name(&node.metadata).to_owned()).collect()
+    }
+
+    /// Marks the pods of unreachable nodes as not ready. Skips the nodes that come back meanwhile.
+    async fn mark_pods(&self, mut unreachable: watch::Receiver<HashSet<String>>) {
+        while unreachable.changed().await.is_ok() {
+            let nodes = unreachable.borrow_and_update().clone();
+            for node in &nodes {
+                let pods = if unreachable.borrow().contains(node) { self.index.pods(node) } else { Vec::new() };
+                let ready: Vec<&PodSummary> = pods.iter().map(|pod| &**pod).filter(|pod| meta::is_ready(pod)).collect();
+                futures::stream::iter(ready).for_each_concurrent(CONCURRENT_REQUESTS, |pod| self.mark_not_ready(pod)).await;
+            }
+        }
     }
 
     /// Updates heartbeats and zones; returns the nodes that have missed their heartbeats for too long.

@@ -57,7 +57,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         clock: context.clock.clone(),
     });
     ControlLoop::new(&context, &controller, &controller.queue)
-        .reconciles(&controller.pods)
+        .on(&controller.pods, Controller::pod_changed)
         .on(&controller.nodes, Controller::node_changed)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }
@@ -69,10 +69,23 @@ fn evicting_taints(node: &Node) -> Vec<Taint> {
 }
 
 impl Controller {
+    fn pod_changed(&self, change: &Change<PodSummary>) {
+        let pod = change.object();
+        let key = ObjectKey::of(&**pod);
+        if !self.taints_for(pod).is_empty() || self.timers.lock().contains_key(&key) {
+            self.queue.add(key);
+        }
+    }
+
+    fn taints_for(&self, pod: &PodSummary) -> Vec<Taint> {
+        let node = node_of(pod).and_then(|node| self.nodes.get(&ObjectKey::new("", node)));
+        node.map(|node| evicting_taints(&node)).unwrap_or_default()
+    }
+
     fn node_changed(&self, change: &Change<Node>) {
         let changed = match change {
             Change::Updated { old, new } => evicting_taints(old) != evicting_taints(new),
-            Change::Added(_) | Change::Deleted(_) => true,
+            Change::Added(node) | Change::Deleted(node) => !evicting_taints(node).is_empty(),
         };
         if changed {
             for key in self.index.keys(name(&change.object().metadata)) {
@@ -97,8 +110,7 @@ impl Controller {
 
     /// How long the pod may still stay; `None` if there is no limit.
     fn remaining(&self, key: &ObjectKey, pod: &PodSummary) -> Option<Duration> {
-        let node = node_of(pod).and_then(|node| self.nodes.get(&ObjectKey::new("", node)));
-        let taints = node.map(|node| evicting_taints(&node)).unwrap_or_default();
+        let taints = self.taints_for(pod);
         let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
         let (now, pod_uid) = (Instant::now(), uid(&pod.metadata));
         let mut timers = self.timers.lock();

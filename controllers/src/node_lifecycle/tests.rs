@@ -129,3 +129,16 @@ async fn nothing_is_evicted_while_every_zone_is_unreachable() {
     assert!(api.get("pods", "on-a").is_none() && api.get("pods", "on-b").is_some());
     running.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn slow_writes_for_the_pods_of_one_node_do_not_hide_the_loss_of_another() {
+    let api = FakeApi::default();
+    ["a", "b", "c"].into_iter().for_each(|name| add_node(&api, name, name));
+    add_pod(&api, "slow", "a", None);
+    api.hang_at(Method::PATCH, "/pods/slow/status", 1);
+    let running = start(&api);
+    let clock = pass_time(&api, &["b", "c"], 0, 12).await;
+    pass_time(&api, &["c"], clock, 12).await;
+    assert_eq!(["a", "b", "c"].map(|name| ready(api.get("nodes", name))), ["Unknown", "Unknown", "True"]);
+    running.stop().await;
+}

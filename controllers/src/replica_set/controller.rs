@@ -1,9 +1,11 @@
 //! The ReplicaSet controller: the reconcile of one owner.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use kube::{Api, api::PostParams};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 use trireme_api::clock::Clock;
 use trireme_controlloop::{
     ControllerError, Next, ObjectKey, PodSummary, WorkQueue,
@@ -13,7 +15,7 @@ use trireme_controlloop::{
 };
 
 use super::{
-    owner::ReplicaOwner,
+    owner::{Counts, ReplicaOwner},
     plan::{Plan, decide},
     ranking::count_by_node,
     status::{ReplicaFailure, conditions, count},
@@ -24,15 +26,24 @@ use crate::{
     pod_control::{PodControl, next_availability, pod_from_template},
 };
 
+/// Pods start in several steps, and many at a time. Good news within this time after a write of the status shares the next write.
+const STATUS_INTERVAL: Duration = Duration::from_millis(200);
+
 struct Controller<O> {
     control: Arc<PodControl<O>>,
     clock: Arc<dyn Clock>,
+    /// When the status of each owner was last written, and what it said.
+    status_writes: Mutex<HashMap<ObjectKey, (Instant, Counts)>>,
 }
 
 /// Starts the controller for owners of kind `O`.
 pub fn start<O: ReplicaOwner>(context: ControllerContext) -> BoxFuture<'static, ()> {
     let queue = WorkQueue::new(O::CONTROLLER_NAME, context.seed);
-    let controller = Arc::new(Controller::<O> { control: PodControl::new(&context, &queue), clock: context.clock.clone() });
+    let controller = Arc::new(Controller::<O> {
+        control: PodControl::new(&context, &queue),
+        clock: context.clock.clone(),
+        status_writes: Mutex::default(),
+    });
     ControlLoop::new(&context, &controller, &queue)
         .reads(&controller.control.owners)
         .reads(&controller.control.pods)
@@ -41,7 +52,10 @@ pub fn start<O: ReplicaOwner>(context: ControllerContext) -> BoxFuture<'static, 
 
 impl<O: ReplicaOwner> Controller<O> {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, ControllerError> {
-        let Some(owner) = self.control.owners.get(key) else { return Ok(Next::Done) };
+        let Some(owner) = self.control.owners.get(key) else {
+            self.status_writes.lock().remove(key);
+            return Ok(Next::Done);
+        };
         let owner = &*owner;
         let may_act = self.control.may_act(owner);
         if selector_is_empty(&owner.selector()) {
@@ -55,7 +69,11 @@ impl<O: ReplicaOwner> Controller<O> {
         if may_act && !is_deleting(owner.meta()) {
             failure = self.manage_replicas(owner, &active).await;
         }
-        self.write_status(owner, &self.control.api(owner), &active, terminating, failure.as_ref()).await?;
+        let counts = count(owner, &active, terminating, self.clock.now());
+        if let Some(delay) = self.status_delay(key, counts).filter(|_| failure.is_none()) {
+            return Ok(Next::After(delay));
+        }
+        self.write_status(owner, counts, failure.as_ref()).await?;
         if let Some(ReplicaFailure::Create(text) | ReplicaFailure::Delete(text)) = failure {
             return Err(ControllerError::NotReady(text));
         }
@@ -86,21 +104,20 @@ impl<O: ReplicaOwner> Controller<O> {
         self.control.create(owner, std::iter::repeat_n(pod_from_template(owner, template), number)).await.err()
     }
 
-    async fn write_status(
-        &self,
-        owner: &O,
-        api: &Api<O>,
-        active: &[Arc<PodSummary>],
-        terminating: usize,
-        failure: Option<&ReplicaFailure>,
-    ) -> Result<(), ControllerError> {
-        let now = self.clock.now();
-        let counts = count(owner, active, terminating, now);
-        let conditions = conditions(owner.conditions(), failure, now);
+    /// How long the write of these counts can wait. Others must know at once of a new generation, and of fewer ready pods.
+    fn status_delay(&self, key: &ObjectKey, counts: Counts) -> Option<Duration> {
+        let (at, written) = self.status_writes.lock().get(key).copied()?;
+        let is_urgent = counts.observed_generation != written.observed_generation || counts.ready < written.ready;
+        STATUS_INTERVAL.checked_sub(at.elapsed()).filter(|delay| !is_urgent && !delay.is_zero())
+    }
+
+    async fn write_status(&self, owner: &O, counts: Counts, failure: Option<&ReplicaFailure>) -> Result<(), ControllerError> {
+        let conditions = conditions(owner.conditions(), failure, self.clock.now());
         if counts == owner.counts() && conditions == owner.conditions() {
             return Ok(());
         }
-        let owner_name = name(owner.meta());
+        self.status_writes.lock().insert(ObjectKey::of(owner), (Instant::now(), counts));
+        let (api, owner_name): (Api<O>, _) = (self.control.api(owner), name(owner.meta()));
         match api.replace_status(owner_name, &PostParams::default(), &owner.with_status(counts, conditions.clone())).await {
             Err(failure) if is_conflict(&failure) => {
                 let fresh = api.get(owner_name).await.doing(|| format!("reading {owner_name}"))?;

@@ -1,7 +1,10 @@
 //! Decides how an event is written: as a new object, as a higher count of an earlier one, combined with similar ones, or not at
 //! all. No I/O. The rules and numbers are those of client-go's `EventCorrelator`.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::HashMap,
+    hash::{DefaultHasher, Hash, Hasher},
+};
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
@@ -9,7 +12,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
 };
 
-use super::event::{RecordedEvent, Reporter};
+use super::event::RecordedEvent;
 
 /// Similar events are combined once they have this many different messages.
 const MAX_DIFFERENT_MESSAGES: usize = 10;
@@ -32,12 +35,20 @@ pub enum Write {
     UpdateCount(Box<Event>),
 }
 
-/// Events are similar if they have the same reporter, involved object, type and reason.
-type SimilarKey = (Reporter, String, &'static str, &'static str);
+/// The tables keep hashes instead of texts, because each pod leaves several entries in them.
+type Fingerprint = u64;
 
 struct Similar {
-    messages: BTreeSet<String>,
+    /// At most [`MAX_DIFFERENT_MESSAGES`].
+    messages: Vec<Fingerprint>,
     last: Timestamp,
+}
+
+/// What a repetition keeps of an Event object.
+struct Written {
+    name: Option<String>,
+    count: i32,
+    first: Option<Time>,
 }
 
 struct TokenBucket {
@@ -48,20 +59,31 @@ struct TokenBucket {
 /// Remembers recent events.
 #[derive(Default)]
 pub struct Correlator {
-    buckets: HashMap<(Reporter, String), TokenBucket>,
-    similar: HashMap<SimilarKey, Similar>,
-    written: HashMap<(SimilarKey, String), Event>,
+    /// By reporter and involved object.
+    buckets: HashMap<Fingerprint, TokenBucket>,
+    /// Also by type and reason.
+    similar: HashMap<Fingerprint, Similar>,
+    /// Also by message. Combined events have none.
+    written: HashMap<Fingerprint, Written>,
 }
 
-fn object_identity(recorded: &RecordedEvent) -> String {
+fn fingerprint(parts: impl Hash) -> Fingerprint {
+    let mut hasher = DefaultHasher::new();
+    parts.hash(&mut hasher);
+    hasher.finish()
+}
+
+fn object_key(recorded: &RecordedEvent) -> Fingerprint {
     let involved = &recorded.details.involved;
-    let part = |part: &Option<String>| part.clone().unwrap_or_default();
-    let fields = [&involved.kind, &involved.namespace, &involved.name, &involved.uid, &involved.api_version];
-    fields.map(part).join("\u{0}")
+    fingerprint((&recorded.reporter, [&involved.kind, &involved.namespace, &involved.name, &involved.uid, &involved.api_version]))
 }
 
-fn similar_key(recorded: &RecordedEvent) -> SimilarKey {
-    (recorded.reporter.clone(), object_identity(recorded), recorded.details.kind.as_str(), recorded.details.reason)
+fn similar_key(recorded: &RecordedEvent) -> Fingerprint {
+    fingerprint((object_key(recorded), recorded.details.kind, recorded.details.reason))
+}
+
+fn written_key(recorded: &RecordedEvent, event: &Event) -> Fingerprint {
+    fingerprint((similar_key(recorded), event.message.as_ref().filter(|message| **message == recorded.details.message)))
 }
 
 fn clear_if_full<K, V>(table: &mut HashMap<K, V>) {
@@ -73,50 +95,47 @@ fn clear_if_full<K, V>(table: &mut HashMap<K, V>) {
 impl Correlator {
     /// Decides how to write an event.
     pub fn correlate(&mut self, recorded: &RecordedEvent) -> Write {
-        let key = similar_key(recorded);
-        clear_if_full(&mut self.similar);
-        let similar = self.similar.entry(key.clone()).or_insert(Similar { messages: BTreeSet::new(), last: recorded.at });
-        if recorded.at.duration_since(similar.last) > SIMILAR_EVENTS_INTERVAL {
-            similar.messages.clear();
-        }
-        similar.last = recorded.at;
-        similar.messages.insert(recorded.details.message.clone());
-        // Combined events share one entry of the table, with an empty message as its key.
-        let (message, message_key) = if similar.messages.len() >= MAX_DIFFERENT_MESSAGES {
-            while similar.messages.len() > MAX_DIFFERENT_MESSAGES {
-                similar.messages.pop_first();
-            }
-            (format!("(combined from similar events): {}", recorded.details.message), String::new())
-        } else {
-            (recorded.details.message.clone(), recorded.details.message.clone())
-        };
-        let earlier = self.written.get(&(key, message_key)).cloned();
+        let message = &recorded.details.message;
+        let message =
+            if self.is_combined(recorded) { format!("(combined from similar events): {message}") } else { message.clone() };
         if !self.take_token(recorded) {
             return Write::Nothing;
         }
-        match earlier {
-            Some(mut event) => {
-                event.count = Some(event.count.unwrap_or(1).saturating_add(1));
-                event.last_timestamp = Some(Time(recorded.at));
-                event.message = Some(message);
-                Write::UpdateCount(Box::new(event))
-            }
-            None => Write::Create(Box::new(new_event(recorded, message))),
-        }
+        let mut event = Box::new(new_event(recorded, message));
+        let Some(earlier) = self.written.get(&written_key(recorded, &event)) else { return Write::Create(event) };
+        event.metadata.name.clone_from(&earlier.name);
+        event.first_timestamp.clone_from(&earlier.first);
+        event.count = Some(earlier.count.saturating_add(1));
+        Write::UpdateCount(event)
     }
 
     /// Remembers a written event, so that the same event increases its count later.
     pub fn on_written(&mut self, recorded: &RecordedEvent, event: &Event) {
-        let combined = event.message.as_ref() != Some(&recorded.details.message);
-        let message_key = if combined { String::new() } else { recorded.details.message.clone() };
         clear_if_full(&mut self.written);
-        self.written.insert((similar_key(recorded), message_key), event.clone());
+        let written =
+            Written { name: event.metadata.name.clone(), count: event.count.unwrap_or(1), first: event.first_timestamp.clone() };
+        self.written.insert(written_key(recorded, event), written);
+    }
+
+    /// Notes the event's message. Returns whether similar events have too many different ones.
+    fn is_combined(&mut self, recorded: &RecordedEvent) -> bool {
+        clear_if_full(&mut self.similar);
+        let similar = self.similar.entry(similar_key(recorded)).or_insert(Similar { messages: Vec::new(), last: recorded.at });
+        if recorded.at.duration_since(similar.last) > SIMILAR_EVENTS_INTERVAL {
+            similar.messages.clear();
+        }
+        similar.last = recorded.at;
+        let message = fingerprint(&recorded.details.message);
+        if similar.messages.len() < MAX_DIFFERENT_MESSAGES && !similar.messages.contains(&message) {
+            similar.messages.push(message);
+        }
+        similar.messages.len() == MAX_DIFFERENT_MESSAGES
     }
 
     fn take_token(&mut self, recorded: &RecordedEvent) -> bool {
         clear_if_full(&mut self.buckets);
-        let key = (recorded.reporter.clone(), object_identity(recorded));
-        let bucket = self.buckets.entry(key).or_insert(TokenBucket { tokens: BURST_EVENTS, refilled: recorded.at });
+        let bucket =
+            self.buckets.entry(object_key(recorded)).or_insert(TokenBucket { tokens: BURST_EVENTS, refilled: recorded.at });
         let passed = recorded.at.duration_since(bucket.refilled).as_secs_f64().max(0.0);
         bucket.tokens = (bucket.tokens + passed * EVENTS_PER_SECOND).min(BURST_EVENTS);
         bucket.refilled = recorded.at;
@@ -156,7 +175,7 @@ mod tests {
     use k8s_openapi::api::core::v1::ObjectReference;
 
     use super::{
-        super::event::{EventDetails, EventKind},
+        super::event::{EventDetails, EventKind, Reporter},
         *,
     };
 

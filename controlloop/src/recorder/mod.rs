@@ -29,7 +29,7 @@ use self::{
     correlator::{Correlator, Write},
     event::{RecordedEvent, Reporter},
 };
-use crate::error::is_not_found;
+use crate::{error::is_not_found, lean::Lean};
 
 /// How many events are written concurrently. Events about one object are written in order, by the same writer.
 const WRITERS: usize = 8;
@@ -45,7 +45,7 @@ pub struct Recorder {
     clock: Arc<dyn Clock>,
     /// The time of the latest event in nanoseconds, shared by all recorders.
     latest: Arc<AtomicI64>,
-    writers: Arc<[mpsc::Sender<RecordedEvent>]>,
+    writers: Arc<[mpsc::Sender<Box<RecordedEvent>>]>,
 }
 
 impl Recorder {
@@ -79,7 +79,7 @@ impl Recorder {
         let mut hasher = DefaultHasher::new();
         (&details.involved.namespace, &details.involved.name).hash(&mut hasher);
         let writer = &self.writers[hasher.finish() as usize % self.writers.len()];
-        if let Err(dropped) = writer.try_send(RecordedEvent { reporter: self.reporter.clone(), details, at }) {
+        if let Err(dropped) = writer.try_send(Box::new(RecordedEvent { reporter: self.reporter.clone(), details, at })) {
             debug!(component = %self.reporter.component, reason, error = %dropped, "dropped an event");
         }
     }
@@ -96,8 +96,8 @@ impl Recorder {
 
 /// Writes the events of all recorders of the process.
 pub struct RecorderSink {
-    senders: Arc<[mpsc::Sender<RecordedEvent>]>,
-    receivers: Vec<mpsc::Receiver<RecordedEvent>>,
+    senders: Arc<[mpsc::Sender<Box<RecordedEvent>>]>,
+    receivers: Vec<mpsc::Receiver<Box<RecordedEvent>>>,
     clock: Arc<dyn Clock>,
     latest: Arc<AtomicI64>,
 }
@@ -129,11 +129,12 @@ impl RecorderSink {
     }
 }
 
-async fn write_all(client: &Client, mut receiver: mpsc::Receiver<RecordedEvent>) {
+async fn write_all(client: &Client, mut receiver: mpsc::Receiver<Box<RecordedEvent>>) {
     let mut correlator = Correlator::default();
     while let Some(recorded) = receiver.recv().await {
         let write = correlator.correlate(&recorded);
-        if let Some(written) = write_event(client, &recorded, write).await {
+        // Boxed like the events, so that an idle writer needs little memory.
+        if let Some(written) = Box::pin(write_event(client, &recorded, write)).await {
             correlator.on_written(&recorded, &written);
         }
     }
@@ -143,25 +144,25 @@ async fn write_all(client: &Client, mut receiver: mpsc::Receiver<RecordedEvent>)
 async fn write_event(client: &Client, recorded: &RecordedEvent, write: Write) -> Option<Event> {
     let (mut event, mut exists) = match write {
         Write::Nothing => return None,
-        Write::Create(event) => (event, false),
-        Write::UpdateCount(event) => (event, true),
+        Write::Create(event) => (Lean(*event), false),
+        Write::UpdateCount(event) => (Lean(*event), true),
     };
     let reason = recorded.details.reason;
-    let namespace = event.metadata.namespace.clone().unwrap_or_default();
-    let api: Api<Event> = Api::namespaced(client.clone(), &namespace);
+    let namespace = event.0.metadata.namespace.clone().unwrap_or_default();
+    let api: Api<Lean<Event>> = Api::namespaced(client.clone(), &namespace);
     for attempt in 0..MAX_ATTEMPTS {
         let result = if exists {
             let patch =
-                serde_json::json!({"count": event.count, "lastTimestamp": event.last_timestamp, "message": event.message});
-            api.patch(event.metadata.name.as_deref().unwrap_or_default(), &PatchParams::default(), &Patch::Merge(patch)).await
+                serde_json::json!({"count": event.0.count, "lastTimestamp": event.0.last_timestamp, "message": event.0.message});
+            api.patch(event.0.metadata.name.as_deref().unwrap_or_default(), &PatchParams::default(), &Patch::Merge(patch)).await
         } else {
             api.create(&PostParams::default(), &event).await
         };
         match result {
-            Ok(_) => return Some(*event),
+            Ok(_) => return Some(event.0),
             Err(failure) if exists && is_not_found(&failure) => {
                 // The object has expired, so create a new one.
-                event.metadata.name = Some(recorded.name());
+                event.0.metadata.name = Some(recorded.name());
                 exists = false;
             }
             Err(kube::Error::Api(status)) if status.code < 500 && status.code != 429 => {

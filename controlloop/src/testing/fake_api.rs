@@ -33,6 +33,7 @@ struct PlannedFailure {
 enum FailureKind {
     StatusCode(u16),
     Panic,
+    NoAnswer,
 }
 
 #[derive(Default)]
@@ -99,6 +100,11 @@ impl FakeApi {
     /// As [`Self::fail`], but the requests panic.
     pub fn panic_at(&self, method: Method, path_part: &str, times: usize) {
         self.plan_failure(method, path_part, FailureKind::Panic, times);
+    }
+
+    /// As [`Self::fail`], but the requests never get an answer.
+    pub fn hang_at(&self, method: Method, path_part: &str, times: usize) {
+        self.plan_failure(method, path_part, FailureKind::NoAnswer, times);
     }
 
     fn plan_failure(&self, method: Method, path_part: &str, kind: FailureKind, remaining: usize) {
@@ -254,6 +260,7 @@ impl FakeApi {
         match self.planned_failure(&parts.method, &path) {
             Some(FailureKind::StatusCode(code)) => return error(code, "InternalError", "planned failure"),
             Some(FailureKind::Panic) => panic!("planned panic"),
+            Some(FailureKind::NoAnswer) => std::future::pending().await,
             None => {}
         }
         let custom_group = self.get("customresourcedefinitions", "widgets.example.com").map(|_| CUSTOM_GROUP);

@@ -10,6 +10,7 @@ use kube::{
     api::{Patch, PatchParams, PostParams},
 };
 use serde_json::json;
+use trireme_controlloop::Lean;
 
 use crate::config::NodeAgentConfig;
 
@@ -18,7 +19,7 @@ pub const NAMESPACE: &str = "kube-node-lease";
 
 /// Renews the node's Lease with the time `now`. Creates the Lease if it does not exist.
 pub async fn renew(client: &Client, config: &NodeAgentConfig, node_uid: Option<&str>, now: Timestamp) -> Result<(), kube::Error> {
-    let leases: Api<Lease> = Api::namespaced(client.clone(), NAMESPACE);
+    let leases: Api<Lean<Lease>> = Api::namespaced(client.clone(), NAMESPACE);
     let wanted = lease(config, node_uid, now);
     let mut patch = json!({ "spec": wanted.spec });
     if let Some(owners) = &wanted.metadata.owner_references {
@@ -28,7 +29,9 @@ pub async fn renew(client: &Client, config: &NodeAgentConfig, node_uid: Option<&
     }
     match leases.patch(&config.name, &PatchParams::default(), &Patch::Merge(&patch)).await {
         Ok(_) => Ok(()),
-        Err(kube::Error::Api(status)) if status.code == 404 => leases.create(&PostParams::default(), &wanted).await.map(|_| ()),
+        Err(kube::Error::Api(status)) if status.code == 404 => {
+            leases.create(&PostParams::default(), &Lean(wanted)).await.map(|_| ())
+        }
         Err(error) => Err(error),
     }
 }

@@ -6,12 +6,12 @@ use futures::FutureExt;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeStatus};
 use kube::{
     Api,
-    api::{Patch, PatchParams, PostParams},
+    api::{GetParams, Patch, PatchParams, PostParams},
 };
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use trireme_controlloop::EventKind;
+use trireme_controlloop::{EventKind, Lean, error::is_not_found};
 
 use crate::{
     context::AgentContext,
@@ -87,7 +87,7 @@ async fn renew_lease(agent: Arc<AgentContext>) {
 
 struct Reporter {
     agent: Arc<AgentContext>,
-    nodes: Api<Node>,
+    nodes: Api<Lean<Node>>,
     conditions: Vec<NodeCondition>,
     images: Vec<k8s_openapi::api::core::v1::ContainerImage>,
     /// The time of the last status update.
@@ -135,7 +135,7 @@ impl Reporter {
         self.conditions = object::with_times(&self.evaluate_conditions().await, &self.conditions, self.agent.clock.now());
         let status = NodeStatus { conditions: Some(self.conditions.clone()), ..self.fixed_status() };
         let wanted = object::node(config, status);
-        let node = match self.nodes.create(&PostParams::default(), &wanted).await {
+        let Lean(node) = match self.nodes.create(&PostParams::default(), &Lean(wanted)).await {
             Ok(node) => node,
             Err(kube::Error::Api(refusal)) if refusal.code == 409 => {
                 let patch = json!({ "metadata": { "labels": object::labels(config), "annotations": config.annotations } });
@@ -154,9 +154,13 @@ impl Reporter {
     /// Checks the machine. Writes the status if the last update is old or the stored conditions differ. They may differ because
     /// the control plane sets the conditions of a silent node to Unknown, and only the node itself can change that back.
     async fn check(&mut self) -> Result<(), kube::Error> {
-        let Some(node) = self.nodes.get_opt(&self.agent.config.name).await? else {
-            tracing::warn!(node = self.agent.config.name, "the Node object was deleted; registering again");
-            return self.register().await;
+        // As the kubelet does, this accepts the master's cached copy, which costs the other masters nothing.
+        let Lean(node) = match self.nodes.get_with(&self.agent.config.name, &GetParams::any()).await {
+            Err(error) if is_not_found(&error) => {
+                tracing::warn!(node = self.agent.config.name, "the Node object was deleted; registering again");
+                return self.register().await;
+            }
+            answer => answer?,
         };
         self.adopt(&node).await;
         if let Some(patch) = allocatable::extended_resources_patch(&node)
@@ -204,7 +208,7 @@ impl Reporter {
             addresses.push(json!({ "$patch": "replace" }));
         }
         match self.nodes.patch_status(&self.agent.config.name, &PatchParams::default(), &Patch::Strategic(&patch)).await {
-            Ok(node) => {
+            Ok(Lean(node)) => {
                 self.reported = Some(Instant::now());
                 self.adopt(&node).await;
                 Ok(())

@@ -1,6 +1,6 @@
 //! Accessors for a Pod's spec that several modules need.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, EphemeralContainer, Pod, PodSpec, PodStatus};
 
@@ -76,6 +76,11 @@ impl Slot<'_> {
     pub fn declared_restart_policy(&self, pod: &Pod) -> RestartPolicy {
         RestartPolicy::parse(self.container.restart_policy.as_deref()).unwrap_or_else(|| restart_policy(pod))
     }
+}
+
+/// A copy to keep for long. Lists of the original have spare capacity for several large elements, and those of a clone have none.
+pub fn compact<T: Clone>(object: &T) -> Arc<T> {
+    Arc::new(object.clone())
 }
 
 pub fn restart_policy(pod: &Pod) -> RestartPolicy {

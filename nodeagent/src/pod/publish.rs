@@ -9,7 +9,7 @@ use kube::{
 };
 use serde_json::{Map, Value, json};
 use tokio::{sync::watch, time::Instant};
-use trireme_controlloop::error::is_conflict;
+use trireme_controlloop::{Lean, error::is_conflict};
 
 use crate::{
     context::AgentContext,
@@ -23,7 +23,7 @@ use crate::{
 /// What the publisher must write.
 #[derive(Clone, Debug, Default)]
 pub struct Publication {
-    pub status: Option<PodStatus>,
+    pub status: Option<Arc<PodStatus>>,
     pub deletion: Deletion,
     /// Nothing is written before this time.
     pub not_before: Option<Instant>,
@@ -55,7 +55,7 @@ pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredP
             Ok(PublishResult::Written) => failures = 0,
             Ok(PublishResult::PodIsGone) => {
                 failures = 0;
-                known = Arc::new(Pod { status: publication.status.clone(), ..(*known).clone() });
+                known = Arc::new(Pod { status: publication.status.as_deref().cloned(), ..(*known).clone() });
             }
             Err(error) => {
                 failures += 1;
@@ -65,6 +65,7 @@ pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredP
                 continue;
             }
         }
+        drop(publication);
         tokio::select! {
             changed = wanted.changed() => if changed.is_err() { return },
             changed = desired.changed() => {
@@ -87,16 +88,16 @@ async fn publish(agent: &AgentContext, known: &mut Arc<Pod>, publication: &Publi
     let namespace = known.metadata.namespace.as_deref().unwrap_or_default();
     let name = known.metadata.name.as_deref().unwrap_or_default();
     let uid = known.metadata.uid.clone().unwrap_or_default();
-    let pods: Api<Pod> = Api::namespaced(agent.client.clone(), namespace);
+    let pods: Api<Lean<Pod>> = Api::namespaced(agent.client.clone(), namespace);
     // A final phase stays, also if somebody else has set it while the containers run.
     let final_phase = known.status.as_ref().and_then(|status| status.phase.clone()).filter(|_| model::has_ended(known));
-    let status = publication.status.clone().map(|status| PodStatus { phase: final_phase.or(status.phase), ..status });
+    let status = publication.status.as_deref().cloned().map(|status| PodStatus { phase: final_phase.or(status.phase), ..status });
     if let Some(status) = &status
         && let Some(mut patch) = status_patch(known.status.as_ref().unwrap_or(&PodStatus::default()), status)
     {
         patch["metadata"] = json!({ "uid": uid });
         match send_status(&pods, name, patch).await {
-            Ok(pod) => {
+            Ok(Lean(pod)) => {
                 // The sent status counts as written even if the API returned another one. Otherwise it would be sent again and
                 // again.
                 let pod = Pod { status: Some(with_foreign_conditions(pod.status, status)), ..pod };
@@ -125,7 +126,7 @@ async fn publish(agent: &AgentContext, known: &mut Arc<Pod>, publication: &Publi
 }
 
 /// If the API refuses the statuses of the containers, the rest is sent without them. Controllers wait for the phase.
-async fn send_status(pods: &Api<Pod>, name: &str, mut patch: Value) -> Result<Pod, kube::Error> {
+async fn send_status(pods: &Api<Lean<Pod>>, name: &str, mut patch: Value) -> Result<Lean<Pod>, kube::Error> {
     let options = PatchParams::default();
     match pods.patch_status(name, &options, &Patch::Strategic(&patch)).await {
         Err(kube::Error::Api(refusal)) if refusal.code == 422 && patch["status"]["phase"].is_string() => {

@@ -8,7 +8,7 @@ use std::{
 
 use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::core::v1::Pod;
-use kube::{Api, runtime::watcher};
+use kube::{Api, api::ListParams};
 use tokio::{
     sync::mpsc,
     task::{self, JoinSet},
@@ -21,7 +21,7 @@ use crate::{
     context::AgentContext,
     pod::{
         desired::{DesiredPod, Presence},
-        mirror,
+        mirror, model,
         worker::{self, WorkerHandle},
     },
 };
@@ -48,9 +48,9 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
 /// Passes the changes of pods and the events of the runtime to the workers.
 async fn dispatch(agent: Arc<AgentContext>, mut events: mpsc::Receiver<RuntimeEvent>, shutdown: CancellationToken) {
     let selector = format!("spec.nodeName={}", agent.config.name);
-    let pods: Api<Pod> = Api::all(agent.client.clone());
+    let pods = Api::all(agent.client.clone());
     let retry = Retry::new(&agent.config.name, agent.config.seed);
-    let mut updates = follow(pods, watcher::Config::default().fields(&selector), retry).boxed();
+    let mut updates = follow(pods, ListParams::default().fields(&selector), retry).boxed();
     let mut workers = Workers {
         agent,
         workers: HashMap::new(),
@@ -95,7 +95,7 @@ impl Workers {
                     self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(deleting).map(drop));
                 }
             }
-            Update::Present(pod) => self.update_pod(pod),
+            Update::Present(pod) => self.update_pod(model::compact(&pod)),
             Update::Gone { uid, last_state, .. } => {
                 if let Some(worker) = self.workers.remove(&uid) {
                     worker.desired.send_modify(|desired| {
@@ -114,9 +114,8 @@ impl Workers {
         }
     }
 
-    fn update_pod(&mut self, pod: Pod) {
+    fn update_pod(&mut self, pod: Arc<Pod>) {
         let Some(uid) = pod.metadata.uid.clone() else { return };
-        let pod = Arc::new(pod);
         self.agent.pods.write().insert(uid.clone(), Arc::clone(&pod));
         match self.workers.get(&uid) {
             Some(worker) => worker.desired.send_modify(|desired| desired.pod = pod),

@@ -21,7 +21,6 @@ use k8s_openapi::api::core::v1::PersistentVolume;
 use kube::{
     Api, Client, ResourceExt,
     api::{ListParams, Patch, PatchParams},
-    runtime::watcher,
 };
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -92,8 +91,12 @@ impl Provisioner {
     /// Removes the folders of released volumes until `shutdown`.
     pub async fn reclaim_all(self, recorder: Recorder, seed: u64, shutdown: CancellationToken) {
         let queue = WorkQueue::new("local-volumes", seed);
-        let selection = watcher::Config::default().labels(&self.selector());
-        let updates = follow(self.volumes.clone(), selection, Retry::new("PersistentVolume", seed));
+        let selection = ListParams::default().labels(&self.selector());
+        let updates = follow::<PersistentVolume>(
+            Api::all(self.volumes.clone().into_client()),
+            selection,
+            Retry::new("PersistentVolume", seed),
+        );
         let watch = async {
             let mut updates = pin!(updates);
             while let Some(update) = updates.next().await {

@@ -18,16 +18,19 @@ use trireme_api::{clock::Clock, ip_cidr::IpCidr};
 use trireme_apiserver::{ApiServer, CONTROLLER_MANAGER, RequestContext};
 use trireme_consensus::{Consensus, Leadership};
 use trireme_controllers::{ControllersConfig, load_balancer::pool::AddressPool};
-use trireme_scheduler::SchedulerConfig;
+use trireme_controlloop::Informers;
+use trireme_scheduler::{Scheduler, SchedulerConfig};
 use trireme_storage::{model::Term, planted_bug, store::Store};
 
-use super::master_leases;
+use super::{master_leases, standby::Standby};
 use crate::{
     parts::{LOAD_BALANCERS, Part, SCHEDULER, is_enabled},
     settings::{MasterSettings, parse_api_switches, read_scheduler_config},
 };
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How long a master that does not lead waits before it starts its standby. It may be about to be elected, or to stop.
+const STANDBY_DELAY: Duration = Duration::from_secs(1);
 /// How often the default roles are written before the loops start without some of them.
 const ROLE_ATTEMPTS: usize = 5;
 /// How often the cluster's first objects are checked, as often as Kubernetes checks its system namespaces.
@@ -110,34 +113,17 @@ fn check_size(range: IpCidr) -> Result<()> {
 pub async fn run_while_leading(leader: Leader, mut leadership: watch::Receiver<Leadership>, shutdown: CancellationToken) {
     let mut stalled = leader.api_server.stalled();
     loop {
-        let leading = leadership.borrow_and_update().leading();
-        let Some(term) = leading else {
-            tokio::select! {
-                changed = leadership.changed() => if changed.is_err() { return },
-                () = shutdown.cancelled() => return,
-            }
-            continue;
-        };
-        if *stalled.borrow() {
-            let Some(()) = shutdown.run_until_cancelled(leader.recover_or_hand_over()).await else { return };
-            continue;
-        }
-        // Writes of earlier loops in this term may still take effect. The scheduler must know them before it counts resources.
-        if let Err(error) = leader.consensus.wait_for_earlier_writes().await {
-            warn!(%term, %error, "failed to confirm the writes of earlier control loops; retrying");
-            if shutdown.run_until_cancelled(sleep(RETRY_PAUSE)).await.is_none() {
-                return;
-            }
-            continue;
-        }
-        tokio::select! {
-            () = leader.ensure_roles(term) => {}
-            Ok(_) = leadership.wait_for(|now| now.leading() != Some(term)) => continue,
+        let mut standby = None;
+        let (term, version) = tokio::select! {
+            Some(elected) = leader.wait_until_leading(&mut leadership) => elected,
+            () = leader.stand_by(&mut standby) => return,
             () = shutdown.cancelled() => return,
-        }
+        };
         info!(%term, "leading; starting the control loops");
+        let Standby { informers, scheduler, running: _informers_running } = standby.unwrap_or_else(|| leader.start_standby());
+        informers.activate(version);
         let stop = shutdown.child_token();
-        let mut loops = leader.start(term, &stop);
+        let mut loops = leader.start(term, informers, scheduler, &stop);
         let ignores_loss = planted_bug!("fence/ignored") || planted_bug!("binding/twice");
         let failed = tokio::select! {
             _ = leadership.wait_for(|now| now.leading() != Some(term)), if !ignores_loss => None,
@@ -165,6 +151,48 @@ pub async fn run_while_leading(leader: Leader, mut leadership: watch::Receiver<L
 }
 
 impl Leader {
+    /// Waits until this master may start its loops. Returns the term, and a resourceVersion that has all writes of earlier loops.
+    /// `None` when the member has stopped.
+    async fn wait_until_leading(&self, leadership: &mut watch::Receiver<Leadership>) -> Option<(Term, u64)> {
+        loop {
+            let term = leadership.wait_for(|now| now.leading().is_some()).await.ok()?.leading()?;
+            if *self.api_server.stalled().borrow() {
+                self.recover_or_hand_over().await;
+                continue;
+            }
+            let prepared = tokio::select! {
+                prepared = self.prepare(term) => prepared,
+                Ok(_) = leadership.wait_for(|now| now.leading() != Some(term)) => continue,
+            };
+            match prepared {
+                Ok(version) => return Some((term, version)),
+                Err(error) => warn!(%term, %error, "failed to confirm the writes of earlier control loops; retrying"),
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn prepare(&self, term: Term) -> Result<u64> {
+        // Writes of earlier loops in this term may still take effect. The scheduler must know them before it counts resources.
+        self.consensus.wait_for_earlier_writes().await?;
+        self.ensure_roles(term).await;
+        Ok(self.api_server.newest_version().await?)
+    }
+
+    /// Starts the standby as soon as it may read, and runs it until the future is dropped.
+    async fn stand_by(&self, standby: &mut Option<Standby>) {
+        sleep(STANDBY_DELAY).await;
+        while !self.api_server.has_role_of_informers() {
+            sleep(STANDBY_DELAY).await;
+        }
+        standby.insert(self.start_standby()).follow().await;
+    }
+
+    fn start_standby(&self) -> Standby {
+        let scheduler = is_enabled(&self.disabled, SCHEDULER).then(|| self.scheduler.clone());
+        Standby::start(&self.api_server, scheduler, self.consensus.member_id().0)
+    }
+
     /// A new or upgraded cluster lacks the roles of the loops. One role that cannot be written must not stop all loops.
     async fn ensure_roles(&self, term: Term) {
         let context = RequestContext::master("system:trireme").fenced(term);
@@ -193,10 +221,10 @@ impl Leader {
     }
 
     /// Starts everything that only the leader runs, until `stop`.
-    fn start(&self, term: Term, stop: &CancellationToken) -> JoinSet<()> {
+    fn start(&self, term: Term, informers: Informers, scheduler: Option<Scheduler>, stop: &CancellationToken) -> JoinSet<()> {
         let api_server = self.api_server.clone();
         let client = move |caller: RequestContext| kube::Client::new(api_server.service(caller.fenced(term)), "default");
-        let [shared, scheduler] =
+        let [shared, scheduler_client] =
             [CONTROLLER_MANAGER, trireme_apiserver::SCHEDULER].map(|user| client(RequestContext::control_loop(user)));
         let client_of = Arc::new(move |account: &str| client(RequestContext::controller(account)));
         let controllers = ControllersConfig {
@@ -211,16 +239,15 @@ impl Leader {
             disabled: self.disabled.iter().map(|part| part.name().to_owned()).collect(),
             ..ControllersConfig::default()
         };
-        let controlling = trireme_controllers::run(shared, client_of, controllers, self.clock.clone(), stop.clone());
+        let controlling = trireme_controllers::run(informers, shared, client_of, controllers, self.clock.clone(), stop.clone());
         let mut loops = JoinSet::new();
         loops.spawn(keep_first_objects(self.api_server.clone(), self.consensus.clone(), term, self.advertise, stop.clone()));
         loops.spawn(controlling);
         let reconciling = self.api_server.clone().reconcile(RequestContext::master("system:trireme").fenced(term));
         let reconciling = stop.clone().run_until_cancelled_owned(reconciling);
         loops.spawn(async move { reconciling.await.unwrap_or_default() });
-        if is_enabled(&self.disabled, SCHEDULER) {
-            let config = SchedulerConfig { seed: term.0, ..self.scheduler.clone() };
-            loops.spawn(trireme_scheduler::run(scheduler, config, self.clock.clone(), stop.clone()));
+        if let Some(scheduler) = scheduler {
+            loops.spawn(scheduler.run(scheduler_client, self.clock.clone(), stop.clone()));
         }
         loops
     }

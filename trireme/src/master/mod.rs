@@ -14,6 +14,7 @@ mod path_flag;
 pub mod security;
 mod servers;
 mod signer;
+mod standby;
 mod token_settings;
 
 use std::{sync::Arc, time::Duration};

@@ -35,6 +35,12 @@ use crate::{
 /// How long no status is written after an image has changed. As with the kubelet, a quick replacement leaves the pod ready.
 const IMAGE_CHANGE_PAUSE: Duration = Duration::from_secs(1);
 
+/// When a worker looks at its pod again.
+enum NextSync {
+    Now,
+    AfterChange { wake_at: Option<Timestamp> },
+}
+
 /// Controls a worker.
 pub struct WorkerHandle {
     pub desired: watch::Sender<DesiredPod>,
@@ -58,7 +64,7 @@ pub fn new(
     let publisher = Box::pin(publish::run(Arc::clone(&agent), receiver.clone(), published));
     let pod_cidrs = agent.pod_cidrs.subscribe();
     agent.ledger.register(&identity.uid, sender.clone(), Arc::clone(&wake));
-    let mut worker = Worker {
+    let mut worker = Box::new(Worker {
         is_admitted: false,
         probes: Probes::new(Arc::clone(&agent), Arc::clone(&wake)),
         agent,
@@ -75,7 +81,7 @@ pub fn new(
         stop_attempts: Arc::default(),
         last_status: None,
         shutdown,
-    };
+    });
     worker.adopt_if_started();
     let working = Box::pin(worker.run());
     let run = async move {
@@ -89,22 +95,28 @@ pub fn new(
 }
 
 impl Worker {
-    async fn run(mut self) {
+    async fn run(mut self: Box<Self>) {
         let started = self.desired.borrow().pod.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
         self.tracked.start_time = Some(started.unwrap_or_else(|| self.agent.clock.now()));
-        while self.sync_pod().await.is_ok() {}
+        // A waiting pod does not hold the memory of the steps.
+        while let Ok(next) = Box::pin(self.sync_pod()).await {
+            if let NextSync::AfterChange { wake_at } = next
+                && self.wait(wake_at).await.is_err()
+            {
+                return;
+            }
+        }
     }
 
-    /// Does the next steps for the pod, and waits until there may be others. The steps are boxed, so that a waiting pod does not hold
-    /// the memory of their futures.
-    async fn sync_pod(&mut self) -> Result<(), Finished> {
+    /// Does the next steps for the pod. The steps are boxed, because most of them are rare and have large futures.
+    async fn sync_pod(&mut self) -> Result<NextSync, Finished> {
         let DesiredPod { pod, presence, ending } = self.desired.borrow_and_update().clone();
         if !images(&self.handled).eq(images(&pod)) {
             self.publications.send_modify(|publication| publication.not_before = Some(Instant::now() + IMAGE_CHANGE_PAUSE));
         }
         self.handled = Arc::clone(&pod);
         if presence == Presence::Gone {
-            return Box::pin(self.clean_up(&pod)).await;
+            return Box::pin(self.clean_up(&pod)).await.map(|()| NextSync::Now);
         }
         if self.tracked.termination == Some(Termination::Stopped) {
             if pod.metadata.deletion_timestamp.is_some() {
@@ -112,20 +124,20 @@ impl Worker {
             } else {
                 self.release_volumes().await;
             }
-            return self.wait(None).await;
+            return Ok(NextSync::AfterChange { wake_at: None });
         }
         let observed = match Box::pin(self.observe(&pod)).await {
             Ok(observed) => observed,
             Err(error) => {
                 tracing::warn!(pod = model::display(&self.identity), %error, "failed to read the pod's state; retrying");
-                return self.wait(None).await;
+                return Ok(NextSync::AfterChange { wake_at: None });
             }
         };
         self.probes.update(&pod, &observed);
         self.tracked.probe_results = self.probes.results();
         match Box::pin(self.allocate(&pod, &observed, ending)).await {
             Ok(Progress::None) => {}
-            Ok(Progress::Made) | Err(Interrupted::Deleted) => return Ok(()),
+            Ok(Progress::Made) | Err(Interrupted::Deleted) => return Ok(NextSync::Now),
             Err(Interrupted::Shutdown) => return Err(Finished),
         }
         let pod = self.allocated(&pod);
@@ -136,15 +148,15 @@ impl Worker {
                     self.agent.recorder.pod(&pod, EventKind::Normal, failure.event_reason(), failure.message.clone());
                     self.tracked.failure = Some(failure);
                 }
-                Box::pin(self.terminate(&pod)).await
+                Box::pin(self.terminate(&pod)).await.map(|()| NextSync::Now)
             }
             Decision::Continue { steps, wake_at } => {
                 self.record_back_offs(&pod, &steps);
                 self.publish(&pod, &observed);
                 Box::pin(self.refresh_volumes(&pod, &observed)).await;
                 match Box::pin(self.execute(&pod, &observed, steps)).await {
-                    Ok(Progress::Made) | Err(Interrupted::Deleted) => Ok(()),
-                    Ok(Progress::None) => self.wait(wake_at).await,
+                    Ok(Progress::Made) | Err(Interrupted::Deleted) => Ok(NextSync::Now),
+                    Ok(Progress::None) => Ok(NextSync::AfterChange { wake_at }),
                     Err(Interrupted::Shutdown) => Err(Finished),
                 }
             }
@@ -169,6 +181,12 @@ impl Worker {
                     let must_end = (desired.ending.is_some() || model::has_ended(&desired.pod)) && self.tracked.termination.is_none();
                     if desired.presence == Presence::Gone || must_end || is_relevant_change(&self.handled, &desired.pod) {
                         return Ok(());
+                    }
+                    // The older copy of the pod need not stay in memory.
+                    self.handled = Arc::clone(&desired.pod);
+                    drop(desired);
+                    if self.is_admitted && Arc::ptr_eq(&self.allocated(&self.handled), &self.handled) {
+                        self.agent.ledger.refresh(&self.handled);
                     }
                 }
                 () = self.wake.notified() => return Ok(()),

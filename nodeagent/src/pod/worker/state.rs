@@ -13,8 +13,17 @@ use trireme_containers::runtime::{ContainerState, ContainerStatus, PodIdentity, 
 use crate::{
     context::AgentContext,
     pod::{
-        desired::DesiredPod, model, observed::ObservedPod, plan::PodView, prepare, publish::Publication,
-        references::ReferencedData, status, stop::StopAttempts, termination_message, tracked::TrackedPod,
+        desired::DesiredPod,
+        model::{self, compact},
+        observed::ObservedPod,
+        plan::PodView,
+        prepare,
+        publish::Publication,
+        references::ReferencedData,
+        status,
+        stop::StopAttempts,
+        termination_message,
+        tracked::TrackedPod,
     },
     probe::manager::Probes,
     volume::{self, setup::PodVolumes},
@@ -32,7 +41,7 @@ pub(super) struct Worker {
     /// Whether the pod has room on the node.
     pub is_admitted: bool,
     /// The last status that the worker has generated.
-    pub last_status: Option<PodStatus>,
+    pub last_status: Option<Arc<PodStatus>>,
     /// The pod at the last call of `sync_pod`.
     pub handled: Arc<Pod>,
     pub probes: Probes,
@@ -103,10 +112,11 @@ impl Worker {
     /// Generates the pod's status, and passes it to the publisher if it has changed.
     pub fn publish(&mut self, pod: &Pod, observed: &ObservedPod) {
         let view = PodView { pod, observed, tracked: &self.tracked, now: self.agent.clock.now() };
-        let previous = self.last_status.as_ref().or(pod.status.as_ref());
+        let previous = self.last_status.as_deref().or(pod.status.as_ref());
         let status = status::generate(view, &self.agent.facts, previous);
-        if self.last_status.as_ref() != Some(&status) {
-            self.last_status = Some(status.clone());
+        if self.last_status.as_deref() != Some(&status) {
+            let status = compact(&status);
+            self.last_status = Some(Arc::clone(&status));
             self.publications.send_modify(|publication| publication.status = Some(status));
         }
     }
