@@ -105,7 +105,12 @@ pub async fn run(
     }
     let resources = OptionFuture::from(watch_resources(&agent).await);
     // The writer has its own token: it must also write the events of the shutdown.
-    let write_events = events.run(agent.client.clone(), CancellationToken::new());
+    let write_events = async {
+        match Some(events).filter(|_| agent.config.sends_events) {
+            Some(events) => Box::pin(events.run(agent.client.clone(), CancellationToken::new())).await,
+            None => std::future::pending().await,
+        }
+    };
     let serve = async {
         if let Some((listener, tls)) = listener {
             server::serve(Arc::clone(&agent), listener, tls, shutdown.clone()).await;

@@ -89,6 +89,8 @@ pub struct NodeAgentConfig {
     pub log_max_files: usize,
     /// `nodeInfo.kubeletVersion`.
     pub kubelet_version: String,
+    /// Whether the agent sends its events to the API.
+    pub sends_events: bool,
     /// The seed for random delays.
     pub seed: u64,
 }
@@ -150,6 +152,7 @@ impl NodeAgentConfig {
             log_max_bytes: 10 << 20,
             log_max_files: 5,
             kubelet_version: concat!("v1.36.0+trireme-", env!("CARGO_PKG_VERSION")).to_owned(),
+            sends_events: true,
             seed: 0,
         }
     }

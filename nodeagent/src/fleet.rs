@@ -22,6 +22,7 @@ pub struct FleetConfig {
     pub heartbeat: Duration,
     /// The time between the starts of two nodes.
     pub pause: Duration,
+    pub sends_events: bool,
 }
 
 /// Runs a node named `hollow-<number>` for each number, until the future is dropped. `connect` makes the client of the node with a
@@ -61,6 +62,7 @@ fn node_config(fleet: &FleetConfig, number: u32) -> NodeAgentConfig {
     config.resync_interval = Duration::from_secs(60);
     config.status_check_interval = fleet.heartbeat;
     config.labels.insert("trireme.io/hollow".to_owned(), "true".to_owned());
+    config.sends_events = fleet.sends_events;
     config.seed = number.into();
     config
 }

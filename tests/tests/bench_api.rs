@@ -29,6 +29,7 @@ fn bench(cluster: &Cluster, flags: &str) -> Command {
 async fn bench_api_prints_figures_and_cleans_up() {
     let cluster = Cluster::start(Pods::Hollow, 1);
     runs_every_load(&cluster);
+    assert!(!cluster.kubectl().ok(&["get", "nodes"]).contains("trireme-bench-"));
     reports_finished_loads_after_an_interrupt(&cluster);
     wait::until("the namespaces are deleted", Duration::from_secs(60), || async {
         let namespaces = cluster.kubectl().ok(&["get", "namespaces"]);
@@ -38,22 +39,28 @@ async fn bench_api_prints_figures_and_cleans_up() {
 }
 
 fn runs_every_load(cluster: &Cluster) {
-    let done = bench(cluster, "--seconds=1 --objects=20 --clients=2 --watchers=3 --pods=600 --lists=1 --listers=2 --roles=20")
-        .output()
-        .unwrap();
+    let done = bench(
+        cluster,
+        "--seconds=1 --objects=20 --clients=2 --watchers=3 --pods=600 --lists=1 --listers=2 --roles=20 --nodes=3 --bound-pods=30",
+    )
+    .output()
+    .unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
     let lines: Vec<Value> = serde_json::from_slice(&done.stdout).expect("JSON");
     let figure = |load: &str, name: &str| {
         let line = lines.iter().find(|line| line["load"] == load);
         line.and_then(|line| line[name].as_f64()).unwrap_or_else(|| panic!("{load} has no {name}: {lines:?}"))
     };
-    for load in ["create-2", "get-2", "update-2", "patch-2", "delete-2", "watch-3", "list-unset", "heartbeat", "roles-get"] {
+    for load in
+        ["create-2", "get-2", "update-2", "patch-2", "delete-2", "watch-3", "list-unset", "heartbeat", "roles-get", "bind-spread"]
+    {
         for name in ["operations_per_second", "p50_milliseconds", "p99_milliseconds", "server_cpu_microseconds"] {
             assert!(figure(load, name) > 0.0, "{name} of {load}");
         }
     }
     assert_eq!(figure("heartbeat", "failed_lists"), 0.0);
     assert!(figure("roles-get", "access_check_p50_microseconds") < 1000.0 * figure("roles-get", "p50_milliseconds"));
+    assert!(figure("roles-get", "access_check_cpu_p99_microseconds") > 0.0);
     assert!(figure("roles-revoke", "operations_per_second") > 0.0 && figure("roles-revoke", "p50_milliseconds") < 1000.0);
     for load in ["memory-idle", "memory-600"] {
         assert!(figure(load, "resident_mebibytes") > figure(load, "largest_resident_mebibytes"), "three masters count");

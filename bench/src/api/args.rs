@@ -16,7 +16,7 @@ use super::target::Target;
 #[derive(Debug, Args)]
 pub struct ApiArgs {
     /// Run only these loads. `create` selects all whose names start with `create-`. The others start with `get`, `update`,
-    /// `patch`, `delete`, `watch`, `list`, `heartbeat`, `memory` and `roles`.
+    /// `patch`, `delete`, `watch`, `list`, `bind`, `heartbeat`, `memory` and `roles`.
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub only: Vec<String>,
     /// How often each load runs. The report shows medians.
@@ -49,6 +49,12 @@ pub struct ApiArgs {
     /// How many Roles, and how many RoleBindings, exist during the `roles` loads.
     #[arg(long, default_value_t = 10_000, value_parser = count())]
     pub roles: u32,
+    /// Adds the `bind` loads, which create this many Node objects without agents. The cluster needs a scheduler.
+    #[arg(long, value_parser = count())]
+    pub nodes: Option<u32>,
+    /// How many pods a round of `bind` creates; at most 110 for each node.
+    #[arg(long, default_value_t = 10_000, value_parser = count())]
+    pub bound_pods: u32,
     /// Do not delete the namespace and its pods at the end.
     #[arg(long)]
     pub keep: bool,

@@ -1,6 +1,7 @@
 //! `trireme bench api`: runs loads against the Kubernetes API of one cluster, or alternately against two.
 
 pub mod args;
+mod binding;
 mod client;
 mod lists;
 mod namespace;
@@ -17,6 +18,7 @@ use trireme_terminal::remark;
 
 use self::{
     args::ApiArgs,
+    binding::{PLACEMENTS, Placement},
     lists::{FORMS, Form},
     namespace::Namespace,
     verbs::{VERBS, Verb},
@@ -38,6 +40,7 @@ enum Work {
     Memory,
     Verb { verb: Verb, clients: u32 },
     Watch { watchers: u32 },
+    Bind { placement: Placement, nodes: u32 },
     List(Form),
     Heartbeat,
     ReadWithRole,
@@ -56,6 +59,11 @@ fn loads(args: &ApiArgs) -> Vec<Load> {
     }
     for &watchers in &args.watchers {
         add(format!("watch-{watchers}"), 0, Work::Watch { watchers });
+    }
+    if let Some(nodes) = args.nodes {
+        for (name, placement) in PLACEMENTS {
+            add(format!("bind-{name}"), 0, Work::Bind { placement, nodes });
+        }
     }
     for &pods in &args.pods {
         add(format!("memory-{pods}"), pods, Work::Memory);
@@ -126,6 +134,7 @@ async fn run_once(work: &Work, namespace: &Namespace, args: &ApiArgs) -> Result<
         }
         Work::Verb { verb, clients } => verbs::run(namespace, verb, clients as usize, args.objects.into(), duration).await,
         Work::Watch { watchers } => watchers::run(namespace, watchers, duration).await,
+        Work::Bind { placement, nodes } => binding::run(namespace, placement, nodes.into(), args.bound_pods.into()).await,
         Work::List(form) => lists::run(namespace, form, args.lists.into()).await,
         Work::ReadWithRole => roles::read(namespace, args.roles.into(), duration).await,
         Work::Revoke => roles::revoke(namespace, args.roles.into(), duration).await,

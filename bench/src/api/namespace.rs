@@ -4,7 +4,7 @@ use std::{cell::Cell, ops::Range};
 
 use anyhow::{Context, Result};
 use http::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 use trireme_terminal::remark;
 
 use super::{
@@ -17,11 +17,14 @@ use crate::measure::load::{self, Measurement};
 const PREPARING_CLIENTS: usize = 64;
 /// How many objects they create or delete before they connect again.
 const BATCH_OBJECTS: usize = 10_000;
+const BENCH_LABEL: &str = "trireme.io/bench";
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// Objects of one kind, which differ only in their names.
 pub struct Collection {
     pub path: String,
-    /// JSON in which `$NAME` stands for the name.
+    pub name_prefix: String,
+    /// JSON in which `$NAME` stands for the name, and `$ZONE` for one of three zones.
     template: String,
     /// No object has this number or a higher one.
     end: Cell<u64>,
@@ -29,20 +32,30 @@ pub struct Collection {
 
 impl Collection {
     fn new(path: String, template: &str) -> Self {
-        Self { path, template: template.into(), end: Cell::new(0) }
+        Self::with_prefix("bench", path, template)
+    }
+
+    fn with_prefix(name_prefix: &str, path: String, template: &str) -> Self {
+        Self { path, name_prefix: name_prefix.into(), template: template.into(), end: Cell::new(0) }
+    }
+
+    fn object_name(&self, number: u64) -> String {
+        format!("{}-{number:07}", self.name_prefix)
     }
 
     pub fn object_path(&self, number: u64) -> String {
-        format!("{}/{}", self.path, object_name(number))
+        format!("{}/{}", self.path, self.object_name(number))
     }
 
     pub async fn create(&self, clients: Vec<Client>, numbers: Range<u64>) -> Result<Measurement> {
-        self.end.set(numbers.end);
         load::run_numbered(clients, numbers, async |client, number| self.create_one(client, number).await).await
     }
 
     pub async fn create_one(&self, client: &mut Client, number: u64) -> Result<()> {
-        client.send(Method::POST, &self.path, self.template.replace("$NAME", &object_name(number))).await.map(drop)
+        self.end.set(self.end.get().max(number + 1));
+        let zone = ["a", "b", "c"][(number % 3) as usize];
+        let object = self.template.replace("$NAME", &self.object_name(number)).replace("$ZONE", zone);
+        client.send(Method::POST, &self.path, object).await.map(drop)
     }
 
     pub async fn delete_all(&self, clients: Vec<Client>) -> Result<Measurement> {
@@ -76,8 +89,27 @@ fn batches(numbers: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     numbers.step_by(BATCH_OBJECTS).map(move |first| first..end.min(first + BATCH_OBJECTS as u64))
 }
 
-fn object_name(number: u64) -> String {
-    format!("bench-{number:07}")
+fn node(namespace: &str) -> Value {
+    let amounts = json!({ "cpu": "32", "memory": "128Gi", "pods": "110" });
+    json!({
+        "metadata": { "name": "$NAME", "labels": { BENCH_LABEL: namespace, ZONE_LABEL: "$ZONE", "kubernetes.io/hostname": "$NAME" } },
+        "spec": { "taints": [{ "key": BENCH_LABEL, "effect": "NoSchedule" }] },
+        "status": { "capacity": amounts, "allocatable": amounts, "conditions": [{ "type": "Ready", "status": "True" }] },
+    })
+}
+
+/// It tolerates a node without heartbeats, and needs no agent to be deleted.
+fn pod_to_bind(namespace: &str, spread_constraints: Value) -> Value {
+    let container =
+        json!({ "name": "main", "image": "app:1", "resources": { "requests": { "cpu": "100m", "memory": "128Mi" } } });
+    json!({
+        "metadata": { "name": "$NAME", "labels": { BENCH_LABEL: namespace } },
+        "spec": {
+            "serviceAccountName": "bench-0000000", "automountServiceAccountToken": false, "terminationGracePeriodSeconds": 0,
+            "nodeSelector": { BENCH_LABEL: namespace }, "tolerations": [{ "operator": "Exists" }],
+            "topologySpreadConstraints": spread_constraints, "containers": [container],
+        },
+    })
 }
 
 pub struct Namespace {
@@ -88,6 +120,11 @@ pub struct Namespace {
     pub leases: Collection,
     /// They name a scheduler that does not exist, so they never run.
     pub pods: Collection,
+    /// Their names start with that of the namespace. A taint keeps other pods away.
+    pub nodes: Collection,
+    /// They fit only these nodes.
+    pub pods_to_bind: Collection,
+    pub pods_to_spread: Collection,
     pub service_accounts: Collection,
     /// They allow reading ConfigMaps.
     roles: Collection,
@@ -110,6 +147,10 @@ impl Namespace {
         let rule = json!({ "apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list"] });
         let (role, account) = (json!({ "kind": "Role", "name": "$NAME" }), json!({ "kind": "ServiceAccount", "name": "$NAME" }));
         let binding = json!({ "metadata": metadata, "roleRef": role, "subjects": [account] });
+        let spread = json!({
+            "maxSkew": 1, "topologyKey": ZONE_LABEL, "whenUnsatisfiable": "DoNotSchedule",
+            "labelSelector": { "matchLabels": { BENCH_LABEL: name } },
+        });
         Ok(Self {
             roles: Collection::new(rbac("roles"), &json!({ "metadata": metadata, "rules": [rule] }).to_string()),
             role_bindings: Collection::new(rbac("rolebindings"), &binding.to_string()),
@@ -117,6 +158,9 @@ impl Namespace {
             leases: Collection::new(format!("/apis/coordination.k8s.io/v1/namespaces/{name}/leases"), &lease.to_string()),
             pods: Collection::new(core("pods"), include_str!("pod.json")),
             service_accounts: Collection::new(core("serviceaccounts"), &json!({ "metadata": metadata }).to_string()),
+            nodes: Collection::with_prefix(&name, "/api/v1/nodes".to_owned(), &node(&name).to_string()),
+            pods_to_bind: Collection::with_prefix("bind", core("pods"), &pod_to_bind(&name, json!([])).to_string()),
+            pods_to_spread: Collection::with_prefix("spread", core("pods"), &pod_to_bind(&name, json!([spread])).to_string()),
             target,
             name,
         })
@@ -137,8 +181,9 @@ impl Namespace {
     pub async fn delete(&self) -> Result<()> {
         remark!("{}: deleting the namespace {}", self.target.name, self.name);
         self.target.client().await?.ensure_deleted(&format!("/api/v1/namespaces/{}", self.name)).await?;
-        for collection in [&self.config_maps, &self.leases, &self.pods, &self.service_accounts, &self.role_bindings, &self.roles]
-        {
+        let pods = [&self.pods, &self.pods_to_bind, &self.pods_to_spread];
+        let others = [&self.nodes, &self.config_maps, &self.leases, &self.service_accounts, &self.role_bindings, &self.roles];
+        for collection in pods.into_iter().chain(others) {
             collection.resize(&self.target, 0).await?;
         }
         Ok(())

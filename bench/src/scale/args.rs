@@ -25,6 +25,9 @@ pub struct ScaleArgs {
     /// How long a node may be silent before it counts as not ready. Nodes send four heartbeats in this time.
     #[arg(long, value_name = "SECONDS", default_value_t = 40, value_parser = value_parser!(u64).range(4..=3600))]
     pub node_grace_seconds: u64,
+    /// Let the nodes send events, about four for each pod. The hollow nodes of Kubernetes' own scale tests send none.
+    #[arg(long)]
+    pub node_events: bool,
     /// A folder for the cluster. It must be new or empty, and is deleted at the end [default: a temporary one].
     #[arg(long, value_name = "DIR")]
     pub cluster_dir: Option<PathBuf>,

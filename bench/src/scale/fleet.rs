@@ -32,13 +32,19 @@ pub struct FleetArgs {
     nodes: u32,
     #[arg(long)]
     heartbeat_seconds: u32,
+    #[arg(long)]
+    events: bool,
 }
 
 /// Runs until the standard input is closed, so that no fleet outlives its benchmark.
 pub async fn run(args: FleetArgs) -> Result<()> {
     let authority = Authority::load(&args.authority_dir)?;
-    let fleet =
-        FleetConfig { zone: args.zone, heartbeat: Duration::from_secs(args.heartbeat_seconds.into()), pause: START_PAUSE };
+    let fleet = FleetConfig {
+        zone: args.zone,
+        heartbeat: Duration::from_secs(args.heartbeat_seconds.into()),
+        pause: START_PAUSE,
+        sends_events: args.events,
+    };
     let connect = |name: &str| {
         let credentials = authority.issue(&Subject::node(name, Vec::new()), Lifetime::days(365), SystemClock.now())?;
         client::connect(args.masters.clone(), LiveCertificate::new(authority.certificate(), &credentials)?.client()?)

@@ -3,7 +3,8 @@
 use std::{cell::RefCell, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, future::join_all, stream};
+use http::Request;
 use kube::{Api, Client, api::DeleteParams};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, interval, sleep};
@@ -71,7 +72,7 @@ impl<'a> Run<'a> {
 
     async fn measure(&self, kind: PhaseKind, results: &RefCell<&mut Results>) -> Result<()> {
         remark!("Phase: {}", kind.name());
-        let start = self.started.elapsed().as_secs_f64();
+        let (start, lists_before) = (self.started.elapsed().as_secs_f64(), self.full_lists().await);
         let outcome = match kind {
             PhaseKind::Register => self.register().await,
             PhaseKind::Fill => self.fill().await,
@@ -80,13 +81,25 @@ impl<'a> Run<'a> {
             PhaseKind::LeaderKilled => self.with_churn(self.kill_leader()).await,
             PhaseKind::ZoneLost => self.with_churn(self.lose_zone()).await,
         };
-        let measured = std::mem::take(&mut self.observed.borrow_mut().measured);
+        let lists = self.full_lists().await.into_iter().zip(lists_before);
+        let mut measured = std::mem::take(&mut self.observed.borrow_mut().measured);
+        // A master that has restarted counts from zero.
+        measured.full_lists = lists.map(|(now, before)| now.checked_sub(before).unwrap_or(now)).sum();
         let layout = self.testbed.cluster.local.layout();
         let store_bytes = layout.process_names().iter().map(|name| folder_bytes(&layout.process(name))).max().unwrap_or(0);
         let mut results = results.borrow_mut();
         let phase = Phase::new(kind, start..self.started.elapsed().as_secs_f64(), &measured, &results.samples, store_bytes);
         results.phases.push(phase);
         outcome
+    }
+
+    /// How many full lists each master has served.
+    async fn full_lists(&self) -> Vec<u64> {
+        let count = async |client: &Client| {
+            let metrics = client.request_text(Request::get("/metrics").body(Vec::new()).ok()?).await.ok()?;
+            metrics.lines().find_map(|line| line.strip_prefix("trireme_full_lists_total ")?.parse().ok())
+        };
+        join_all(self.clients.iter().map(count)).await.into_iter().map(Option::unwrap_or_default).collect()
     }
 
     async fn sample(&self, results: &RefCell<&mut Results>) -> Result<()> {

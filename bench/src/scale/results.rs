@@ -83,6 +83,8 @@ pub struct Phase {
     latencies: BTreeMap<String, Latency>,
     failed_requests: u64,
     lost_nodes: u64,
+    #[serde(default)]
+    full_lists: u64,
     longest_write_pause_seconds: f64,
     longest_binding_pause_seconds: f64,
     /// The mean of the cores and the peak of the memory.
@@ -111,6 +113,7 @@ impl Phase {
             latencies: latencies.collect(),
             failed_requests: measured.failed_requests,
             lost_nodes: measured.lost_nodes,
+            full_lists: measured.full_lists,
             longest_write_pause_seconds: measured.writes.longest.as_secs_f64(),
             longest_binding_pause_seconds: measured.bindings.longest.as_secs_f64(),
             processes,
@@ -133,6 +136,7 @@ impl Phase {
             ("longest pause of bindings, s", self.longest_binding_pause_seconds),
             ("failed requests", self.failed_requests as f64),
             ("nodes that became not ready", self.lost_nodes as f64),
+            ("full lists", self.full_lists as f64),
             ("store, MiB", self.store_mebibytes),
         ];
         figures.extend(others.map(|(name, value)| (name.to_owned(), value)));
@@ -151,6 +155,8 @@ pub struct Results {
     pub nodes: u32,
     pub pods: u32,
     pub zones: u32,
+    #[serde(default)]
+    node_events: bool,
     /// The number of nodes in the zone that is lost.
     nodes_to_lose: u64,
     /// Why the run ended early.
@@ -165,6 +171,7 @@ impl Results {
             nodes: args.nodes,
             pods: args.pods,
             zones: args.zones,
+            node_events: args.node_events,
             nodes_to_lose: args.nodes_in_zone(0).into(),
             ..Self::default()
         }

@@ -69,6 +69,7 @@ impl Testbed {
             command.arg(format!("--masters={}", self.masters_from(number as usize).join(",")));
             command.args([format!("--first={first}"), format!("--nodes={nodes}")]);
             command.arg(format!("--heartbeat-seconds={}", args.node_grace_seconds / 4));
+            command.args(args.node_events.then_some("--events"));
             let log = File::create(self.fleet_log(zone))?;
             self.fleets.borrow_mut().push(command.stdin(Stdio::piped()).stderr(log).spawn().context("cannot start a fleet")?);
             first += nodes;

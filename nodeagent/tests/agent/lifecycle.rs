@@ -428,8 +428,12 @@ async fn pods_that_were_deleted_without_the_agent_are_cleaned_up() {
 #[tokio::test]
 async fn a_fleet_runs_many_nodes() {
     let api = api_server();
-    let fleet =
-        trireme_nodeagent::FleetConfig { zone: "a".to_owned(), heartbeat: Duration::from_secs(10), pause: Duration::ZERO };
+    let fleet = trireme_nodeagent::FleetConfig {
+        zone: "a".to_owned(),
+        heartbeat: Duration::from_secs(10),
+        pause: Duration::ZERO,
+        sends_events: true,
+    };
     let client = api.client();
     let connect = move |_: &str| Ok::<_, trireme_nodeagent::NodeAgentError>(client.clone());
     let running_fleet =
