@@ -6,6 +6,8 @@ use crate::{node::NodeIndex, pod::PodInfo};
 
 /// Catching up with more changes would take about as long as starting again.
 const MAX_CHANGES: usize = 8192;
+/// The journal keeps pods in memory after their deletion, when no quota counts them any more.
+const MAX_BYTES: usize = 8 << 20;
 
 #[derive(Clone, Debug)]
 pub enum Change {
@@ -15,26 +17,41 @@ pub enum Change {
     Nominations,
 }
 
+impl Change {
+    fn size_bytes(&self) -> usize {
+        match self {
+            Self::Assigned(pod) | Self::Unassigned(pod) => pod.size_bytes,
+            Self::Nominations => 0,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct Journal {
     /// The position of the oldest change in `changes`.
     start: u64,
     changes: VecDeque<(NodeIndex, Change)>,
+    /// The size of all `changes`.
+    size_bytes: usize,
 }
 
 impl Journal {
     pub fn record(&mut self, node: NodeIndex, change: Change) {
-        if self.changes.len() == MAX_CHANGES {
-            self.changes.pop_front();
+        self.size_bytes += change.size_bytes();
+        self.changes.push_back((node, change));
+        while (self.changes.len() > MAX_CHANGES || self.size_bytes > MAX_BYTES)
+            && let Some((_, oldest)) = self.changes.pop_front()
+        {
+            self.size_bytes -= oldest.size_bytes();
             self.start += 1;
         }
-        self.changes.push_back((node, change));
     }
 
     /// Makes all readers start again, after a change that the journal cannot describe.
     pub fn interrupt(&mut self) {
         self.start = self.end() + 1;
         self.changes.clear();
+        self.size_bytes = 0;
     }
 
     /// The position of a reader that has seen everything.
@@ -49,5 +66,29 @@ impl Journal {
     pub fn since(&self, position: u64) -> impl Iterator<Item = &(NodeIndex, Change)> {
         assert!(self.can_continue_from(position), "a reader that has missed changes must start again");
         self.changes.range((position - self.start) as usize..)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::cluster::Cluster;
+
+    #[test]
+    fn large_pods_do_not_pile_up_after_their_deletion() {
+        let labels: serde_json::Map<_, _> = (0..10_000).map(|number| (format!("{number:050}"), "v".repeat(50).into())).collect();
+        let pod =
+            json!({ "metadata": { "namespace": "n", "name": "p", "uid": "u", "labels": labels }, "spec": { "containers": [] } });
+        let pod = Arc::new(PodInfo::new(&serde_json::from_value(pod).unwrap(), &Arc::default()).unwrap());
+        let mut cluster = Cluster::default();
+        for _ in 0..10 {
+            cluster.assign(&pod, "node");
+            cluster.remove_pod(&pod.uid);
+        }
+        assert!(Arc::strong_count(&pod) <= 10, "{} copies of 1 MiB", Arc::strong_count(&pod));
+        assert!(!cluster.journal.can_continue_from(0));
+        assert_eq!(cluster.journal.since(cluster.journal.end() - 2).count(), 2);
     }
 }

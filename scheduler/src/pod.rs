@@ -96,6 +96,17 @@ pub struct PodInfo {
     pub created: Timestamp,
     /// When the node started the pod. Before that, the time of its creation.
     pub started: Timestamp,
+    /// The size as JSON of the fields that this is made of and that can be long.
+    pub size_bytes: usize,
+}
+
+fn size_bytes(labels: &LabelMap, spec: &core::PodSpec) -> usize {
+    let containers = spec.init_containers.iter().flatten().chain(&spec.containers);
+    let containers: Vec<_> = containers.map(|container| (&container.image, &container.ports, &container.resources)).collect();
+    let claims =
+        spec.volumes.iter().flatten().filter(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some());
+    let placement = (&spec.node_selector, &spec.affinity, &spec.tolerations, &spec.topology_spread_constraints);
+    serde_json::to_vec(&(labels, containers, claims.collect::<Vec<_>>(), placement)).map_or(0, |json| json.len())
 }
 
 impl PodInfo {
@@ -137,6 +148,7 @@ impl PodInfo {
             group: group.map(|name| ObjectKey::new(namespace, name)),
             controller,
             terminating: meta.deletion_timestamp.is_some(),
+            size_bytes: size_bytes(&labels, spec),
             class: Arc::new(PodClass { namespace: namespace.into(), labels }),
             created,
             started,
