@@ -71,6 +71,13 @@ struct ControllerEntry {
 }
 
 const CONTROLLERS: &[ControllerEntry] = &[
+    // In a large cluster, the first ones are at work soonest after a fail-over.
+    ControllerEntry {
+        name: ReplicaSet::CONTROLLER_NAME,
+        account: "replicaset-controller",
+        start: replica_set::start::<ReplicaSet>,
+    },
+    ControllerEntry { name: stateful_set::NAME, account: "statefulset-controller", start: stateful_set::start },
     ControllerEntry { name: daemon_set::NAME, account: "daemon-set-controller", start: daemon_set::start },
     ControllerEntry { name: autoscaler::NAME, account: "horizontal-pod-autoscaler", start: autoscaler::start },
     ControllerEntry { name: deployment::NAME, account: "deployment-controller", start: deployment::start },
@@ -104,12 +111,6 @@ const CONTROLLERS: &[ControllerEntry] = &[
     },
     ControllerEntry { name: pod_gc::NAME, account: "pod-garbage-collector", start: pod_gc::start },
     ControllerEntry { name: service_account::NAME, account: "service-account-controller", start: service_account::start },
-    ControllerEntry { name: stateful_set::NAME, account: "statefulset-controller", start: stateful_set::start },
-    ControllerEntry {
-        name: ReplicaSet::CONTROLLER_NAME,
-        account: "replicaset-controller",
-        start: replica_set::start::<ReplicaSet>,
-    },
     ControllerEntry {
         name: ReplicationController::CONTROLLER_NAME,
         account: "replication-controller",
@@ -157,7 +158,7 @@ pub async fn run(
         };
         info!(controller = entry.name, "starting");
         controllers.spawn((entry.start)(context));
-        // Its handlers have just seen every object of the informers that were filled on standby.
+        // So it waits only for its own and earlier handlers to get the objects that were cached on standby.
         tokio::task::yield_now().await;
     }
     tasks.spawn(sink.run(client, shutdown.clone()));

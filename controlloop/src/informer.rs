@@ -4,6 +4,7 @@ use std::{
     any::Any,
     collections::{BTreeMap, BTreeSet, HashMap},
     fmt::Debug,
+    ops::Bound,
     sync::Arc,
 };
 
@@ -17,6 +18,9 @@ use crate::{
     meta::{controller_of, namespace, uid},
     object_stream::{ObjectKey, Update},
 };
+
+/// How many existing objects a new handler gets before other tasks have their turn.
+const OBJECTS_PER_TURN: usize = 256;
 
 /// A kind that an [`Informer`] can cache. All kinds of `k8s-openapi` implement it.
 pub trait Watched: Resource<DynamicType = ()> + Clone + DeserializeOwned + Debug + Send + Sync + 'static {}
@@ -100,7 +104,32 @@ impl<K: Resource> Cache<K> {
     }
 }
 
-type Handler<K> = Box<dyn Fn(&Change<K>) + Send + Sync>;
+type OnChange<K> = Box<dyn Fn(&Change<K>) + Send + Sync>;
+
+struct Handler<K> {
+    on_change: OnChange<K>,
+    /// The handler has yet to get the objects from this key on, so their changes are not passed to it. `None` when it has all.
+    unseen_from: Option<ObjectKey>,
+}
+
+impl<K: Resource> Handler<K> {
+    fn add_unseen(&mut self, cache: &RwLock<Cache<K>>) {
+        let Some(from) = self.unseen_from.take() else { return };
+        let unseen = (Bound::Included(from), Bound::Unbounded);
+        let mut objects: Vec<Arc<K>> =
+            cache.read().objects.range(unseen).take(OBJECTS_PER_TURN + 1).map(|(_, object)| object.clone()).collect();
+        if objects.len() > OBJECTS_PER_TURN {
+            self.unseen_from = objects.pop().map(|next| ObjectKey::of(&*next));
+        }
+        objects.into_iter().for_each(|object| (self.on_change)(&Change::Added(object)));
+    }
+
+    fn pass_on(&self, change: &Change<K>) {
+        if self.unseen_from.as_ref().is_none_or(|from| ObjectKey::of(&**change.object()) < *from) {
+            (self.on_change)(change);
+        }
+    }
+}
 
 /// The cached objects of one kind. They may be older than those of the API server.
 pub struct Informer<K> {
@@ -121,12 +150,14 @@ impl<K: Watched> Informer<K> {
 
     /// Calls `handler` for each existing object, as `Added`, and then for every change. Handlers must be fast. They may read
     /// informers, but not add handlers.
+    ///
+    /// Await [`Informer::synced`] afterwards. Of a large cache, the handler gets most objects there, so that a new leader keeps
+    /// answering requests while its controllers start.
     pub fn on_change(&self, handler: impl Fn(&Change<K>) + Send + Sync + 'static) {
         let mut handlers = self.handlers.lock();
-        for object in self.list() {
-            handler(&Change::Added(object));
-        }
-        handlers.push(Box::new(handler));
+        let mut handler = Handler { on_change: Box::new(handler), unseen_from: Some(ObjectKey::new("", "")) };
+        handler.add_unseen(&self.cache);
+        handlers.push(handler);
     }
 
     pub fn get(&self, key: &ObjectKey) -> Option<Arc<K>> {
@@ -170,11 +201,22 @@ impl<K: Watched> Informer<K> {
         keys.into_iter().flatten().filter_map(|key| cache.objects.get(key).cloned()).collect()
     }
 
-    /// Waits until the first list is in the cache.
+    /// Waits until the first list is in the cache, and the handlers that exist now have got all its objects.
     pub async fn synced(&self) {
+        let handlers = self.handlers.lock().len();
+        while self.continue_one_of(handlers) {
+            tokio::task::yield_now().await;
+        }
         let mut synced = self.synced.subscribe();
         // Cannot fail, because `self` owns the sender.
         let _ = synced.wait_for(|synced| *synced).await;
+    }
+
+    /// Gives the next objects to the oldest of the first `count` handlers that lacks some. Returns whether there was one.
+    fn continue_one_of(&self, count: usize) -> bool {
+        let mut handlers = self.handlers.lock();
+        let behind = handlers.iter_mut().take(count).find(|handler| handler.unseen_from.is_some());
+        behind.map(|handler| handler.add_unseen(&self.cache)).is_some()
     }
 
     /// Changes the cache and calls all handlers.
@@ -183,7 +225,7 @@ impl<K: Watched> Informer<K> {
         let changes = change_cache(&mut self.cache.write());
         for change in &changes {
             for handler in handlers.iter() {
-                handler(change);
+                handler.pass_on(change);
             }
         }
     }
@@ -269,5 +311,40 @@ mod tests {
         assert_eq!(cache.by_owner.len(), 1);
         assert!(cache.remove(&ObjectKey::new("n", "a")).is_some());
         assert!(cache.by_owner.is_empty() && cache.objects.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_late_handler_gets_a_large_cache_in_turns_and_misses_no_change() {
+        let informer = Informer::<Pod>::new();
+        let put = |number: usize, version| informer.apply(Update::Present(pod(&format!("{number:04}"), "u", version, None)));
+        (0..4 * OBJECTS_PER_TURN).for_each(|number| put(number, 1));
+        informer.apply(Update::Listed);
+        let seen = Arc::new(Mutex::new(BTreeMap::new()));
+        let copy = seen.clone();
+        informer.on_change(move |change| {
+            let (key, mut copy) = (ObjectKey::of(&**change.object()), copy.lock());
+            match change {
+                Change::Added(new) => assert_eq!(copy.insert(key, new.clone()), None),
+                Change::Updated { old, new } => assert_eq!(copy.insert(key, new.clone()).as_ref(), Some(old)),
+                Change::Deleted(old) => assert_eq!(copy.remove(&key).as_ref(), Some(old)),
+            }
+        });
+        assert_eq!(seen.lock().len(), OBJECTS_PER_TURN);
+
+        let change_on_both_sides = async {
+            for turn in 1..=3 {
+                let border = turn * OBJECTS_PER_TURN;
+                (border - 2..border + 2).for_each(|number| put(number, 2));
+                for number in [border - 1, border] {
+                    let key =
+                        informer.list().iter().map(|pod| ObjectKey::of(&**pod)).find(|key| key.name == format!("{number:04}"));
+                    informer.apply(Update::Gone { key: key.unwrap(), uid: "u".into(), last_state: None });
+                }
+                put(5000 + turn, 1);
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::join!(biased; change_on_both_sides, informer.synced());
+        assert_eq!(seen.lock().values().cloned().collect::<Vec<_>>(), informer.list());
     }
 }

@@ -104,7 +104,8 @@ impl SelectedPods {
                 selections.insert(ObjectKey::of(&**service), selector.clone(), BTreeMap::new());
             }
         }
-        for pod in all.list() {
+        let namespaces: BTreeSet<String> = selections.by_service.keys().map(|service| service.namespace.clone()).collect();
+        for pod in namespaces.iter().flat_map(|namespace| all.list_in(namespace)) {
             let candidates: Vec<ObjectKey> = selections.candidates(&pod).cloned().collect();
             for service in candidates {
                 let selection = selections.by_service.get_mut(&service);

@@ -66,6 +66,7 @@ impl Collector {
         let mut missing: HashMap<String, Instant> = HashMap::new();
         loop {
             let (pods, nodes) = (self.pods.list(), self.nodes.list());
+            let pods = selection::candidates(pods, &nodes).await;
             let mut victims: Vec<(Arc<PodSummary>, DisruptionMessage)> = Vec::new();
             victims.extend(selection::surplus(&pods, self.threshold).into_iter().map(|pod| (pod, None)));
             victims.extend(selection::unscheduled(&pods).into_iter().map(|pod| (pod, None)));

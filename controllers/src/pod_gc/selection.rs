@@ -12,6 +12,22 @@ use crate::node_lifecycle::node_of;
 
 /// The taint with which an operator confirms that a node is off and its pods no longer run.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+const PODS_PER_YIELD: usize = 1000;
+
+/// The pods that the other functions may select. Yields to other tasks from time to time, because there may be very many.
+pub async fn candidates(pods: Vec<Arc<PodSummary>>, nodes: &[Arc<Node>]) -> Vec<Arc<PodSummary>> {
+    let known = names(nodes);
+    let mut candidates = Vec::new();
+    for (position, pod) in pods.into_iter().enumerate() {
+        if is_finished(&pod) || is_deleting(&pod.metadata) || is_orphaned(&pod, &known) {
+            candidates.push(pod);
+        }
+        if position % PODS_PER_YIELD == PODS_PER_YIELD - 1 {
+            tokio::task::yield_now().await;
+        }
+    }
+    candidates
+}
 
 /// The oldest finished pods above the limit, without those that are already being deleted.
 pub fn surplus(pods: &[Arc<PodSummary>], threshold: usize) -> Vec<Arc<PodSummary>> {
@@ -46,8 +62,16 @@ fn is_off(node: &Node) -> bool {
 
 /// Pods that are bound to nodes that do not exist.
 pub fn orphaned(pods: &[Arc<PodSummary>], nodes: &[Arc<Node>]) -> Vec<Arc<PodSummary>> {
-    let known: HashSet<&str> = nodes.iter().map(|node| name(&node.metadata)).collect();
-    pods.iter().filter(|pod| node_of(pod).is_some_and(|node| !known.contains(node))).cloned().collect()
+    let known = names(nodes);
+    pods.iter().filter(|pod| is_orphaned(pod, &known)).cloned().collect()
+}
+
+fn names(nodes: &[Arc<Node>]) -> HashSet<&str> {
+    nodes.iter().map(|node| name(&node.metadata)).collect()
+}
+
+fn is_orphaned(pod: &PodSummary, nodes: &HashSet<&str>) -> bool {
+    node_of(pod).is_some_and(|node| !nodes.contains(node))
 }
 
 #[cfg(test)]
