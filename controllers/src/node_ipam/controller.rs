@@ -1,6 +1,6 @@
 //! The pod CIDR controller: its event handlers, and the reconcile of one node.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Node;
@@ -26,6 +26,8 @@ pub const NAME: &str = "node-ipam-controller";
 
 /// When a node that got no subnet tries again. The deletion of a node triggers another try, too.
 const FULL_RANGE_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// A node is not ready before its write has ended, and thousands may register at once.
+const WORKERS: usize = 32;
 
 struct Controller {
     client: Client,
@@ -33,6 +35,8 @@ struct Controller {
     queue: Arc<WorkQueue<ObjectKey>>,
     /// One for each range of pod addresses.
     allocators: Mutex<Vec<Allocator>>,
+    /// The nodes that have found a range full.
+    waiting: Mutex<HashSet<String>>,
     recorder: Recorder,
 }
 
@@ -46,11 +50,12 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         nodes: context.informers.get(),
         queue: WorkQueue::new(NAME, context.seed),
         allocators: Mutex::new(allocators),
+        waiting: Mutex::default(),
         recorder: context.recorder.clone(),
     });
     ControlLoop::new(&context, &controller, &controller.queue)
         .on(&controller.nodes, Controller::node_changed)
-        .workers(1)
+        .workers(WORKERS)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
@@ -66,9 +71,6 @@ impl Controller {
         let node = change.object();
         if let Change::Deleted(_) = change {
             self.release(name(&node.metadata));
-            for waiting in self.nodes.list().iter().filter(|node| cidrs(node).is_empty()) {
-                self.queue.add(ObjectKey::of(&**waiting));
-            }
             return;
         }
         let texts = cidrs(node);
@@ -83,6 +85,8 @@ impl Controller {
 
     fn release(&self, node: &str) {
         self.allocators.lock().iter_mut().for_each(|allocator| allocator.release(node));
+        let waiting = std::mem::take(&mut *self.waiting.lock());
+        waiting.into_iter().for_each(|name| self.queue.add(ObjectKey::new("", name)));
     }
 
     /// Allocates a subnet of each range, or of none if one of them is full.
@@ -91,6 +95,7 @@ impl Controller {
         let allocated: Option<Vec<IpCidr>> = allocators.iter_mut().map(|allocator| allocator.allocate(node)).collect();
         if allocated.is_none() {
             allocators.iter_mut().for_each(|allocator| allocator.release(node));
+            self.waiting.lock().insert(node.to_owned());
         }
         Some(allocated?.iter().map(ToString::to_string).collect())
     }
@@ -160,6 +165,18 @@ mod tests {
             api.list("nodes").iter().map(|node| cidr_of(&api, node["metadata"]["name"].as_str().unwrap())).collect();
         assert_eq!(texts.len(), 7, "{texts:?}");
         assert_eq!(cidr_of(&api, "kept"), "10.244.1.0/24");
+        running.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_write_does_not_hold_up_other_nodes() {
+        let api = FakeApi::default();
+        api.hang_at(Method::PATCH, "/nodes/a", 1);
+        api.add(node("a", Value::Null));
+        api.add(node("b", Value::Null));
+        let running = RunningController::start(&api, super::NAME, super::start);
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        assert_eq!((cidr_of(&api, "a").is_empty(), cidr_of(&api, "b").is_empty()), (true, false));
         running.stop().await;
     }
 
