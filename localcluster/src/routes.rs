@@ -167,6 +167,8 @@ pub async fn follow_nodes(spec: Arc<ClusterSpec>, client: Client, shutdown: Canc
         }
         tokio::select! {
             update = updates.next() => match update {
+                // Others, such as thousands of hollow nodes, have no address to route to.
+                Some(Update::Present(node)) if address_of(&spec, &node).is_none() => {}
                 Some(Update::Present(node)) => drop(nodes.insert(ObjectKey::of(&node).name, node)),
                 Some(Update::Gone { key, .. }) => drop(nodes.remove(&key.name)),
                 Some(Update::Listed) => is_listed = true,
