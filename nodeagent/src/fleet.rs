@@ -18,7 +18,7 @@ const CAPACITY: Capacity = Capacity { cpu_millis: 8000, memory_bytes: 32 << 30, 
 #[derive(Clone, Debug)]
 pub struct FleetConfig {
     pub zone: String,
-    /// How often each node renews its Lease, and checks its Node.
+    /// How often each node renews its Lease, and checks its conditions.
     pub heartbeat: Duration,
     /// The time between the starts of two nodes.
     pub pause: Duration,

@@ -2,16 +2,19 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use futures::FutureExt;
+use futures::{FutureExt, StreamExt};
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeStatus};
 use kube::{
     Api,
-    api::{GetParams, Patch, PatchParams, PostParams},
+    api::{ListParams, PartialObjectMeta, Patch, PatchParams, PostParams},
 };
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::CancellationToken;
-use trireme_controlloop::{EventKind, Lean, error::is_not_found};
+use trireme_controlloop::{EventKind, Lean, error::is_not_found, object_stream::follow, retry::Retry};
 
 use crate::{
     context::AgentContext,
@@ -22,9 +25,8 @@ use crate::{
     pod::admission::NodeView,
 };
 
-/// The delay of the first status check after the registration. The delay doubles at each check, up to the configured interval,
-/// until the node has the address range that it needs to become ready.
-const FIRST_CHECK_DELAY: Duration = Duration::from_millis(100);
+/// The shortest time between two status checks, however often the Node changes.
+const MIN_CHECK_PAUSE: Duration = Duration::from_millis(200);
 
 /// The message of the Ready condition, and of the events of waiting pods, as long as the node has no address range.
 pub const NO_POD_CIDR: &str = "container runtime network not ready: the node has no pod CIDR yet";
@@ -48,6 +50,7 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
         conditions: Vec::new(),
         images: Vec::new(),
         reported: None,
+        must_read: true,
     };
     tokio::select! {
         () = shutdown.cancelled() => {}
@@ -55,8 +58,17 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
     }
 }
 
-/// Renews the node's Lease at regular intervals. Runs separately, so that nothing slow can delay a heartbeat.
-async fn renew_lease(agent: Arc<AgentContext>) {
+/// Notifies `changed` at each change of the Node.
+async fn watch_node(agent: &AgentContext, changed: &Notify) {
+    let config = &agent.config;
+    let own = ListParams::default().fields(&format!("metadata.name={}", config.name));
+    let updates = follow::<PartialObjectMeta<Node>>(Api::all(agent.client.clone()), own, Retry::new(&config.name, config.seed));
+    updates.for_each(|_| async { changed.notify_one() }).await;
+}
+
+/// Renews the node's Lease at regular intervals. Runs separately, so that nothing slow can delay a heartbeat. Notifies `changed`
+/// at the end of an outage: the Node may have been marked as unreachable, and its watch may still wait to reconnect.
+async fn renew_lease(agent: &AgentContext, changed: &Notify) {
     const MIN_RETRY_DELAY: Duration = Duration::from_millis(200);
     const MAX_RETRY_DELAY: Duration = Duration::from_secs(7);
     let config = &agent.config;
@@ -67,7 +79,9 @@ async fn renew_lease(agent: Arc<AgentContext>) {
         let renewal = lease::renew(&agent.client, config, node_uid.as_deref(), agent.clock.now());
         let pause = match tokio::time::timeout(REQUEST_TIMEOUT, renewal).await {
             Ok(Ok(())) => {
-                retry = MIN_RETRY_DELAY;
+                if std::mem::replace(&mut retry, MIN_RETRY_DELAY) != MIN_RETRY_DELAY {
+                    changed.notify_one();
+                }
                 config.lease_renew_interval
             }
             failed => {
@@ -92,6 +106,8 @@ struct Reporter {
     images: Vec<k8s_openapi::api::core::v1::ContainerImage>,
     /// The time of the last status update.
     reported: Option<Instant>,
+    /// Whether the next check must read the Node.
+    must_read: bool,
 }
 
 impl Reporter {
@@ -105,28 +121,31 @@ impl Reporter {
         }
         tracing::info!(node = config.name, "registered the node");
         self.agent.recorder.node(&config.name, EventKind::Normal, "Starting", "Starting kubelet.");
-        let renewals = renew_lease(Arc::clone(&self.agent));
-        tokio::join!(renewals, self.update_status());
+        let (agent, changed) = (Arc::clone(&self.agent), Notify::new());
+        tokio::join!(renew_lease(&agent, &changed), watch_node(&agent, &changed), self.update_status(&changed));
     }
 
-    async fn update_status(&mut self) {
+    async fn update_status(&mut self, changed: &Notify) {
         let interval = self.agent.config.status_check_interval;
-        let mut pause = FIRST_CHECK_DELAY.min(interval);
         let mut pressure = self.agent.pressure.subscribe();
         let mut power_off = pin!(self.agent.config.power_off.clone().cancelled_owned().fuse());
         loop {
             tokio::select! {
-                () = sleep(pause) => {}
+                () = sleep(interval.saturating_sub(MIN_CHECK_PAUSE)) => {}
+                () = changed.notified() => self.must_read = true,
                 _ = pressure.changed() => {}
                 () = &mut power_off => {}
             }
-            pause = if self.agent.pod_cidrs.borrow().is_none() { (pause * 2).min(interval) } else { interval };
             let name = self.agent.config.name.clone();
             match tokio::time::timeout(REQUEST_TIMEOUT, self.check()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(node = name, %error, "failed to update the node's status; retrying"),
-                Err(_) => tracing::warn!(node = name, "timed out while updating the node's status; retrying"),
+                Err(_) => {
+                    tracing::warn!(node = name, "timed out while updating the node's status; retrying");
+                    self.must_read = true;
+                }
             }
+            sleep(MIN_CHECK_PAUSE.min(interval)).await;
         }
     }
 
@@ -154,29 +173,22 @@ impl Reporter {
     /// Checks the machine. Writes the status if the last update is old or the stored conditions differ. They may differ because
     /// the control plane sets the conditions of a silent node to Unknown, and only the node itself can change that back.
     async fn check(&mut self) -> Result<(), kube::Error> {
-        // As the kubelet does, this accepts the master's cached copy, which costs the other masters nothing.
-        let Lean(node) = match self.nodes.get_with(&self.agent.config.name, &GetParams::any()).await {
-            Err(error) if is_not_found(&error) => {
-                tracing::warn!(node = self.agent.config.name, "the Node object was deleted; registering again");
-                return self.register().await;
+        let interval = self.agent.config.status_report_interval;
+        let is_due = self.reported.is_none_or(|at| at.elapsed() >= interval);
+        if self.must_read || is_due {
+            match self.nodes.get(&self.agent.config.name).await {
+                Err(error) if is_not_found(&error) => {
+                    tracing::warn!(node = self.agent.config.name, "the Node object was deleted; registering again");
+                    return self.register().await;
+                }
+                answer => self.on_read(answer?.0).await,
             }
-            answer => answer?,
-        };
-        self.adopt(&node).await;
-        if let Some(patch) = allocatable::extended_resources_patch(&node)
-            && let Err(error) =
-                self.nodes.patch_status(&self.agent.config.name, &PatchParams::default(), &Patch::Merge(patch)).await
-        {
-            tracing::warn!(%error, "failed to make the node's extended resources allocatable; retrying");
         }
-        self.conditions = node.status.and_then(|status| status.conditions).unwrap_or_default();
         let current = self.evaluate_conditions().await;
         let now = self.agent.clock.now();
         let conditions = object::with_times(&current, &self.conditions, now);
         let images = self.images().await;
         let changed = !object::same_conditions(&conditions, &self.conditions) || images != self.images;
-        let interval = self.agent.config.status_report_interval;
-        let is_due = self.reported.is_none_or(|at| at.elapsed() >= interval);
         if !changed && !is_due {
             return Ok(());
         }
@@ -185,6 +197,20 @@ impl Reporter {
         // Makes the next check write the status if this update fails.
         self.reported = None;
         self.report().await
+    }
+
+    /// Takes over the stored Node. What fails is tried again after the next read.
+    async fn on_read(&mut self, node: Node) {
+        self.must_read = false;
+        self.adopt(&node).await;
+        if let Some(patch) = allocatable::extended_resources_patch(&node)
+            && let Err(error) =
+                self.nodes.patch_status(&self.agent.config.name, &PatchParams::default(), &Patch::Merge(patch)).await
+        {
+            tracing::warn!(%error, "failed to make the node's extended resources allocatable; retrying");
+            self.must_read = true;
+        }
+        self.conditions = node.status.and_then(|status| status.conditions).unwrap_or_default();
     }
 
     fn record_transitions(&self, conditions: &[NodeCondition]) {
@@ -241,7 +267,10 @@ impl Reporter {
         }
         match self.agent.runtime.update_pod_cidrs(&cidrs).await {
             Ok(()) => drop(self.agent.pod_cidrs.send_replace(Some(cidrs))),
-            Err(error) => tracing::warn!(%error, "failed to set the node's pod address range; retrying"),
+            Err(error) => {
+                tracing::warn!(%error, "failed to set the node's pod address range; retrying");
+                self.must_read = true;
+            }
         }
     }
 

@@ -29,6 +29,18 @@ pub struct Publication {
     pub not_before: Option<Instant>,
 }
 
+impl Publication {
+    /// Whether it says no more than that the containers have yet to start.
+    fn is_preliminary(&self) -> bool {
+        let is_waiting = |status: &PodStatus| {
+            let mut containers = status.init_container_statuses.iter().chain(&status.container_statuses).flatten();
+            status.phase.as_deref() == Some("Pending")
+                && containers.all(|container| container.state.as_ref().is_some_and(|state| state.waiting.is_some()))
+        };
+        self.deletion == Deletion::NotYet && self.status.as_deref().is_none_or(is_waiting)
+    }
+}
+
 /// Whether a deleted pod can be removed from the API: nothing of it may be left on the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Deletion {
@@ -39,9 +51,12 @@ pub enum Deletion {
 
 /// For requests to the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a worker's first status may wait for a container to start. A pod that starts in this time needs one write less.
+const FIRST_STATUS_DELAY: Duration = Duration::from_millis(250);
 
 /// Writes the newest publication until the pod is gone or the worker has ended. Retries failures with back-off.
 pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredPod>, mut wanted: watch::Receiver<Publication>) {
+    let _ = tokio::time::timeout(FIRST_STATUS_DELAY, wanted.wait_for(|first| !first.is_preliminary())).await;
     let mut known: Arc<Pod> = Arc::clone(&desired.borrow_and_update().pod);
     let mut failures: u32 = 0;
     while desired.borrow().presence == Presence::Present {
@@ -184,14 +199,14 @@ fn status_patch(api: &PodStatus, ours: &PodStatus) -> Option<Value> {
     let mut patch = Map::new();
     for field in OWNED {
         match (api.get(field), ours.get(field)) {
-            (before, Some(after)) if before != Some(after) => {
+            (before, Some(after)) if !is_same(before.unwrap_or_default(), after) => {
                 let value = match field {
                     "podIPs" | "hostIPs" => replace_addresses(before, after),
                     _ => after.clone(),
                 };
                 patch.insert(field.to_owned(), value);
             }
-            (Some(_), None) => {
+            (Some(before), None) if !is_same(before, &Value::Null) => {
                 patch.insert(field.to_owned(), Value::Null);
             }
             _ => {}
@@ -213,6 +228,22 @@ fn status_patch(api: &PodStatus, ours: &PodStatus) -> Option<Value> {
         patch.insert("conditions".to_owned(), Value::Array(changed));
     }
     (!patch.is_empty()).then(|| json!({ "status": patch }))
+}
+
+/// Whether the API would store both values alike. It adds some empty objects, such as `lastState`, and drops empty lists.
+fn is_same(left: &Value, right: &Value) -> bool {
+    match (left, right) {
+        (Value::Object(own), Value::Object(other)) => {
+            let only_other = other.keys().filter(|key| !own.contains_key(*key));
+            own.keys().chain(only_other).all(|key| is_same(&left[key], &right[key]))
+        }
+        (Value::Array(left), Value::Array(right)) => {
+            left.len() == right.len() && left.iter().zip(right).all(|(left, right)| is_same(left, right))
+        }
+        (Value::Object(fields), Value::Null) | (Value::Null, Value::Object(fields)) => fields.is_empty(),
+        (Value::Array(items), Value::Null) | (Value::Null, Value::Array(items)) => items.is_empty(),
+        _ => left == right,
+    }
 }
 
 /// Adds null for a reason or message that the condition no longer has, so that the patch removes it.
@@ -249,6 +280,18 @@ mod tests {
         let api = status(json!({ "phase": "Running", "podIP": "10.0.0.1", "nominatedNodeName": "n",
             "conditions": [{ "type": "example.com/gate", "status": "True" }] }));
         assert_eq!(status_patch(&api, &ours), None);
+    }
+
+    #[test]
+    fn what_the_api_adds_to_a_status_needs_no_patch() {
+        let with = |mut container: Value| {
+            container["name"] = "c".into();
+            status(json!({ "containerStatuses": [container] }))
+        };
+        let ours = with(json!({ "ready": true, "volumeMounts": [] }));
+        assert_eq!(status_patch(&with(json!({ "ready": true, "lastState": {} })), &ours), None);
+        assert_ne!(status_patch(&with(json!({ "ready": false, "lastState": {} })), &ours), None);
+        assert_ne!(status_patch(&with(json!({ "ready": true, "lastState": { "running": {} } })), &ours), None);
     }
 
     #[test]

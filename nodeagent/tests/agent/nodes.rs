@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use http::Method;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 use trireme_api::clock::SystemClock;
@@ -9,7 +10,7 @@ use trireme_containers::runtime::{
     Runtime,
     hollow::{HollowConfig, HollowRuntime},
 };
-use trireme_controlloop::testing::FakeApi;
+use trireme_controlloop::testing::{FakeApi, Stall};
 use trireme_nodeagent::NodeAgentConfig;
 
 use crate::support::api_server;
@@ -104,6 +105,52 @@ async fn a_restarted_agent_keeps_its_node_ready() {
     tokio::time::sleep(Duration::from_millis(700)).await;
     let after: Vec<Value> = api.history(NODE).split_off(before);
     assert!(after.iter().all(|node| ready(node).0 == "True"), "{:?}", after.iter().map(ready).collect::<Vec<_>>());
+    agent.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_node_is_read_only_when_it_has_changed() {
+    let api = api_server();
+    let agent = Agent::start(&api);
+    api.until_at(NODE, "ready", |node| ready(node).0 == "True").await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let reads = || api.reads().iter().filter(|path| path.contains(NODE)).count();
+    let before = reads();
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(reads(), before);
+
+    api.edit("nodes", "n1", |node| {
+        node["status"]["conditions"] = json!([{ "type": "Ready", "status": "Unknown", "message": "" }])
+    });
+    api.until_at(NODE, "ready again", |node| ready(node).0 == "True").await;
+    assert!(reads() > before);
+    agent.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_is_ready_after_an_outage_without_its_watch() {
+    let api = api_server();
+    let agent = Agent::start(&api);
+    api.until_at(NODE, "ready", |node| ready(node).0 == "True").await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    api.stall("nodes", Stall::Hold);
+    api.edit("nodes", "n1", |node| {
+        node["status"]["conditions"] = json!([{ "type": "Ready", "status": "Unknown", "message": "" }])
+    });
+    api.fail(Method::PATCH, LEASE, 500, 2);
+    api.until_at(NODE, "ready again", |node| ready(node).0 == "True").await;
+    agent.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_starts_at_once_gets_one_status() {
+    let api = api_server();
+    let agent = Agent::start(&api);
+    api.until_at(NODE, "ready", |node| ready(node).0 == "True").await;
+    let (path, pod) = pod("web", false);
+    api.put_at(&path, pod);
+    api.until_at(&path, "running", running).await;
+    assert_eq!(api.requests().iter().filter(|request| request.ends_with("/pods/web/status")).count(), 1);
     agent.stop().await;
 }
 
