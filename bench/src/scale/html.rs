@@ -53,7 +53,9 @@ fn by_process(results: &Results, value: fn(&Usage) -> f64) -> Vec<Series> {
 fn plot(title: &str, series: &[Series], results: &Results) -> String {
     let points = || series.iter().flat_map(|(_, points)| points);
     let end = points().map(|(seconds, _)| *seconds).fold(1.0, f64::max);
-    let top = points().map(|(_, value)| *value).fold(1.0, f64::max).ceil();
+    let top = points().map(|(_, value)| *value).fold(1.0, f64::max);
+    // Even, so that the line in the middle has a whole number.
+    let top = (top / 2.0).ceil() * 2.0;
     let (x, y) = (|seconds: f64| seconds / end * WIDTH, |value: f64| HEIGHT - value / top * HEIGHT);
     let (mut legend, mut shapes) = (String::new(), String::new());
     for value in [0.0, top / 2.0, top] {

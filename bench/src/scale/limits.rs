@@ -8,8 +8,8 @@ use crate::memory;
 
 /// Estimates from runs, in KiB. A node and a pod each need memory in a fleet, in the leader's control loops and in every master.
 const BASE_KIB_PER_ZONE: u64 = 300 << 10;
-const KIB_PER_NODE: u64 = 550;
-const KIB_PER_POD: u64 = 75;
+const KIB_PER_NODE: u64 = 450;
+const KIB_PER_POD: u64 = 60;
 const KIB_PER_POD_AND_MASTER: u64 = 19;
 const NODE_EVENTS_KIB_PER_POD_AND_MASTER: u64 = 8;
 /// What a master opens besides one connection for each node.
