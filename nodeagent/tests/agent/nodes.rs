@@ -149,7 +149,8 @@ async fn a_pod_that_starts_at_once_gets_one_status() {
     api.until_at(NODE, "ready", |node| ready(node).0 == "True").await;
     let (path, pod) = pod("web", false);
     api.put_at(&path, pod);
-    api.until_at(&path, "running", running).await;
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    assert!(running(&api.get_at(&path).unwrap()), "this status does not wait");
     assert_eq!(api.requests().iter().filter(|request| request.ends_with("/pods/web/status")).count(), 1);
     agent.stop().await;
 }
