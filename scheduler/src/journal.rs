@@ -6,7 +6,7 @@ use crate::{node::NodeIndex, pod::PodInfo};
 
 /// Catching up with more changes would take about as long as starting again.
 const MAX_CHANGES: usize = 8192;
-/// The journal keeps pods in memory after their deletion, when no quota counts them any more.
+/// The journal keeps pods in memory after their deletion, when quotas no longer count them.
 const MAX_BYTES: usize = 8 << 20;
 
 #[derive(Clone, Debug)]
