@@ -127,7 +127,7 @@ mod tests {
 
     async fn read(body: RequestBody) -> Result<Bytes, Status> {
         let control = FlowControl::new(Limits::default());
-        super::read(body, &mut control.admit(&RequestContext::master("test")).await?).await
+        super::read(body, &mut control.admit(&RequestContext::master("test"), None).await?).await
     }
 
     #[tokio::test]

@@ -1,12 +1,13 @@
 //! Limits the number of concurrent requests, as Kubernetes' API Priority and Fairness does. Node agents and other callers have
 //! separate limits, and each caller has a lower one, so that no client can block the others. The control loops and members of
-//! `system:masters` have no limit. Health checks do not pass through here.
+//! `system:masters` have no limit. Health checks do not pass through here. The heartbeats of nodes have limits of their own, so that
+//! they never wait behind the statuses of pods.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use trireme_kinds::status::Status;
+use trireme_kinds::{registry::Resource, status::Status};
 use trireme_transport::identity::MASTERS;
 
 use crate::context::{CONTROLLER_MANAGER, Origin, RequestContext, SCHEDULER};
@@ -45,6 +46,9 @@ pub struct Limits {
     pub queued_per_caller: usize,
     /// How long a request waits. `k8s.io/apiserver` allows a quarter of the request's timeout.
     pub queue_timeout: Duration,
+    /// The same for nodes, which give up after 10 s. Under overload, a longer wait would only admit requests that are about to be
+    /// cancelled.
+    pub node_queue_timeout: Duration,
     /// Large bodies in memory.
     pub large_bodies_per_class: usize,
     pub large_bodies_per_caller: usize,
@@ -57,6 +61,7 @@ impl Default for Limits {
             requests_per_caller: 30,
             queued_per_caller: 500,
             queue_timeout: Duration::from_secs(15),
+            node_queue_timeout: Duration::from_secs(5),
             large_bodies_per_class: 16,
             large_bodies_per_caller: 2,
         }
@@ -68,12 +73,15 @@ const CALLERS_BEFORE_CLEANUP: usize = 10_000;
 
 pub struct FlowControl {
     limits: Limits,
-    /// The classes with limits.
-    classes: HashMap<CallerClass, ClassState>,
+    /// For the requests of nodes to Nodes and Leases, like `node-high` in Kubernetes.
+    heartbeats: ClassState,
+    nodes: ClassState,
+    others: ClassState,
 }
 
 /// The free capacity of a class.
 struct ClassState {
+    queue_timeout: Duration,
     requests: Arc<Semaphore>,
     large_bodies: Arc<Semaphore>,
     callers: Mutex<HashMap<String, Arc<Caller>>>,
@@ -87,6 +95,7 @@ struct Caller {
 }
 
 /// The permission to process one request, until it is dropped.
+#[derive(Default)]
 pub struct Seat {
     queue_timeout: Duration,
     /// The semaphores of the caller and of the class for a large body. Empty for callers without limits.
@@ -96,23 +105,28 @@ pub struct Seat {
 
 impl FlowControl {
     pub fn new(limits: Limits) -> Self {
-        let state = || ClassState {
+        let state = |queue_timeout| ClassState {
+            queue_timeout,
             requests: Arc::new(Semaphore::new(limits.requests_per_class)),
             large_bodies: Arc::new(Semaphore::new(limits.large_bodies_per_class)),
             callers: Mutex::default(),
         };
-        Self { limits, classes: [CallerClass::Nodes, CallerClass::Others].map(|class| (class, state())).into() }
+        let [heartbeats, nodes, others] = [limits.node_queue_timeout, limits.node_queue_timeout, limits.queue_timeout].map(state);
+        Self { limits, heartbeats, nodes, others }
     }
 
-    /// Waits until the caller may make another request.
+    /// Waits until the caller may make another request. `resource` is `None` for a path that is not that of a resource.
     ///
     /// # Errors
     /// 429 when too many other requests are running or waiting.
-    pub async fn admit(&self, context: &RequestContext) -> Result<Seat, Status> {
-        let queue_timeout = self.limits.queue_timeout;
-        let Some(class) = self.classes.get(&CallerClass::of(context)) else {
-            return Ok(Seat { queue_timeout, large_bodies: Vec::new(), permits: Vec::new() });
+    pub async fn admit(&self, context: &RequestContext, resource: Option<&Resource>) -> Result<Seat, Status> {
+        let class = match CallerClass::of(context) {
+            CallerClass::Nodes if resource.is_some_and(carries_heartbeats) => &self.heartbeats,
+            CallerClass::Nodes => &self.nodes,
+            CallerClass::Others => &self.others,
+            CallerClass::Masters | CallerClass::ControlLoops => return Ok(Seat::default()),
         };
+        let queue_timeout = class.queue_timeout;
         let caller = class.caller(&context.user.name, &self.limits);
         let queued = caller.running_or_queued.clone().try_acquire_owned().map_err(|_| too_many_requests())?;
         let mut permits = acquire([&caller.requests, &class.requests], queue_timeout).await?;
@@ -120,6 +134,10 @@ impl FlowControl {
         let large_bodies = vec![caller.large_bodies.clone(), class.large_bodies.clone()];
         Ok(Seat { queue_timeout, large_bodies, permits })
     }
+}
+
+fn carries_heartbeats(resource: &Resource) -> bool {
+    matches!((resource.group.as_str(), resource.plural.as_str()), ("", "nodes") | ("coordination.k8s.io", "leases"))
 }
 
 impl ClassState {
@@ -191,6 +209,7 @@ mod tests {
         requests_per_caller: 2,
         queued_per_caller: 1,
         queue_timeout: Duration::from_secs(15),
+        node_queue_timeout: Duration::from_secs(5),
         large_bodies_per_class: 2,
         large_bodies_per_caller: 1,
     };
@@ -209,37 +228,49 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_caller_waits_only_for_its_own_requests() {
         let control = Arc::new(FlowControl::new(LOW_LIMITS));
-        let first = control.admit(&node("a")).await.expect("a seat");
-        let _second = control.admit(&node("a")).await.expect("a seat");
+        let first = control.admit(&node("a"), None).await.expect("a seat");
+        let _second = control.admit(&node("a"), None).await.expect("a seat");
         let waiting = tokio::spawn({
             let control = control.clone();
-            async move { control.admit(&node("a")).await.map(drop) }
+            async move { control.admit(&node("a"), None).await.map(drop) }
         });
         tokio::task::yield_now().await;
-        let refused = control.admit(&node("a")).await.map(drop).expect_err("one waits already");
+        let refused = control.admit(&node("a"), None).await.map(drop).expect_err("one waits already");
         assert_eq!((refused.code, refused.details.and_then(|details| details.retry_after_seconds)), (429, Some(1)));
-        let _other = control.admit(&node("b")).await.expect("a seat for another node");
+        let _other = control.admit(&node("b"), None).await.expect("a seat for another node");
         for who in [RequestContext::master("admin"), RequestContext::authenticated(SCHEDULER, []), node("")] {
-            assert!(control.admit(&who).await.is_ok(), "{}", who.user.name);
+            assert!(control.admit(&who, None).await.is_ok(), "{}", who.user.name);
         }
         drop(first);
         assert_eq!(waiting.await.expect("it ends"), Ok(()));
-        let full = control.admit(&node("c")).await.expect("the last seat of the class");
-        let refused = control.admit(&node("d")).await.map(drop);
+        let full = control.admit(&node("c"), None).await.expect("the last seat of the class");
+        let refused = control.admit(&node("d"), None).await.map(drop);
         assert_eq!(refused.map_err(|status| status.code), Err(429), "after the queue timeout");
         drop(full);
-        assert!(control.admit(&node("d")).await.is_ok());
+        assert!(control.admit(&node("d"), None).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeats_do_not_wait_behind_other_requests_of_nodes() {
+        let (control, registry) = (FlowControl::new(LOW_LIMITS), trireme_kinds::builtin::default_registry());
+        let admit =
+            async |name, group, plural| control.admit(&node(name), registry.get(group, "v1", plural).map(|it| &**it)).await;
+        let _all_seats = [admit("a", "", "pods").await, admit("a", "", "pods").await, admit("b", "", "pods").await];
+        let started = tokio::time::Instant::now();
+        assert!(admit("a", "coordination.k8s.io", "leases").await.is_ok() && admit("a", "", "nodes").await.is_ok());
+        assert!(admit("b", "", "pods").await.is_err());
+        assert_eq!(started.elapsed(), LOW_LIMITS.node_queue_timeout);
     }
 
     #[tokio::test(start_paused = true)]
     async fn large_bodies_are_limited() {
         let control = FlowControl::new(LOW_LIMITS);
-        let mut first = control.admit(&node("a")).await.expect("a seat");
+        let mut first = control.admit(&node("a"), None).await.expect("a seat");
         first.admit_large_body().await.expect("the first");
         first.admit_large_body().await.expect("it is counted once");
-        let mut second = control.admit(&node("a")).await.expect("a seat");
+        let mut second = control.admit(&node("a"), None).await.expect("a seat");
         assert_eq!(second.admit_large_body().await.map_err(|status| status.code), Err(429));
-        let mut admin = control.admit(&RequestContext::master("admin")).await.expect("a seat");
+        let mut admin = control.admit(&RequestContext::master("admin"), None).await.expect("a seat");
         admin.admit_large_body().await.expect("no limit");
     }
 }

@@ -183,7 +183,7 @@ impl ApiServer {
             response.extensions_mut().insert(Arc::downgrade(&permit));
             return response.map(|body| body::keeping(body, permit));
         }
-        let seat = match self.flow_control.admit(&context).await {
+        let seat = match self.flow_control.admit(&context, Some(&resource)).await {
             Ok(seat) => seat,
             Err(status) => return respond::error_response(&status),
         };

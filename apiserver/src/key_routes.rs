@@ -17,7 +17,7 @@ pub async fn answer(
     route: &KeyRoute,
     method: &Method,
 ) -> Result<Response<ResponseBody>, Status> {
-    let _seat = server.flow_control.admit(context).await?;
+    let _seat = server.flow_control.admit(context, None).await?;
     server.catch_up().await?;
     let (document, content_type) = match (route, method) {
         (KeyRoute::Configuration, &Method::GET | &Method::HEAD) => (configuration(server, &trusted_keys(server).await?), JSON),

@@ -89,37 +89,48 @@ impl Caches {
     /// Loads the events after `after` from the store's history into the rings. One read serves all resources, and all watches
     /// that resume in the meantime: after a restart the rings are empty, and all clients reconnect at once.
     ///
+    /// The read goes on if the caller gives up. Otherwise each waiting watch would start it again, and on a busy master none would finish.
+    ///
     /// # Errors
     /// The store's.
-    pub async fn load_events(&self, store: &dyn Store, after: Revision) -> Result<(), StoreError> {
-        let _loading = self.loading_history.lock().await;
-        let catalogue = self.catalogue();
-        let mut loaded: HashMap<&str, LoadedEvents> = HashMap::new();
-        for (segment, cache) in &catalogue.caches {
+    pub async fn load_events(&self, store: &Arc<dyn Store>, after: Revision) -> Result<(), StoreError> {
+        let loading = self.loading_history.clone().lock_owned().await;
+        let mut loaded = HashMap::new();
+        for (segment, cache) in &self.catalogue().caches {
             if let Some(floor) = cache.begin_loading(after) {
                 let events = LoadedEvents { cache: cache.clone(), floor, events: Vec::new(), objects: HashMap::new() };
-                loaded.insert(segment, events);
+                loaded.insert(segment.clone(), events);
             }
         }
-        let Some(last) = loaded.values().map(|events| events.floor).max() else { return Ok(()) };
-        let mut watch = store.watch(after.next()).await?;
-        loop {
-            let batch = watch.next().await?;
-            for event in batch.events.iter() {
-                let Some((segment, path)) = keys::split(&event.key_value.key) else { continue };
-                if let Some(events) = loaded.get_mut(segment).filter(|events| batch.revision <= events.floor) {
-                    events.add(path, event, batch.revision);
-                }
-            }
-            if batch.revision >= last {
-                break;
-            }
-        }
-        for LoadedEvents { cache, events, floor, .. } in loaded.into_values() {
-            cache.prepend(events, after, floor);
-        }
-        Ok(())
+        let store = store.clone();
+        let load = tokio::spawn(async move {
+            let _loading = loading;
+            load(store.as_ref(), after, loaded).await
+        });
+        load.await.map_err(|error| StoreError::Failed(error.to_string()))?
     }
+}
+
+/// `loaded` has an empty entry for the segment of each resource that lacks events.
+async fn load(store: &dyn Store, after: Revision, mut loaded: HashMap<String, LoadedEvents>) -> Result<(), StoreError> {
+    let Some(last) = loaded.values().map(|events| events.floor).max() else { return Ok(()) };
+    let mut watch = store.watch(after.next()).await?;
+    loop {
+        let batch = watch.next().await?;
+        for event in batch.events.iter() {
+            let Some((segment, path)) = keys::split(&event.key_value.key) else { continue };
+            if let Some(events) = loaded.get_mut(segment).filter(|events| batch.revision <= events.floor) {
+                events.add(path, event, batch.revision);
+            }
+        }
+        if batch.revision >= last {
+            break;
+        }
+    }
+    for LoadedEvents { cache, events, floor, .. } in loaded.into_values() {
+        cache.prepend(events, after, floor);
+    }
+    Ok(())
 }
 
 impl LoadedEvents {

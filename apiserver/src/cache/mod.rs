@@ -48,7 +48,7 @@ pub struct Caches {
     /// Whether the caches have been complete once. Written by the feeder.
     filled: watch::Sender<bool>,
     /// Locked while events are loaded from the store's history.
-    loading_history: Mutex<()>,
+    loading_history: Arc<Mutex<()>>,
     followers: Vec<Arc<dyn Follower>>,
 }
 
@@ -66,7 +66,7 @@ impl Caches {
             catalogue: watch::Sender::new(Arc::new(Catalogue::new(builtin, ring_capacity))),
             applied: watch::Sender::new(Revision::default()),
             filled: watch::Sender::new(false),
-            loading_history: Mutex::default(),
+            loading_history: Arc::default(),
             followers,
         }
     }

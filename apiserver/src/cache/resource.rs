@@ -211,6 +211,11 @@ impl ResourceCache {
         self.state.lock().snapshot_of(&self.bucket(filter), applied)
     }
 
+    /// Whether the filter selects no more than one object, or the objects of one node.
+    pub fn selects_few(&self, filter: &Filter) -> bool {
+        matches!(self.bucket(filter), Bucket::Object(_) | Bucket::Node(_))
+    }
+
     fn bucket(&self, filter: &Filter) -> Bucket {
         Bucket::of(filter, self.resource().scope == Scope::Namespaced)
     }

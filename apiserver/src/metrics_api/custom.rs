@@ -59,7 +59,7 @@ pub async fn answer(
     if method != Method::GET {
         return Err(not_allowed());
     }
-    let _seat = server.flow_control.admit(context).await?;
+    let _seat = server.flow_control.admit(context, None).await?;
     let class = CallerClass::of(context);
     let snapshot = server.cache(&request.resource)?.snapshot(server.caches.applied());
     let (objects, _) = snapshot.select(&request.filter, None, usize::MAX).await;

@@ -59,7 +59,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
             }
             (subscription, snapshot.revision)
         }
-        Start::After(revision) => match resume(server, &cache, &cache_filter, last_known(revision)).await {
+        Start::After(revision) => match resume(server, request, &cache, &cache_filter, last_known(revision)).await {
             Ok(subscription) => (subscription, revision),
             Err(SubscribeError::TooOld { requested, oldest }) => {
                 frames.add_error(&Status::expired(format!("too old resource version: {requested} ({oldest})")));
@@ -95,18 +95,20 @@ fn last_known(revision: Revision) -> Revision {
     if planted_bug!("watch/late-start") { revision.next() } else { revision }
 }
 
-/// Starts a watch after a revision. Loads events from the store's history if the cache no longer has them.
+/// Starts a watch after a revision. Loads events from the store's history if the cache no longer has them, except for
+/// the few objects of a node. To list them again costs far less, and a whole zone of nodes may have been away.
 async fn resume(
     server: &ApiServer,
+    request: &ApiRequest,
     cache: &Arc<ResourceCache>,
     filter: &Filter,
     after: Revision,
 ) -> Result<Subscription, SubscribeError> {
     let subscribed = cache.subscribe(filter.clone(), after);
-    if subscribed.is_ok() {
+    if subscribed.is_ok() || request.context.node_name().is_some() && cache.selects_few(filter) {
         return subscribed;
     }
-    if let Err(error) = server.caches.load_events(server.store.as_ref(), after).await {
+    if let Err(error) = server.caches.load_events(&server.store, after).await {
         tracing::debug!(%error, %after, "failed to load events from history for a watch");
     }
     cache.subscribe(filter.clone(), after)

@@ -208,6 +208,38 @@ async fn a_watch_of_a_busy_kind_resumes_from_history() {
 }
 
 #[tokio::test]
+async fn history_is_loaded_although_each_client_gives_up() {
+    let server = TestServer::start().await;
+    let start = make(&server, "a", json!({})).await;
+    for number in 0..20 {
+        make(&server, &format!("m{number:02}"), json!({})).await;
+    }
+    let member = MemberStore::new(server.store.clone(), Duration::ZERO);
+    let restarted = TestServer::with_wrapper(server.store.clone(), member.clone()).await;
+    *member.watch_delay.lock() = Duration::from_millis(20);
+    let path = format!("{MAPS}?watch=1&resourceVersion={start}");
+    for _ in 0..100 {
+        if let Ok(mut watch) = tokio::time::timeout(Duration::from_millis(100), restarted.watch(&path)).await {
+            return assert_eq!(watch.summary().await, ("ADDED".into(), "m00".into()));
+        }
+    }
+    panic!("no watch has started");
+}
+
+#[tokio::test]
+async fn a_node_that_was_away_lists_its_pods_again() {
+    let server = TestServer::start().await;
+    let start = make(&server, "a", json!({})).await;
+    let pod = json!({ "metadata": { "name": "p" }, "spec": { "nodeName": "n", "containers": [{ "name": "c", "image": "i" }] } });
+    assert_eq!(server.post("/api/v1/namespaces/default/pods", &pod).await.code, 201);
+    let restarted = TestServer::over(server.store.clone()).await;
+    let path = format!("/api/v1/pods?watch=1&resourceVersion={start}&fieldSelector=spec.nodeName%3Dn&timeoutSeconds=1");
+    let node = RequestContext::authenticated("system:node:n", ["system:nodes".to_owned()]);
+    assert_eq!(restarted.send_as(node, http::Method::GET, &path, &[], "").await.json()["object"]["code"], 410);
+    assert_eq!(restarted.watch(&path).await.summary().await, ("ADDED".into(), "p".into()), "other clients get the history");
+}
+
+#[tokio::test]
 async fn a_watch_of_compacted_events_expires() {
     let server = TestServer::with(Arc::new(LocalStore::in_memory().expect("a store")), 2, Duration::from_secs(60)).await;
     let start = make(&server, "a", json!({})).await;
