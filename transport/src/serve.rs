@@ -1,11 +1,11 @@
 //! The accept loop of every server: accepts connections, finishes TLS handshakes, and closes connections at shutdown.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use rustls::ServerConfig;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::TcpListener,
+    net::{TcpListener, TcpSocket},
     task::{JoinError, JoinSet},
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
@@ -16,6 +16,20 @@ use crate::tcp::TcpConnection;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failed accept, which usually means that the process has no free file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How many connections may wait to be accepted: the nodes of a zone reconnect at the same moment. Linux lowers it to
+/// `net.core.somaxconn`.
+const BACKLOG: u32 = 16_384;
+
+/// Like [`TcpListener::bind`], which lets only 128 connections wait. Each further client would try again a second later.
+///
+/// # Errors
+/// When the address is in use, or is not one of this machine.
+pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
 
 /// Open connections. Dropping this closes them.
 #[must_use = "dropping it closes the connections"]
@@ -97,6 +111,16 @@ mod tests {
     };
 
     use super::*;
+
+    #[tokio::test]
+    async fn many_clients_connect_while_the_server_is_busy() {
+        let listener = listen((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        let mut clients = Vec::new();
+        for _ in 0..300 {
+            let connecting = TcpStream::connect(listener.local_addr().unwrap());
+            clients.push(tokio::time::timeout(Duration::from_secs(5), connecting).await.unwrap().unwrap());
+        }
+    }
 
     #[tokio::test]
     async fn draining_waits_for_connections_and_then_closes_them() {

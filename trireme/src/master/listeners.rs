@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
 use tokio::net::TcpListener;
+use trireme_transport::serve;
 
 use crate::settings::MasterSettings;
 
@@ -17,15 +18,12 @@ pub struct Listeners {
 }
 
 impl Listeners {
-    pub async fn bind(settings: &MasterSettings) -> Result<Self> {
-        let mut api = Vec::new();
-        for address in &settings.listen_api {
-            api.push(listen(*address).await?);
-        }
-        Ok(Self { api, etcd: listen(settings.listen_client).await?, peer: listen(settings.listen_peer).await? })
+    pub fn bind(settings: &MasterSettings) -> Result<Self> {
+        let api = settings.listen_api.iter().copied().map(listen).collect::<Result<_>>()?;
+        Ok(Self { api, etcd: listen(settings.listen_client)?, peer: listen(settings.listen_peer)? })
     }
 }
 
-async fn listen(address: SocketAddr) -> Result<TcpListener> {
-    TcpListener::bind(address).await.with_context(|| format!("cannot listen on {address}"))
+fn listen(address: SocketAddr) -> Result<TcpListener> {
+    serve::listen(address).with_context(|| format!("cannot listen on {address}"))
 }

@@ -45,7 +45,7 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
     let servers_config = ServersConfig::new(&settings, &certificates)?;
     let ranges = AddressRanges::new(&settings)?;
     let scheduler = leader::scheduler_config(&settings)?;
-    let Listeners { api, etcd, peer } = Listeners::bind(&settings).await?;
+    let Listeners { api, etcd, peer } = Listeners::bind(&settings)?;
 
     let etcd_port = etcd.local_addr()?.port();
     let joining = join_cluster(&settings, peer, etcd_port, certificates.peer_tls()?, &shutdown);
