@@ -9,7 +9,10 @@ use std::{
 use futures::future::OptionFuture;
 use kube::Client;
 use parking_lot::RwLock;
-use tokio::{net::TcpListener, sync::watch};
+use tokio::{
+    net::TcpListener,
+    sync::{Semaphore, watch},
+};
 use tokio_util::sync::CancellationToken;
 use trireme_api::clock::Clock;
 use trireme_containers::runtime::{Runtime, RuntimeError, RuntimeKind};
@@ -24,7 +27,7 @@ use crate::{
     image_collection::{collector, pulled::PulledImages},
     log::folders::LogFolders,
     node::{self, machine, reporter},
-    pod::{ledger::Ledger, resources, service_links::Services, status::NodeFacts, workers},
+    pod::{ledger::Ledger, publish, resources, service_links::Services, status::NodeFacts, workers},
     server,
     stats::{sampler::Sampler, storage::StorageMeter},
     volume::{
@@ -89,6 +92,7 @@ pub async fn run(
         clock,
         runtime_version: format!("{}://{}", version.name, version.version),
         pods: RwLock::default(),
+        status_writes: Semaphore::new(publish::CONCURRENT_WRITES),
         pod_cidrs: watch::Sender::new(None),
         node_uid: RwLock::default(),
         synced: AtomicBool::new(false),

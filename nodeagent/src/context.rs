@@ -8,7 +8,7 @@ use std::{
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use parking_lot::RwLock;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use trireme_api::clock::Clock;
 use trireme_containers::runtime::Runtime;
 
@@ -48,6 +48,8 @@ pub struct AgentContext {
     pub runtime_version: String,
     /// The pods that have a worker, by uid. A pod stays here until nothing of it is left on the node.
     pub pods: RwLock<HashMap<String, Arc<Pod>>>,
+    /// A pod's publisher holds a permit while it writes.
+    pub status_writes: Semaphore,
     /// The address ranges of the node's pods, once the runtime has them. `None` as long as the Node has no range. The reporter
     /// writes them; pods that need an address wait for them.
     pub pod_cidrs: watch::Sender<Option<Vec<String>>>,

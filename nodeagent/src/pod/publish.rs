@@ -51,6 +51,9 @@ pub enum Deletion {
 
 /// For requests to the API server.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How many pods of a node are written at a time. When a zone returns, all its pods need a new status. They wait here, where no
+/// request times out, and not in the masters.
+pub const CONCURRENT_WRITES: usize = 4;
 /// How long a worker's first status may wait for a container to start. A pod that starts in this time needs one write less.
 const FIRST_STATUS_DELAY: Duration = Duration::from_millis(250);
 
@@ -64,8 +67,10 @@ pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredP
         if let Some(time) = not_before.filter(|time| *time > Instant::now()) {
             tokio::time::sleep_until(time).await;
         }
+        let permit = agent.status_writes.acquire().await;
         let publication = wanted.borrow_and_update().clone();
         let answer = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(publish(&agent, &mut known, &publication))).await;
+        drop(permit);
         match answer.unwrap_or_else(|_| Err(kube::Error::Service("the request timed out".into()))) {
             Ok(PublishResult::Written) => failures = 0,
             Ok(PublishResult::PodIsGone) => {

@@ -89,6 +89,23 @@ async fn the_node_registers_and_renews_its_lease() {
     cluster.stop().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_a_few_statuses_are_written_at_a_time() {
+    let cluster = Cluster::start();
+    cluster.api.hang_at(http::Method::PATCH, "/pods/", 4);
+    for number in 0..10 {
+        let (mut pod, name) = (pod(json!({})), format!("web{number}"));
+        pod["metadata"]["name"] = json!(name);
+        cluster.api.put_at(&format!("{POD}{number}"), pod);
+    }
+    let running_pods = || cluster.api.list("pods").into_iter().filter(running).count();
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    assert_eq!(running_pods(), 0, "the others wait for the four writes");
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    assert_eq!(running_pods(), 10, "these have timed out");
+    cluster.stop().await;
+}
+
 #[tokio::test]
 async fn a_pod_runs_and_is_deleted_gracefully() {
     let cluster = Cluster::start();
