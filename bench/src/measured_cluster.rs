@@ -93,7 +93,10 @@ impl MeasuredCluster {
 
 impl Drop for MeasuredCluster {
     fn drop(&mut self) {
-        if let Err(error) = self.local.run(&["down", "--purge"]) {
+        // A start that was refused has created no cluster.
+        if self.local.layout().spec().exists()
+            && let Err(error) = self.local.run(&["down", "--purge"])
+        {
             remark!("failed to delete the cluster in {}: {error:#}", self.local.layout().root().display());
         }
     }

@@ -34,7 +34,7 @@ pub struct ScaleArgs {
     /// The first port that the masters use.
     #[arg(long, value_name = "PORT", default_value_t = 23443)]
     pub port_base: u16,
-    /// The path of the report's two files, without `.html` and `.json`.
+    /// The path of the report's two files, without `.html` and `.json`. If a phase fails, the logs go to `PATH-logs`.
     #[arg(long, value_name = "PATH", default_value = "trireme-scale")]
     pub report: PathBuf,
     /// Measure nothing, and show two JSON reports side by side.

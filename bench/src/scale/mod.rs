@@ -36,7 +36,8 @@ pub async fn run(args: ScaleArgs) -> Result<()> {
     write(&results, &args.report)?;
     let measured = until_signal(async {
         let testbed = Testbed::start(&args, folder)?;
-        Run::new(&args, &testbed)?.all_phases(&mut results).await
+        let ended = Run::new(&args, &testbed)?.all_phases(&mut results).await;
+        ended.inspect_err(|_| save_logs(&testbed, &args.report))
     })
     .await;
     results.error = measured.as_ref().err().map(|error| format!("{error:#}"));
@@ -51,6 +52,14 @@ pub async fn run(args: ScaleArgs) -> Result<()> {
     ensure!(violations.is_empty(), "the SLO did not hold: {}", violations.join("; "));
     remark!("The SLO held.");
     Ok(())
+}
+
+fn save_logs(testbed: &Testbed, stem: &Path) {
+    let folder = format!("{}-logs", stem.display());
+    match testbed.save_logs(Path::new(&folder)) {
+        Ok(()) => remark!("The logs of the cluster are in {folder}."),
+        Err(error) => remark!("failed to copy the logs of the cluster to {folder}: {error:#}"),
+    }
 }
 
 fn read(path: &Path) -> Result<Results> {

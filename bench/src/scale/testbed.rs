@@ -3,7 +3,7 @@
 use std::{
     cell::RefCell,
     fs::File,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
 
@@ -79,6 +79,18 @@ impl Testbed {
 
     fn fleet_log(&self, zone: &str) -> PathBuf {
         self.cluster.local.layout().root().join(format!("fleet-{zone}.log"))
+    }
+
+    /// Copies the log of each master and fleet into a folder.
+    pub fn save_logs(&self, folder: &Path) -> Result<()> {
+        let layout = self.cluster.local.layout();
+        let masters = layout.process_names().into_iter().map(|name| (layout.process_log(&name), name));
+        let fleets = self.zones.iter().map(|zone| (self.fleet_log(zone), format!("nodes-of-{zone}")));
+        std::fs::create_dir_all(folder)?;
+        for (log, name) in masters.chain(fleets).filter(|(log, _)| log.exists()) {
+            std::fs::copy(log, folder.join(format!("{name}.log")))?;
+        }
+        Ok(())
     }
 
     fn masters_from(&self, zone: usize) -> Vec<String> {
