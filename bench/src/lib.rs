@@ -34,6 +34,13 @@ pub struct BenchArgs {
     command: BenchCommand,
 }
 
+impl BenchArgs {
+    /// Whether this process runs hollow nodes for another one.
+    pub fn is_fleet(&self) -> bool {
+        matches!(self.command, BenchCommand::Fleet(_))
+    }
+}
+
 #[derive(Debug, Subcommand)]
 enum BenchCommand {
     /// Drive one cluster, or two side by side, over the Kubernetes API: Trireme's own or any other.

@@ -157,7 +157,12 @@ async fn dispatch(command: Command) -> Result<()> {
         }
         Command::Pki(args) => pki::run(&args, now),
         Command::Certs(args) => certs::run(&args, now),
-        Command::Bench(args) => trireme_bench::run(args).await,
+        Command::Bench(args) => {
+            if args.is_fleet() {
+                logging::start(&LogArgs { log_level: "warn".to_owned(), ..LogArgs::to_stderr() })?;
+            }
+            trireme_bench::run(args).await
+        }
         Command::Version(args) => version::run(args.output),
         Command::Supervise(folder) => {
             logging::start(&LogArgs::to_stderr())?;
