@@ -132,7 +132,8 @@ pub async fn run_while_leading(leader: Leader, mut leadership: watch::Receiver<L
             () = shutdown.cancelled() => None,
             Some(ended) = loops.join_next() => Some(ended),
         };
-        if let Some(ended) = failed {
+        // At a shutdown, a loop can end before this task notices the shutdown.
+        if let Some(ended) = failed.filter(|_| !shutdown.is_cancelled()) {
             // Without its scheduler a cluster looks healthy but is not. So all loops restart, with a new list of all objects.
             error!(?ended, "a control loop stopped unexpectedly; restarting all of them");
             sleep(RETRY_PAUSE).await;
