@@ -15,7 +15,7 @@ fn bench(folder: &Path, flags: &str) -> Output {
 #[test]
 fn bench_scale_runs_every_phase_and_reports_it() {
     let (_machine, folder) = (lock_machine(), tempfile::tempdir().unwrap());
-    let sizes = "--nodes=12 --pods=60 --churn-rate=5 --churn-seconds=1 --node-grace-seconds=12 --node-events";
+    let sizes = "--nodes=12 --pods=60 --churn-rate=5 --churn-seconds=5 --node-grace-seconds=12 --node-events";
     let run = bench(folder.path(), &format!("{sizes} --cluster-dir=cluster --report=run --port-base={}", free_ports()));
     let report: Value = serde_json::from_slice(&std::fs::read(folder.path().join("run.json")).unwrap()).unwrap();
     assert!(report["error"].is_null(), "{run:?}");
@@ -26,8 +26,8 @@ fn bench_scale_runs_every_phase_and_reports_it() {
     assert_eq!(fill["latencies"]["created → running"]["count"], 60);
     assert_eq!(update["latencies"]["created → running"]["count"], 30);
     assert!(zone["lost_nodes"].as_u64() >= Some(4), "{zone}");
-    // In so short a run, the first lists of the masters can reach into the next phases.
-    assert!(killed["full_lists"].as_u64() > update["full_lists"].as_u64(), "a new leader lists: {update} {killed}");
+    // The masters make their first lists in their first seconds, which are over after the churn.
+    assert!(update["full_lists"] == 0 && killed["full_lists"].as_u64() > Some(0), "only a new leader lists: {update} {killed}");
     assert!(!folder.path().join("cluster").exists());
 
     let compared = String::from_utf8(bench(folder.path(), "--compare run.json run.json").stdout).unwrap();
