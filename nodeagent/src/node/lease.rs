@@ -1,5 +1,7 @@
 //! The heartbeat: a Lease in `kube-node-lease`, named after the node (KEP-589).
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use k8s_openapi::{
     api::coordination::v1::{Lease, LeaseSpec},
@@ -16,6 +18,8 @@ use crate::config::NodeAgentConfig;
 
 /// The namespace of node leases.
 pub const NAMESPACE: &str = "kube-node-lease";
+/// At how many moments of each interval the nodes renew their Leases.
+const SLOTS_PER_INTERVAL: u32 = 100;
 
 /// Renews the node's Lease with the time `now`. Creates the Lease if it does not exist.
 pub async fn renew(client: &Client, config: &NodeAgentConfig, node_uid: Option<&str>, now: Timestamp) -> Result<(), kube::Error> {
@@ -34,6 +38,13 @@ pub async fn renew(client: &Client, config: &NodeAgentConfig, node_uid: Option<&
         }
         Err(error) => Err(error),
     }
+}
+
+/// The time until the next renewal: the interval, rounded down to a moment that all nodes share. The masters then write the
+/// heartbeats of many nodes in one round of consensus, instead of a round for each.
+pub fn pause(interval: Duration, now: Timestamp) -> Duration {
+    let since_slot = now.as_duration().unsigned_abs().as_nanos().checked_rem((interval / SLOTS_PER_INTERVAL).as_nanos());
+    interval - Duration::from_nanos(since_slot.and_then(|nanos| nanos.try_into().ok()).unwrap_or(0))
 }
 
 fn duration_seconds(config: &NodeAgentConfig) -> i32 {
@@ -67,6 +78,14 @@ fn lease(config: &NodeAgentConfig, node_uid: Option<&str>, now: Timestamp) -> Le
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nodes_renew_at_shared_moments_and_never_late() {
+        let next =
+            |millis| millis + pause(Duration::from_secs(10), Timestamp::from_millisecond(millis).unwrap()).as_millis() as i64;
+        assert_eq!([1_000, 1_003, 1_099, 1_100].map(next), [11_000, 11_000, 11_000, 11_100]);
+        assert_eq!(pause(Duration::ZERO, Timestamp::UNIX_EPOCH), Duration::ZERO);
+    }
 
     #[test]
     fn the_lease_belongs_to_the_node() {

@@ -82,7 +82,7 @@ async fn renew_lease(agent: &AgentContext, changed: &Notify) {
                 if std::mem::replace(&mut retry, MIN_RETRY_DELAY) != MIN_RETRY_DELAY {
                     changed.notify_one();
                 }
-                config.lease_renew_interval
+                lease::pause(config.lease_renew_interval, agent.clock.now())
             }
             failed => {
                 let reason = failed.map_or_else(
