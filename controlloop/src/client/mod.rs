@@ -53,7 +53,6 @@ pub fn connect(masters: Vec<String>, tls: ClientConfig) -> anyhow::Result<kube::
         .http2_keep_alive_interval(PING_INTERVAL)
         .http2_keep_alive_timeout(PING_TIMEOUT)
         .http2_keep_alive_while_idle(true)
-        .http2_adaptive_window(true)
         .build::<_, Body>(connector);
     let base: Uri = format!("https://{MASTER}/").parse()?;
     Ok(kube::Client::new(BaseUriLayer::new(base).layer(FailoverLayer(masters).layer(http)), "default"))
