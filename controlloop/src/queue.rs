@@ -25,6 +25,9 @@ use crate::error::{ControllerError, is_conflict};
 const BASE_DELAY: Duration = Duration::from_millis(5);
 /// The longest back-off. It is shorter than client-go's 1,000 s, so that a cluster recovers soon after a long outage.
 const MAX_DELAY: Duration = Duration::from_secs(60);
+/// After this many passes, a worker lets other tasks run. A pass with nothing to do never waits, and a new leader makes one for
+/// each object.
+const PASSES_PER_TURN: usize = 16;
 
 /// When to reconcile a key again after a successful pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -231,9 +234,12 @@ where
         tasks.spawn(async move {
             let work = async {
                 loop {
-                    let key = queue.next().await;
-                    let result = AssertUnwindSafe(reconcile(key.clone())).catch_unwind().await;
-                    finish_pass(&queue, &key, result);
+                    for _ in 0..PASSES_PER_TURN {
+                        let key = queue.next().await;
+                        let result = AssertUnwindSafe(reconcile(key.clone())).catch_unwind().await;
+                        finish_pass(&queue, &key, result);
+                    }
+                    tokio::task::yield_now().await;
                 }
             };
             tokio::select! {
@@ -333,6 +339,24 @@ mod tests {
         })
         .await;
         assert_eq!(passes.load(AtomicOrdering::SeqCst), 5);
+    }
+
+    #[tokio::test]
+    async fn other_tasks_run_while_workers_have_a_long_queue() {
+        let (queue, shutdown, passes) = (WorkQueue::new("test", 0), CancellationToken::new(), Arc::new(AtomicUsize::new(0)));
+        (0..10_000).for_each(|key| queue.add(key));
+        let counter = passes.clone();
+        let count = move |_key: i32| {
+            counter.fetch_add(1, AtomicOrdering::SeqCst);
+            std::future::ready(Ok(Next::Done))
+        };
+        let workers = tokio::spawn(run_workers(queue, 2, shutdown.clone(), count));
+        while passes.load(AtomicOrdering::SeqCst) == 0 {
+            tokio::task::yield_now().await;
+        }
+        assert!(passes.load(AtomicOrdering::SeqCst) < 1000, "{passes:?}");
+        shutdown.cancel();
+        workers.await.unwrap();
     }
 
     #[test]
