@@ -40,7 +40,17 @@ impl<C: Send + Sync + 'static, K: Clone + Eq + Hash + Debug + Send + Sync + 'sta
 
     /// Like [`Self::reads`], and calls `handler` for each change.
     pub fn on<T: Watched>(self, informer: &Arc<Informer<T>>, handler: impl Fn(&C, &Change<T>) + Send + Sync + 'static) -> Self {
-        listen(&self.controller, informer, handler);
+        informer.on_change(weak_handler(&self.controller, handler));
+        self.reads(informer)
+    }
+
+    /// Like [`Self::on`], but not for the objects that are cached already. See [`Informer::on_later_change`].
+    pub fn on_later<T: Watched>(
+        self,
+        informer: &Arc<Informer<T>>,
+        handler: impl Fn(&C, &Change<T>) + Send + Sync + 'static,
+    ) -> Self {
+        informer.on_later_change(weak_handler(&self.controller, handler));
         self.reads(informer)
     }
 
@@ -78,17 +88,16 @@ impl<C: Send + Sync + 'static> ControlLoop<C, ObjectKey> {
     }
 }
 
-/// Calls `handler` for each change while `listener` exists. The reference is weak, because a listener owns its informers and these
+/// A handler that calls `handler` while `listener` exists. The reference is weak, because a listener owns its informers and these
 /// own their handlers.
-pub fn listen<L: Send + Sync + 'static, T: Watched>(
+pub fn weak_handler<L: Send + Sync + 'static, T: Watched>(
     listener: &Arc<L>,
-    informer: &Informer<T>,
     handler: impl Fn(&L, &Change<T>) + Send + Sync + 'static,
-) {
+) -> impl Fn(&Change<T>) + Send + Sync + 'static {
     let listener = Arc::downgrade(listener);
-    informer.on_change(move |change| {
+    move |change| {
         if let Some(listener) = listener.upgrade() {
             handler(&listener, change);
         }
-    });
+    }
 }

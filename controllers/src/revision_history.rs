@@ -23,7 +23,7 @@ use trireme_controlloop::{
 
 use crate::{
     context::ControllerContext,
-    control_loop::listen,
+    control_loop::weak_handler,
     pod_control::{PodControl, PodOwner},
     template_hash::{same_template, template_hash},
 };
@@ -67,7 +67,7 @@ pub struct History<O> {
 impl<O: RevisionOwner> History<O> {
     pub fn new(context: &ControllerContext, control: &Arc<PodControl<O>>) -> Self {
         let cache = context.informers.get();
-        listen(control, &cache, PodControl::dependent_changed);
+        cache.on_change(weak_handler(control, PodControl::dependent_changed));
         History { cache, control: control.clone(), recorder: context.recorder.clone() }
     }
 

@@ -151,13 +151,19 @@ impl<K: Watched> Informer<K> {
     /// Calls `handler` for each existing object, as `Added`, and then for every change. Handlers must be fast. They may read
     /// informers, but not add handlers.
     ///
-    /// Await [`Informer::synced`] afterwards. Of a large cache, the handler gets most objects there, so that a new leader keeps
-    /// answering requests while its controllers start.
+    /// Await [`Informer::synced`] afterwards. Of a large cache, the handler gets most objects there, so that the first loops of a
+    /// new leader work while the others start.
     pub fn on_change(&self, handler: impl Fn(&Change<K>) + Send + Sync + 'static) {
         let mut handlers = self.handlers.lock();
         let mut handler = Handler { on_change: Box::new(handler), unseen_from: Some(ObjectKey::new("", "")) };
         handler.add_unseen(&self.cache);
         handlers.push(handler);
+    }
+
+    /// Like [`Informer::on_change`], without the existing objects. It saves a new leader a pass over all of them, if the handler
+    /// only queues keys that are queued at the start anyway.
+    pub fn on_later_change(&self, handler: impl Fn(&Change<K>) + Send + Sync + 'static) {
+        self.handlers.lock().push(Handler { on_change: Box::new(handler), unseen_from: None });
     }
 
     pub fn get(&self, key: &ObjectKey) -> Option<Arc<K>> {
@@ -311,6 +317,17 @@ mod tests {
         assert_eq!(cache.by_owner.len(), 1);
         assert!(cache.remove(&ObjectKey::new("n", "a")).is_some());
         assert!(cache.by_owner.is_empty() && cache.objects.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_handler_can_skip_the_existing_objects() {
+        let (informer, seen) = (Informer::<Pod>::new(), Arc::new(Mutex::new(Vec::new())));
+        [Update::Present(pod("a", "1", 1, None)), Update::Listed].into_iter().for_each(|update| informer.apply(update));
+        let copy = seen.clone();
+        informer.on_later_change(move |change| copy.lock().extend(descriptions(std::slice::from_ref(change))));
+        informer.synced().await;
+        [pod("a", "1", 2, None), pod("b", "2", 3, None)].into_iter().for_each(|pod| informer.apply(Update::Present(pod)));
+        assert_eq!(*seen.lock(), ["updated n/a", "added n/b"]);
     }
 
     #[tokio::test]

@@ -53,7 +53,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     ControlLoop::new(&context, &controller, &controller.queue)
         .reconciles(&controller.deployments)
         .on(&controller.replica_sets, Controller::replica_set_changed)
-        .on(&controller.pods, |controller, change| {
+        .on_later(&controller.pods, |controller, change| {
             if let Change::Deleted(pod) = change {
                 controller.pod_deleted(pod);
             }

@@ -63,7 +63,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     });
     let budgets = ControlLoop::new(&context, &controller, &controller.queue)
         .reconciles(&controller.budgets)
-        .on(&controller.pods, Controller::pod_changed)
+        .on_later(&controller.pods, Controller::pod_changed)
         .on(&controller.owners.deployments, Controller::owner_changed)
         .on(&controller.owners.replica_sets, Controller::owner_changed)
         .on(&controller.owners.stateful_sets, Controller::owner_changed)

@@ -92,7 +92,9 @@ impl SelectedPods {
     pub fn follow(pods: &Informer<PodSummary>, changed: impl Fn(ObjectKey, Duration) + Send + Sync + 'static) -> Arc<Self> {
         let selected = Arc::new(Self::default());
         let followed = selected.clone();
-        pods.on_change(move |change| followed.apply(change).into_iter().for_each(|(service, delay)| changed(service, delay)));
+        pods.on_later_change(move |change| {
+            followed.apply(change).into_iter().for_each(|(service, delay)| changed(service, delay))
+        });
         selected
     }
 

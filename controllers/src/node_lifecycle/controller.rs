@@ -35,7 +35,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         state: Mutex::new(State::new(Zones::new(rates))),
     });
     let taint = ControlLoop::new(&context, &monitor, &monitor.queue)
-        .on(&monitor.nodes, record_node_event)
+        .on_later(&monitor.nodes, record_node_event)
         .reconciles(&monitor.nodes)
         .reads(&monitor.leases)
         .reads(&pods)

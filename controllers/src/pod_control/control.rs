@@ -13,7 +13,7 @@ use trireme_controlloop::{
 };
 
 use super::owner::PodOwner;
-use crate::{context::ControllerContext, control_loop::listen};
+use crate::{context::ControllerContext, control_loop::weak_handler};
 
 /// The pods of all owners of kind `O`.
 pub struct PodControl<O> {
@@ -36,8 +36,8 @@ impl<O: PodOwner> PodControl<O> {
             client: context.client.clone(),
             queue: queue.clone(),
         });
-        listen(&control, &control.owners, Self::owner_changed);
-        listen(&control, &control.pods, Self::pod_changed);
+        control.owners.on_change(weak_handler(&control, Self::owner_changed));
+        control.pods.on_later_change(weak_handler(&control, Self::pod_changed));
         control
     }
 
