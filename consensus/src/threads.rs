@@ -11,8 +11,6 @@ use std::{
 
 use tokio::runtime::{Builder, Handle, Runtime};
 
-/// One thread more than needed, so that a long computation, such as decoding large entries, does not delay heartbeats.
-const WORKER_THREADS: usize = 2;
 /// From -20, the highest priority, to 19. A member needs little time, but without delay.
 const NICENESS: i32 = -10;
 
@@ -26,13 +24,13 @@ pub struct Threads {
 impl Threads {
     pub fn start() -> io::Result<Self> {
         let usual = rustix::process::getpriority_process(None)?;
-        let started = AtomicUsize::new(0);
-        let all_raised = Arc::new(Barrier::new(WORKER_THREADS + 1));
+        let (workers, started) = (worker_threads(), AtomicUsize::new(0));
+        let all_raised = Arc::new(Barrier::new(workers + 1));
         let raised = all_raised.clone();
         // The first threads are the workers, because nobody gets the runtime before they run. Tasks cannot do this job: while
         // one blocks its worker, tokio may leave the other worker asleep.
         let set_priority = move || {
-            if started.fetch_add(1, Ordering::Relaxed) < WORKER_THREADS {
+            if started.fetch_add(1, Ordering::Relaxed) < workers {
                 raise_thread_priority();
                 raised.wait();
             } else {
@@ -42,7 +40,7 @@ impl Threads {
         };
         let runtime = Builder::new_multi_thread()
             .thread_name("raft")
-            .worker_threads(WORKER_THREADS)
+            .worker_threads(workers)
             .on_thread_start(set_priority)
             .enable_all()
             .build()?;
@@ -61,6 +59,12 @@ impl Drop for Threads {
             runtime.shutdown_background();
         }
     }
+}
+
+/// A second thread keeps a long computation, such as decoding large entries, from delaying heartbeats. On a small machine it rarely
+/// has a processor of its own, and waking it costs 8% of each write.
+fn worker_threads() -> usize {
+    if std::thread::available_parallelism().is_ok_and(|processors| processors.get() > 2) { 2 } else { 1 }
 }
 
 /// Raises the priority of the calling thread, if this process may do that.
