@@ -26,6 +26,7 @@ mod random_seed;
 mod settings;
 mod shutdown;
 mod status;
+mod threads;
 mod up;
 mod version;
 
@@ -73,31 +74,12 @@ fn exit_without_handlers(code: i32) -> ! {
 fn run(arguments: Vec<OsString>) -> Result<()> {
     let command = parse(arguments)?;
     trireme_transport::tls::install_provider();
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    runtime.enable_all().worker_threads(worker_threads());
-    if matches!(command, Command::Master(_)) {
-        runtime.max_blocking_threads(max_range_readers());
-    }
+    let mut runtime = if matches!(command, Command::Master(_)) { threads::of_master() } else { threads::of_command() };
     let runtime = runtime.build().context("cannot start the async runtime")?;
     let result = runtime.block_on(dispatch(command));
     // All tasks have been asked to stop. A task that has not must not keep the process alive.
     runtime.shutdown_background();
     result
-}
-
-/// How many threads serve requests: half of the processors. The others are for consensus, which has its own threads, and for
-/// RocksDB. Moving a request from one thread to another costs more than it gains.
-fn worker_threads() -> usize {
-    processors().div_ceil(2)
-}
-
-/// How many large ranges a master reads at the same time. More would take longer in total, and would delay writes.
-fn max_range_readers() -> usize {
-    (processors() * 2).max(8)
-}
-
-fn processors() -> usize {
-    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }
 
 /// Parses the command line, including the settings of a `--config` file.

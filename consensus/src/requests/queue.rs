@@ -2,12 +2,13 @@
 //!
 //! Only the wake-up is put off. Proposals keep the order in which they were sent.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::{collections::HashSet, sync::Arc};
 
-use tokio::sync::{Notify, mpsc};
+use parking_lot::Mutex;
+use tokio::{
+    runtime::{self, Handle},
+    sync::{Notify, mpsc},
+};
 use trireme_storage::gather::gather;
 
 use crate::requests::pending::PendingProposal;
@@ -23,7 +24,8 @@ pub enum Wake {
 #[derive(Default)]
 struct Signal {
     wake: Notify,
-    is_gathering: AtomicBool,
+    /// The runtimes that are going to wake the receiver. A sender relies only on its own, because another one may be busy.
+    gathering: Mutex<HashSet<runtime::Id>>,
 }
 
 #[derive(Clone)]
@@ -52,12 +54,11 @@ pub fn proposal_queue(capacity: usize) -> (ProposalSender, ProposalReceiver) {
 }
 
 /// Wakes the receiver when it is dropped, also by a runtime that shuts down.
-struct Gathering(ProposalSender);
+struct Gathering(ProposalSender, runtime::Id);
 
 impl Drop for Gathering {
     fn drop(&mut self) {
-        // A swap, so that the receiver sees the proposal of each sender that found the flag set.
-        self.0.signal.is_gathering.swap(false, Ordering::AcqRel);
+        self.0.signal.gathering.lock().remove(&self.1);
         self.0.signal.wake.notify_one();
     }
 }
@@ -67,8 +68,11 @@ impl ProposalSender {
         self.proposals.send(proposal).await.map_err(|_| QueueClosed)?;
         if wake == Wake::Now {
             self.signal.wake.notify_one();
-        } else if !self.signal.is_gathering.swap(true, Ordering::AcqRel) {
-            let gathering = Gathering(self.clone());
+            return Ok(());
+        }
+        let runtime = Handle::current().id();
+        if self.signal.gathering.lock().insert(runtime) {
+            let gathering = Gathering(self.clone(), runtime);
             tokio::spawn(async move { gather(|| gathering.0.waiting()).await });
         }
         Ok(())
@@ -140,6 +144,17 @@ mod tests {
         send("third", Wake::AfterGathering);
         drop(busy);
         assert_eq!(received(), ["third"]);
+    }
+
+    #[test]
+    fn a_sender_does_not_wait_for_another_runtime() {
+        let (sender, mut receiver) = proposal_queue(10);
+        let [busy, idle] = [(); 2].map(|()| Builder::new_current_thread().enable_time().build().unwrap());
+        busy.handle().block_on(sender.send(proposal("first"), Wake::AfterGathering)).unwrap();
+        idle.block_on(async {
+            sender.send(proposal("second"), Wake::AfterGathering).await.unwrap();
+            assert_eq!(timeout(Duration::from_secs(20), receiver.next()).await.unwrap().command, "first");
+        });
     }
 
     #[tokio::test(flavor = "multi_thread")]

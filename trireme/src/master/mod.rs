@@ -19,8 +19,8 @@ mod token_settings;
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::{Result, bail};
-use tokio::{task::JoinHandle, time::timeout};
+use anyhow::{Context, Result, bail};
+use tokio::{runtime::Handle, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 use trireme_api::clock::SystemClock;
@@ -34,13 +34,22 @@ use self::{
     member::join_cluster,
     servers::{Servers, ServersConfig},
 };
-use crate::settings::MasterSettings;
+use crate::{settings::MasterSettings, threads};
 
 /// How long the control loops may take to stop before the leadership is transferred.
 const LOOPS_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a master until `shutdown`, or until its store fails.
 pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Result<()> {
+    // With threads of their own, the loops and the clients of the API do not wait for each other.
+    let loop_threads = threads::of_master().thread_name("control-loops").build().context("cannot start the control loops")?;
+    let result = serve(settings, loop_threads.handle(), shutdown).await;
+    // Last, because a loop's request can start a task that the requests of clients share.
+    loop_threads.shutdown_background();
+    result
+}
+
+async fn serve(settings: MasterSettings, loop_threads: &Handle, shutdown: CancellationToken) -> Result<()> {
     let certificates = MasterCertificates::load(&settings.pki_dir)?;
     let servers_config = ServersConfig::new(&settings, &certificates)?;
     let ranges = AddressRanges::new(&settings)?;
@@ -53,7 +62,8 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
     let servers = Servers::start(servers_config, api, etcd, &consensus);
     servers.update_certificates(&settings, &certificates, consensus.clone());
     info!(name = settings.name, zone = settings.zone, "master runs");
-    let control_loops = ControlLoops::start(&servers, &consensus, &settings, certificates.ca_pem, ranges, scheduler);
+    let control_loops =
+        ControlLoops::start(loop_threads, &servers, &consensus, &settings, certificates.ca_pem, ranges, scheduler);
 
     let has_failed = wait_for_end(&consensus, &shutdown).await;
 
@@ -88,6 +98,7 @@ struct ControlLoops {
 
 impl ControlLoops {
     fn start(
+        threads: &Handle,
         servers: &Servers,
         consensus: &Arc<Consensus>,
         settings: &MasterSettings,
@@ -112,7 +123,7 @@ impl ControlLoops {
         };
         Self {
             master_lease: tokio::spawn(master_leases::run(consensus.clone(), settings.advertise_api, is_ready, stop.clone())),
-            leader: tokio::spawn(leader::run_while_leading(leader, consensus.leadership(), stop.clone())),
+            leader: threads.spawn(leader::run_while_leading(leader, consensus.leadership(), stop.clone())),
             stop,
         }
     }
