@@ -238,12 +238,17 @@ impl ResourceCache {
     /// When the ring no longer has all events since then.
     pub fn subscribe(self: &Arc<Self>, filter: Filter, after: Revision) -> Result<Subscription, SubscribeError> {
         let mut state = self.state.lock();
-        let of_node = if let Bucket::Node(node) = self.bucket(&filter) { Some(state.node_changes.of(&node)) } else { None };
+        let bucket = self.bucket(&filter);
+        let of_node = if let Bucket::Node(node) = &bucket { Some(state.node_changes.of(node)) } else { None };
         if of_node.is_some_and(|changes| changes.newest <= after) {
             return Ok(self.register(&mut state, filter, VecDeque::new()));
         }
         if after < of_node.map_or(state.ring_floor, |changes| changes.floor.min(state.ring_floor)) {
             return Err(SubscribeError::TooOld { requested: after, oldest: state.ring_floor });
+        }
+        // After the loss of a master, each of its nodes resumes the watch of its own Node. They must not all search the ring.
+        if matches!(&bucket, Bucket::Object(path) if state.objects.get(path.as_str()).is_some_and(|it| it.revision <= after)) {
+            return Ok(self.register(&mut state, filter, VecDeque::new()));
         }
         let start = state.ring.partition_point(|event| event.revision <= after);
         let revisions = state.ring.make_contiguous()[start..].chunk_by(|left, right| left.revision == right.revision);
@@ -422,6 +427,20 @@ mod tests {
         assert!(matches!(elsewhere.try_next(), TryNext::Empty));
         drop(elsewhere);
         assert_eq!(cache.watcher_count(), 0);
+    }
+
+    #[test]
+    fn a_resumed_watch_of_one_object_gets_exactly_its_later_changes() {
+        let cache = cache(10);
+        [("n/a", 1), ("n/a", 2), ("n/b", 3)].into_iter().for_each(|(path, revision)| put(&cache, path, revision));
+        let replayed = |after| {
+            let filter = Filter::parse(cache.resource(), Some("n"), Some("a"), &Query::default()).expect("a filter");
+            let mut watch = cache.subscribe(filter, Revision(after)).expect("a watch");
+            std::iter::from_fn(|| matches!(watch.try_next(), TryNext::Delivery(_)).then_some(())).count()
+        };
+        assert_eq!([0, 1, 2, 3].map(replayed), [2, 1, 0, 0]);
+        cache.apply(Revision(4), vec![("n/a".to_owned(), None)]);
+        assert_eq!([2, 3, 4].map(replayed), [1, 1, 0]);
     }
 
     #[test]
