@@ -24,7 +24,7 @@ use crate::{
     discovery::aggregated::AggregatedDiscovery,
     encryption::EncryptedStore,
     expiring_cache::ExpiringCache,
-    flow_control::{FlowControl, Limits},
+    flow_control::FlowControl,
     metrics::Metrics,
     metrics_api::{
         resources::{custom_resources, usage_kinds},
@@ -121,7 +121,7 @@ impl ApiServer {
             extra: config.extra,
             discovery: Mutex::default(),
             openapi: Mutex::default(),
-            flow_control: FlowControl::new(Limits::default()),
+            flow_control: FlowControl::default(),
             streams: Arc::default(),
             work_pool: Arc::default(),
             shutdown: CancellationToken::new(),

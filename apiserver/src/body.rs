@@ -115,10 +115,7 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        context::RequestContext,
-        flow_control::{FlowControl, Limits},
-    };
+    use crate::{context::RequestContext, flow_control::FlowControl};
 
     fn body(pieces: usize) -> RequestBody {
         let piece = Bytes::from(vec![b'x'; 1024 * 1024]);
@@ -126,7 +123,7 @@ mod tests {
     }
 
     async fn read(body: RequestBody) -> Result<Bytes, Status> {
-        let control = FlowControl::new(Limits::default());
+        let control = FlowControl::default();
         super::read(body, &mut control.admit(&RequestContext::master("test"), None).await?).await
     }
 

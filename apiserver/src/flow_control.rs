@@ -36,43 +36,42 @@ impl CallerClass {
     }
 }
 
+/// The limits of one class.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+struct Limits {
     /// Concurrent requests of one class.
-    pub requests_per_class: usize,
+    requests_per_class: usize,
     /// Concurrent requests of one caller.
-    pub requests_per_caller: usize,
+    requests_per_caller: usize,
     /// Requests of one caller that wait.
-    pub queued_per_caller: usize,
+    queued_per_caller: usize,
     /// How long a request waits. `k8s.io/apiserver` allows a quarter of the request's timeout.
-    pub queue_timeout: Duration,
-    /// The same for nodes, which give up after 10 s. Under overload, a longer wait would only admit requests that are about to be
-    /// cancelled.
-    pub node_queue_timeout: Duration,
+    queue_timeout: Duration,
     /// Large bodies in memory.
-    pub large_bodies_per_class: usize,
-    pub large_bodies_per_caller: usize,
+    large_bodies_per_class: usize,
+    large_bodies_per_caller: usize,
 }
 
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            requests_per_class: 600,
-            requests_per_caller: 30,
-            queued_per_caller: 500,
-            queue_timeout: Duration::from_secs(15),
-            node_queue_timeout: Duration::from_secs(5),
-            large_bodies_per_class: 16,
-            large_bodies_per_caller: 2,
-        }
-    }
+impl Limits {
+    const OTHERS: Self = Self {
+        requests_per_class: 600,
+        requests_per_caller: 30,
+        queued_per_caller: 500,
+        queue_timeout: Duration::from_secs(15),
+        large_bodies_per_class: 16,
+        large_bodies_per_caller: 2,
+    };
+
+    /// Thousands of nodes can write at once, and each step of another request waits for a step of all that run. Nodes give up after
+    /// 10 s, so a longer wait would only admit requests that are about to be cancelled.
+    const NODES: Self =
+        Self { requests_per_class: 160, requests_per_caller: 8, queue_timeout: Duration::from_secs(5), ..Self::OTHERS };
 }
 
 /// When a class has this many callers in memory, those without a request are removed.
 const CALLERS_BEFORE_CLEANUP: usize = 10_000;
 
 pub struct FlowControl {
-    limits: Limits,
     /// For the requests of nodes to Nodes and Leases, like `node-high` in Kubernetes.
     heartbeats: ClassState,
     nodes: ClassState,
@@ -81,7 +80,7 @@ pub struct FlowControl {
 
 /// The free capacity of a class.
 struct ClassState {
-    queue_timeout: Duration,
+    limits: Limits,
     requests: Arc<Semaphore>,
     large_bodies: Arc<Semaphore>,
     callers: Mutex<HashMap<String, Arc<Caller>>>,
@@ -103,16 +102,21 @@ pub struct Seat {
     permits: Vec<OwnedSemaphorePermit>,
 }
 
+impl Default for FlowControl {
+    fn default() -> Self {
+        Self::new(Limits::NODES, Limits::OTHERS)
+    }
+}
+
 impl FlowControl {
-    pub fn new(limits: Limits) -> Self {
-        let state = |queue_timeout| ClassState {
-            queue_timeout,
+    fn new(nodes: Limits, others: Limits) -> Self {
+        let state = |limits: Limits| ClassState {
+            limits,
             requests: Arc::new(Semaphore::new(limits.requests_per_class)),
             large_bodies: Arc::new(Semaphore::new(limits.large_bodies_per_class)),
             callers: Mutex::default(),
         };
-        let [heartbeats, nodes, others] = [limits.node_queue_timeout, limits.node_queue_timeout, limits.queue_timeout].map(state);
-        Self { limits, heartbeats, nodes, others }
+        Self { heartbeats: state(nodes), nodes: state(nodes), others: state(others) }
     }
 
     /// Waits until the caller may make another request. `resource` is `None` for a path that is not that of a resource.
@@ -126,8 +130,8 @@ impl FlowControl {
             CallerClass::Others => &self.others,
             CallerClass::Masters | CallerClass::ControlLoops => return Ok(Seat::default()),
         };
-        let queue_timeout = class.queue_timeout;
-        let caller = class.caller(&context.user.name, &self.limits);
+        let queue_timeout = class.limits.queue_timeout;
+        let caller = class.caller(&context.user.name);
         let queued = caller.running_or_queued.clone().try_acquire_owned().map_err(|_| too_many_requests())?;
         let mut permits = acquire([&caller.requests, &class.requests], queue_timeout).await?;
         permits.push(queued);
@@ -141,8 +145,8 @@ fn carries_heartbeats(resource: &Resource) -> bool {
 }
 
 impl ClassState {
-    fn caller(&self, user: &str, limits: &Limits) -> Arc<Caller> {
-        let mut callers = self.callers.lock();
+    fn caller(&self, user: &str) -> Arc<Caller> {
+        let (limits, mut callers) = (&self.limits, self.callers.lock());
         if let Some(caller) = callers.get(user) {
             return caller.clone();
         }
@@ -209,10 +213,10 @@ mod tests {
         requests_per_caller: 2,
         queued_per_caller: 1,
         queue_timeout: Duration::from_secs(15),
-        node_queue_timeout: Duration::from_secs(5),
         large_bodies_per_class: 2,
         large_bodies_per_caller: 1,
     };
+    const LOW_NODE_LIMITS: Limits = Limits { queue_timeout: Duration::from_secs(5), ..LOW_LIMITS };
 
     fn node(name: &str) -> RequestContext {
         RequestContext::authenticated(format!("system:node:{name}"), ["system:nodes".to_owned()])
@@ -227,7 +231,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_caller_waits_only_for_its_own_requests() {
-        let control = Arc::new(FlowControl::new(LOW_LIMITS));
+        let control = Arc::new(FlowControl::new(LOW_NODE_LIMITS, LOW_LIMITS));
         let first = control.admit(&node("a"), None).await.expect("a seat");
         let _second = control.admit(&node("a"), None).await.expect("a seat");
         let waiting = tokio::spawn({
@@ -252,19 +256,19 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_do_not_wait_behind_other_requests_of_nodes() {
-        let (control, registry) = (FlowControl::new(LOW_LIMITS), trireme_kinds::builtin::default_registry());
+        let (control, registry) = (FlowControl::new(LOW_NODE_LIMITS, LOW_LIMITS), trireme_kinds::builtin::default_registry());
         let admit =
             async |name, group, plural| control.admit(&node(name), registry.get(group, "v1", plural).map(|it| &**it)).await;
         let _all_seats = [admit("a", "", "pods").await, admit("a", "", "pods").await, admit("b", "", "pods").await];
         let started = tokio::time::Instant::now();
         assert!(admit("a", "coordination.k8s.io", "leases").await.is_ok() && admit("a", "", "nodes").await.is_ok());
         assert!(admit("b", "", "pods").await.is_err());
-        assert_eq!(started.elapsed(), LOW_LIMITS.node_queue_timeout);
+        assert_eq!(started.elapsed(), LOW_NODE_LIMITS.queue_timeout);
     }
 
     #[tokio::test(start_paused = true)]
     async fn large_bodies_are_limited() {
-        let control = FlowControl::new(LOW_LIMITS);
+        let control = FlowControl::new(LOW_NODE_LIMITS, LOW_LIMITS);
         let mut first = control.admit(&node("a"), None).await.expect("a seat");
         first.admit_large_body().await.expect("the first");
         first.admit_large_body().await.expect("it is counted once");
