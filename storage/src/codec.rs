@@ -7,6 +7,7 @@
 //! bincode identifies the fields of a struct and the variants of an enum only by their order. Raise [`VERSION`] when you change
 //! an encoded type. The golden bytes in the tests show such a change.
 
+use bincode::{enc::write::SizeWriter, error::EncodeError};
 use serde::{Serialize, de::DeserializeOwned};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -49,12 +50,17 @@ fn checksum(bytes: &[u8]) -> [u8; CHECKSUM_BYTES] {
 }
 
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>, CodecError> {
-    let mut record = vec![VERSION];
-    bincode::serde::encode_into_std_write(value, &mut record, bincode::config::standard())
-        .map_err(|error| CodecError::Malformed(error.to_string()))?;
-    if record.len() + CHECKSUM_BYTES > LIMIT_BYTES {
+    let malformed = |error: EncodeError| CodecError::Malformed(error.to_string());
+    // Records stay in memory for a while. One that grew step by step would take up to twice its size.
+    let mut size = SizeWriter::default();
+    bincode::serde::encode_into_writer(value, &mut size, bincode::config::standard()).map_err(malformed)?;
+    let size_bytes = 1 + size.bytes_written + CHECKSUM_BYTES;
+    if size_bytes > LIMIT_BYTES {
         return Err(CodecError::TooLong);
     }
+    let mut record = Vec::with_capacity(size_bytes);
+    record.push(VERSION);
+    bincode::serde::encode_into_std_write(value, &mut record, bincode::config::standard()).map_err(malformed)?;
     let sum = checksum(&record);
     record.extend_from_slice(&sum);
     Ok(record)
