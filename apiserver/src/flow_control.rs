@@ -66,14 +66,19 @@ impl Limits {
     /// 10 s, so a longer wait would only admit requests that are about to be cancelled.
     const NODES: Self =
         Self { requests_per_class: 160, requests_per_caller: 8, queue_timeout: Duration::from_secs(5), ..Self::OTHERS };
+
+    /// Enough for 5,000 nodes on one master while each write takes a second.
+    const HEARTBEATS: Self = Self { requests_per_class: 600, ..Self::NODES };
 }
 
 /// When a class has this many callers in memory, those without a request are removed.
 const CALLERS_BEFORE_CLEANUP: usize = 10_000;
 
 pub struct FlowControl {
-    /// For the requests of nodes to Nodes and Leases, like `node-high` in Kubernetes.
+    /// For the requests of nodes to Leases. They need no watch cache, so they must not wait behind reads that do.
     heartbeats: ClassState,
+    /// For their requests to Nodes, like `node-high` in Kubernetes.
+    node_objects: ClassState,
     nodes: ClassState,
     others: ClassState,
 }
@@ -104,19 +109,19 @@ pub struct Seat {
 
 impl Default for FlowControl {
     fn default() -> Self {
-        Self::new(Limits::NODES, Limits::OTHERS)
+        Self::new(Limits::HEARTBEATS, Limits::NODES, Limits::OTHERS)
     }
 }
 
 impl FlowControl {
-    fn new(nodes: Limits, others: Limits) -> Self {
+    fn new(heartbeats: Limits, nodes: Limits, others: Limits) -> Self {
         let state = |limits: Limits| ClassState {
             limits,
             requests: Arc::new(Semaphore::new(limits.requests_per_class)),
             large_bodies: Arc::new(Semaphore::new(limits.large_bodies_per_class)),
             callers: Mutex::default(),
         };
-        Self { heartbeats: state(nodes), nodes: state(nodes), others: state(others) }
+        Self { heartbeats: state(heartbeats), node_objects: state(nodes), nodes: state(nodes), others: state(others) }
     }
 
     /// Waits until the caller may make another request. `resource` is `None` for a path that is not that of a resource.
@@ -125,8 +130,11 @@ impl FlowControl {
     /// 429 when too many other requests are running or waiting.
     pub async fn admit(&self, context: &RequestContext, resource: Option<&Resource>) -> Result<Seat, Status> {
         let class = match CallerClass::of(context) {
-            CallerClass::Nodes if resource.is_some_and(carries_heartbeats) => &self.heartbeats,
-            CallerClass::Nodes => &self.nodes,
+            CallerClass::Nodes => match resource.map(|resource| (resource.group.as_str(), resource.plural.as_str())) {
+                Some(("coordination.k8s.io", "leases")) => &self.heartbeats,
+                Some(("", "nodes")) => &self.node_objects,
+                _ => &self.nodes,
+            },
             CallerClass::Others => &self.others,
             CallerClass::Masters | CallerClass::ControlLoops => return Ok(Seat::default()),
         };
@@ -138,10 +146,6 @@ impl FlowControl {
         let large_bodies = vec![caller.large_bodies.clone(), class.large_bodies.clone()];
         Ok(Seat { queue_timeout, large_bodies, permits })
     }
-}
-
-fn carries_heartbeats(resource: &Resource) -> bool {
-    matches!((resource.group.as_str(), resource.plural.as_str()), ("", "nodes") | ("coordination.k8s.io", "leases"))
 }
 
 impl ClassState {
@@ -231,7 +235,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_caller_waits_only_for_its_own_requests() {
-        let control = Arc::new(FlowControl::new(LOW_NODE_LIMITS, LOW_LIMITS));
+        let control = Arc::new(FlowControl::new(LOW_NODE_LIMITS, LOW_NODE_LIMITS, LOW_LIMITS));
         let first = control.admit(&node("a"), None).await.expect("a seat");
         let _second = control.admit(&node("a"), None).await.expect("a seat");
         let waiting = tokio::spawn({
@@ -256,19 +260,22 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_do_not_wait_behind_other_requests_of_nodes() {
-        let (control, registry) = (FlowControl::new(LOW_NODE_LIMITS, LOW_LIMITS), trireme_kinds::builtin::default_registry());
+        let (control, registry) =
+            (FlowControl::new(LOW_NODE_LIMITS, LOW_NODE_LIMITS, LOW_LIMITS), trireme_kinds::builtin::default_registry());
         let admit =
             async |name, group, plural| control.admit(&node(name), registry.get(group, "v1", plural).map(|it| &**it)).await;
-        let _all_seats = [admit("a", "", "pods").await, admit("a", "", "pods").await, admit("b", "", "pods").await];
+        let all_seats = async |plural| [admit("a", "", plural).await, admit("a", "", plural).await, admit("b", "", plural).await];
         let started = tokio::time::Instant::now();
-        assert!(admit("a", "coordination.k8s.io", "leases").await.is_ok() && admit("a", "", "nodes").await.is_ok());
+        let taken = [all_seats("pods").await, all_seats("nodes").await];
+        assert!(taken.iter().flatten().all(Result::is_ok));
+        assert!(admit("a", "coordination.k8s.io", "leases").await.is_ok());
         assert!(admit("b", "", "pods").await.is_err());
         assert_eq!(started.elapsed(), LOW_NODE_LIMITS.queue_timeout);
     }
 
     #[tokio::test(start_paused = true)]
     async fn large_bodies_are_limited() {
-        let control = FlowControl::new(LOW_NODE_LIMITS, LOW_LIMITS);
+        let control = FlowControl::new(LOW_NODE_LIMITS, LOW_NODE_LIMITS, LOW_LIMITS);
         let mut first = control.admit(&node("a"), None).await.expect("a seat");
         first.admit_large_body().await.expect("the first");
         first.admit_large_body().await.expect("it is counted once");
