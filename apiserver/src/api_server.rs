@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use tokio::{task::JoinHandle, time::Instant};
+use tokio::{runtime::Handle, task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 use trireme_api::clock::Clock;
 use trireme_kinds::{
@@ -129,7 +129,10 @@ impl ApiServer {
     }
 
     /// Fills the watch caches and keeps them up to date until `shutdown` is cancelled. All watches end then.
-    pub fn start_caches(self: &Arc<Self>, shutdown: CancellationToken) -> JoinHandle<()> {
+    ///
+    /// That work runs on `threads`. Among requests it would get only a few revisions in each turn, and under load fall ever further
+    /// behind.
+    pub fn start_caches(self: &Arc<Self>, threads: &Handle, shutdown: CancellationToken) -> JoinHandle<()> {
         self.register_metrics(|registry| self.security.files.register_metrics(registry));
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.security.files.clone().reload_periodically()));
         if let Some(file) = self.security.authentication.file.clone() {
@@ -140,7 +143,7 @@ impl ApiServer {
         self.register_metrics(|registry| registry.register_collector(Box::new(self.security.encryption.clone())));
         tokio::spawn(shutdown.clone().run_until_cancelled_owned(self.encrypted.clone().count_objects()));
         let server = self.clone();
-        tokio::spawn(async move {
+        threads.spawn(async move {
             server.caches.run(server.store.clone(), &server.security.encryption.is_stalled, shutdown).await;
             server.shutdown.cancel();
         })

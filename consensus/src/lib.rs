@@ -37,4 +37,5 @@ pub use membership::{
     rules::Refusal,
 };
 pub use status::{GroupMember, MemberStatus};
+pub use threads::Threads;
 pub use transport::{Dialer, PeerStream, PeerTls, TcpDialer, TlsError};

@@ -22,7 +22,8 @@ pub struct Threads {
 }
 
 impl Threads {
-    pub fn start() -> io::Result<Self> {
+    /// Starts the threads of a member.
+    pub(crate) fn start() -> io::Result<Self> {
         let usual = rustix::process::getpriority_process(None)?;
         let (workers, started) = (worker_threads(), AtomicUsize::new(0));
         let all_raised = Arc::new(Barrier::new(workers + 1));
@@ -45,11 +46,17 @@ impl Threads {
             .enable_all()
             .build()?;
         all_raised.wait();
-        Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
+        Ok(runtime.into())
     }
 
     pub fn handle(&self) -> &Handle {
         &self.handle
+    }
+}
+
+impl From<Runtime> for Threads {
+    fn from(runtime: Runtime) -> Self {
+        Self { handle: runtime.handle().clone(), runtime: Some(runtime) }
     }
 }
 

@@ -1,6 +1,24 @@
-//! How many threads an async runtime of this process has. Consensus starts its own.
+//! The async runtimes of this process, and how many threads each has. Consensus starts its own.
+
+use std::io;
 
 use tokio::runtime::Builder;
+use trireme_consensus::Threads;
+
+/// The threads of a master for work that must keep up however many requests there are, and must not delay them.
+pub struct MasterThreads {
+    pub watch_cache: Threads,
+    pub control_loops: Threads,
+}
+
+impl MasterThreads {
+    pub fn start() -> io::Result<Self> {
+        Ok(Self {
+            watch_cache: of_master().thread_name("watch-cache").worker_threads(1).build()?.into(),
+            control_loops: of_master().thread_name("control-loops").build()?.into(),
+        })
+    }
+}
 
 /// Uses half of the processors. Moving a request from one thread to another costs more than it gains.
 pub fn of_command() -> Builder {

@@ -34,22 +34,14 @@ use self::{
     member::join_cluster,
     servers::{Servers, ServersConfig},
 };
-use crate::{settings::MasterSettings, threads};
+use crate::{settings::MasterSettings, threads::MasterThreads};
 
 /// How long the control loops may take to stop before the leadership is transferred.
 const LOOPS_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a master until `shutdown`, or until its store fails.
 pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Result<()> {
-    // With threads of their own, the loops and the clients of the API do not wait for each other.
-    let loop_threads = threads::of_master().thread_name("control-loops").build().context("cannot start the control loops")?;
-    let result = serve(settings, loop_threads.handle(), shutdown).await;
-    // Last, because a loop's request can start a task that the requests of clients share.
-    loop_threads.shutdown_background();
-    result
-}
-
-async fn serve(settings: MasterSettings, loop_threads: &Handle, shutdown: CancellationToken) -> Result<()> {
+    let threads = MasterThreads::start().context("cannot start threads")?;
     let certificates = MasterCertificates::load(&settings.pki_dir)?;
     let servers_config = ServersConfig::new(&settings, &certificates)?;
     let ranges = AddressRanges::new(&settings)?;
@@ -59,11 +51,18 @@ async fn serve(settings: MasterSettings, loop_threads: &Handle, shutdown: Cancel
     let etcd_port = etcd.local_addr()?.port();
     let joining = join_cluster(&settings, peer, etcd_port, certificates.peer_tls()?, &shutdown);
     let Some(consensus) = joining.await? else { return Ok(()) };
-    let servers = Servers::start(servers_config, api, etcd, &consensus);
+    let servers = Servers::start(servers_config, api, etcd, &consensus, threads.watch_cache.handle());
     servers.update_certificates(&settings, &certificates, consensus.clone());
     info!(name = settings.name, zone = settings.zone, "master runs");
-    let control_loops =
-        ControlLoops::start(loop_threads, &servers, &consensus, &settings, certificates.ca_pem, ranges, scheduler);
+    let control_loops = ControlLoops::start(
+        threads.control_loops.handle(),
+        &servers,
+        &consensus,
+        &settings,
+        certificates.ca_pem,
+        ranges,
+        scheduler,
+    );
 
     let has_failed = wait_for_end(&consensus, &shutdown).await;
 

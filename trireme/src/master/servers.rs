@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use axum::{Router, extract::State, routing::get};
 use rustls::ServerConfig;
 use serde::Serialize;
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, runtime::Handle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
 use trireme_api::clock::SystemClock;
@@ -84,7 +84,13 @@ pub struct Servers {
 
 impl Servers {
     /// Serves both APIs over the store of `consensus`.
-    pub fn start(config: ServersConfig, api: Vec<TcpListener>, etcd: TcpListener, consensus: &Arc<Consensus>) -> Self {
+    pub fn start(
+        config: ServersConfig,
+        api: Vec<TcpListener>,
+        etcd: TcpListener,
+        consensus: &Arc<Consensus>,
+        cache_thread: &Handle,
+    ) -> Self {
         let ServersConfig {
             advertise_api,
             cluster_id,
@@ -98,13 +104,13 @@ impl Servers {
         } = config;
         let api_server = create_api_server(consensus, advertise_api, service_cidrs, served, components, node_client, security);
         let servers = Self { api_server, tasks: TaskTracker::new(), shutdown: CancellationToken::new() };
+        servers.tasks.spawn(servers.api_server.start_caches(cache_thread, servers.shutdown.clone()));
         servers.serve_kubernetes_api(api, &api_tls);
         servers.serve_etcd_api(etcd, etcd_tls, consensus, &cluster_id);
         servers
     }
 
     fn serve_kubernetes_api(&self, listeners: Vec<TcpListener>, tls: &Arc<ServerConfig>) {
-        self.tasks.spawn(self.api_server.start_caches(self.shutdown.clone()));
         for listener in listeners {
             let serving = self.api_server.clone().serve(listener, tls.clone(), self.shutdown.clone());
             self.tasks.spawn(async move {

@@ -166,7 +166,7 @@ impl TestServer {
         configure(&mut config);
         let api = ApiServer::new(config);
         let shutdown = CancellationToken::new();
-        api.start_caches(shutdown.clone());
+        api.start_caches(&tokio::runtime::Handle::current(), shutdown.clone());
         let server = Self { api, store, clock, shutdown };
         let masters = [SocketAddr::from(([192, 0, 2, 1], 6443))];
         server.api.bootstrap(&RequestContext::master("bootstrap"), &masters).await.expect("the first objects");
