@@ -27,7 +27,7 @@ pub fn of_command() -> Builder {
     builder
 }
 
-/// Also limits how many large ranges are read at the same time. More would take longer in total, and would delay writes.
+/// Also limits how many large ranges this runtime reads at once. More would take longer in total, and would delay writes.
 pub fn of_master() -> Builder {
     let mut builder = of_command();
     builder.max_blocking_threads((processors() * 2).max(8));
