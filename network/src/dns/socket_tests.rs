@@ -1,6 +1,7 @@
 //! Tests the server over real sockets, with fake upstream servers.
 
 use std::{
+    io,
     net::{Ipv4Addr, SocketAddr},
     sync::{
         Arc, OnceLock,
@@ -24,6 +25,7 @@ use tokio::{
 
 use super::{
     answer_tests::{handler, query, zone},
+    forward::Question,
     handler::Handler,
     listen::Sockets,
     source::{Endpoint, SliceSource},
@@ -32,8 +34,24 @@ use super::{
 
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
+/// The port that the kernel chooses for TCP may be in use for UDP.
+async fn on_free_port<T, F: Future<Output = io::Result<T>>>(bind: impl Fn() -> F) -> T {
+    loop {
+        match bind().await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+            bound => return bound.unwrap(),
+        }
+    }
+}
+
+async fn bind_both() -> io::Result<(TcpListener, UdpSocket)> {
+    let listener = TcpListener::bind(ANY_PORT).await?;
+    let socket = UdpSocket::bind(listener.local_addr()?).await?;
+    Ok((listener, socket))
+}
+
 async fn serve(zone: Option<Zone>, upstream: &[SocketAddr]) -> (SocketAddr, Arc<Handler>) {
-    let sockets = Sockets::bind(ANY_PORT).await.unwrap();
+    let sockets = on_free_port(|| Sockets::bind(ANY_PORT)).await;
     let address = sockets.local_address().unwrap();
     let handler = Arc::new(handler(zone));
     handler.forwarder.set_servers(upstream.iter().copied());
@@ -123,9 +141,8 @@ async fn clients_get_all_addresses_in_changing_order() {
 
 /// A DNS server for other names. `respond` gets each query and its number.
 async fn upstream(respond: impl Fn(&mut Message, usize) + Send + Sync + Clone + 'static) -> (SocketAddr, Arc<AtomicUsize>) {
-    let listener = TcpListener::bind(ANY_PORT).await.unwrap();
+    let (listener, socket) = on_free_port(bind_both).await;
     let address = listener.local_addr().unwrap();
-    let socket = UdpSocket::bind(address).await.unwrap();
     let queries = Arc::new(AtomicUsize::new(0));
     let react = {
         let queries = queries.clone();
@@ -167,9 +184,8 @@ fn add_address(message: &mut Message, ttl: u32, last: u8) {
 /// A DNS server for other names that answers with 192.0.2.1. There is no response for names that begin with `dead`, an unreadable one for
 /// `broken`, a late one for `slow`, and only a truncated one for `long`, because connections get no response.
 async fn unreliable_upstream() -> SocketAddr {
-    let listener = TcpListener::bind(ANY_PORT).await.unwrap();
+    let (listener, socket) = on_free_port(bind_both).await;
     let address = listener.local_addr().unwrap();
-    let socket = UdpSocket::bind(address).await.unwrap();
     tokio::spawn(async move {
         let _listener = listener;
         let mut buffer = [0; 4096];
@@ -310,6 +326,17 @@ async fn other_names_are_forwarded_and_remembered() {
     assert_eq!(addresses(&external), ["192.0.2.1", "www.example.com."]);
     assert_eq!(external.answers[0].record_type(), RecordType::CNAME);
     assert_eq!(queries.load(Ordering::SeqCst), 2, "the target is remembered");
+}
+
+#[tokio::test]
+async fn a_query_that_just_missed_the_cache_is_not_forwarded_again() {
+    let (other, queries) = upstream(|message, _| add_address(message, 60, 1)).await;
+    let (_, handler) = serve(Some(zone()), &[other]).await;
+    let question = Question::plain(&Name::from_ascii("www.example.com.").unwrap(), RecordType::A);
+    for _ in 0..2 {
+        assert!(handler.forwarder.resolve(question.clone()).await.is_some());
+    }
+    assert_eq!(queries.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]

@@ -83,6 +83,10 @@ impl Forwarder {
         if let Some(response) = in_flight.get(question) {
             return Some(response.clone());
         }
+        // The response may have arrived since the caller looked for it.
+        if let Some(response) = self.cached(question) {
+            return Some(watch::channel(Some(Some(response))).1);
+        }
         if in_flight.len() >= MAX_QUESTIONS_IN_FLIGHT {
             return None;
         }
