@@ -131,8 +131,10 @@ impl Reporter {
         let mut power_off = pin!(self.agent.config.power_off.clone().cancelled_owned().fuse());
         loop {
             tokio::select! {
-                () = sleep(interval.saturating_sub(MIN_CHECK_PAUSE)) => {}
+                // A change comes first, or a check that is due anyway could miss it.
+                biased;
                 () = changed.notified() => self.must_read = true,
+                () = sleep(interval.saturating_sub(MIN_CHECK_PAUSE)) => {}
                 _ = pressure.changed() => {}
                 () = &mut power_off => {}
             }
