@@ -124,8 +124,15 @@ fn family(keyspace: Keyspace, options: &RocksOptions, shared: &Shared) -> Option
     };
     family.set_compression_per_level(&[upper, upper, lower, lower, lower, lower, lower]);
     let with_values = matches!(keyspace, Keyspace::Current | Keyspace::History | Keyspace::Log);
-    family.set_write_buffer_size(if with_values { options.write_buffer_bytes } else { options.write_buffer_bytes / 4 });
+    let write_buffer_bytes = if with_values { options.write_buffer_bytes } else { options.write_buffer_bytes / 4 };
+    family.set_write_buffer_size(write_buffer_bytes);
     family.set_max_write_buffer_number(3);
+    if matches!(keyspace, Keyspace::Current | Keyspace::Versions) {
+        // Each flush has keys from all over the key space, so merging four of them rewrites the whole next level. That level is
+        // therefore about their size, and not RocksDB's default of 256 MiB.
+        family.set_max_bytes_for_level_base(4 * write_buffer_bytes as u64);
+        family.set_target_file_size_base(write_buffer_bytes as u64);
+    }
     if keyspace == Keyspace::Versions {
         let horizon = Arc::clone(&shared.horizon);
         family.set_compaction_filter("trireme-versions", move |_, key: &[u8], _: &[u8]| {
