@@ -18,6 +18,7 @@ mod pinned_snapshots;
 mod resource;
 mod snapshot;
 mod subscription;
+mod texts;
 
 use std::{sync::Arc, time::Duration};
 

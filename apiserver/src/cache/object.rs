@@ -17,6 +17,7 @@ use trireme_kinds::{
 use trireme_schema::{json::Json, projection::Projection};
 use trireme_storage::model::Revision;
 
+use super::texts::Texts;
 use crate::{
     form::{self, Format},
     references::{self, Reference},
@@ -70,7 +71,7 @@ struct Summary {
     /// Sorted.
     labels: Box<[(Box<str>, Box<str>)]>,
     /// The values of [`Storage::selectable`].
-    fields: Box<[Box<str>]>,
+    fields: Texts,
     references: Box<[Reference]>,
 }
 
@@ -128,7 +129,7 @@ impl ObjectReader {
                 .entries()
                 .map(|(key, value)| (key.as_str().into(), value.text().into()))
                 .collect(),
-            fields: storage.selectable.iter().map(|field| field.read(object).into()).collect(),
+            fields: storage.selectable.iter().map(|field| field.read(object)).collect(),
             references: references::find(&self.resource, object).into(),
             storage,
         }
@@ -140,7 +141,7 @@ impl CachedObject {
     pub fn unstored(object: &Value) -> Self {
         let api_version: Arc<str> = object["apiVersion"].text().into();
         let storage = Arc::new(Storage { segment: String::new(), api_version: api_version.clone(), selectable: Vec::new() });
-        let summary = Summary { api_version, storage, labels: [].into(), fields: [].into(), references: [].into() };
+        let summary = Summary { api_version, storage, labels: [].into(), fields: Texts::default(), references: [].into() };
         let (path, json) = (object.at("metadata.name").text().into(), form::to_json(object).into());
         Self { path, revision: Revision::default(), json, digits: 0..0, summary, forms: Mutex::default() }
     }
@@ -170,7 +171,7 @@ impl CachedObject {
         match name {
             "metadata.name" => Some(self.name()),
             "metadata.namespace" => Some(self.namespace().unwrap_or_default()),
-            _ => Some(&self.summary.fields[self.summary.storage.selectable.iter().position(|field| field.name == name)?]),
+            _ => self.summary.fields.get(self.summary.storage.selectable.iter().position(|field| field.name == name)?),
         }
     }
 
