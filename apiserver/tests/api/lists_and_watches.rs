@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use futures::TryStreamExt;
+use futures::{FutureExt, TryStreamExt};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
     Api,
@@ -163,6 +163,25 @@ async fn a_watch_resumes_without_a_gap() {
     let other = TestServer::over(server.store.clone()).await;
     let mut watch = other.watch(&format!("{MAPS}?watch=1&resourceVersion={start}")).await;
     assert_eq!(watch.summary().await, ("ADDED".into(), "b".into()));
+}
+
+#[tokio::test]
+async fn the_caches_keep_up_while_the_thread_of_the_requests_is_busy() {
+    let cache_thread = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+    let server = TestServer::with_cache_thread(crate::support::empty_store(), cache_thread.handle(), |_| {}).await;
+    // From here on, this thread runs no other task. There are more writes than the store keeps events in memory.
+    for count in 0..10_000_u64 {
+        let success = vec![Operation::put("elsewhere", count.to_string())];
+        let transaction = Transaction { compares: Vec::new(), success, failure: Vec::new(), fence: None };
+        server.store.transact(transaction).now_or_never().expect("no wait").expect("it is written");
+    }
+    let newest = format!("apiserver_watch_cache_resource_version {}\n", server.store.revision());
+    let has_caught_up = (0..1000).any(|_| {
+        std::thread::sleep(Duration::from_millis(10));
+        server.api.metrics_text().contains(&newest)
+    });
+    cache_thread.shutdown_background();
+    assert!(has_caught_up, "the caches have not reached {newest}");
 }
 
 #[tokio::test]

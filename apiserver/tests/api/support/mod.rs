@@ -21,7 +21,7 @@ use http_body_util::{BodyExt, Full};
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, runtime::Handle};
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 use trireme_api::clock::{Clock, SystemClock};
@@ -141,6 +141,14 @@ impl TestServer {
     }
 
     pub async fn configured(store: Arc<LocalStore>, configure: impl FnOnce(&mut ApiServerConfig)) -> Self {
+        Self::with_cache_thread(store, &Handle::current(), configure).await
+    }
+
+    pub async fn with_cache_thread(
+        store: Arc<LocalStore>,
+        thread: &Handle,
+        configure: impl FnOnce(&mut ApiServerConfig),
+    ) -> Self {
         let clock = Arc::new(MovedClock::default());
         let mut config = ApiServerConfig {
             store: store.clone(),
@@ -166,7 +174,7 @@ impl TestServer {
         configure(&mut config);
         let api = ApiServer::new(config);
         let shutdown = CancellationToken::new();
-        api.start_caches(&tokio::runtime::Handle::current(), shutdown.clone());
+        api.start_caches(thread, shutdown.clone());
         let server = Self { api, store, clock, shutdown };
         let masters = [SocketAddr::from(([192, 0, 2, 1], 6443))];
         server.api.bootstrap(&RequestContext::master("bootstrap"), &masters).await.expect("the first objects");
