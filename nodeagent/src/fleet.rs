@@ -14,6 +14,8 @@ use crate::{
 };
 
 const CAPACITY: Capacity = Capacity { cpu_millis: 8000, memory_bytes: 32 << 30, ephemeral_storage_bytes: 100 << 30 };
+/// Simulated containers never change without an event, and checking them makes no request. It would only take the masters' processor time.
+const RESYNC_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone, Debug)]
 pub struct FleetConfig {
@@ -59,7 +61,7 @@ fn node_config(fleet: &FleetConfig, number: u32) -> NodeAgentConfig {
     config.capacity = Some(CAPACITY);
     config.lease_renew_interval = fleet.heartbeat;
     config.lease_duration = fleet.heartbeat * 4;
-    config.resync_interval = Duration::from_secs(60);
+    config.resync_interval = RESYNC_INTERVAL;
     config.status_check_interval = fleet.heartbeat;
     config.labels.insert("trireme.io/hollow".to_owned(), "true".to_owned());
     config.sends_events = fleet.sends_events;
