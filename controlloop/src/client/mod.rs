@@ -3,9 +3,11 @@
 //! All masters have certificates for the same names. So the client always connects to `kubernetes`, and its connector chooses the
 //! master: the first one that accepts a connection and finishes the TLS handshake in time. A connection ends when the master
 //! stops responding to HTTP/2 pings, or after several failed requests in a row ([`failover`]). The next request then goes to
-//! another master.
+//! another master. The timeouts grow while the masters are slow ([`patience`]).
 
 mod failover;
+mod patience;
+mod silence;
 
 use std::{
     future::Future,
@@ -35,23 +37,33 @@ use trireme_transport::{
     tcp::TcpConnection,
 };
 
-use self::failover::{FailoverLayer, Masters};
+use self::{
+    failover::{FailoverLayer, Masters},
+    patience::Patience,
+    silence::{PING_INTERVAL, Silence},
+};
 
 /// How long a master may take to accept a connection and finish the handshake before the next one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const PING_INTERVAL: Duration = Duration::from_secs(3);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout of `hyper` cannot change, so it is longer than any of [`Silence`].
+const FIXED_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client for `masters` (`host:port`), in order of preference.
 pub fn connect(masters: Vec<String>, tls: ClientConfig) -> anyhow::Result<kube::Client> {
     anyhow::ensure!(!masters.is_empty(), "the list of masters is empty");
     let masters = Masters::new(masters);
-    let connector = FailoverConnector { masters: Arc::clone(&masters), tls: dial::speaking("h2", tls) };
+    let connector = FailoverConnector {
+        masters: Arc::clone(&masters),
+        tls: dial::speaking("h2", tls),
+        for_handshake: Arc::new(Patience::new(CONNECT_TIMEOUT)),
+        for_ping: Arc::new(Patience::new(PING_TIMEOUT)),
+    };
     let http = Client::builder(TokioExecutor::new())
         .http2_only(true)
         .timer(TokioTimer::new())
         .http2_keep_alive_interval(PING_INTERVAL)
-        .http2_keep_alive_timeout(PING_TIMEOUT)
+        .http2_keep_alive_timeout(FIXED_PING_TIMEOUT)
         .http2_keep_alive_while_idle(true)
         .build::<_, Body>(connector);
     let base: Uri = format!("https://{MASTER}/").parse()?;
@@ -62,21 +74,30 @@ pub fn connect(masters: Vec<String>, tls: ClientConfig) -> anyhow::Result<kube::
 struct FailoverConnector {
     masters: Arc<Masters>,
     tls: Arc<ClientConfig>,
+    for_handshake: Arc<Patience>,
+    for_ping: Arc<Patience>,
 }
 
 impl FailoverConnector {
     async fn connect(self) -> io::Result<MasterStream> {
         let (masters, abandoned) = self.masters.candidates();
-        let mut failures = Vec::new();
+        let (limit, mut failures, mut has_expired) = (self.for_handshake.timeout(), Vec::new(), false);
         for (index, master) in masters {
-            match timeout(CONNECT_TIMEOUT, dial(&master, MASTER, &self.tls)).await {
+            match timeout(limit, dial(&master, MASTER, &self.tls)).await {
                 Ok(Ok(stream)) => {
                     self.masters.on_connected(index, &abandoned);
-                    return Ok(MasterStream::new(stream, abandoned));
+                    return Ok(MasterStream::new(stream, abandoned, Silence::new(self.for_ping)));
                 }
                 Ok(Err(error)) => failures.push(format!("{master}: {error}")),
-                Err(_elapsed) => failures.push(format!("{master}: no response within {CONNECT_TIMEOUT:?}")),
+                Err(_elapsed) => {
+                    has_expired = true;
+                    failures.push(format!("{master}: no response within {limit:?}"));
+                }
             }
+        }
+        // Only now, so that one dead master does not make every connection slower.
+        if has_expired {
+            self.for_handshake.on_expired();
         }
         Err(io::Error::new(io::ErrorKind::NotConnected, format!("no master responds ({})", failures.join("; "))))
     }
@@ -96,17 +117,18 @@ impl Service<Uri> for FailoverConnector {
     }
 }
 
-/// An HTTP/2 connection to one master. Reads fail once the client has abandoned that master.
+/// An HTTP/2 connection to one master. Reads fail once the client has abandoned that master, or it has been silent for too long.
 struct MasterStream {
     stream: TokioIo<TlsStream<TcpConnection>>,
     abandoned: CancellationToken,
     /// Wakes the reader when `abandoned` is cancelled.
     on_abandoned: Pin<Box<WaitForCancellationFutureOwned>>,
+    silence: Silence,
 }
 
 impl MasterStream {
-    fn new(stream: TlsStream<TcpConnection>, abandoned: CancellationToken) -> Self {
-        Self { stream: TokioIo::new(stream), on_abandoned: Box::pin(abandoned.clone().cancelled_owned()), abandoned }
+    fn new(stream: TlsStream<TcpConnection>, abandoned: CancellationToken, silence: Silence) -> Self {
+        Self { stream: TokioIo::new(stream), on_abandoned: Box::pin(abandoned.clone().cancelled_owned()), abandoned, silence }
     }
 }
 
@@ -121,12 +143,18 @@ impl hyper::rt::Read for MasterStream {
         if self.abandoned.is_cancelled() || self.on_abandoned.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, "requests to this master fail")));
         }
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        if read.is_ready() {
+            self.silence.on_read();
+            return read;
+        }
+        self.silence.poll_too_long(cx).map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, "the master does not answer pings")))
     }
 }
 
 impl hyper::rt::Write for MasterStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &[u8]) -> Poll<io::Result<usize>> {
+        self.silence.on_write(cx);
         Pin::new(&mut self.stream).poll_write(cx, buffer)
     }
 
@@ -178,8 +206,7 @@ mod tests {
         (address, requests)
     }
 
-    #[tokio::test]
-    async fn requests_move_away_from_a_master_that_returns_errors() {
+    fn tls() -> (Arc<rustls::ServerConfig>, ClientConfig) {
         trireme_transport::tls::install_provider();
         let key = rcgen::generate_simple_self_signed([MASTER.to_owned()]).unwrap();
         let private = PrivateKeyDer::try_from(key.signing_key.serialize_der()).unwrap();
@@ -191,8 +218,42 @@ mod tests {
         let server = Arc::new(server);
         let mut roots = rustls::RootCertStore::empty();
         roots.add(key.cert.der().clone()).unwrap();
-        let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        (server, ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+    }
 
+    /// A master that starts each handshake after `delay`, and then never answers.
+    async fn silent_master(tls: Arc<rustls::ServerConfig>, delay: Duration) -> String {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let acceptor = tokio_rustls::TlsAcceptor::from(Arc::clone(&tls));
+                tokio::spawn(async move {
+                    tokio::time::sleep(delay).await;
+                    let _open = acceptor.accept(stream).await;
+                    std::future::pending::<()>().await;
+                });
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn a_slow_master_gets_more_time_at_each_attempt() {
+        let (server, tls) = tls();
+        let delay = CONNECT_TIMEOUT + Duration::from_millis(200);
+        let client = connect(vec![silent_master(server, delay).await], tls).unwrap();
+        let first_ping = delay + PING_INTERVAL;
+        for expected in [CONNECT_TIMEOUT, first_ping + PING_TIMEOUT, first_ping + 2 * PING_TIMEOUT] {
+            let started = tokio::time::Instant::now();
+            assert!(client.apiserver_version().await.is_err());
+            assert!((expected..expected + PING_TIMEOUT).contains(&started.elapsed()), "{:?}", started.elapsed());
+        }
+    }
+
+    #[tokio::test]
+    async fn requests_move_away_from_a_master_that_returns_errors() {
+        let (server, tls) = tls();
         let (failing, failed_requests) = master(Arc::clone(&server), StatusCode::SERVICE_UNAVAILABLE).await;
         let (healthy, good_requests) = master(server, StatusCode::CREATED).await;
         let maps: Api<ConfigMap> = Api::namespaced(connect(vec![failing, healthy], tls).unwrap(), "default");
