@@ -12,6 +12,7 @@ pub mod error;
 pub mod expectations;
 pub mod informer;
 pub mod informers;
+pub mod jitter;
 mod lean;
 pub mod local_volumes;
 pub mod meta;

@@ -24,10 +24,10 @@ use tokio::{
 use crate::{lean::Lean, retry::Retry};
 
 const OBJECTS_PER_PAGE: u32 = 500;
-/// The server ends a watch after this time.
-const WATCH_SECONDS: u32 = 290;
+/// The server ends a watch after this time at the latest.
+const LONGEST_WATCH: Duration = Duration::from_secs(290);
 /// A watch that is silent for longer has lost its connection.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(WATCH_SECONDS as u64 + 5);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(LONGEST_WATCH.as_secs() + 5);
 
 /// Namespace and name. The namespace is empty for cluster-scoped kinds.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -213,7 +213,8 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Follower<K
 
     async fn start_watch(&mut self) -> kube::Result<()> {
         let ListParams { label_selector, field_selector, .. } = self.selection.clone();
-        let params = WatchParams { label_selector, field_selector, ..WatchParams::default() }.timeout(WATCH_SECONDS);
+        let timeout = self.retry.jitter.up_to(LONGEST_WATCH).as_secs().try_into().ok();
+        let params = WatchParams { label_selector, field_selector, timeout, ..WatchParams::default() };
         self.step = Step::Read(self.api.watch(&params, &self.version).await?.boxed());
         Ok(())
     }

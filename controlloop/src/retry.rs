@@ -2,22 +2,22 @@
 
 use std::time::Duration;
 
-/// Delays of 0.2 s, doubled up to 5 s, with jitter. The jitter keeps thousands of clients from reconnecting at the same moment.
-/// The low maximum lets every client get its objects soon after the masters have recovered.
+use crate::jitter::Jitter;
+
+/// Delays of 0.2 s, doubled up to 5 s, with jitter. The low maximum lets every client get its objects soon after the masters have
+/// recovered.
 pub struct Retry {
     next: Duration,
-    random: u64,
+    pub(crate) jitter: Jitter,
 }
 
 impl Retry {
     const INITIAL_DELAY: Duration = Duration::from_millis(200);
     const MAX_DELAY: Duration = Duration::from_secs(5);
 
-    /// Clients with the same `seed` get different jitter if they have different names.
+    /// See [`Jitter::new`].
     pub fn new(name: &str, seed: u64) -> Self {
-        // FNV-1a.
-        let hash = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        Self { next: Self::INITIAL_DELAY, random: name.bytes().fold(seed ^ 0xcbf2_9ce4_8422_2325, hash) }
+        Self { next: Self::INITIAL_DELAY, jitter: Jitter::new(name, seed) }
     }
 
     /// Starts again with the shortest delay.
@@ -30,9 +30,7 @@ impl Iterator for Retry {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
-        self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let jitter = f64::from((self.random >> 33) as u32) / f64::from(1_u32 << 31);
-        let delay = self.next.mul_f64(0.5 + jitter / 2.0);
+        let delay = self.jitter.up_to(self.next);
         self.next = (self.next * 2).min(Self::MAX_DELAY);
         Some(delay)
     }

@@ -75,7 +75,7 @@ pub struct NodeAgentConfig {
     /// How long the node counts as alive after a heartbeat (`spec.leaseDurationSeconds`).
     pub lease_duration: Duration,
     pub lease_renew_interval: Duration,
-    /// How often the node's status is written if nothing has changed.
+    /// How often the node's status is written on average if nothing has changed.
     pub status_report_interval: Duration,
     /// How often the node's conditions, the eviction thresholds and the pods' storage limits are checked.
     pub status_check_interval: Duration,

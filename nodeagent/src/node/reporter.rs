@@ -14,7 +14,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
-use trireme_controlloop::{EventKind, Lean, error::is_not_found, object_stream::follow, retry::Retry};
+use trireme_controlloop::{EventKind, Lean, error::is_not_found, jitter::Jitter, object_stream::follow, retry::Retry};
 
 use crate::{
     context::AgentContext,
@@ -49,7 +49,8 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
         agent: Arc::clone(&agent),
         conditions: Vec::new(),
         images: Vec::new(),
-        reported: None,
+        next_report: None,
+        jitter: Jitter::new(&agent.config.name, agent.config.seed),
         must_read: true,
     };
     tokio::select! {
@@ -104,8 +105,9 @@ struct Reporter {
     nodes: Api<Lean<Node>>,
     conditions: Vec<NodeCondition>,
     images: Vec<k8s_openapi::api::core::v1::ContainerImage>,
-    /// The time of the last status update.
-    reported: Option<Instant>,
+    /// When the status is written even if nothing has changed. `None` for the next check.
+    next_report: Option<Instant>,
+    jitter: Jitter,
     /// Whether the next check must read the Node.
     must_read: bool,
 }
@@ -175,8 +177,7 @@ impl Reporter {
     /// Checks the machine. Writes the status if the last update is old or the stored conditions differ. They may differ because
     /// the control plane sets the conditions of a silent node to Unknown, and only the node itself can change that back.
     async fn check(&mut self) -> Result<(), kube::Error> {
-        let interval = self.agent.config.status_report_interval;
-        let is_due = self.reported.is_none_or(|at| at.elapsed() >= interval);
+        let is_due = self.next_report.is_none_or(|at| at <= Instant::now());
         if self.must_read || is_due {
             match self.nodes.get(&self.agent.config.name).await {
                 Err(error) if is_not_found(&error) => {
@@ -197,7 +198,7 @@ impl Reporter {
         self.record_transitions(&conditions);
         (self.conditions, self.images) = (conditions, images);
         // Makes the next check write the status if this update fails.
-        self.reported = None;
+        self.next_report = None;
         self.report().await
     }
 
@@ -237,7 +238,7 @@ impl Reporter {
         }
         match self.nodes.patch_status(&self.agent.config.name, &PatchParams::default(), &Patch::Strategic(&patch)).await {
             Ok(Lean(node)) => {
-                self.reported = Some(Instant::now());
+                self.next_report = Some(Instant::now() + self.jitter.around(self.agent.config.status_report_interval));
                 self.adopt(&node).await;
                 Ok(())
             }
