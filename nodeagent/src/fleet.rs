@@ -14,7 +14,8 @@ use crate::{
 };
 
 const CAPACITY: Capacity = Capacity { cpu_millis: 8000, memory_bytes: 32 << 30, ephemeral_storage_bytes: 100 << 30 };
-/// Simulated containers never change without an event, and checking them makes no request. It would only take the masters' processor time.
+/// Simulated containers never change without an event, and checking them makes no request. It would only take processor time
+/// from masters on the same machine.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone, Debug)]

@@ -46,7 +46,7 @@ use self::{
 /// How long a master may take to accept a connection and finish the handshake before the next one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout of `hyper` cannot change, so it is longer than any of [`Silence`].
+/// `hyper` cannot change its ping timeout later. This one is so long that [`Silence`] ends a connection first.
 const FIXED_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client for `masters` (`host:port`), in order of preference.

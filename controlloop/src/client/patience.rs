@@ -14,7 +14,7 @@ const RESET_AFTER: Duration = Duration::from_secs(120);
 
 pub struct Patience {
     shortest: Duration,
-    /// When the timeout last expired, and how long it is since then.
+    /// When the timeout last expired, and the longer timeout that applies from then on.
     raised: Mutex<Option<(Instant, Duration)>>,
 }
 
