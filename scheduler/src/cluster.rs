@@ -228,8 +228,8 @@ impl Cluster {
 
     pub fn remove_namespace(&mut self, name: &str) {
         self.namespaces.remove(name);
-        if self.classes.has_namespace(name) {
-            // Affinity terms may now select its pods, or no longer.
+        // Affinity terms may now select its pods, or no longer. That includes removed pods that a reader still counts.
+        if self.classes.has_namespace(name) || self.journal.has_removal_in(name) {
             self.journal.interrupt();
         }
     }

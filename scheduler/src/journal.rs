@@ -54,6 +54,11 @@ impl Journal {
         self.size_bytes = 0;
     }
 
+    /// Whether the removal of a pod in this namespace is among the changes.
+    pub fn has_removal_in(&self, namespace: &str) -> bool {
+        self.changes.iter().any(|(_, change)| matches!(change, Change::Unassigned(pod) if pod.namespace() == namespace))
+    }
+
     /// The position of a reader that has seen everything.
     pub fn end(&self) -> u64 {
         self.start + self.changes.len() as u64

@@ -172,6 +172,26 @@ fn check_and_schedule(pod: &Arc<PodInfo>, cluster: &mut Cluster, algorithm: &mut
     Ok(())
 }
 
+#[test]
+fn a_namespace_can_change_its_labels_after_its_last_pod_is_removed() {
+    let pod = |case: Value| serde_json::from_value::<PodCase>(case).unwrap().infos().remove(0);
+    let term =
+        json!({ "topologyKey": HOSTNAME_LABEL, "labelSelector": {}, "namespaceSelector": { "matchLabels": { "team": "a" } } });
+    let spec = json!({ "affinity": { "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [term] } } });
+    let (subject, other) = (pod(json!({ "spec": spec })), pod(json!({ "namespace": "other" })));
+    for (before, after) in [("a", "b"), ("b", "a")] {
+        let (mut cluster, mut algorithm) = (Cluster::new(), ScheduleAlgorithm::new(0));
+        set_node(&mut cluster, &serde_json::from_value(json!({ "name": "node" })).unwrap());
+        cluster.set_namespace("other", [("team".to_owned(), before.to_owned())].into());
+        cluster.assign(&other, "node");
+        assert_eq!(algorithm.ranking(&subject, &cluster).unwrap().best_node().is_some(), before != "a");
+
+        cluster.remove_pod(&other.uid);
+        cluster.set_namespace("other", [("team".to_owned(), after.to_owned())].into());
+        assert_eq!(algorithm.ranking(&subject, &cluster).unwrap().best_node(), cluster.node_named("node"));
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
