@@ -1,5 +1,7 @@
-//! The fields of a pod that controllers read, under Kubernetes' names. A decoded `Pod` needs several times as much memory, and the
-//! leader keeps every pod of the cluster. A summary cannot be serialized, so it can never replace a pod by mistake.
+//! The fields of a pod that controllers read, under Kubernetes' names. A decoded `Pod` needs several times as much memory, and each
+//! master keeps every pod of the cluster. A summary cannot be serialized, so it can never replace a pod by mistake.
+
+use std::{cell::RefCell, sync::Arc};
 
 use k8s_openapi::{
     Metadata, NamespaceResourceScope, Resource,
@@ -35,7 +37,7 @@ pub struct SpecSummary {
     pub subdomain: Option<String>,
     pub claims: PodClaims,
     pub resources: ResourcesSummary,
-    pub tolerations: Option<Box<[Toleration]>>,
+    pub tolerations: Option<Arc<[Toleration]>>,
     pub containers: Box<[ContainerSummary]>,
     pub init_containers: Option<Box<[ContainerSummary]>>,
 }
@@ -141,11 +143,24 @@ impl SpecSummary {
             subdomain: spec.subdomain.clone(),
             claims: PodClaims::of(spec),
             resources: ResourcesSummary::of(spec.resources.as_ref()),
-            tolerations: spec.tolerations.as_deref().map(Box::from),
+            tolerations: spec.tolerations.as_deref().map(shared_tolerations),
             containers: containers(&spec.containers),
             init_containers: spec.init_containers.as_deref().map(containers),
         }
     }
+}
+
+/// Most pods have only the tolerations that admission adds, so a pod usually shares those of the pod before it.
+fn shared_tolerations(tolerations: &[Toleration]) -> Arc<[Toleration]> {
+    thread_local! {
+        static LATEST: RefCell<Arc<[Toleration]>> = RefCell::default();
+    }
+    LATEST.with_borrow_mut(|latest| {
+        if **latest != *tolerations {
+            *latest = tolerations.into();
+        }
+        Arc::clone(latest)
+    })
 }
 
 impl ContainerSummary {
@@ -201,5 +216,20 @@ impl Metadata for PodSummary {
 
     fn metadata_mut(&mut self) -> &mut ObjectMeta {
         &mut self.metadata
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_equal_tolerations_are_shared() {
+        let [first, second, other] = ["a", "a", "b"].map(|key| {
+            let pod = json!({ "metadata": {}, "spec": { "containers": [], "tolerations": [{ "key": key }] } });
+            serde_json::from_value::<PodSummary>(pod).unwrap().spec.unwrap().tolerations.unwrap()
+        });
+        assert!(Arc::ptr_eq(&first, &second));
+        assert_eq!([&second, &other].map(|tolerations| tolerations[0].key.as_deref()), [Some("a"), Some("b")]);
     }
 }

@@ -4,11 +4,12 @@
 //! its own about objects, pods or the store. Start at [`cli`], then read [`master`] and [`node`], which put the two kinds of
 //! processes together.
 
-// Only the check of the processor before `main`, and the end of the process, need unsafe code.
+// Only the check of the processor before `main`, a setting of the allocator, and the end of the process need unsafe code.
 #![deny(unsafe_code)]
 // These panic if the output cannot be written. `say!` and `remark!` do not.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+mod allocators;
 mod cli;
 mod down;
 mod duration_flag;
@@ -46,16 +47,13 @@ use self::{
     logging::LogArgs,
 };
 
-/// With the C library's allocator, a fifth of a write's time goes into many small allocations on several threads.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     // A shim must stay single-threaded, so nothing else may start before it.
     if arguments.get(1).is_some_and(|first| first == SHIM) {
         return shim_main(&arguments[2..]);
     }
+    allocators::return_large_blocks();
     let result = run(arguments).and_then(|()| trireme_terminal::finish());
     if let Err(error) = &result {
         remark!("trireme: {error:#}");
