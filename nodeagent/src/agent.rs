@@ -13,7 +13,7 @@ use tokio::{
     net::TcpListener,
     sync::{Semaphore, watch},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use trireme_api::clock::Clock;
 use trireme_containers::runtime::{Runtime, RuntimeError, RuntimeKind};
 use trireme_controlloop::{RecorderSink, local_volumes};
@@ -123,7 +123,7 @@ pub async fn run(
     let work = async {
         tokio::join!(
             reporter::run(Arc::clone(&agent), shutdown.clone()),
-            workers::run(Arc::clone(&agent), shutdown.clone()),
+            run_pods(&agent, shutdown.clone()),
             housekeeping::run(Arc::clone(&agent), shutdown.clone()),
             node::shutdown::run(&agent, &shutdown),
             reclaim_volumes,
@@ -141,6 +141,16 @@ pub async fn run(
         tracing::debug!(folder = %folder.display(), %error, "failed to unmount the pods' folder");
     }
     Ok(())
+}
+
+async fn run_pods(agent: &Arc<AgentContext>, shutdown: CancellationToken) {
+    let pods = workers::run(Arc::clone(agent), shutdown);
+    let Some(shared) = &agent.config.shared_pod_work else { return pods.await };
+    if let Err(failure) = AbortOnDropHandle::new(shared.threads.spawn(pods)).await
+        && let Ok(panic) = failure.try_into_panic()
+    {
+        std::panic::resume_unwind(panic);
+    }
 }
 
 /// The limit includes the eviction thresholds, so that the agent can evict a pod before the kernel kills one.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::{Service, Taint};
+use tokio::{runtime::Handle, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::Informer;
 
@@ -93,6 +94,16 @@ pub struct NodeAgentConfig {
     pub sends_events: bool,
     /// The seed for random delays.
     pub seed: u64,
+    /// `None` for an agent that has its process to itself.
+    pub shared_pod_work: Option<SharedPodWork>,
+}
+
+/// Keeps the pods of one node from delaying the heartbeats of others in the same process. When a zone returns, all its pods have
+/// work at the same moment, which real nodes would do on their own processors.
+#[derive(Clone, Debug)]
+pub struct SharedPodWork {
+    pub threads: Handle,
+    pub status_writes: Arc<Semaphore>,
 }
 
 /// How long the pods may take to stop when the machine shuts down.
@@ -154,6 +165,7 @@ impl NodeAgentConfig {
             kubelet_version: concat!("v1.36.0+trireme-", env!("CARGO_PKG_VERSION")).to_owned(),
             sends_events: true,
             seed: 0,
+            shared_pod_work: None,
         }
     }
 

@@ -4,7 +4,10 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use clap::Args;
-use tokio::io;
+use tokio::{
+    io,
+    runtime::{Builder, Handle},
+};
 use trireme_api::clock::{Clock, SystemClock};
 use trireme_controlloop::client;
 use trireme_nodeagent::{FleetConfig, run_hollow_fleet};
@@ -39,11 +42,14 @@ pub struct FleetArgs {
 /// Runs until the standard input is closed, so that no fleet outlives its benchmark.
 pub async fn run(args: FleetArgs) -> Result<()> {
     let authority = Authority::load(&args.authority_dir)?;
+    let threads = Handle::current().metrics().num_workers();
+    let pod_threads = Builder::new_multi_thread().enable_all().thread_name("hollow-pods").worker_threads(threads).build()?;
     let fleet = FleetConfig {
         zone: args.zone,
         heartbeat: Duration::from_secs(args.heartbeat_seconds.into()),
         pause: START_PAUSE,
         sends_events: args.events,
+        pod_threads: pod_threads.handle().clone(),
     };
     let connect = |name: &str| {
         let credentials = authority.issue(&Subject::node(name, Vec::new()), Lifetime::days(365), SystemClock.now())?;
@@ -51,8 +57,10 @@ pub async fn run(args: FleetArgs) -> Result<()> {
     };
     let numbers = args.first..args.first.saturating_add(args.nodes);
     let (mut input, mut nowhere) = (io::stdin(), io::sink());
-    tokio::select! {
+    let ended = tokio::select! {
         ended = run_hollow_fleet(numbers, &fleet, connect, Arc::new(SystemClock)) => ended,
         _ = io::copy(&mut input, &mut nowhere) => Ok(()),
-    }
+    };
+    pod_threads.shutdown_background();
+    ended
 }

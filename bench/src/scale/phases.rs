@@ -22,6 +22,7 @@ use super::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const READINESS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const SAMPLES_PER_PROGRESS_LINE: usize = 5;
 /// A run fails if a number that it waits for stays the same for this time and a node's grace period.
@@ -204,7 +205,20 @@ impl<'a> Run<'a> {
         let expected = self.observed.borrow().started_pods + 3 * self.args.churn_rate;
         self.wait_for_started_pods(expected).await?;
         self.testbed.control("start", &leader).await?;
+        self.wait_for_ready_masters().await?;
         self.pause(CHURN_AROUND_FAULT).await
+    }
+
+    /// A restarted master has to fill its caches. Losing a zone before that would leave only one master that serves.
+    async fn wait_for_ready_masters(&self) -> Result<()> {
+        let deadline = Instant::now() + STALL_TIMEOUT;
+        for client in self.testbed.direct_clients()? {
+            while let Err(error) = client.request_text(Request::get("/readyz").body(Vec::new())?).await {
+                ensure!(Instant::now() < deadline, "a master is not ready after {STALL_TIMEOUT:?}: {error}");
+                sleep(READINESS_POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
     }
 
     /// The zone's master is killed and its nodes are frozen, until the other masters have noticed it for all nodes.

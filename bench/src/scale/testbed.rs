@@ -101,7 +101,16 @@ impl Testbed {
 
     /// An administrator's client that prefers the master of a zone.
     pub fn client(&self, zone: usize) -> Result<Client> {
-        client::connect(self.masters_from(zone), tls::client(&admin_paths(&self.cluster.local.layout().pki()))?)
+        self.connect(self.masters_from(zone))
+    }
+
+    /// For each master, an administrator's client that never goes to another one.
+    pub fn direct_clients(&self) -> Result<Vec<Client>> {
+        self.addresses.iter().map(|address| self.connect(vec![address.clone()])).collect()
+    }
+
+    fn connect(&self, masters: Vec<String>) -> Result<Client> {
+        client::connect(masters, tls::client(&admin_paths(&self.cluster.local.layout().pki()))?)
     }
 
     /// The name and the id of each process that runs, including this one.

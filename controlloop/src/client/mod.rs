@@ -24,13 +24,16 @@ use hyper_util::{
         Client,
         connect::{Connected, Connection},
     },
-    rt::{TokioExecutor, TokioIo, TokioTimer},
+    rt::{TokioIo, TokioTimer},
 };
 use kube::client::{Body, middleware::BaseUriLayer};
 use rustls::ClientConfig;
-use tokio::time::timeout;
+use tokio::{runtime::Handle, time::timeout};
 use tokio_rustls::client::TlsStream;
-use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+use tokio_util::{
+    sync::{CancellationToken, WaitForCancellationFutureOwned},
+    task::AbortOnDropHandle,
+};
 use tower::{Layer, Service};
 use trireme_transport::{
     dial::{self, MASTER, dial},
@@ -49,17 +52,19 @@ const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// `hyper` cannot change its ping timeout later. This one is so long that [`Silence`] ends a connection first.
 const FIXED_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A client for `masters` (`host:port`), in order of preference.
+/// A client for `masters` (`host:port`), in order of preference. Its connections run on the caller's runtime, also if a task of
+/// another one needs them first.
 pub fn connect(masters: Vec<String>, tls: ClientConfig) -> anyhow::Result<kube::Client> {
     anyhow::ensure!(!masters.is_empty(), "the list of masters is empty");
     let masters = Masters::new(masters);
     let connector = FailoverConnector {
+        runtime: Handle::current(),
         masters: Arc::clone(&masters),
         tls: dial::speaking("h2", tls),
         for_handshake: Arc::new(Patience::new(CONNECT_TIMEOUT)),
         for_ping: Arc::new(Patience::new(PING_TIMEOUT)),
     };
-    let http = Client::builder(TokioExecutor::new())
+    let http = Client::builder(SpawnOn(Handle::current()))
         .http2_only(true)
         .timer(TokioTimer::new())
         .http2_keep_alive_interval(PING_INTERVAL)
@@ -71,7 +76,17 @@ pub fn connect(masters: Vec<String>, tls: ClientConfig) -> anyhow::Result<kube::
 }
 
 #[derive(Clone)]
+struct SpawnOn(Handle);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for SpawnOn {
+    fn execute(&self, task: F) {
+        self.0.spawn(task);
+    }
+}
+
+#[derive(Clone)]
 struct FailoverConnector {
+    runtime: Handle,
     masters: Arc<Masters>,
     tls: Arc<ClientConfig>,
     for_handshake: Arc<Patience>,
@@ -113,7 +128,8 @@ impl Service<Uri> for FailoverConnector {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        Box::pin(self.clone().connect())
+        let connecting = AbortOnDropHandle::new(self.runtime.spawn(self.clone().connect()));
+        Box::pin(async { connecting.await? })
     }
 }
 
@@ -176,7 +192,7 @@ mod tests {
 
     use http::{Request, Response, StatusCode};
     use http_body_util::Full;
-    use hyper_util::server::conn::auto::Builder;
+    use hyper_util::{rt::TokioExecutor, server::conn::auto::Builder};
     use k8s_openapi::api::core::v1::ConfigMap;
     use kube::{Api, api::PostParams};
     use rustls_pki_types::PrivateKeyDer;
@@ -249,6 +265,19 @@ mod tests {
             assert!(client.apiserver_version().await.is_err());
             assert!((expected..expected + PING_TIMEOUT).contains(&started.elapsed()), "{:?}", started.elapsed());
         }
+    }
+
+    #[tokio::test]
+    async fn a_connection_does_not_depend_on_the_runtime_that_used_it_first() {
+        let (server, tls) = tls();
+        let maps: Api<ConfigMap> =
+            Api::namespaced(connect(vec![master(server, StatusCode::OK).await.0], tls).unwrap(), "default");
+        let (other, other_maps) = (tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap(), maps.clone());
+        let use_once = move || other.block_on(other_maps.get("made")).map(|_| other);
+        let stalled = tokio::task::spawn_blocking(use_once).await.unwrap().unwrap();
+        let answer = maps.get("made").await;
+        stalled.shutdown_background();
+        answer.unwrap();
     }
 
     #[tokio::test]

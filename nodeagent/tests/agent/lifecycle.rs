@@ -443,13 +443,15 @@ async fn pods_that_were_deleted_without_the_agent_are_cleaned_up() {
 }
 
 #[tokio::test]
-async fn a_fleet_runs_many_nodes() {
+async fn a_fleet_runs_many_nodes_and_their_pods_on_separate_threads() {
     let api = api_server();
+    let pod_threads = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let fleet = trireme_nodeagent::FleetConfig {
         zone: "a".to_owned(),
         heartbeat: Duration::from_secs(10),
         pause: Duration::ZERO,
         sends_events: true,
+        pod_threads: pod_threads.handle().clone(),
     };
     let client = api.client();
     let connect = move |_: &str| Ok::<_, trireme_nodeagent::NodeAgentError>(client.clone());
@@ -462,6 +464,11 @@ async fn a_fleet_runs_many_nodes() {
     let mut pod = pod(json!({}));
     pod["spec"]["nodeName"] = json!("hollow-7");
     api.put_at(POD, pod);
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    assert!(!running(&api.get_at(POD).unwrap()), "the thread of the pods has not started");
+
+    let (_stop_on_drop, stopped) = tokio::sync::oneshot::channel::<()>();
+    std::thread::spawn(move || pod_threads.block_on(stopped));
     let pod = api.until_at(POD, "running", running).await;
     assert!(pod["status"]["podIP"].as_str().unwrap().starts_with("10.88."));
     running_fleet.abort();
