@@ -31,7 +31,7 @@ const VOTE_KEY: &str = "vote";
 const READ_BYTES: usize = 1 << 20;
 /// How many synced entries stay in memory, for followers that are slightly behind.
 const CACHED_ENTRIES: usize = 1024;
-const CACHED_BYTES: usize = 8 << 20;
+const CACHED_BYTES: usize = 4 << 20;
 
 /// The newest entries, and the ends of the log.
 struct Tail {
