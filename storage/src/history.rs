@@ -181,6 +181,13 @@ pub(crate) fn merge<'o, T>(
     visited
 }
 
+/// Answers a range request that selects only this key-value.
+pub(crate) fn range_of_one(request: &RangeRequest, key_value: &KeyValue, revision: Revision) -> RangeResult {
+    let mut collector = Collector { request, result: RangeResult { revision, ..RangeResult::default() } };
+    collector.add(key_value);
+    collector.result
+}
+
 /// Answers a range request from the current values and `overrides`. Ignores the request's revision.
 pub(crate) fn range(
     view: &dyn View,

@@ -26,6 +26,7 @@ pub mod model;
 mod overlay;
 pub mod planted_bug;
 pub mod portable;
+mod recent_values;
 pub mod restore;
 pub mod retention;
 pub mod rows;

@@ -1,10 +1,8 @@
 //! The Raft log: records by index, in their own engine. Every append is synced.
 //!
-//! Consensus encodes the records. All calls block. The newest records are also kept in memory, because replication and apply read
-//! them.
+//! Consensus encodes the records. All calls block. Consensus keeps the newest entries in memory, so reads are rare.
 
 use std::{
-    collections::VecDeque,
     ops::{ControlFlow, Range},
     sync::Arc,
 };
@@ -24,8 +22,6 @@ use crate::{
 
 const PURGED_KEY: &[u8] = b"log/purged";
 const META_PREFIX: &str = "log/meta/";
-/// The maximum size of the records in memory.
-const MAX_TAIL_BYTES: usize = 4 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRecord {
@@ -64,9 +60,6 @@ struct Purged {
 struct State {
     bounds: LogBounds,
     sizes: LogSizes,
-    /// The newest records, without a gap.
-    tail: VecDeque<LogRecord>,
-    tail_bytes: usize,
     /// A failed append may have left records on disk after `bounds.last`. The next append deletes them.
     unclean_tail: bool,
 }
@@ -84,7 +77,7 @@ impl RaftLog {
     pub fn open(engine: Arc<dyn Engine>) -> Result<Self, LogError> {
         format::check_or_initialize(engine.as_ref(), Purpose::Log)?;
         let (bounds, sizes) = engine::read(engine.as_ref(), load_bounds)?;
-        let state = State { bounds, sizes, tail: VecDeque::new(), tail_bytes: 0, unclean_tail: false };
+        let state = State { bounds, sizes, unclean_tail: false };
         Ok(Self { engine, state: Arc::new(Mutex::new(state)), metrics: StorageMetrics::default() })
     }
 
@@ -121,7 +114,6 @@ impl RaftLog {
         state.bounds.first.get_or_insert(first);
         state.bounds.last = Some(last);
         records.iter().for_each(|record| state.sizes.push(record.index, record.record.len()));
-        state.add_to_tail(records);
         Ok(())
     }
 
@@ -135,9 +127,6 @@ impl RaftLog {
             let (Some(first), Some(last)) = (state.bounds.first, state.bounds.last) else {
                 return Ok(Vec::new());
             };
-            if let Some(records) = state.read_tail(&range, max_bytes) {
-                return Ok(records);
-            }
             range.start.max(first)..range.end.min(last + 1)
         };
         let mut records = Vec::new();
@@ -186,9 +175,6 @@ impl RaftLog {
             _ => {}
         }
         state.sizes.truncate_from(index);
-        while state.tail.back().is_some_and(|record| record.index >= index) {
-            state.pop_newest();
-        }
         Ok(())
     }
 
@@ -215,9 +201,6 @@ impl RaftLog {
             state.bounds.first = Some(index + 1);
         }
         state.sizes.purge_through(index);
-        while state.tail.front().is_some_and(|record| record.index <= index) {
-            state.pop_oldest();
-        }
         Ok(())
     }
 
@@ -252,44 +235,6 @@ impl State {
     /// The index of the next record. `None` if the log never had a record: then any index can be the first.
     fn expected_next(&self) -> Option<u64> {
         self.bounds.last.or(self.bounds.purged).map(|index| index + 1)
-    }
-
-    fn add_to_tail(&mut self, records: Vec<LogRecord>) {
-        for record in records {
-            self.tail_bytes += record.record.len();
-            self.tail.push_back(record);
-        }
-        while self.tail_bytes > MAX_TAIL_BYTES && !self.tail.is_empty() {
-            self.pop_oldest();
-        }
-    }
-
-    fn pop_oldest(&mut self) {
-        if let Some(record) = self.tail.pop_front() {
-            self.tail_bytes -= record.record.len();
-        }
-    }
-
-    fn pop_newest(&mut self) {
-        if let Some(record) = self.tail.pop_back() {
-            self.tail_bytes -= record.record.len();
-        }
-    }
-
-    /// Answers a read from memory. `None` if `range` starts before the records in memory.
-    fn read_tail(&self, range: &Range<u64>, max_bytes: usize) -> Option<Vec<LogRecord>> {
-        let oldest = self.tail.front()?.index;
-        let skip = usize::try_from(range.start.checked_sub(oldest)?).ok()?;
-        let mut records = Vec::new();
-        let mut bytes = 0;
-        for record in self.tail.range(skip.min(self.tail.len())..).take_while(|record| record.index < range.end) {
-            bytes += record.record.len();
-            if !records.is_empty() && bytes > max_bytes {
-                break;
-            }
-            records.push(record.clone());
-        }
-        Some(records)
     }
 }
 

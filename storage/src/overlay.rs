@@ -18,12 +18,15 @@ use crate::{
     layout::{self, Head, UndoRow},
     lease::Leases,
     model::{Event, EventBatch, EventKind, KeyRange, KeyValue, LeaseId, RangeContent, RangeRequest, RangeResult, Revision},
+    recent_values::RecentValues,
     store::StoreError,
 };
 
 /// A view of the engine, and the changes of a batch of commands.
 pub(crate) struct Overlay<'v> {
     view: &'v dyn View,
+    /// Values of the view that need not be read.
+    recent: &'v RecentValues,
     /// The head of the view.
     base: Head,
     pub head: Head,
@@ -39,9 +42,10 @@ pub(crate) struct Overlay<'v> {
 }
 
 impl<'v> Overlay<'v> {
-    pub fn new(view: &'v dyn View, head: Head, leases: Leases) -> Self {
+    pub fn new(view: &'v dyn View, recent: &'v RecentValues, head: Head, leases: Leases) -> Self {
         Self {
             view,
+            recent,
             base: head,
             head,
             leases,
@@ -56,6 +60,9 @@ impl<'v> Overlay<'v> {
     fn get(&self, key: &Bytes) -> Result<Option<KeyValue>, EngineError> {
         if let Some(found) = self.changed.get(key) {
             return Ok(found.clone());
+        }
+        if let Some(found) = self.recent.get(key) {
+            return Ok(Some(found.clone()));
         }
         if let Some(found) = self.unchanged.borrow().get(key) {
             return Ok(found.clone());

@@ -88,7 +88,7 @@ fn start_history(machine: &StateMachine, cluster: &NewCluster<'_>) -> Result<(),
         Command::Compact(start.next().next()),
     ];
     let entries = vec![ApplyEntry { term: Term(0), commands }];
-    let answers = machine.apply(ApplyBatch { entries, applied: cluster.applied.clone() })?;
+    let answers = machine.apply(&ApplyBatch { entries, applied: cluster.applied.clone() })?;
     for answer in answers.into_iter().flatten() {
         answer?;
     }

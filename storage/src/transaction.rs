@@ -13,6 +13,7 @@ use crate::{
         Transaction, TransactionResult,
     },
     overlay::{Draft, Overlay},
+    recent_values::RecentValues,
     store::StoreError,
     validate,
 };
@@ -56,8 +57,9 @@ pub(crate) fn execute(overlay: &mut Overlay<'_>, term: Term, command: &Command) 
 
 /// Runs a read-only transaction on a view with this head.
 pub(crate) fn read(view: &dyn View, head: Head, transaction: &Transaction) -> Result<TransactionResult, StoreError> {
-    // Only writes use leases.
-    let overlay = Overlay::new(view, head, Leases::default());
+    // The recent values may be newer than the view, and only writes use leases.
+    let recent = RecentValues::default();
+    let overlay = Overlay::new(view, &recent, head, Leases::default());
     let mut draft = Draft::new(&overlay);
     let result = transact(&mut draft, Term::default(), transaction)?;
     assert!(draft.into_changes().is_empty(), "a read-only transaction changes nothing");

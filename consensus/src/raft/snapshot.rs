@@ -200,7 +200,7 @@ mod tests {
         let machine = empty();
         let put = Transaction { success: vec![Operation::put("key", "x".repeat(1000))], ..Transaction::default() };
         let entries = vec![ApplyEntry { term: Term(1), commands: vec![Command::Transact(put)] }];
-        machine.apply(ApplyBatch { entries, applied: Bytes::from_static(b"opaque") }).unwrap();
+        machine.apply(&ApplyBatch { entries, applied: Bytes::from_static(b"opaque") }).unwrap();
         machine
     }
 

@@ -108,7 +108,7 @@ impl StateMachineAdapter {
         let entries = ApplyBatch { entries: batch.entries, applied: records::encode_applied(&self.state)? };
         let state_machine = self.state_machine.clone();
         let applying = retry_without_space(&self.shutdown, "committed writes wait", move || {
-            state_machine.metrics().time_apply(|| state_machine.apply(entries.clone()))
+            state_machine.metrics().time_apply(|| state_machine.apply(&entries))
         });
         let mut results = applying.await?.into_iter();
         // A proposer that gets its answer must find its write applied.

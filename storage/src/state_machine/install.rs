@@ -9,6 +9,7 @@ use crate::{
     engine::{CheckpointFile, EngineError, Stage},
     fail_point,
     format::{self, Purpose},
+    recent_values::RecentValues,
     snapshot::{SnapshotManifest, digest},
     store::StoreError,
 };
@@ -22,6 +23,7 @@ impl StateMachine {
     /// Replaces the state with the staged files if they match `manifest`. Watchers continue in the new history.
     fn install(&self, stage: &mut dyn Stage, manifest: &SnapshotManifest) -> Result<(), StoreError> {
         let mut writer = self.writer()?;
+        *self.inner.recent.write() = RecentValues::default();
         let mut loaded = None;
         fail_point!("snapshot/install/before");
         stage.commit(&mut |view| {
@@ -179,7 +181,7 @@ mod tests {
         let from = StateMachine::open(Arc::new(MemoryEngine::new())).unwrap();
         let put = Transaction { success: vec![Operation::put("key", "x".repeat(1000))], ..Transaction::default() };
         let entries = vec![ApplyEntry { term: Term(1), commands: vec![Command::Transact(put)] }];
-        from.apply(ApplyBatch { entries, applied: Bytes::from_static(b"opaque") }).unwrap();
+        from.apply(&ApplyBatch { entries, applied: Bytes::from_static(b"opaque") }).unwrap();
         let source = from.begin_snapshot().unwrap();
         let install = |offsets: [u64; 2]| {
             let engine = MemoryEngine::new();

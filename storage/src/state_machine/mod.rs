@@ -26,6 +26,7 @@ use crate::{
     model::{EventBatch, Lease, LeaseId, Revision},
     overlay::Overlay,
     planted_bug,
+    recent_values::RecentValues,
     snapshot::SnapshotSource,
     store::StoreError,
     transaction,
@@ -43,6 +44,8 @@ struct Inner {
     writer: Mutex<Writer>,
     /// The applied state for readers. The writer updates it after the engine's write.
     published: RwLock<Published>,
+    /// Locked during the engine's write, so that no reader finds an older value here than another one has found in the engine.
+    recent: RwLock<RecentValues>,
     hub: EventHub,
     metrics: StorageMetrics,
 }
@@ -107,7 +110,14 @@ impl StateMachine {
         let published = engine::read(engine.as_ref(), load)?;
         engine.discard_below(published.head.compacted.0);
         let hub = EventHub::new(published.head.revision);
-        let inner = Inner { engine, writer: Mutex::default(), published: RwLock::new(published), hub, metrics };
+        let inner = Inner {
+            engine,
+            writer: Mutex::default(),
+            published: RwLock::new(published),
+            recent: RwLock::default(),
+            hub,
+            metrics,
+        };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -122,7 +132,7 @@ impl StateMachine {
     /// # Errors
     /// After [`StoreError::NoSpace`] and [`StoreError::Failed`], nothing of the batch is visible. The caller can only retry the
     /// same batch: the failed write may have reached the disk, so another batch must not replace it.
-    pub fn apply(&self, batch: ApplyBatch) -> Result<Vec<Vec<CommandResult>>, StoreError> {
+    pub fn apply(&self, batch: &ApplyBatch) -> Result<Vec<Vec<CommandResult>>, StoreError> {
         let mut writer = self.writer()?;
         if let Some(results) = self.resolve_unconfirmed_batch(&mut writer, &batch.applied)? {
             return Ok(results);
@@ -130,13 +140,7 @@ impl StateMachine {
         fail_point!("apply/evaluate/before");
         let (evaluated, rows) = self.evaluate(batch)?;
         fail_point!("apply/write/before");
-        let write = |rows: &WriteBatch| self.inner.engine.write(rows, Durability::NoSync);
-        let written = self
-            .inner
-            .metrics
-            .backend_commit
-            .time(|| if planted_bug!("apply/two-batches") { rows.halves().iter().try_for_each(write) } else { write(&rows) });
-        if let Err(error) = written {
+        if let Err(error) = self.write(&rows, &evaluated.events) {
             writer.unconfirmed = Some(evaluated);
             return Err(error.into());
         }
@@ -144,6 +148,23 @@ impl StateMachine {
         let results = self.publish(evaluated);
         fail_point!("apply/publish/after");
         Ok(results)
+    }
+
+    /// Writes the rows of a batch, and records its events in the recent values.
+    fn write(&self, rows: &WriteBatch, events: &[EventBatch]) -> Result<(), EngineError> {
+        let mut recent = self.inner.recent.write();
+        let write = |rows: &WriteBatch| self.inner.engine.write(rows, Durability::NoSync);
+        let written = self
+            .inner
+            .metrics
+            .backend_commit
+            .time(|| if planted_bug!("apply/two-batches") { rows.halves().iter().try_for_each(write) } else { write(rows) });
+        match written {
+            Ok(()) => events.iter().for_each(|batch| recent.record(batch)),
+            // The rows may appear when the engine is reopened.
+            Err(_) => *recent = RecentValues::default(),
+        }
+        written
     }
 
     /// Locks the state for a change. Fails after [`StateMachine::close`].
@@ -174,13 +195,14 @@ impl StateMachine {
         Err(StoreError::Failed("the batch that failed before was applied after all; continue after its applied record".into()))
     }
 
-    fn evaluate(&self, batch: ApplyBatch) -> Result<(EvaluatedBatch, WriteBatch), StoreError> {
+    fn evaluate(&self, batch: &ApplyBatch) -> Result<(EvaluatedBatch, WriteBatch), StoreError> {
         let (head, leases) = {
             let published = self.inner.published.read();
             (published.head, published.leases.clone())
         };
         engine::read(self.inner.engine.as_ref(), |view| {
-            let mut overlay = Overlay::new(view, head, leases);
+            let recent = self.inner.recent.read();
+            let mut overlay = Overlay::new(view, &recent, head, leases);
             let mut results = Vec::with_capacity(batch.entries.len());
             for entry in &batch.entries {
                 let mut answers = Vec::with_capacity(entry.commands.len());
@@ -199,7 +221,7 @@ impl StateMachine {
             };
             let mut rows = overlay.into_rows();
             rows.put(Keyspace::Meta, HEAD_KEY, evaluated.head.encode());
-            rows.put(Keyspace::Meta, APPLIED_KEY, batch.applied);
+            rows.put(Keyspace::Meta, APPLIED_KEY, batch.applied.clone());
             Ok((evaluated, rows))
         })
     }

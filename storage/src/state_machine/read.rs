@@ -21,6 +21,9 @@ const ROWS_BETWEEN_STOP_CHECKS: u64 = 1024;
 impl StateMachine {
     /// Reads a range at the newest revision or at the requested one.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, StoreError> {
+        if let Some(result) = self.recent_value(request) {
+            return Ok(result);
+        }
         self.read_at(request.revision, |view, head| {
             let overrides = match request.revision.filter(|revision| *revision < head.revision) {
                 Some(revision) => history::overrides_since(view, &request.range, revision)?,
@@ -28,6 +31,13 @@ impl StateMachine {
             };
             history::range(view, request, &overrides, head.revision)
         })
+    }
+
+    /// Answers a request for the newest value of one key from memory, if that is possible without waiting.
+    fn recent_value(&self, request: &RangeRequest) -> Option<RangeResult> {
+        let (KeyRange::One(key), None) = (&request.range, request.revision) else { return None };
+        let recent = self.inner.recent.try_read()?;
+        Some(history::range_of_one(request, recent.get(key)?, recent.revision()))
     }
 
     /// Visits the keys of a range in order, at `revision` or at the newest one, until the visitor breaks. Returns the newest

@@ -108,11 +108,11 @@ fn state_with_pending_compaction(revision: u64) -> StateMachine {
     let engine = Arc::new(EagerEngine { engine: MemoryEngine::new(), horizon: AtomicU64::new(0), hook: Mutex::new(None) });
     let machine = StateMachine::open(Arc::clone(&engine) as Arc<dyn Engine>).unwrap();
     let puts: Vec<_> = (1..=10).map(|number| put(&format!("k{}", number % 2), &number.to_string())).collect();
-    machine.apply(batch(1, &puts)).unwrap();
+    machine.apply(&batch(1, &puts)).unwrap();
     let machine = StateMachine::open(Arc::clone(&engine) as Arc<dyn Engine>).unwrap();
     let compact = machine.clone();
     *engine.hook.lock() = Some(Box::new(move || {
-        compact.apply(batch(2, &[Command::Compact(Revision(revision))])).unwrap();
+        compact.apply(&batch(2, &[Command::Compact(Revision(revision))])).unwrap();
     }));
     machine
 }
@@ -177,7 +177,7 @@ fn reads_of_old_revisions_are_correct_or_fail() {
             if revision % 20 == 0 && revision > 60 {
                 commands.push(Command::Compact(Revision(revision - 50)));
             }
-            machine.apply(batch(revision as usize, &commands)).unwrap();
+            machine.apply(&batch(revision as usize, &commands)).unwrap();
         }
         done.store(true, Ordering::Relaxed);
         for reader in readers {

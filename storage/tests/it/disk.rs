@@ -92,7 +92,7 @@ fn a_folder_cannot_be_opened_twice() {
 fn all_data_survive_a_restart() {
     let folder = TempDir::new().unwrap();
     let machine = StateMachine::open(Arc::new(open(folder.path()).unwrap())).unwrap();
-    machine.apply(batch(1, &[put("a", "1"), put("b", "2")])).unwrap();
+    machine.apply(&batch(1, &[put("a", "1"), put("b", "2")])).unwrap();
     let before = (machine.applied(), machine.hash());
     drop(machine);
     let machine = StateMachine::open(Arc::new(open(folder.path()).unwrap())).unwrap();
@@ -105,9 +105,9 @@ fn all_data_survive_a_restart() {
 fn a_crash_during_an_install_leaves_the_old_or_the_new_state() {
     let (folder, source) = (TempDir::new().unwrap(), engines::rocks());
     let engine = open(folder.path()).unwrap();
-    StateMachine::open(Arc::new(engine.clone())).unwrap().apply(batch(1, &[put("old", "1")])).unwrap();
+    StateMachine::open(Arc::new(engine.clone())).unwrap().apply(&batch(1, &[put("old", "1")])).unwrap();
     let old = dump(&engine);
-    StateMachine::open(Arc::clone(&source.engine)).unwrap().apply(batch(2, &[put("new", "1"), put("new", "2")])).unwrap();
+    StateMachine::open(Arc::clone(&source.engine)).unwrap().apply(&batch(2, &[put("new", "1"), put("new", "2")])).unwrap();
     let new = dump(source.engine.as_ref());
     drop(engine);
 
@@ -143,7 +143,7 @@ fn a_crash_during_an_install_leaves_the_old_or_the_new_state() {
 fn dropping_a_snapshot_deletes_its_files() {
     let folder = TempDir::new().unwrap();
     let machine = StateMachine::open(Arc::new(open(folder.path()).unwrap())).unwrap();
-    machine.apply(batch(1, &[put("a", "1")])).unwrap();
+    machine.apply(&batch(1, &[put("a", "1")])).unwrap();
     let before = names(folder.path());
     let snapshot = machine.begin_snapshot().unwrap();
     assert_ne!(names(folder.path()), before);
@@ -159,8 +159,8 @@ fn compaction_deletes_history_and_keeps_current_values() {
     for fixture in engines::both() {
         let machine = StateMachine::open(Arc::clone(&fixture.engine)).unwrap();
         let puts: Vec<_> = (0..300).map(|number| put(&format!("k{}", number % 10), &number.to_string())).collect();
-        machine.apply(batch(1, &puts)).unwrap();
-        machine.apply(batch(2, &[Command::Compact(Revision(295))])).unwrap();
+        machine.apply(&batch(1, &puts)).unwrap();
+        machine.apply(&batch(2, &[Command::Compact(Revision(295))])).unwrap();
         let rows = dump(fixture.engine.as_ref());
         let history = rows.iter().find(|(space, _)| *space == Keyspace::History).map(|(_, rows)| rows.len());
         assert_eq!(history, Some(6), "{}: revisions 295 to 300", fixture.name);
@@ -192,7 +192,7 @@ fn writes_fail_on_a_full_disk_and_work_again_with_free_space() {
     let mut number = 0;
     let refused = loop {
         number += 1;
-        let result = machine.apply(batch(number, &[put(&format!("k{number}"), &value)]));
+        let result = machine.apply(&batch(number, &[put(&format!("k{number}"), &value)]));
         if let Err(error) = result {
             break error;
         }
@@ -204,7 +204,7 @@ fn writes_fail_on_a_full_disk_and_work_again_with_free_space() {
     let held = number as u64 - 1;
     let all = || machine.range(&RangeRequest::new(KeyRange::all())).map(|result| result.count);
     assert_eq!(all(), Ok(held), "reads still work");
-    let again = || machine.apply(batch(number, &[put(&format!("k{number}"), &value)]));
+    let again = || machine.apply(&batch(number, &[put(&format!("k{number}"), &value)]));
     assert_eq!(again(), Err(StoreError::NoSpace));
     assert_eq!(all(), Ok(held), "reads still work");
     fs::remove_file(&ballast).unwrap();
@@ -223,7 +223,7 @@ fn writes_fail_on_a_full_disk_and_work_again_with_free_space() {
     let next = |number: usize| batch(number, &[put(&format!("k{number}"), &value)]);
     loop {
         fill_disk();
-        let written = machine.apply(next(number + 1));
+        let written = machine.apply(&next(number + 1));
         if written.is_ok() {
             number += 1;
             assert!(number < 2000, "the disk does not fill up");
@@ -238,7 +238,7 @@ fn writes_fail_on_a_full_disk_and_work_again_with_free_space() {
     }
     fs::remove_file(&ballast).unwrap();
     assert_eq!(machine.flush(), Ok(()), "a sync reopens the database as a write does");
-    machine.apply(next(number + 1)).unwrap();
+    machine.apply(&next(number + 1)).unwrap();
     let before = machine.hash();
     drop((machine, engine));
     let machine = StateMachine::open(Arc::new(open(&folder.path().join("state")).unwrap())).unwrap();

@@ -48,19 +48,19 @@ fn check_installed_state(
 ) -> Result<(), TestCaseError> {
     let source = StateMachine::open(Arc::clone(&source_engine)).unwrap();
     let target = StateMachine::open(Arc::clone(&target_engine)).unwrap();
-    target.apply(batch(1000, &[put("stale", "1")])).unwrap();
+    target.apply(&batch(1000, &[put("stale", "1")])).unwrap();
     for (number, commands) in batches.iter().enumerate() {
-        source.apply(batch(number, commands)).unwrap();
+        source.apply(&batch(number, commands)).unwrap();
     }
     let snapshot = source.begin_snapshot().unwrap();
     let before = (source.applied(), source.hash(), source.leases(), source.compacted_revision(), all_events(&source));
     let rows = uncompacted_rows(source_engine.as_ref(), source.compacted_revision());
-    source.apply(batch(2000, &[put("later", "1")])).unwrap();
+    source.apply(&batch(2000, &[put("later", "1")])).unwrap();
     send(&snapshot, &target, snapshot.manifest()).unwrap();
     prop_assert_eq!((target.applied(), target.hash(), target.leases(), target.compacted_revision(), all_events(&target)), before);
     prop_assert_eq!(uncompacted_rows(target_engine.as_ref(), target.compacted_revision()), rows);
     // Later changes have the same result on both.
-    target.apply(batch(2000, &[put("later", "1")])).unwrap();
+    target.apply(&batch(2000, &[put("later", "1")])).unwrap();
     prop_assert_eq!(target.hash(), source.hash());
     Ok(())
 }
@@ -81,7 +81,7 @@ proptest! {
         for (source, target) in engines::both().into_iter().zip(engines::both()) {
             let [from, to] = [&source, &target].map(|fixture| StateMachine::open(Arc::clone(&fixture.engine)).unwrap());
             for (number, commands) in batches.iter().enumerate() {
-                from.apply(batch(number, commands)).unwrap();
+                from.apply(&batch(number, commands)).unwrap();
             }
             receive(&to, &portable_snapshot(&from, piece)).unwrap();
             let state = |of: &StateMachine| (of.applied(), of.hash(), of.leases(), of.compacted_revision());
@@ -106,11 +106,11 @@ proptest! {
     ) {
         let from = StateMachine::open(engines::memory().engine).unwrap();
         for (number, commands) in batches.iter().enumerate() {
-            from.apply(batch(number, commands)).unwrap();
+            from.apply(&batch(number, commands)).unwrap();
         }
         let stream = portable_snapshot(&from, 1000);
         let to = StateMachine::open(engines::memory().engine).unwrap();
-        to.apply(batch(7, &[put("old", "state")])).unwrap();
+        to.apply(&batch(7, &[put("old", "state")])).unwrap();
         let before = (to.hash(), to.applied(), all_events(&to));
         let mut flipped = stream.clone();
         flipped[position.index(stream.len())] ^= 1 << bit;
@@ -140,14 +140,14 @@ fn receive(to: &StateMachine, mut stream: &[u8]) -> Result<(), PortableError> {
 fn the_snapshot_of_another_engine_is_rejected_and_changes_nothing() {
     for (source, target) in [(engines::memory(), engines::rocks()), (engines::rocks(), engines::memory())] {
         let from = StateMachine::open(Arc::clone(&source.engine)).unwrap();
-        from.apply(batch(1, &[put("a", "1")])).unwrap();
+        from.apply(&batch(1, &[put("a", "1")])).unwrap();
         let to = StateMachine::open(Arc::clone(&target.engine)).unwrap();
-        to.apply(batch(7, &[put("old", "state")])).unwrap();
+        to.apply(&batch(7, &[put("old", "state")])).unwrap();
         let before = (to.hash(), to.applied(), dump(target.engine.as_ref()));
         let received = receive(&to, &portable_snapshot(&from, 1000));
         assert!(received.is_err(), "{} accepted a snapshot of {}", target.name, source.name);
         assert_eq!((to.hash(), to.applied(), dump(target.engine.as_ref())), before, "{}", target.name);
-        to.apply(batch(8, &[put("new", "state")])).unwrap();
+        to.apply(&batch(8, &[put("new", "state")])).unwrap();
     }
 }
 
@@ -155,9 +155,9 @@ fn the_snapshot_of_another_engine_is_rejected_and_changes_nothing() {
 fn a_damaged_snapshot_is_rejected_and_changes_nothing() {
     for (source, target) in engines::both().into_iter().zip(engines::both()) {
         let from = StateMachine::open(Arc::clone(&source.engine)).unwrap();
-        from.apply(batch(1, &[put("a", "1"), put("b", "2")])).unwrap();
+        from.apply(&batch(1, &[put("a", "1"), put("b", "2")])).unwrap();
         let to = StateMachine::open(Arc::clone(&target.engine)).unwrap();
-        to.apply(batch(7, &[put("old", "state")])).unwrap();
+        to.apply(&batch(7, &[put("old", "state")])).unwrap();
         let before = (to.hash(), to.applied(), dump(target.engine.as_ref()));
         let snapshot = from.begin_snapshot().unwrap();
         let refuse = |change: &dyn Fn(&mut SnapshotManifest)| {
@@ -185,14 +185,14 @@ fn a_damaged_snapshot_is_rejected_and_changes_nothing() {
 fn a_closed_state_cannot_be_changed() {
     for (source, target) in engines::both().into_iter().zip(engines::both()) {
         let from = StateMachine::open(Arc::clone(&source.engine)).unwrap();
-        from.apply(batch(0, &[put("new", "1")])).unwrap();
+        from.apply(&batch(0, &[put("new", "1")])).unwrap();
         let to = StateMachine::open(Arc::clone(&target.engine)).unwrap();
-        to.apply(batch(0, &[put("old", "1")])).unwrap();
+        to.apply(&batch(0, &[put("old", "1")])).unwrap();
         let (snapshot, before) = (from.begin_snapshot().unwrap(), (to.hash(), dump(target.engine.as_ref())));
         to.close();
         let closed = |refused: Option<StoreError>| matches!(refused, Some(StoreError::Failed(why)) if why.contains("closed"));
         assert!(closed(send(&snapshot, &to, snapshot.manifest()).err()));
-        assert!(closed(to.apply(batch(1, &[put("late", "1")])).err()));
+        assert!(closed(to.apply(&batch(1, &[put("late", "1")])).err()));
         assert_eq!((to.hash(), dump(target.engine.as_ref())), before);
     }
 }
@@ -202,11 +202,11 @@ async fn watches_continue_after_an_install() {
     for (source, target) in engines::both().into_iter().zip(engines::both()) {
         let (from, to) =
             (StateMachine::open(Arc::clone(&source.engine)).unwrap(), StateMachine::open(Arc::clone(&target.engine)).unwrap());
-        from.apply(batch(1, &[put("a", "1"), put("b", "2")])).unwrap();
-        to.apply(batch(1, &[put("a", "1"), put("b", "2")])).unwrap();
+        from.apply(&batch(1, &[put("a", "1"), put("b", "2")])).unwrap();
+        to.apply(&batch(1, &[put("a", "1"), put("b", "2")])).unwrap();
         let mut watch = to.watch(Revision(1)).unwrap();
         assert_eq!(watch.next().await.unwrap().revision, Revision(1));
-        from.apply(batch(2, &[put("a", "3"), put("c", "4"), put("c", "5")])).unwrap();
+        from.apply(&batch(2, &[put("a", "3"), put("c", "4"), put("c", "5")])).unwrap();
         let snapshot = from.begin_snapshot().unwrap();
         send(&snapshot, &to, snapshot.manifest()).unwrap();
         let mut seen = Vec::new();
@@ -216,8 +216,22 @@ async fn watches_continue_after_an_install() {
             seen.push(batch);
         }
         assert_eq!(seen, all_events(&from)[1..].to_vec(), "{}", target.name);
-        to.apply(batch(3, &[put("d", "6")])).unwrap();
+        to.apply(&batch(3, &[put("d", "6")])).unwrap();
         assert_eq!(watch.next().await.unwrap().events[0].key_value.key, "d");
+    }
+}
+
+#[test]
+fn no_recently_written_value_survives_an_install() {
+    for (source, target) in engines::both().into_iter().zip(engines::both()) {
+        let (from, to) =
+            (StateMachine::open(Arc::clone(&source.engine)).unwrap(), StateMachine::open(Arc::clone(&target.engine)).unwrap());
+        to.apply(&batch(1, &[put("a", "old")])).unwrap();
+        from.apply(&batch(1, &[put("a", "new")])).unwrap();
+        let snapshot = from.begin_snapshot().unwrap();
+        send(&snapshot, &to, snapshot.manifest()).unwrap();
+        let found = to.range(&RangeRequest::new(KeyRange::One("a".into()))).unwrap();
+        assert_eq!(found.key_values[0].value, "new", "{}", target.name);
     }
 }
 
@@ -226,7 +240,7 @@ fn the_checkpoint_of_a_log_cannot_be_installed_as_a_state() {
     let (log, target) = (engines::rocks_log(), engines::rocks());
     trireme_storage::log::RaftLog::open(Arc::clone(&log.engine)).unwrap();
     let to = StateMachine::open(Arc::clone(&target.engine)).unwrap();
-    to.apply(batch(1, &[put("a", "1")])).unwrap();
+    to.apply(&batch(1, &[put("a", "1")])).unwrap();
     let refused = engines::copy(log.engine.as_ref(), target.engine.as_ref(), &mut |_| Ok(()));
     assert!(refused.is_err(), "the key spaces differ");
     assert_eq!(to.range(&RangeRequest::new(KeyRange::all())).unwrap().count, 1);

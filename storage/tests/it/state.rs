@@ -134,7 +134,7 @@ proptest! {
         let mut model = Model::new();
         for (number, commands) in batches.iter().enumerate() {
             commands.iter().for_each(|command| drop(model.apply(TERM, command)));
-            machine.apply(batch(number, commands)).unwrap();
+            machine.apply(&batch(number, commands)).unwrap();
         }
         let summary = machine.summary();
         for transaction in transactions {
@@ -152,12 +152,12 @@ proptest! {
         let [one, other] = [(); 2].map(|()| StateMachine::open(Arc::new(MemoryEngine::new())).unwrap());
         let mut number = 0;
         for commands in &batches {
-            let together = one.apply(batch_of_one_entry(number, commands)).unwrap();
+            let together = one.apply(&batch_of_one_entry(number, commands)).unwrap();
             let together: Vec<CommandResult> = together.into_iter().flatten().collect();
             let mut apart = Vec::new();
             for command in commands {
                 number += 1;
-                apart.extend(other.apply(batch(number, std::slice::from_ref(command))).unwrap().into_iter().flatten());
+                apart.extend(other.apply(&batch(number, std::slice::from_ref(command))).unwrap().into_iter().flatten());
             }
             prop_assert_eq!(together, apart);
         }
@@ -172,7 +172,7 @@ proptest! {
         let commands = batches.into_iter().flatten().filter(|command| !matches!(command, Command::Compact(_)));
         let commands: Vec<Command> = commands.collect();
         let machine = StateMachine::open(Arc::new(MemoryEngine::new())).unwrap();
-        machine.apply(batch(0, &commands)).unwrap();
+        machine.apply(&batch(0, &commands)).unwrap();
         let newest = machine.revision();
         prop_assume!(newest > Revision(0));
         let revision = 1 + revision.index(newest.0 as usize) as u64;
@@ -180,7 +180,7 @@ proptest! {
         let states: Vec<_> = (revision..=newest.0).map(|at| state_at(at).unwrap()).collect();
         let events: Vec<_> = all_events(&machine).into_iter().filter(|batch| batch.revision.0 >= revision).collect();
         let hash = machine.hash();
-        machine.apply(batch(1, &[Command::Compact(Revision(revision))])).unwrap();
+        machine.apply(&batch(1, &[Command::Compact(Revision(revision))])).unwrap();
         for (at, state) in (revision..).zip(&states) {
             prop_assert_eq!(&state_at(at).unwrap(), state);
         }
@@ -212,7 +212,7 @@ fn check_engine(engine: Arc<dyn Engine>, batches: &[Vec<Command>], requests: &[R
     let mut model = Model::new();
     for (number, commands) in batches.iter().enumerate() {
         let expected: Vec<CommandResult> = commands.iter().map(|command| model.apply(TERM, command)).collect();
-        let results: Vec<CommandResult> = machine.apply(batch(number, commands)).unwrap().into_iter().flatten().collect();
+        let results: Vec<CommandResult> = machine.apply(&batch(number, commands)).unwrap().into_iter().flatten().collect();
         prop_assert_eq!(results, expected);
         for request in requests {
             prop_assert_eq!(machine.range(request), model.range(request));
@@ -401,15 +401,15 @@ fn hashes_of_recent_revisions_can_be_compared() {
 fn a_crash_never_leaves_a_partial_batch() {
     let engine = MemoryEngine::new();
     let machine = StateMachine::open(Arc::new(engine.clone())).unwrap();
-    machine.apply(batch(1, &[put("a", "1"), put("b", "1")])).unwrap();
+    machine.apply(&batch(1, &[put("a", "1"), put("b", "1")])).unwrap();
     machine.flush().unwrap();
     let durable = (machine.applied(), machine.hash(), machine.range(&RangeRequest::new(KeyRange::all())).unwrap());
-    machine.apply(batch(2, &[put("a", "2"), put("c", "2")])).unwrap();
+    machine.apply(&batch(2, &[put("a", "2"), put("c", "2")])).unwrap();
     engine.crash();
     let again = StateMachine::open(Arc::new(engine)).unwrap();
     assert_eq!((again.applied(), again.hash(), again.range(&RangeRequest::new(KeyRange::all())).unwrap()), durable);
     // Consensus applies the batch again, with the same result.
-    again.apply(batch(2, &[put("a", "2"), put("c", "2")])).unwrap();
+    again.apply(&batch(2, &[put("a", "2"), put("c", "2")])).unwrap();
     assert_eq!((again.applied(), again.hash()), (machine.applied(), machine.hash()));
 }
 
@@ -417,14 +417,46 @@ fn a_crash_never_leaves_a_partial_batch() {
 fn a_write_on_a_full_disk_changes_nothing_and_can_be_retried() {
     let engine = MemoryEngine::new();
     let machine = StateMachine::open(Arc::new(engine.clone())).unwrap();
-    machine.apply(batch(1, &[put("a", "1")])).unwrap();
+    machine.apply(&batch(1, &[put("a", "1")])).unwrap();
     let before = (machine.applied(), machine.hash(), machine.range(&RangeRequest::new(KeyRange::all())).unwrap());
     engine.set_capacity_bytes(Some(10));
-    assert_eq!(machine.apply(batch(2, &[put("b", "2")])), Err(StoreError::NoSpace));
+    assert_eq!(machine.apply(&batch(2, &[put("b", "2")])), Err(StoreError::NoSpace));
     assert_eq!((machine.applied(), machine.hash(), machine.range(&RangeRequest::new(KeyRange::all())).unwrap()), before);
     engine.set_capacity_bytes(None);
-    machine.apply(batch(2, &[put("b", "2")])).unwrap();
+    machine.apply(&batch(2, &[put("b", "2")])).unwrap();
     assert_eq!(machine.revision(), Revision(2));
+}
+
+#[test]
+fn a_failed_write_that_reached_the_disk_hides_no_new_value() {
+    let engine = MemoryEngine::new();
+    let machine = StateMachine::open(Arc::new(engine.clone())).unwrap();
+    machine.apply(&batch(1, &[put("a", "old")])).unwrap();
+    let failing = batch(2, &[put("a", "new")]);
+    engine.set_capacity_bytes(Some(10));
+    assert_eq!(machine.apply(&failing), Err(StoreError::NoSpace));
+    engine.set_capacity_bytes(None);
+    // The rows appear behind the machine's back, as when RocksDB finds them in its own log.
+    StateMachine::open(Arc::new(engine)).unwrap().apply(&failing).unwrap();
+    machine.apply(&failing).unwrap();
+    let found = machine.range(&RangeRequest::new(KeyRange::One("a".into()))).unwrap();
+    assert_eq!((found.revision, found.key_values[0].value.clone()), (Revision(2), "new".into()));
+}
+
+#[test]
+fn a_key_is_never_older_than_a_range_that_was_read_before() {
+    let engine = engines::rocks();
+    let machine = StateMachine::open(Arc::clone(&engine.engine)).unwrap();
+    machine.apply(&batch(0, &[put("a", "first")])).unwrap();
+    let written_at = |range| machine.range(&RangeRequest::new(range)).unwrap().key_values[0].mod_revision;
+    std::thread::scope(|scope| {
+        let writer =
+            scope.spawn(|| (1..5000).for_each(|number| drop(machine.apply(&batch(number, &[put("a", "next")])).unwrap())));
+        while !writer.is_finished() {
+            let in_engine = written_at(KeyRange::all());
+            assert!(written_at(KeyRange::One("a".into())) >= in_engine);
+        }
+    });
 }
 
 #[test]
@@ -433,7 +465,7 @@ fn durations_are_reported_under_etcds_names() {
     let mut registry = prometheus_client::registry::Registry::default();
     metrics.register(&mut registry);
     let machine = StateMachine::open_with_metrics(Arc::new(MemoryEngine::new()), metrics.clone()).unwrap();
-    machine.apply(batch(1, &[put("a", "1")])).unwrap();
+    machine.apply(&batch(1, &[put("a", "1")])).unwrap();
     let log = RaftLog::open(Arc::new(MemoryEngine::new())).unwrap().with_metrics(metrics);
     log.save_meta("vote", Bytes::new()).unwrap();
     let mut text = String::new();

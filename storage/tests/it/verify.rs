@@ -50,7 +50,7 @@ fn create_state(folder: &Path) {
     commands.push(Command::Compact(Revision(400)));
     commands.extend((0..50).map(|number| put(&format!("key-{number}"), "last")));
     for (number, commands) in commands.chunks(40).enumerate() {
-        machine.apply(batch(number, commands)).unwrap();
+        machine.apply(&batch(number, commands)).unwrap();
     }
     machine.flush().unwrap();
 }
@@ -241,30 +241,49 @@ fn damaged_and_missing_log_records_are_found() {
     assert!(report.findings[0].contains("9 to 9 are missing") && report.findings[1].contains("log record 20"), "{report:?}");
 }
 
+fn apply_to_both(machines: &[StateMachine; 2], number: usize, command: Command) {
+    let batch = batch(number, &[command]);
+    for machine in machines {
+        machine.apply(&batch).unwrap();
+    }
+}
+
+/// Two members with the keys `a` and `b`. The first has another value of `a` on its disk.
+fn members_with_a_changed_value(engines: [&Arc<dyn Engine>; 2]) -> [StateMachine; 2] {
+    let machines = engines.map(|engine| StateMachine::open(Arc::clone(engine)).unwrap());
+    apply_to_both(&machines, 1, put("a", "1"));
+    apply_to_both(&machines, 2, put("b", "1"));
+    let row = engines[0].get(Keyspace::Current, b"a").unwrap().unwrap();
+    let mut rows = WriteBatch::new();
+    rows.put(Keyspace::Current, "a", flipped(&row, row.len() - 1));
+    engines[0].write(&rows, Durability::Sync).unwrap();
+    assert_eq!(machines[0].hash(), machines[1].hash(), "nothing has read the value yet");
+    assert!(matches!(machines[0].check_content(&|| true), Ok(ContentCheck::Differs { .. })));
+    assert!(matches!(machines[1].check_content(&|| true), Ok(ContentCheck::Sound(Content { keys: 2, .. }))));
+    machines
+}
+
 #[test]
 fn a_value_that_changed_without_the_log_is_found_and_changes_the_hash() {
     for (one, other) in engines::both().into_iter().zip(engines::both()) {
-        let machines = [&one, &other].map(|fixture| StateMachine::open(Arc::clone(&fixture.engine)).unwrap());
-        let both = |number, command: Command| {
-            machines.iter().for_each(|machine| {
-                machine.apply(batch(number, std::slice::from_ref(&command))).unwrap();
-            });
-        };
-        both(1, put("a", "1"));
-        both(2, put("b", "1"));
-        let row = one.engine.get(Keyspace::Current, b"a").unwrap().unwrap();
-        let mut rows = WriteBatch::new();
-        rows.put(Keyspace::Current, "a", flipped(&row, row.len() - 1));
-        one.engine.write(&rows, Durability::Sync).unwrap();
-        assert_eq!(machines[0].hash(), machines[1].hash(), "nothing has read the value yet");
-        assert!(matches!(machines[0].check_content(&|| true), Ok(ContentCheck::Differs { .. })));
-        assert!(matches!(machines[1].check_content(&|| true), Ok(ContentCheck::Sound(Content { keys: 2, .. }))));
-        // The next write of the key replaces different values on the two members.
-        both(3, put("a", "2"));
+        let engines = [&one.engine, &other.engine];
+        drop(members_with_a_changed_value(engines));
+        // After a restart, the next write of the key reads it from the disk, and replaces different values on the two members.
+        let machines = engines.map(|engine| StateMachine::open(Arc::clone(engine)).unwrap());
+        apply_to_both(&machines, 3, put("a", "2"));
         assert_ne!(machines[0].hash(), machines[1].hash());
         assert_ne!(machines[0].summary().hash, machines[1].summary().hash);
-        both(4, put("c", "1"));
+        apply_to_both(&machines, 4, put("c", "1"));
         assert_ne!(machines[0].hash(), machines[1].hash(), "later writes do not hide the difference");
+    }
+}
+
+#[test]
+fn the_next_write_repairs_a_changed_value_that_is_still_in_memory() {
+    for (one, other) in engines::both().into_iter().zip(engines::both()) {
+        let machines = members_with_a_changed_value([&one.engine, &other.engine]);
+        apply_to_both(&machines, 3, put("a", "2"));
+        assert_eq!(engines::dump(one.engine.as_ref()), engines::dump(other.engine.as_ref()));
     }
 }
 
@@ -280,7 +299,7 @@ proptest! {
         for (number, commands) in batches.iter().enumerate() {
             for (position, command) in commands.iter().enumerate() {
                 // Commands can fail, but the batch does not.
-                machine.apply(batch(number * 1000 + position, std::slice::from_ref(command))).unwrap();
+                machine.apply(&batch(number * 1000 + position, std::slice::from_ref(command))).unwrap();
                 contents.push((machine.revision(), machine.summary().content));
             }
         }
@@ -295,7 +314,7 @@ proptest! {
         let folder = TempDir::new().unwrap();
         let stored = StateMachine::open(open(folder.path())).unwrap();
         for (number, commands) in batches.iter().enumerate() {
-            stored.apply(batch(number, commands)).unwrap();
+            stored.apply(&batch(number, commands)).unwrap();
         }
         stored.flush().unwrap();
         drop(stored);

@@ -122,7 +122,7 @@ async fn closing_the_state_ends_watches_and_prevents_changes() {
     tokio::task::yield_now().await;
     machine.close();
     assert_eq!(waiting.await.unwrap(), Err(StoreError::Unavailable("the store is closed".into())));
-    assert!(matches!(machine.apply(batch(1, &[put("a", "1")])), Err(StoreError::Failed(_))));
+    assert!(matches!(machine.apply(&batch(1, &[put("a", "1")])), Err(StoreError::Failed(_))));
     assert_eq!(machine.range(&RangeRequest::new(KeyRange::all())).unwrap().count, 0);
 }
 
@@ -154,10 +154,10 @@ async fn a_watch_reports_compaction_if_an_install_replaced_its_history() {
     let (source, target) = (engines::memory(), engines::memory());
     let [from, to] = [&source, &target].map(|fixture| StateMachine::open(Arc::clone(&fixture.engine)).unwrap());
     for number in 1..=20 {
-        from.apply(batch(number, &[put("key", "value")])).unwrap();
+        from.apply(&batch(number, &[put("key", "value")])).unwrap();
     }
-    from.apply(batch(21, &[Command::Compact(Revision(20))])).unwrap();
-    to.apply(batch(1, &[put("key", "value")])).unwrap();
+    from.apply(&batch(21, &[Command::Compact(Revision(20))])).unwrap();
+    to.apply(&batch(1, &[put("key", "value")])).unwrap();
     // After the state is opened again, it has no events in memory.
     drop(to);
     let to = StateMachine::open(Arc::clone(&target.engine)).unwrap();

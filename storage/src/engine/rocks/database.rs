@@ -83,6 +83,17 @@ fn open_database(path: &Path, options: &RocksOptions, shared: &Shared) -> Result
     })
 }
 
+/// An upper bound for the size of a batch in RocksDB's encoding. A batch that grows step by step is copied several times.
+fn encoded_bytes(batch: &WriteBatch) -> usize {
+    const HEADER_BYTES: usize = 12;
+    let operation_bytes = |operation: &WriteOperation| match operation {
+        WriteOperation::Put { key, value, .. } => key.len() + value.len(),
+        WriteOperation::Delete { key, .. } => key.len(),
+        WriteOperation::DeleteRange { start, end, .. } => start.len() + end.len(),
+    };
+    HEADER_BYTES + batch.operations().iter().map(|operation| HEADER_BYTES + operation_bytes(operation)).sum::<usize>()
+}
+
 fn remove_folder(path: &Path) {
     if let Err(error) = fs::remove_dir_all(path) {
         tracing::warn!(path = %path.display(), %error, "failed to remove an old data folder");
@@ -170,7 +181,7 @@ impl Database {
 
     fn write_once(&self, batch: &WriteBatch, durability: Durability) -> Result<(), EngineError> {
         self.with(|database| {
-            let mut rows = rocksdb::WriteBatch::default();
+            let mut rows = rocksdb::WriteBatch::with_capacity_bytes(encoded_bytes(batch));
             for operation in batch.operations() {
                 match operation {
                     WriteOperation::Put { keyspace, key, value } => rows.put_cf(family(database, *keyspace)?, key, value),
