@@ -76,6 +76,17 @@ pub fn object(request: &mut ApiRequest) -> Result<Value, Status> {
     Ok(value)
 }
 
+/// The result of an earlier call of [`object`], without repeating its warnings and its note in the audit log.
+///
+/// # Errors
+/// As [`object`].
+pub fn object_again(request: &ApiRequest) -> Result<Value, Status> {
+    let resource = &request.resource;
+    let mut value = parse(request, (&resource.api_version, &resource.kind))?.value;
+    decode(resource, &mut value)?;
+    Ok(value)
+}
+
 /// Checks the kind and the types of an object, and sets its defaults. Returns the paths of its unknown fields.
 ///
 /// # Errors

@@ -24,7 +24,7 @@ pub async fn update(server: &ApiServer, request: &mut ApiRequest, part: Part) ->
     let mut object = decode_body::object(request)?;
     check_namespace(&mut object, request.namespace.as_deref())?;
     check_name(&object, request.object_name()?)?;
-    let outcome = Write::of(server, request)?.run(&mut Replacement { object, part }).await?;
+    let outcome = Write::of(server, request)?.run(&mut Replacement { request, object: Some(object), part }).await?;
     Ok(outcome.into_answer(request))
 }
 
@@ -52,27 +52,41 @@ pub async fn authorize_creation(Write { server, context, target, .. }: &Write<'_
     server.require(&context.user, &attributes).await
 }
 
-struct Replacement {
-    object: Value,
+struct Replacement<'a> {
+    request: &'a ApiRequest,
+    /// The first plan takes it. Most updates need no other plan, so decoding it again costs less than keeping a copy.
+    object: Option<Value>,
     part: Part,
 }
 
+impl Replacement<'_> {
+    fn take_object(&mut self) -> Result<Value, Status> {
+        if let Some(object) = self.object.take() {
+            return Ok(object);
+        }
+        let mut object = decode_body::object_again(self.request)?;
+        check_namespace(&mut object, self.request.namespace.as_deref())?;
+        Ok(object)
+    }
+}
+
 #[async_trait]
-impl Modification for Replacement {
+impl Modification for Replacement<'_> {
     async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
         let (resource, name) = (&write.target.resource, &write.target.name);
+        let object = self.take_object()?;
         let Some(current) = current else {
-            if self.part != Part::Main || !resource.policy.put_creates || !metadata::text(&self.object, "uid").is_empty() {
+            if self.part != Part::Main || !resource.policy.put_creates || !metadata::text(&object, "uid").is_empty() {
                 return Err(write.target.not_found());
             }
             authorize_creation(write).await?;
-            return plan_create(write, self.object.clone()).await;
+            return plan_create(write, object).await;
         };
-        write.target.check_uid(&self.object, current)?;
-        if resource.policy.put_needs_version && matches!(metadata::text(&self.object, "resourceVersion"), "" | "0") {
+        write.target.check_uid(&object, current)?;
+        if resource.policy.put_needs_version && matches!(metadata::text(&object, "resourceVersion"), "" | "0") {
             let error = FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update");
             return Err(Status::invalid_kind(&resource.group, &resource.plural, name, &[error]));
         }
-        plan_update(write, self.object.clone(), current, self.part).await
+        plan_update(write, object, current, self.part).await
     }
 }

@@ -150,6 +150,8 @@ impl<'a> Write<'a> {
                     continue;
                 }
             }
+            // Freeing it is cheaper now, while it is still in the processor's cache.
+            drop(current);
             let mut transaction = planned.transaction(&key, seen, self.context);
             transaction.success = revisions::separate(&server.caches, transaction.success);
             let result = server.store.transact(transaction).await.map_err(|error| status_of(&error))?;
