@@ -67,8 +67,8 @@ pub struct Observed {
     pub running_pods: u32,
     /// How many pods have reached `Running`, including those that are gone.
     pub started_pods: u32,
-    /// The pods that have started, the oldest first. Some may be gone.
-    pub oldest_pods: VecDeque<ObjectKey>,
+    /// The pods that have started and their uids, the oldest first. Some may be gone.
+    oldest_pods: VecDeque<(ObjectKey, String)>,
     pub ready_nodes: HashSet<String>,
 }
 
@@ -76,6 +76,12 @@ impl Observed {
     /// The number of pods that are starting or terminating.
     pub fn changing_pods(&self) -> usize {
         self.pods.len() - self.running_pods as usize
+    }
+
+    /// The oldest pod that still runs and was not taken before.
+    pub fn take_oldest_pod(&mut self) -> Option<ObjectKey> {
+        let is_running = |uid: &String| self.pods.get(uid).is_some_and(|(_, stage)| *stage == Stage::Running);
+        std::iter::from_fn(|| self.oldest_pods.pop_front()).find(|(_, uid)| is_running(uid)).map(|(key, _)| key)
     }
 
     fn set_pod(&mut self, pod: &PodSummary) {
@@ -89,7 +95,7 @@ impl Observed {
             Stage::Created
         };
         let uid = pod.metadata.uid.clone().unwrap_or_default();
-        let (created, known) = self.pods.entry(uid).or_insert_with(|| (creation_time(pod), Stage::Created));
+        let (created, known) = self.pods.entry(uid.clone()).or_insert_with(|| (creation_time(pod), Stage::Created));
         let earlier = std::mem::replace(known, stage.max(*known));
         let has_reached = |goal| earlier < goal && goal <= stage && stage != Stage::Terminating;
         if has_reached(Stage::Bound) {
@@ -100,7 +106,7 @@ impl Observed {
             self.measured.record(TO_RUNNING, created.elapsed());
             self.running_pods += 1;
             self.started_pods += 1;
-            self.oldest_pods.push_back(ObjectKey::of(pod));
+            self.oldest_pods.push_back((ObjectKey::of(pod), uid));
         }
         self.running_pods -= u32::from(earlier == Stage::Running && stage == Stage::Terminating);
     }
@@ -142,4 +148,23 @@ pub async fn follow_cluster(client: &Client, observed: &RefCell<Observed>) {
         }
     });
     tokio::join!(pods, nodes);
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_churn_skips_pods_that_a_rolling_update_has_replaced() {
+        let mut observed = Observed::default();
+        for name in ["replaced", "running"] {
+            let pod = json!({ "metadata": { "name": name, "uid": name }, "status": { "phase": "Running" } });
+            observed.set_pod(&serde_json::from_value(pod).unwrap());
+        }
+        observed.remove_pod("replaced");
+        assert_eq!(observed.take_oldest_pod().unwrap().name, "running");
+        assert!(observed.take_oldest_pod().is_none());
+    }
 }

@@ -190,7 +190,7 @@ impl<'a> Run<'a> {
     }
 
     async fn delete_oldest_pod(&self) {
-        let Some(pod) = self.observed.borrow_mut().oldest_pods.pop_front() else { return };
+        let Some(pod) = self.observed.borrow_mut().take_oldest_pod() else { return };
         // The probe counts failures. Here one only lowers the rate, which the report shows.
         let _ = Api::<PodSummary>::namespaced(self.client().clone(), &pod.namespace)
             .delete(&pod.name, &DeleteParams::default())
