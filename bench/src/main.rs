@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod bare_write;
 mod cluster;
 mod compare_etcd;
 mod curl;
@@ -26,6 +27,8 @@ struct Cli {
 enum Benchmark {
     /// Measure the Kubernetes API of three local masters.
     Api(local_api::LocalApiArgs),
+    /// Measure the messages and syncs of a replicated write alone: the lowest latency that this machine allows.
+    BareWrite(bare_write::BareWriteArgs),
     /// Measure a local cluster: start-up, memory, and fail-over of the leader.
     Cluster(cluster::ClusterArgs),
     /// Measure the store side by side with etcd.
@@ -44,6 +47,7 @@ enum Benchmark {
 fn main() -> ExitCode {
     let result = match Cli::parse().benchmark {
         Benchmark::Api(args) => local_api::run(&args),
+        Benchmark::BareWrite(args) => bare_write::run(&args),
         Benchmark::Cluster(args) => cluster::run(&args),
         Benchmark::CompareEtcd(args) => compare_etcd::run(&args),
         Benchmark::Dns(args) => dns::run(&args),
