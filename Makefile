@@ -55,10 +55,17 @@ build: packages-build ## Build bin/trireme
 	@$(call install_binary,debug)
 
 # Without `jepsen` and `tests`, which links it: they would bring the fail points along.
+BUILD_DIST := build --locked --workspace --exclude trireme-jepsen --exclude trireme-tests --bin trireme --profile dist
+
 .PHONY: dist
 dist: packages-build ## Build bin/trireme for release: slower to build, faster to run
-	$(WITH_ROCKSDB) cargo build --locked --workspace --exclude trireme-jepsen --exclude trireme-tests --bin trireme --profile dist
+	$(WITH_ROCKSDB) cargo $(BUILD_DIST)
 	@$(call install_binary,dist)
+
+.PHONY: dist-pgo
+dist-pgo: packages-build ## Like dist, optimized with a profile of the benchmarks: the fastest binary, and twice the time to build
+	$(WITH_ROCKSDB) cargo xtask pgo $(CARGO_TARGET_DIR)/pgo -- $(BUILD_DIST)
+	@$(call install_binary,pgo)
 
 # Unless it is the same, so that a running cluster keeps its binary.
 install_binary = cmp --silent $(CARGO_TARGET_DIR)/$(1)/trireme bin/trireme || install -D --mode=755 $(CARGO_TARGET_DIR)/$(1)/trireme bin/trireme

@@ -15,6 +15,7 @@ mod floors;
 mod image_archive;
 mod images;
 mod packages;
+mod pgo;
 mod process;
 mod rocksdb;
 #[cfg(test)]
@@ -43,6 +44,8 @@ enum Task {
     DemoImage(demo_image::DemoImageArgs),
     /// Build images of real applications from packages, and print the paths of their archives.
     Images(images::ImagesArgs),
+    /// Build the release binary twice: to profile its benchmarks, and to optimize it with that profile.
+    Pgo(pgo::PgoArgs),
 }
 
 fn main() -> ExitCode {
@@ -51,6 +54,7 @@ fn main() -> ExitCode {
         Task::Packages(args) => packages::run(&args),
         Task::DemoImage(args) => demo_image::run(&args),
         Task::Images(args) => images::run(&args),
+        Task::Pgo(args) => pgo::run(&args),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

@@ -145,13 +145,24 @@ fn install(packages: &[&Package]) -> Result<()> {
     let (found, absent): (Vec<&Package>, Vec<&Package>) = packages.iter().partition(|package| has_candidate(package.name));
     if !found.is_empty() {
         let names: Vec<&str> = found.iter().map(|package| package.name).collect();
-        let arguments = [&["install", "--yes", "--no-install-recommends"], names.as_slice()].concat();
-        process::run(&mut as_root("apt-get", &arguments)?).with_context(advice)?;
+        apt_install(&names).with_context(advice)?;
     }
     for package in absent {
         install_without_apt(package)?;
     }
     Ok(())
+}
+
+fn apt_install(names: &[&str]) -> Result<()> {
+    process::run(&mut as_root("apt-get", &[&["install", "--yes", "--no-install-recommends"], names].concat())?)
+}
+
+/// The path of a program whose name depends on the machine. Installs its package if it is missing.
+pub fn provide_program(program: &str, package: &str) -> Result<PathBuf> {
+    if process::find_program(program).is_none() && can_download(package)? {
+        apt_install(&[package])?;
+    }
+    process::find_program(program).with_context(|| format!("apt has no package {package} that contains it"))
 }
 
 /// Ubuntu has no package for kubectl, but a snap.

@@ -38,10 +38,22 @@ pub fn metadata(arguments: &[&str]) -> Result<Value> {
 /// # Errors
 /// When rustc fails or prints no host.
 pub fn host_triple() -> Result<String> {
-    let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-    let text = process::output(Command::new(rustc).arg("-vV"))?;
-    let host = text.lines().find_map(|line| line.strip_prefix("host: "));
-    host.map(str::to_owned).context("`rustc -vV` names no host")
+    rustc_fact("host")
+}
+
+/// A command of the compiler that cargo uses.
+pub fn rustc() -> Command {
+    Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()))
+}
+
+/// The value of a line of `rustc -vV`.
+///
+/// # Errors
+/// When rustc fails or prints no such line.
+pub fn rustc_fact(name: &str) -> Result<String> {
+    let text = process::output(rustc().arg("-vV"))?;
+    let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+    value.map(str::to_owned).with_context(|| format!("`rustc -vV` names no {name}"))
 }
 
 /// The folder for files that are expensive to build and that all clones share: `$XDG_CACHE_HOME/trireme`, by default
