@@ -1,6 +1,6 @@
 //! What SPDY and WebSocket connections have in common: bounded buffers, pings, and the end of a connection.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -45,6 +45,13 @@ pub(super) struct Output<Stream> {
     frames: mpsc::Receiver<Frame>,
     ping: Bytes,
     progress: LastProgress,
+    greeting: Option<Greeting>,
+}
+
+/// The first frame of a connection. It is sent together with the second one, or alone after `delay`.
+pub(super) struct Greeting {
+    pub frame: Bytes,
+    pub delay: Duration,
 }
 
 /// Splits a connection. `ping` is a frame that the client must answer.
@@ -53,7 +60,7 @@ pub(super) fn split<Stream: AsyncRead + AsyncWrite>(stream: Stream, ping: Bytes)
     let (queue, frames) = mpsc::channel(MAX_QUEUED_FRAMES);
     let progress = Arc::new(Mutex::new(Some(Instant::now())));
     let input = Input { stream: reader, buffer: BytesMut::new(), progress: Arc::clone(&progress) };
-    (input, Output { stream: writer, frames, ping, progress }, queue)
+    (input, Output { stream: writer, frames, ping, progress, greeting: None }, queue)
 }
 
 impl<Stream: AsyncRead> Input<Stream> {
@@ -112,14 +119,22 @@ impl<Stream: AsyncRead> Input<Stream> {
 }
 
 impl<Stream: AsyncWrite> Output<Stream> {
+    pub fn with_greeting(self, greeting: Greeting) -> Self {
+        Self { greeting: Some(greeting), ..self }
+    }
+
     /// Returns when the last frame is sent.
     pub async fn send(&mut self) -> io::Result<()> {
+        let mut first_frames = self.first_frames().await;
         let mut pings = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
         pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            let next = tokio::select! {
-                frame = self.frames.recv() => frame.unwrap_or(Frame::Last(Bytes::new())),
-                _ = pings.tick() => Frame::More(self.ping.clone()),
+            let next = match first_frames.pop_front() {
+                Some(frame) => frame,
+                None => tokio::select! {
+                    frame = self.frames.recv() => frame.unwrap_or(Frame::Last(Bytes::new())),
+                    _ = pings.tick() => Frame::More(self.ping.clone()),
+                },
             };
             let (Frame::More(frame) | Frame::Last(frame)) = &next;
             let is_idle = self.frames.is_empty();
@@ -144,6 +159,13 @@ impl<Stream: AsyncWrite> Output<Stream> {
                 return self.stream.shutdown().await;
             }
         }
+    }
+
+    /// The greeting when it is due, and the frame that it has waited for.
+    async fn first_frames(&mut self) -> VecDeque<Frame> {
+        let Some(Greeting { frame, delay }) = self.greeting.take() else { return VecDeque::new() };
+        let second = timeout(delay, self.frames.recv()).await.ok().flatten();
+        std::iter::once(Frame::More(frame)).chain(second).collect()
     }
 }
 

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use futures::{SinkExt, StreamExt};
-use tokio::{io::DuplexStream, time::timeout};
+use tokio::{
+    io::DuplexStream,
+    time::{Instant, timeout},
+};
 use tokio_tungstenite::{
     WebSocketStream,
     tungstenite::{Message, protocol::Role},
@@ -70,6 +73,19 @@ async fn version_5_can_end_the_input() {
     }
     let expected: [&[u8]; 4] = [b"\x01", b"\x01bye", b"\x03{\"metadata\":{},\"status\":\"Success\"}", b"closed 1000"];
     assert_eq!(messages, expected);
+}
+
+/// kubectl 1.32 prints "Unknown stream id 1, discarding message" if the first message comes too early.
+#[tokio::test(start_paused = true)]
+async fn version_5_gives_the_client_time_to_open_its_streams_without_delaying_a_command() {
+    let cases =
+        [("v5.channel.k8s.io", "cat", true), ("v5.channel.k8s.io", "missing", false), ("v4.channel.k8s.io", "cat", false)];
+    for (protocol, command, is_delayed) in cases {
+        let mut socket = open(&format!("/exec?stdin=true&stdout=true&command={command}"), protocol).await;
+        let opened = Instant::now();
+        assert_eq!(next(&mut socket).await, b"\x01", "{protocol} {command}");
+        assert_eq!(opened.elapsed() > Duration::from_millis(100), is_delayed, "{protocol} {command}");
+    }
 }
 
 #[tokio::test]

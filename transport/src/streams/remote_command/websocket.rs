@@ -1,6 +1,6 @@
 //! The streams of a process over a WebSocket.
 
-use std::io;
+use std::{io, time::Duration};
 
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::streams::{
     StreamOptions, TerminalSize, Writer,
-    connection::{self, Frame},
+    connection::{self, Frame, Greeting},
     reader,
     websocket::{
         channels::{self, Codec},
@@ -28,6 +28,10 @@ use crate::streams::{
 const STDOUT: u32 = 1;
 const STDERR: u32 = 2;
 const STATUS: u32 = 3;
+
+/// kubectl speaks version 5. Some releases, such as 1.32, start to read before they have opened their streams, and print an error
+/// for a message that comes in between. They do not wait for the greeting, so they do not notice the delay.
+const VERSION_5_GREETING_DELAY: Duration = Duration::from_millis(250);
 
 pub(super) async fn serve<Stream, Running>(
     stream: Stream,
@@ -49,25 +53,28 @@ where
     let (size_sender, size) = watch::channel(TerminalSize::default());
     let streams = Streams { stdin, stdout: writer(options.stdout, STDOUT), stderr: writer(options.stderr, STDERR), size };
     let work = async {
-        // It fails only when the connection is closed. Then this future is dropped.
-        let send = async |number, data: &[u8]| drop(queue.send(Frame::More(codec.data(number, data))).await);
-        // Tells the client that the connection is ready.
-        let first = if options.stdout {
-            STDOUT
-        } else if options.stderr {
-            STDERR
-        } else {
-            STATUS
-        };
-        send(first, &[]).await;
         let outcome = tokio::select! {
             outcome = run(streams) => outcome,
             never = publish_sizes(Some(sizes), size_sender) => match never {},
         };
         let status = status.encode(&outcome);
         if !status.is_empty() {
-            send(STATUS, &status).await;
+            // It fails only when the connection is closed. Then this future is dropped.
+            let _ = queue.send(Frame::More(codec.data(STATUS, &status))).await;
         }
     };
-    connection::run(receive, output, queue.clone(), frames::close(), work).await
+    connection::run(receive, output.with_greeting(greeting(codec, options)), queue.clone(), frames::close(), work).await
+}
+
+/// An empty message, which tells the client that the connection is ready.
+fn greeting(codec: Codec, options: StreamOptions) -> Greeting {
+    let stream = if options.stdout {
+        STDOUT
+    } else if options.stderr {
+        STDERR
+    } else {
+        STATUS
+    };
+    let delay = if codec == Codec::BinaryWithEnds { VERSION_5_GREETING_DELAY } else { Duration::ZERO };
+    Greeting { frame: codec.data(stream, &[]), delay }
 }
