@@ -48,13 +48,16 @@ async fn check_streams(runtime: &CriRuntime, sandbox: &str, config: &SandboxConf
     assert!(missing.contains("\"no-such-command\": executable file not found in $PATH"), "{missing}");
 
     // A debugging container, with the processes of the other one.
-    let mut wanted = container("debug", "ps | grep -c 'hello $WH[O]'; cat; echo end");
+    let script = "while echo waiting; do sleep 0.05; done & read go; kill $!; wait; ps | grep -c 'hello $WH[O]'; cat; echo end";
+    let mut wanted = container("debug", script);
     (wanted.stdin, wanted.stdin_once, wanted.target_container) = (true, true, Some(target.to_owned()));
     let id = runtime.create_container(sandbox, config, &wanted).await.unwrap();
     runtime.start_container(&id).await.unwrap();
     let mut user = runtime.attach(&id, all).await.unwrap();
+    // containerd passes on input before it has attached the output.
+    user.stdout.as_mut().unwrap().read_u8().await.unwrap();
     let mut stdin = user.stdin.take().unwrap();
-    stdin.write_all(b"typed\n").await.unwrap();
+    stdin.write_all(b"go\ntyped\n").await.unwrap();
     stdin.shutdown().await.unwrap();
     let output = read(user.stdout).await;
     assert!(output.ends_with("typed\nend\n"), "{output}");

@@ -25,6 +25,8 @@ use trireme_tests::{
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Prints the size of the terminal, which clients set when the command runs already.
 const WAIT_FOR_SIZE: &str = r#"until stty size 2>/dev/null | grep "30 100"; do sleep 0.1; done"#;
+/// `kubectl run` attaches to the pod that it starts.
+const RUN: [&str; 6] = ["run", "shell", "--rm", "--restart=Never", "--image", BUSYBOX];
 
 #[test]
 fn people_can_work_in_running_pods() {
@@ -34,6 +36,9 @@ fn people_can_work_in_running_pods() {
         let cluster = Cluster::start(Pods::Real, 2);
         image::load(&cluster);
         work_in_a_pod(&cluster).await;
+        for kubectl in [&Kubectl::old(cluster.kubeconfig(), cluster.folder()), &cluster.kubectl()] {
+            pipe_through_a_pod(kubectl);
+        }
     });
 }
 
@@ -110,29 +115,43 @@ fn copy_files(kubectl: &Kubectl, pod: &str, cluster: &Cluster) {
     fs::remove_dir_all(folder).expect("the cluster's folder can be written");
 }
 
-/// `kubectl run` attaches to the pod that it starts.
 fn attach(kubectl: &Kubectl) {
-    let run = ["run", "shell", "--rm", "--restart=Never", "--image", BUSYBOX];
-    let script = ["-i", "--", "sh", "-c", "read word; echo got $word"];
-    let output = kubectl.ok_with_input(&[&run[..], &script].concat(), "it\n");
-    assert!(output.contains("got it\n"), "{output}");
+    let output = ask_attached_shell(kubectl, &RUN, "echo $HOSTNAME");
+    assert!(output.contains("shell\n"), "{output}");
     let script = ["-it", "--", "sh", "-c", WAIT_FOR_SIZE];
-    let output = in_terminal(kubectl, &[&run[..], &script].concat());
+    let output = in_terminal(kubectl, &[&RUN[..], &script].concat());
     assert!(output.contains("30 100\r\n"), "{output}");
+}
+
+/// The built-in runtime also delivers what a container prints right after the attachment, and right before its exit.
+fn pipe_through_a_pod(kubectl: &Kubectl) {
+    let script = ["-i", "--", "sh", "-c", "read word; echo got $word"];
+    let output = kubectl.ok_with_input(&[&RUN[..], &script].concat(), "it\n");
+    assert!(output.contains("got it\n"), "{output}");
 }
 
 /// Looks into a container from another one, which has the tools.
 fn debug(kubectl: &Kubectl, pod: &str) {
-    let script = "read word; echo got $word; ps";
-    let debug = ["debug", pod, "-i", "--image", BUSYBOX, "--target", "web", "--container", "tools", "--", "sh", "-c", script];
-    let mut process = kubectl.command(&debug).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("kubectl runs");
-    let mut input = process.stdin.take().expect("it is piped");
-    input.write_all(b"it\n").expect("kubectl reads its input");
-    // Such a container outlives its client, so the client is detached when its input ends.
-    let output = process.wait_with_output().expect("kubectl runs");
-    drop(input);
-    let output = String::from_utf8_lossy(&output.stdout);
-    assert!(output.contains("got it\n") && output.contains("httpd -f -p 8080"), "{output}");
+    let output =
+        ask_attached_shell(kubectl, &["debug", pod, "--image", BUSYBOX, "--target", "web", "--container", "tools"], "ps");
+    assert!(output.contains("httpd -f -p 8080"), "{output}");
+}
+
+/// Starts a container with `arguments`, types `command` into it, and returns the answer.
+///
+/// containerd passes on input before it has attached the output, and may detach the output before an exiting container's last lines.
+/// So this types when the first output has arrived, and lets the container exit when the answer is complete.
+fn ask_attached_shell(kubectl: &Kubectl, arguments: &[&str], command: &str) -> String {
+    let script = "while echo waiting; do sleep 0.1; done & read command; kill $!; eval $command; echo done; read goodbye";
+    let mut shell = Running::start(kubectl, &[arguments, &["-i", "--", "sh", "-c", script]].concat());
+    shell.lines_before("waiting\n");
+    shell.type_line(command);
+    let answer = shell.lines_before("done\n");
+    shell.type_line("");
+    // kubectl ends because the container exits. `wait` would close its input first, which detaches it.
+    shell.lines_before("");
+    assert!(shell.process.wait().expect("kubectl runs").success());
+    answer
 }
 
 /// A command that runs until this is dropped.
@@ -144,11 +163,29 @@ struct Running {
 
 impl Running {
     fn start(kubectl: &Kubectl, arguments: &[&str]) -> Self {
-        let mut process = kubectl.command(arguments).stdout(Stdio::piped()).spawn().expect("kubectl runs");
+        let mut process = kubectl.command(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("kubectl runs");
         let output = BufReader::new(process.stdout.take().expect("it is piped"));
         Self { process, output }
     }
 
+    fn type_line(&mut self, line: &str) {
+        writeln!(self.process.stdin.as_mut().expect("it is piped"), "{line}").expect("kubectl reads its input");
+    }
+
+    /// Reads up to the line `last`.
+    fn lines_before(&mut self, last: &str) -> String {
+        let mut lines = String::new();
+        loop {
+            let line = self.line();
+            if line == last {
+                return lines;
+            }
+            assert!(!line.is_empty(), "the output ended before {last:?}: {lines}");
+            lines += &line;
+        }
+    }
+
+    /// Empty at the end of the output.
     fn line(&mut self) -> String {
         let mut line = String::new();
         self.output.read_line(&mut line).expect("a line");
