@@ -88,13 +88,13 @@ impl RaftLog {
     }
 
     /// Appends records. They are durable when the call returns. After an error, none of them is part of the log.
-    pub fn append(&self, records: Vec<LogRecord>) -> Result<(), LogError> {
+    pub fn append(&self, records: &[LogRecord]) -> Result<(), LogError> {
         let mut state = self.state.lock();
         let (Some(first), Some(last)) = (records.first().map(|record| record.index), records.last().map(|record| record.index))
         else {
             return Ok(());
         };
-        for (expected, record) in (state.expected_next().unwrap_or(first)..).zip(&records) {
+        for (expected, record) in (state.expected_next().unwrap_or(first)..).zip(records) {
             if record.index != expected {
                 return Err(LogError::Gap { expected, found: record.index });
             }
@@ -103,7 +103,7 @@ impl RaftLog {
         if state.unclean_tail {
             batch.delete_range(Keyspace::Log, index_key(first), END_OF_LOG);
         }
-        for record in &records {
+        for record in records {
             batch.put(Keyspace::Log, index_key(record.index), record.record.clone());
         }
         state.unclean_tail = true;

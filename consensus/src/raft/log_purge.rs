@@ -110,7 +110,7 @@ mod tests {
     fn a_log_is_purged_by_the_number_of_its_entries() {
         let log = RaftLog::open(Arc::new(MemoryEngine::new())).unwrap();
         let limits = Limits { snapshot_entries: 4, kept_entries: 2, ..Limits::default() };
-        log.append((1..10).map(|index| LogRecord { index, record: Bytes::new() }).collect()).unwrap();
+        log.append(&(1..10).map(|index| LogRecord { index, record: Bytes::new() }).collect::<Vec<_>>()).unwrap();
         let purge = |snapshot| log.measure(|sizes| plan(sizes, Some(9), snapshot, &limits)).purge;
         assert_eq!([None, Some(1), Some(5), Some(6), Some(9)].map(purge), [None, None, None, Some(4), Some(7)]);
         log.purge_through(4, Bytes::new()).unwrap();
@@ -125,13 +125,13 @@ mod tests {
         let plan = |log: &RaftLog, applied, snapshot, limits: &_| log.measure(|sizes| plan(sizes, applied, snapshot, limits));
         assert_eq!(plan(&log, None, None, &limits), expected(false, None));
         let record = |index| LogRecord { index, record: Bytes::from(vec![0; 100]) };
-        log.append(vec![record(1), record(2)]).unwrap();
+        log.append(&[record(1), record(2)]).unwrap();
         assert_eq!(plan(&log, Some(2), None, &limits), expected(false, None));
-        log.append(vec![record(3)]).unwrap();
+        log.append(&[record(3)]).unwrap();
         assert_eq!(plan(&log, Some(3), None, &limits), expected(true, None), "an entry that no snapshot holds is kept");
         assert_eq!(plan(&log, Some(2), None, &limits), expected(false, None), "a snapshot holds only what is applied");
         assert_eq!(plan(&log, Some(3), Some(2), &limits), expected(false, Some(1)), "two entries are kept");
-        log.append(vec![record(4), record(5), record(6)]).unwrap();
+        log.append(&[record(4), record(5), record(6)]).unwrap();
         assert_eq!(plan(&log, Some(6), Some(2), &limits), expected(true, Some(2)), "entries after the snapshot are kept");
         log.purge_through(4, Bytes::new()).unwrap();
         assert_eq!(plan(&log, Some(6), Some(6), &limits), expected(false, None));

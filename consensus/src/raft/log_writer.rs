@@ -171,17 +171,17 @@ impl<F: Fn(u64)> Thread<F> {
                     waiting.push(done);
                 }
                 other => {
-                    self.append(std::mem::take(&mut records), std::mem::take(&mut waiting));
+                    self.append(&std::mem::take(&mut records), std::mem::take(&mut waiting));
                     self.execute(other);
                 }
             }
         }
-        self.append(records, waiting);
+        self.append(&records, waiting);
     }
 
-    fn append(&mut self, records: Vec<LogRecord>, waiting: Vec<IOFlushed<TypeConfig>>) {
+    fn append(&mut self, records: &[LogRecord], waiting: Vec<IOFlushed<TypeConfig>>) {
         let last = records.last().map(|record| record.index);
-        let result = self.write(|log| log.append(records.clone()));
+        let result = self.write(|log| log.append(records));
         if let (Ok(()), Some(last)) = (&result, last) {
             (self.flushed)(last);
         }
@@ -192,7 +192,7 @@ impl<F: Fn(u64)> Thread<F> {
 
     fn execute(&mut self, operation: Operation) {
         let (result, done) = match operation {
-            Operation::Append { records, done } => return self.append(records, vec![done]),
+            Operation::Append { records, done } => return self.append(&records, vec![done]),
             Operation::SaveMeta { key, value, done } => (self.write(|log| log.save_meta(key, value.clone())), done),
             Operation::TruncateFrom { index, done } => (self.write(|log| log.truncate_from(index)), done),
             Operation::PurgeThrough { index, marker, done } => (self.write(|log| log.purge_through(index, marker.clone())), done),

@@ -66,8 +66,8 @@ fn run(fixture: &Fixture, steps: &[Step], max_bytes: usize) -> Result<(), TestCa
                 let next = model.keys().next_back().copied().or(purged).map_or(1, |last| last + 1);
                 let records: Vec<LogRecord> = (next..next + count as u64).map(|index| record(index, size, salt)).collect();
                 model.extend(records.iter().map(|record| (record.index, record.record.clone())));
-                log.append(records).unwrap();
-                let gap = log.append(vec![record(next + 1000, 0, salt)]);
+                log.append(&records).unwrap();
+                let gap = log.append(&[record(next + 1000, 0, salt)]);
                 prop_assert_eq!(gap, Err(LogError::Gap { expected: next + count as u64, found: next + 1000 }));
             }
             Step::Truncate(index) => {
@@ -105,7 +105,7 @@ proptest! {
 fn all_changes_of_the_log_survive_a_crash() {
     let engine = MemoryEngine::new();
     let log = RaftLog::open(Arc::new(engine.clone())).unwrap();
-    log.append((1..=5).map(|index| record(index, 3, 0)).collect()).unwrap();
+    log.append(&(1..=5).map(|index| record(index, 3, 0)).collect::<Vec<_>>()).unwrap();
     log.save_meta("vote", Bytes::from_static(b"term 3")).unwrap();
     log.purge_through(2, Bytes::from_static(b"two")).unwrap();
     log.truncate_from(5).unwrap();
@@ -122,12 +122,12 @@ fn all_changes_of_the_log_survive_a_crash() {
 fn a_failed_append_leaves_no_records() {
     let engine = MemoryEngine::new();
     let log = RaftLog::open(Arc::new(engine.clone())).unwrap();
-    log.append(vec![record(1, 10, 0)]).unwrap();
+    log.append(&[record(1, 10, 0)]).unwrap();
     engine.set_capacity_bytes(Some(500));
-    assert_eq!(log.append(vec![record(2, 1000, 0)]), Err(LogError::Engine(EngineError::NoSpace)));
+    assert_eq!(log.append(&[record(2, 1000, 0)]), Err(LogError::Engine(EngineError::NoSpace)));
     assert_eq!(log.bounds().last, Some(1));
     engine.set_capacity_bytes(None);
-    log.append(vec![record(2, 1000, 0)]).unwrap();
+    log.append(&[record(2, 1000, 0)]).unwrap();
     assert_eq!(log.read(1..9, 1 << 20).unwrap().len(), 2);
 }
 
@@ -136,7 +136,7 @@ fn opening_a_log_detects_missing_records() {
     use trireme_storage::engine::{Durability, Keyspace, WriteBatch};
     let engine = MemoryEngine::new();
     let log = RaftLog::open(Arc::new(engine.clone())).unwrap();
-    log.append((1..=5).map(|index| record(index, 3, 0)).collect()).unwrap();
+    log.append(&(1..=5).map(|index| record(index, 3, 0)).collect::<Vec<_>>()).unwrap();
     let mut batch = WriteBatch::new();
     batch.delete(Keyspace::Log, 3_u64.to_be_bytes().to_vec());
     engine.write(&batch, Durability::Sync).unwrap();

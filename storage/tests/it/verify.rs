@@ -228,7 +228,7 @@ fn damaged_and_missing_log_records_are_found() {
     let folder = TempDir::new().unwrap();
     let record = |index: u64| LogRecord { index, record: trireme_storage::codec::encode(&index).unwrap().into() };
     let engine = || Arc::new(RocksEngine::open(folder.path(), RocksOptions::for_log()).unwrap());
-    RaftLog::open(engine()).unwrap().append((1..=30).map(record).collect()).unwrap();
+    RaftLog::open(engine()).unwrap().append(&(1..=30).map(record).collect::<Vec<_>>()).unwrap();
     let report = verify::log(folder.path()).unwrap();
     assert!(report.is_sound(), "{report:?}");
     assert_eq!(report.contents, Contents::Log(verify::LogContents { records: 30, first: Some(1), last: Some(30) }));
