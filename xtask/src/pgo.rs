@@ -3,8 +3,9 @@
 
 use std::{
     fs,
+    io::{BufRead, BufReader},
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::{Child, Command, Stdio},
 };
 
 use anyhow::{Context, Result, ensure};
@@ -88,6 +89,14 @@ fn build(args: &PgoArgs, target_folder: &Path, flags: &[&str]) -> Result<PathBuf
     Ok(target_folder.join(target).join("dist/trireme"))
 }
 
+/// Reads the output of `trireme up` until the cluster is ready.
+fn wait_until_ready(up: &mut Child) -> Result<()> {
+    let output = BufReader::new(up.stdout.as_mut().context("the output of `trireme up` is not piped")?);
+    let is_ready = output.lines().map_while(Result::ok).any(|line| line.starts_with("Ready in"));
+    ensure!(is_ready, "`trireme up` failed");
+    Ok(())
+}
+
 /// Runs every benchmark that needs no root, at a small size.
 struct Training {
     binary: PathBuf,
@@ -97,10 +106,13 @@ struct Training {
 
 impl Training {
     fn run(&self, scale_report: &Path) -> Result<()> {
-        let mut up = self.of_cluster(&format!("up --detach --nodes 0 --runtime hollow --netns none --port-base {PORT_BASE}"));
-        let trained = process::output(&mut up).and_then(|_| self.drive_masters());
+        // Without `--detach`, so that Ctrl-C stops the cluster, too.
+        let mut up = self.of_cluster(&format!("up --nodes 0 --runtime hollow --netns none --port-base {PORT_BASE}"));
+        let mut up = up.stdout(Stdio::piped()).spawn().context("cannot run `trireme up`")?;
+        let trained = wait_until_ready(&mut up).and_then(|()| self.drive_masters());
         let deleted = process::output(&mut self.of_cluster("down --purge"));
         trained.and(deleted)?;
+        up.wait().context("cannot wait for `trireme up`")?;
         process::output(&mut self.trireme(&format!("bench scheduler {SCHEDULER_TRAINING}")))?;
         self.drive_hollow_cluster(scale_report)
     }
