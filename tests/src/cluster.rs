@@ -25,7 +25,7 @@ use trireme_localcluster::{
 };
 use trireme_transport::tls::install_provider;
 
-use crate::{kubectl::Kubectl, wait::until};
+use crate::{failure, kubectl::Kubectl, wait::until};
 
 /// How long a cluster may take to elect a leader.
 pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
@@ -73,6 +73,7 @@ impl Cluster {
     /// When the cluster does not start.
     pub fn start_with(pods: Pods, nodes: usize, more_flags: &[&str]) -> Self {
         install_provider();
+        failure::remember_panics();
         let lock = lock_machine();
         let port_base = free_ports();
         let folder = std::env::temp_dir().join(format!("trireme-e2e-{}-{port_base}", std::process::id()));
@@ -226,7 +227,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}", self.local.last_log_lines(LOG_LINES));
+            eprintln!("{}\nThe test {}", self.local.last_log_lines(LOG_LINES), failure::reason());
         }
         let denial = self.denied_control_loop();
         if let Err(error) = self.local.run(&["down", "--purge"])

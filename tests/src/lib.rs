@@ -11,6 +11,7 @@ pub mod config_maps;
 pub mod connection;
 pub mod etcd_client;
 pub mod etcdctl;
+mod failure;
 pub mod guestbook;
 pub mod image;
 pub mod isolated_network;
