@@ -10,7 +10,7 @@ pub const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RuntimeChoice {
-    /// The first that the node can use: `cri`, `embedded` or `hollow`.
+    /// The first that the node can use: `cri` if its pod network is ready, `embedded` or `hollow`.
     Auto,
     /// Real containers by Trireme itself; needs root.
     Embedded,

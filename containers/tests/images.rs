@@ -95,6 +95,22 @@ fn an_image_loads_from_docker_and_oci_archives_and_layouts() {
 }
 
 #[test]
+fn an_image_names_its_user_and_its_volumes() {
+    let test = TestStore::new();
+    for (user, number, name) in
+        [("app:staff", None, Some("app")), ("7:staff", Some(7), None), (":7", None, None), ("", None, None)]
+    {
+        let image = ImageBuilder::default().config("User", json!(user)).config("Volumes", json!({ "/data": {} }));
+        image.write_docker_archive(&test.file("image.tar"), "app").unwrap();
+        let loaded = test.store.load(&test.file("image.tar"), "app").unwrap();
+        assert_eq!((loaded.user, loaded.user_name.as_deref()), (number, name), "{user}");
+        assert_eq!(test.store.find("app").unwrap().as_ref(), Some(&loaded));
+        let volumes = test.store.configuration(&loaded.id).unwrap().config.unwrap().volumes.unwrap();
+        assert_eq!(volumes.keys().collect::<Vec<_>>(), ["/data"]);
+    }
+}
+
+#[test]
 fn layers_keep_owners_modes_times_and_links() {
     let test = TestStore::new();
     let layer = LayerBuilder::default()

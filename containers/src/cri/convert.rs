@@ -249,7 +249,8 @@ pub fn container_status(sandbox_id: String, status: api::ContainerStatus) -> Opt
 pub fn image(image: api::Image) -> Image {
     let user = image.uid.map(|uid| uid.value).or_else(|| image.username.parse().ok());
     let references = image.repo_tags.into_iter().chain(image.repo_digests).collect();
-    Image { id: image.id, references, size_bytes: image.size, user }
+    let user_name = Some(image.username).filter(|name| user.is_none() && !name.is_empty());
+    Image { id: image.id, references, size_bytes: image.size, user, user_name }
 }
 
 pub fn image_spec(image: &str) -> api::ImageSpec {

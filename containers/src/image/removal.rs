@@ -19,7 +19,7 @@ impl ImageStore {
         self.change_index(|index| {
             let record = index.images.entry(image.id.clone()).or_insert(image);
             record.pinned = true;
-            Ok(record.clone())
+            Ok(self.with_user_name(record.clone()))
         })
     }
 

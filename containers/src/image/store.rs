@@ -48,6 +48,9 @@ pub struct ImageRecord {
     pub size_bytes: u64,
     /// The user part of the image's `config.User`, if it is a number.
     pub user: Option<i64>,
+    /// The same, if it is a name. It is not in the index, but read from the image's configuration.
+    #[serde(skip)]
+    pub user_name: Option<String>,
     /// Whether the image was loaded from a file, so that no registry may have it.
     #[serde(default)]
     pub pinned: bool,
@@ -73,6 +76,12 @@ impl ImageConfiguration {
         parsed.rootfs.diff_ids.iter().try_for_each(|diff_id| verify_diff_id(diff_id))?;
         Ok(parsed)
     }
+
+    /// The part of `config.User` before the group. `None` if it is empty.
+    fn user(&self) -> Option<&str> {
+        let user = self.config.as_ref()?.user.as_deref()?;
+        user.split(':').next().filter(|user| !user.is_empty())
+    }
 }
 
 /// `config` of the image configuration, with the specification's field names.
@@ -85,6 +94,9 @@ pub struct ProcessDefaults {
     pub cmd: Option<Vec<String>>,
     pub working_dir: Option<String>,
     pub stop_signal: Option<String>,
+    /// The keys are the folders of the image's `VOLUME` lines. The values mean nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volumes: Option<BTreeMap<String, serde_json::Value>>,
 }
 
 /// `rootfs` of the image configuration.
@@ -148,14 +160,24 @@ impl ImageStore {
     pub fn find(&self, reference: &str) -> Result<Option<ImageRecord>, ImageError> {
         let index = self.read_index()?;
         if let Some(record) = index.images.get(reference) {
-            return Ok(Some(record.clone()));
+            return Ok(Some(self.with_user_name(record.clone())));
         }
         let parsed = ImageReference::parse(reference)?;
-        Ok(find_record(&index, &parsed).cloned())
+        Ok(find_record(&index, &parsed).map(|record| self.with_user_name(record.clone())))
     }
 
     pub fn list(&self) -> Result<Vec<ImageRecord>, ImageError> {
-        Ok(self.read_index()?.images.into_values().collect())
+        Ok(self.read_index()?.images.into_values().map(|record| self.with_user_name(record)).collect())
+    }
+
+    /// An image that is being removed may have no configuration. It then has no user, which counts as root.
+    pub(super) fn with_user_name(&self, mut record: ImageRecord) -> ImageRecord {
+        if record.user.is_none()
+            && let Ok(configuration) = self.configuration(&record.id)
+        {
+            record.user_name = configuration.user().map(str::to_owned);
+        }
+        record
     }
 
     pub fn configuration(&self, id: &str) -> Result<ImageConfiguration, ImageError> {
@@ -280,8 +302,7 @@ impl ImageStore {
         }
         let blob = self.blob_path(&id);
         write_atomically(&blob, configuration).map_err(ImageError::io_at("write", &blob))?;
-        let user = parsed.config.and_then(|config| config.user);
-        let user = user.as_deref().and_then(|user| user.split(':').next()).and_then(|user| user.parse().ok());
+        let user = parsed.user().and_then(|user| user.parse().ok());
         self.change_index(|index| {
             for record in index.images.values_mut() {
                 record.references.retain(|reference| !references.contains(reference));
@@ -292,10 +313,11 @@ impl ImageStore {
                 layers: parsed.rootfs.diff_ids.clone(),
                 size_bytes,
                 user,
+                user_name: None,
                 pinned: false,
             });
             record.references.extend(references.iter().cloned());
-            Ok(record.clone())
+            Ok(self.with_user_name(record.clone()))
         })
     }
 
@@ -366,6 +388,7 @@ impl From<ImageRecord> for Image {
             references: record.references.into_iter().collect(),
             size_bytes: record.size_bytes,
             user: record.user,
+            user_name: record.user_name,
         }
     }
 }

@@ -190,7 +190,7 @@ fn not_found(what: &'static str, id: &str) -> RuntimeError {
 
 fn image_of(reference: &str) -> Image {
     let id = format!("sha256:{:064x}", fingerprint(reference));
-    Image { references: vec![reference.to_owned(), id.clone()], id, size_bytes: 0, user: None }
+    Image { references: vec![reference.to_owned(), id.clone()], id, size_bytes: 0, user: None, user_name: None }
 }
 
 #[async_trait]

@@ -263,6 +263,8 @@ pub struct Image {
     pub size_bytes: u64,
     /// The user in the image's configuration, if it is a number.
     pub user: Option<i64>,
+    /// The user in the image's configuration, if it is a name.
+    pub user_name: Option<String>,
 }
 
 /// Credentials for a registry, from an image pull secret.

@@ -105,6 +105,7 @@ mod tests {
             references: names.split(' ').map(str::to_owned).collect(),
             size_bytes: 1,
             user: None,
+            user_name: None,
         };
         let folder = tempfile::tempdir().unwrap();
         let before = [image("foreign", "a"), image("pulled-again", "b"), image("imported", "c")];

@@ -97,7 +97,7 @@ mod tests {
             "metadata": { "name": "web", "namespace": "ns", "uid": "u" }, "spec": { "containers": [{ "name": "c" }] } }))
         .unwrap();
         let container = &pod.spec.as_ref().unwrap().containers[0];
-        let image = |user| Image { id: String::new(), references: Vec::new(), size_bytes: 0, user };
+        let image = |user| Image { id: String::new(), references: Vec::new(), size_bytes: 0, user, user_name: None };
         let must_not = |run_as_user| ContainerSecurity { run_as_non_root: true, run_as_user, ..ContainerSecurity::default() };
         assert_eq!(verify_non_root(&pod, container, &ContainerSecurity::default(), None), Ok(()));
         assert_eq!(verify_non_root(&pod, container, &must_not(Some(5)), Some(&image(None))), Ok(()));

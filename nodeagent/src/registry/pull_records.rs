@@ -116,7 +116,7 @@ mod tests {
         let (id, tagged, copy) = (format!("sha256:{}", "1".repeat(64)), "r.example/web:1", "copy.example/web:1");
         let by_digest = format!("r.example/web@sha256:{}", "2".repeat(64));
         let references = [tagged, &by_digest, copy].map(str::to_owned).into();
-        let image = Image { id: id.clone(), references, size_bytes: 0, user: None };
+        let image = Image { id: id.clone(), references, size_bytes: 0, user: None, user_name: None };
         let name = |text: &str| ImageReference::parse(text).unwrap();
         let login = |uid: &str, password: &str| Login {
             credentials: RegistryCredentials { username: "u".to_owned(), password: password.to_owned() },

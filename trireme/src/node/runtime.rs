@@ -40,8 +40,8 @@ pub struct OpenRuntime {
     pub network: Option<Arc<NodeNetwork>>,
 }
 
-/// Opens the chosen runtime. For [`RuntimeChoice::Auto`], it takes the first that works: containerd or CRI-O, the embedded
-/// runtime, then the simulated one.
+/// Opens the chosen runtime. For [`RuntimeChoice::Auto`], it takes the first that works: containerd or CRI-O if its pod network
+/// is ready, the embedded runtime, then the simulated one.
 pub async fn open(settings: &NodeSettings, choice: RuntimeChoice) -> Result<OpenRuntime> {
     match choice {
         RuntimeChoice::Cri => {
@@ -55,7 +55,7 @@ pub async fn open(settings: &NodeSettings, choice: RuntimeChoice) -> Result<Open
         RuntimeChoice::Auto => {
             let why_no_cri = match probe_cri(settings).await {
                 Ok(runtime) => {
-                    info!(runtime = "cri", socket = %settings.cri_socket.display(), "a container runtime answers on its socket");
+                    info!(runtime = "cri", socket = %settings.cri_socket.display(), "a container runtime is ready on its socket");
                     return Ok(OpenRuntime { choice: RuntimeChoice::Cri, runtime: Arc::new(runtime), network: None });
                 }
                 Err(error) => format!("{error:#}"),
@@ -86,7 +86,8 @@ async fn probe_cri(settings: &NodeSettings) -> Result<CriRuntime> {
     ensure!(socket.exists(), "{} does not exist", socket.display());
     let connecting = async {
         let runtime = CriRuntime::connect(socket, owner(settings)?).await?;
-        runtime.version().await?;
+        // Distributions install containerd with the CRI on and without a pod network. The node would never become ready.
+        runtime.ready().await?;
         Ok(runtime)
     };
     timeout(PROBE_TIMEOUT, connecting).await.with_context(|| format!("{} does not answer", socket.display()))?
