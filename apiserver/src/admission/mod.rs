@@ -17,6 +17,7 @@ mod pod;
 mod pod_resize;
 mod pod_security;
 mod pod_security_labels;
+mod pod_topology;
 mod priority_class;
 mod resource_quota;
 mod runtime_class;
@@ -27,8 +28,8 @@ mod storage_protection;
 use serde_json::Value;
 use trireme_kinds::status::Status;
 
-pub use self::plugin::Draft;
 use self::plugin::Plugin;
+pub use self::{plugin::Draft, pod_topology::copy_topology_labels};
 use crate::write::{TransactionExtras, Write};
 
 /// In the order in which they run in each phase.
@@ -44,6 +45,7 @@ static PLUGINS: &[&dyn Plugin] = &[
     &service_account::ServiceAccount,
     &node_taint::NodeTaint,
     &pod::PodDefaults,
+    &pod_topology::PodTopologyLabels,
     &pod_resize::PodResize,
     &pod_security::PodSecurity,
     &pod_security_labels::PodSecurityLabels,

@@ -11,6 +11,7 @@ use trireme_storage::planted_bug;
 
 use crate::{
     ApiServer,
+    admission::copy_topology_labels,
     answer::{Answer, success},
     decode_body, metadata,
     request::ApiRequest,
@@ -57,6 +58,7 @@ impl Modification for Binding {
             },
             BindError::Invalid(errors) => Status::invalid_kind("", "Binding", &target.name, &errors),
         })?;
+        copy_topology_labels(write.server, &mut pod);
         let findings = Findings::default();
         trireme_kinds::metadata::validate(resource, &findings.root(&pod), Some(&current.value));
         findings.into_result().map(|_| Plan::put(pod)).map_err(|errors| Status::invalid(resource, &target.name, &errors))

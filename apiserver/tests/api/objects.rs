@@ -380,3 +380,23 @@ async fn callers_have_the_permissions_of_their_identity() {
     assert_eq!(server.get(&format!("{MAPS}/f")).await.code, 404);
     assert_eq!(server.send_as(fenced(9), Method::POST, MAPS, &[JSON], body).await.code, 201);
 }
+
+#[tokio::test]
+async fn a_pod_gets_the_zone_and_region_of_its_node() {
+    let server = TestServer::start().await;
+    let topology = json!({ "topology.kubernetes.io/zone": "zone-a", "topology.kubernetes.io/region": "north" });
+    let mut node = json!({ "metadata": { "name": "n1", "labels": topology } });
+    node["metadata"]["labels"]["topology.kubernetes.io/rack"] = json!("7");
+    assert_eq!(server.post("/api/v1/nodes", &node).await.code, 201);
+    server.until("/api/v1/nodes?resourceVersion=0", |list| list["items"][0].is_object()).await;
+
+    let mut bound = pod("bound");
+    bound["metadata"]["labels"] = json!({ "topology.kubernetes.io/zone": "claimed" });
+    server.post(PODS, &bound).await;
+    server.post(&format!("{PODS}/bound/binding"), &json!({ "target": { "kind": "Node", "name": "n1" } })).await;
+    assert_eq!(server.get(&format!("{PODS}/bound")).await.json()["metadata"]["labels"], topology);
+
+    let mut placed = pod("placed");
+    placed["spec"]["nodeName"] = json!("n1");
+    assert_eq!(server.post(PODS, &placed).await.json()["metadata"]["labels"], topology);
+}
