@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use trireme_kinds::status::Status;
 use trireme_schema::json::Json;
+use trireme_transport::identity::NODE_CLIENTS;
 
 use super::reviews::{answer, read};
 use crate::{
@@ -84,6 +85,9 @@ pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<Answ
             label_selector: &labels,
         },
     };
+    if is_master_calling_a_kubelet(&user, &attributes) {
+        return Ok(answer(review, json!({ "allowed": true, "reason": "masters may use the API of a kubelet" })));
+    }
     let decision = server.authorize(&user, &attributes).await;
     let mut status = match &decision {
         // Callers remember answers, so they must ask another master instead.
@@ -96,6 +100,13 @@ pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<Answ
         status.set("reason", reason);
     }
     Ok(answer(review, status))
+}
+
+/// A stock kubelet asks whether its caller may use a subresource of its Node. A role binding would answer that too, but it would
+/// also give the masters' certificate rights in this API, and a node can point that certificate at any address.
+fn is_master_calling_a_kubelet(user: &UserInfo, asked: &Attributes<'_>) -> bool {
+    const KUBELET_API: [&str; 7] = ["configz", "healthz", "log", "metrics", "pods", "proxy", "stats"];
+    user.is_in(NODE_CLIENTS) && asked.group.is_empty() && asked.resource == "nodes" && KUBELET_API.contains(&asked.subresource)
 }
 
 fn subject(spec: &Value) -> Arc<UserInfo> {

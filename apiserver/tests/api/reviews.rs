@@ -79,3 +79,18 @@ async fn a_binding_names_its_pod() {
     }
     assert_eq!(server.get("/api/v1/namespaces/default/pods/web").await.json().at("spec.nodeName"), "a");
 }
+
+#[tokio::test]
+async fn masters_may_call_a_kubelet_and_have_no_other_rights_with_that_certificate() {
+    let server = TestServer::start().await;
+    for (subresource, expected) in [("proxy", true), ("log", true), ("status", false), ("", false)] {
+        let asked = json!({ "verb": "get", "resource": "nodes", "subresource": subresource, "name": "n1" });
+        let spec =
+            json!({ "user": "kube-apiserver-kubelet-client", "groups": ["trireme:node-clients"], "resourceAttributes": asked });
+        let review = server.post(ACCESS, &json!({ "spec": spec })).await.json();
+        assert_eq!(review["status"]["allowed"], expected, "{subresource}");
+    }
+    let master =
+        trireme_apiserver::RequestContext::authenticated("kube-apiserver-kubelet-client", ["trireme:node-clients".to_owned()]);
+    assert_eq!(server.send_as(master, http::Method::GET, "/api/v1/nodes/n1/proxy/pods", &[], "").await.code, 403);
+}
