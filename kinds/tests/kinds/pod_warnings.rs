@@ -53,9 +53,9 @@ fn the_warnings_of_a_template_have_its_path() {
 }
 
 #[test]
-fn a_resize_warns_that_running_containers_keep_their_resources() {
+fn a_resize_has_no_warning() {
     let mut pod = created("", "pods", DOUBTFUL);
     assert_eq!(warnings("pods", &pod, Some(&pod), Part::Resize), "");
     pod.push("status.containerStatuses", yaml("{name: c, resources: {}, state: {running: {}}}"));
-    assert!(warnings("pods", &pod, Some(&pod), Part::Resize).contains("does not resize running containers"));
+    assert_eq!(warnings("pods", &pod, Some(&pod), Part::Resize), "");
 }

@@ -43,8 +43,6 @@ pub fn validate(pod: &Field, old: &Value, context: &Context) {
     let running = status["containerStatuses"].items().iter().find(|container| container.has("state.running"));
     if running.is_some_and(|container| !container.has("resources")) {
         spec.forbidden("Pod running on node without support for resize");
-    } else if running.is_some() {
-        pod.warn("Trireme does not resize running containers yet; they get the new resources when they restart");
     }
     if !spec["resources"].is_zero() && !context.gates.is_on(POD_LEVEL_GATE) {
         let why =
