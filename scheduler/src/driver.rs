@@ -187,7 +187,7 @@ impl Driver {
             Action::ReportVolumes { pod, message } => writer.record_failure(&pod, message),
             Action::ReportUnschedulable { pod, message, preemption, no_longer_nominated } => {
                 tracing::debug!(pod = pod.full_name(), message, "no node fits");
-                let report = self.reports.update(&pod.uid, message, self.clock.now());
+                let report = self.reports.update(&pod.uid, pod.generation, message, self.clock.now());
                 self.writes.spawn(async move {
                     writer.report_unschedulable(&pod, &report, preemption.as_ref()).await;
                     if let Some(plan) = &preemption {

@@ -93,6 +93,7 @@ pub struct PodInfo {
     /// The uid of the controller that owns the pod. Pods of one controller are spread by default.
     pub controller: Option<Arc<str>>,
     pub terminating: bool,
+    pub generation: i64,
     pub created: Timestamp,
     /// When the node started the pod. Before that, the time of its creation.
     pub started: Timestamp,
@@ -148,6 +149,7 @@ impl PodInfo {
             group: group.map(|name| ObjectKey::new(namespace, name)),
             controller,
             terminating: meta.deletion_timestamp.is_some(),
+            generation: meta.generation.unwrap_or(0),
             size_bytes: size_bytes(&labels, spec),
             class: Arc::new(PodClass { namespace: namespace.into(), labels }),
             created,

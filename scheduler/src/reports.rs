@@ -15,8 +15,9 @@ pub struct UnschedulableReport {
     pub message: String,
     /// When the first attempt to schedule the pod failed.
     pub since: Timestamp,
-    /// Whether the pod's status has another message or was written more than [`REPEAT_AFTER`] ago.
+    /// Whether the pod's status has another message or generation, or was written more than [`REPEAT_AFTER`] ago.
     pub must_update_status: bool,
+    generation: i64,
     status_written: Timestamp,
 }
 
@@ -28,11 +29,13 @@ pub struct UnschedulableReports {
 }
 
 impl UnschedulableReports {
-    pub fn update(&mut self, uid: &Arc<str>, message: String, now: Timestamp) -> UnschedulableReport {
+    pub fn update(&mut self, uid: &Arc<str>, generation: i64, message: String, now: Timestamp) -> UnschedulableReport {
         let earlier = self.reports.get(uid);
-        let repeated = earlier.filter(|one| one.message == message && now.duration_since(one.status_written) < REPEAT_AFTER);
+        let same = earlier.filter(|one| one.message == message && one.generation == generation);
+        let repeated = same.filter(|one| now.duration_since(one.status_written) < REPEAT_AFTER);
         let report = UnschedulableReport {
             message,
+            generation,
             since: earlier.map_or(now, |earlier| earlier.since),
             must_update_status: repeated.is_none(),
             status_written: repeated.map_or(now, |repeated| repeated.status_written),
@@ -64,7 +67,7 @@ mod tests {
         let at = |seconds: i64| Timestamp::from_second(seconds).unwrap();
         let mut reports = UnschedulableReports::default();
         let mut update = |message: &str, seconds: i64| {
-            let report = reports.update(&uid, message.to_owned(), at(seconds));
+            let report = reports.update(&uid, 1, message.to_owned(), at(seconds));
             (report.must_update_status, report.since)
         };
         assert_eq!(update("a", 1), (true, at(1)));
@@ -72,13 +75,14 @@ mod tests {
         assert_eq!(update("b", 3), (true, at(1)));
         assert_eq!(update("b", 4), (false, at(1)));
         assert_eq!(update("b", 3 + 360), (true, at(1)));
+        assert!(reports.update(&uid, 2, "b".to_owned(), at(364)).must_update_status, "the pod has changed");
     }
 
     #[test]
     fn cleaning_up_costs_a_constant_for_each_report() {
         let (mut reports, checks) = (UnschedulableReports::default(), std::cell::Cell::new(0));
         for number in 0..10_000 {
-            reports.update(&number.to_string().into(), String::new(), Timestamp::UNIX_EPOCH);
+            reports.update(&number.to_string().into(), 1, String::new(), Timestamp::UNIX_EPOCH);
             reports.clean_up(|uid| {
                 checks.set(checks.get() + 1);
                 uid.ends_with('0')

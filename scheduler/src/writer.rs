@@ -117,6 +117,7 @@ impl ApiWriter {
                 "status": "False",
                 "reason": "Unschedulable",
                 "message": report.message,
+                "observedGeneration": pod.generation,
                 "lastProbeTime": null,
                 "lastTransitionTime": report.since.to_string(),
             }] });

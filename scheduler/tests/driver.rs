@@ -103,7 +103,10 @@ async fn a_pod_keeps_its_resources_until_the_result_of_its_binding_is_known() {
 #[tokio::test]
 async fn an_unschedulable_pod_gets_a_reason_and_is_bound_once_a_node_fits() {
     let api = FakeApi::default();
-    pods("{name: big, requests: {cpu: 8}}").into_iter().for_each(|pod| api.put(pod));
+    for mut pod in pods("{name: big, requests: {cpu: 8}}") {
+        pod["metadata"]["generation"] = 3.into();
+        api.put(pod);
+    }
     api.put(node("{name: small}"));
     let message = "0/1 nodes are available: 1 Insufficient cpu. \
                    preemption: 0/1 nodes are available: 1 Preemption is not helpful for scheduling.";
@@ -112,6 +115,7 @@ async fn an_unschedulable_pod_gets_a_reason_and_is_bound_once_a_node_fits() {
             let condition = api.get("pods", "big").unwrap()["status"]["conditions"][0].clone();
             condition["reason"] == "Unschedulable"
                 && condition["message"] == message
+                && condition["observedGeneration"] == 3
                 && has_event(api, "big", "FailedScheduling", message)
         })
         .await;
