@@ -1,6 +1,6 @@
 //! The EndpointSlice controller: its event handlers, and the writes of one reconcile.
 
-use std::{cell::Cell, sync::Arc, time::Duration};
+use std::{cell::Cell, collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::{
@@ -9,20 +9,21 @@ use k8s_openapi::api::{
 };
 use parking_lot::Mutex;
 use trireme_controlloop::{
-    Change, ControllerError, Informer, Next, ObjectKey, PodSummary, WorkQueue,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
     meta::{is_deleting, namespace, uid},
 };
 
 use super::{
-    plan::{self, MANAGED_BY, Plan, SERVICE_NAME},
+    plan::{self, Desired, MANAGED_BY, Plan, SERVICE_NAME},
     service_endpoints::{MANAGER, NodeLocation, desired, template},
     slice_writer::{CACHE_RECHECK_DELAY, SliceChange, SliceWriter},
+    zone_hints::{self, NoHints, client_cpu_millis, zone},
 };
 use crate::{
     context::ControllerContext,
     control_loop::ControlLoop,
     endpoints::{
-        backends::{TriggerTimes, selector},
+        backends::{TriggerTimes, families, selector},
         selected_pods::{BATCH_INTERVAL, SelectedPods},
     },
 };
@@ -42,6 +43,9 @@ struct Controller {
     queue: Arc<WorkQueue<ObjectKey>>,
     triggers: Mutex<TriggerTimes>,
     writer: SliceWriter,
+    recorder: Recorder,
+    /// What the last event said about the hints of each Service with topology-aware routing.
+    reported_hints: Mutex<HashMap<ObjectKey, Result<(), NoHints>>>,
 }
 
 /// Starts the controller.
@@ -59,6 +63,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         slices,
         queue,
         triggers: Mutex::default(),
+        recorder: context.recorder.clone(),
+        reported_hints: Mutex::default(),
     });
     register_handlers(&controller);
     ControlLoop::new(&context, &controller, &controller.queue)
@@ -84,10 +90,15 @@ fn register_handlers(controller: &Arc<Controller>) {
     });
     let (queue, services) = (controller.queue.clone(), Arc::downgrade(&controller.services));
     controller.nodes.on_change(move |change| {
-        if let Change::Updated { old, new } = change
-            && zone(old) != zone(new)
-        {
-            for service in services.upgrade().iter().flat_map(|services| services.list()) {
+        let (has_moved, has_other_share) = match change {
+            Change::Updated { old, new } => (zone(old) != zone(new), client_cpu_millis(old) != client_cpu_millis(new)),
+            _ => (false, client_cpu_millis(change.object()).is_some()),
+        };
+        if !has_moved && !has_other_share {
+            return;
+        }
+        for service in services.upgrade().iter().flat_map(|services| services.list()) {
+            if has_moved || zone_hints::is_wanted(&service) {
                 queue.add(ObjectKey::of(&*service));
             }
         }
@@ -101,16 +112,13 @@ fn service_of(slice: &EndpointSlice) -> Option<ObjectKey> {
     Some(ObjectKey::new(namespace(&slice.metadata), service.clone()))
 }
 
-fn zone(node: &Node) -> Option<String> {
-    node.metadata.labels.as_ref()?.get("topology.kubernetes.io/zone").cloned()
-}
-
 impl Controller {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, ControllerError> {
         let Some(service) = self.services.get(key) else {
             // The garbage collector deletes the slices, because the Service owns them.
             self.triggers.lock().forget(key);
             self.writer.forget(key);
+            self.reported_hints.lock().remove(key);
             self.selected.forget(key);
             return Ok(Next::Done);
         };
@@ -127,11 +135,15 @@ impl Controller {
         let pods = self.selected.pods_of(key, &service, &self.pods);
         let trigger = self.triggers.lock().observe(key, &service, &pods);
         let has_unknown_node = Cell::new(false);
-        let desired = desired(&service, &pods, |node| {
+        let mut desired = desired(&service, &pods, |node| {
             let node = self.nodes.get(&ObjectKey::new("", node));
             has_unknown_node.set(has_unknown_node.get() || node.is_none());
             node.map(|node| NodeLocation { zone: zone(&node) })
         });
+        if zone_hints::is_wanted(&service) {
+            let outcome = self.add_zone_hints(&service, &mut desired);
+            self.report_hints(key, &service, outcome);
+        }
         let next = if has_unknown_node.get() { Next::After(NODE_RECHECK_DELAY) } else { Next::Done };
         let plan = plan::plan(&template(&service), &slices, desired, trigger);
         if plan != Plan::default() {
@@ -139,6 +151,29 @@ impl Controller {
             self.writer.apply(key, plan).await?;
         }
         Ok(next)
+    }
+
+    fn add_zone_hints(&self, service: &Service, desired: &mut Desired) -> Result<(), NoHints> {
+        let shares = zone_hints::zone_shares(&self.nodes.list())?;
+        let mut outcome = Ok(());
+        for family in families(service) {
+            let groups = desired.iter_mut().filter(|(group, _)| group.family == family);
+            let mut ready: Vec<_> = groups.flat_map(|(_, endpoints)| endpoints.values_mut()).collect();
+            ready.retain(|endpoint| endpoint.conditions.as_ref().is_some_and(|conditions| conditions.ready == Some(true)));
+            outcome = outcome.and(zone_hints::assign(&shares, &mut ready));
+        }
+        outcome
+    }
+
+    fn report_hints(&self, key: &ObjectKey, service: &Service, outcome: Result<(), NoHints>) {
+        if self.reported_hints.lock().insert(key.clone(), outcome) == Some(outcome) {
+            return;
+        }
+        let (kind, reason, message) = match outcome {
+            Ok(()) => (EventKind::Normal, "TopologyAwareHintsEnabled", "Topology Aware Hints has been enabled".to_owned()),
+            Err(why) => (EventKind::Warning, "TopologyAwareHintsDisabled", why.to_string()),
+        };
+        self.recorder.event(service, kind, reason, message);
     }
 }
 
@@ -181,6 +216,33 @@ mod tests {
         api.until("recreated", |api| addresses(api) == 3).await;
         api.edit("nodes", "node", |node| node["metadata"]["labels"] = json!({"topology.kubernetes.io/zone": "zone-b"}));
         api.until("the zone follows", |api| api.list("endpointslices")[0]["endpoints"][0]["zone"] == "zone-b").await;
+        running.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn topology_aware_routing_follows_the_nodes() {
+        let api = FakeApi::default();
+        let ready_in = |zone: &str| {
+            json!({"metadata": {"labels": {"topology.kubernetes.io/zone": zone}},
+                "status": {"allocatable": {"cpu": "2"}, "conditions": [{"type": "Ready", "status": "True"}]}})
+        };
+        api.add(node("node", ready_in("zone-a")));
+        let running = RunningController::start(&api, super::NAME, super::start);
+        let annotated = json!({"metadata": {"annotations": {"service.kubernetes.io/topology-mode": "Auto"}}});
+        let mut object = serde_json::to_value(service(annotated)).unwrap();
+        object["kind"] = json!("Service");
+        api.add(object);
+        api.add(pod_json("p1", "10.1.0.1", Value::Null));
+        api.add(pod_json("p2", "10.1.0.2", Value::Null));
+        let has_warning =
+            |api: &FakeApi| api.list("events").iter().any(|event| event["message"] == "Nodes only ready in one zone");
+        api.until("the reason for no hints", |api| addresses(api) == 2 && has_warning(api)).await;
+        api.add(node("other", ready_in("zone-b")));
+        let served = |api: &FakeApi, index: usize| api.list("endpointslices")[0]["endpoints"][index]["hints"]["forZones"].clone();
+        api.until("one endpoint for each zone", |api| {
+            served(api, 0) == json!([{"name": "zone-a"}]) && served(api, 1) == json!([{"name": "zone-b"}])
+        })
+        .await;
         running.stop().await;
     }
 

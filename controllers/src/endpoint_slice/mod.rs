@@ -7,5 +7,6 @@ mod controller;
 pub mod plan;
 mod service_endpoints;
 pub mod slice_writer;
+mod zone_hints;
 
 pub use controller::{NAME, start};

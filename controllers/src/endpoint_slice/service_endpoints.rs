@@ -15,7 +15,10 @@ use trireme_controlloop::{
     meta::{is_deleting, is_ready, name, uid},
 };
 
-use super::plan::{Desired, MANAGED_BY, SERVICE_NAME, SliceGroup, SliceTemplate};
+use super::{
+    plan::{Desired, MANAGED_BY, SERVICE_NAME, SliceGroup, SliceTemplate},
+    zone_hints,
+};
 use crate::{
     endpoints::backends::{Terminating, address, families, hostname, labels, publishes_not_ready, target, target_ports},
     node_lifecycle::node_of,
@@ -44,7 +47,7 @@ fn desired_in(
     locate: impl Fn(&str) -> Option<NodeLocation>,
 ) -> Desired {
     let mut desired = Desired::new();
-    let preference = Preference::of(service);
+    let preference = Preference::of(service).filter(|_| !zone_hints::is_wanted(service));
     for pod in pods {
         let Some(ip) = address(pod, family, Terminating::Included).map(|ip| ip.to_string()) else { continue };
         let location = node_of(pod).and_then(&locate);

@@ -17,4 +17,5 @@ mod zones;
 mod tests;
 
 pub use controller::{NAME, start};
+pub use health::is_ready;
 pub use pod_index::node_of;
