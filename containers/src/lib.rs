@@ -12,6 +12,7 @@ pub mod embedded;
 pub mod files;
 pub mod forward_policy;
 pub mod image;
+pub mod machine;
 pub mod mounts;
 pub mod network;
 mod protected_paths;

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, io, net::IpAddr, path::PathBuf};
 
 use async_trait::async_trait;
 
-use crate::runtime::{PodIdentity, PortMapping, RuntimeError};
+use crate::runtime::{Bandwidth, PodIdentity, PortMapping, RuntimeError};
 
 /// The connection of one pod to the network.
 #[derive(Clone, Debug)]
@@ -15,6 +15,7 @@ pub struct Attachment {
     /// The path of the pod's network namespace. `None` if the namespace is gone.
     pub namespace: Option<PathBuf>,
     pub port_mappings: Vec<PortMapping>,
+    pub bandwidth: Bandwidth,
 }
 
 /// Connects pods to the network. Every call may be repeated.

@@ -207,7 +207,7 @@ async fn users_capabilities_and_mounts_follow_the_configuration() {
         host_path: host.clone(),
         container_path: "/v".into(),
         read_only: true,
-        propagation: trireme_containers::runtime::MountPropagation::Private,
+        ..Default::default()
     }];
     let id = start(&runtime, &sandbox, &config, &worker).await;
     let log = log_of(&exited(&runtime, &id).await);

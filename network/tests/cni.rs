@@ -83,6 +83,7 @@ impl Scripted {
             pod: PodIdentity { namespace: "prod".to_owned(), name: "web-0".to_owned(), uid: "u-1".to_owned() },
             namespace: Some(self.namespace.path()),
             port_mappings: vec![PortMapping { protocol: "TCP".to_owned(), container_port: 80, host_port: 8080, host_ip: None }],
+            bandwidth: Default::default(),
         }
     }
 

@@ -15,7 +15,10 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use trireme_api::clock::Clock;
-use trireme_containers::runtime::{Runtime, RuntimeError, RuntimeKind};
+use trireme_containers::{
+    machine::huge_pages,
+    runtime::{Runtime, RuntimeError, RuntimeKind},
+};
 use trireme_controlloop::{RecorderSink, local_volumes};
 
 use crate::{
@@ -65,6 +68,17 @@ pub async fn run(
     }
     let capacity = config.capacity.unwrap_or_else(|| machine::capacity(config.data_dir.as_deref()));
     limit_pods(&*runtime, capacity.without(config.reservations())).await?;
+    let facts = NodeFacts {
+        node_ips: config.node_ips(),
+        runtime_name: version.name.clone(),
+        features: runtime.features().await.map_err(NodeAgentError::Runtime)?,
+        huge_pages: if runtime.kind() == RuntimeKind::Real { huge_pages() } else { Default::default() },
+    };
+    let mut allocatable = capacity.allocatable(config.reservations(), &config.eviction_hard);
+    if config.capacity.is_none() {
+        // The machine's memory includes its huge pages, which only pods that ask for them can use.
+        allocatable.memory_bytes = allocatable.memory_bytes.saturating_sub(facts.huge_pages.values().sum());
+    }
     let volumes = config.data_dir.as_deref().map(|folder| provisioner::directory(folder).to_string_lossy().into_owned());
     config.annotations.insert(local_volumes::DIRECTORY.to_owned(), volumes);
     let shared_pods = config.data_dir.as_deref().filter(|_| runtime.kind() == RuntimeKind::Real).map(share_pods_directory);
@@ -76,9 +90,9 @@ pub async fn run(
     let agent = Arc::new(AgentContext {
         client,
         recorder: KubeletEvents::new(&events.recorder("kubelet"), &config.name),
-        facts: NodeFacts { node_ips: config.node_ips(), runtime_name: version.name.clone() },
+        facts,
         capacity,
-        allocatable: capacity.allocatable(config.reservations(), &config.eviction_hard),
+        allocatable,
         ledger: Ledger::default(),
         sampler: Sampler::new(Arc::clone(&runtime), Arc::clone(&clock), config.machine, capacity.memory_bytes),
         storage: StorageMeter::new(Arc::clone(&runtime), config.data_dir.clone(), config.status_check_interval / 2),

@@ -4,12 +4,18 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 
-use super::{api, cgroup_driver::CgroupDriver, owner::Owner, signal};
+use super::{
+    api,
+    cgroup_driver::CgroupDriver,
+    owner::Owner,
+    security::{self, ImageUser},
+    signal,
+};
 use crate::{
-    protected_paths,
+    machine,
     runtime::{
         ContainerConfig, ContainerResources, ContainerState, ContainerStatus, Image, MountPropagation, PodIdentity,
-        SandboxConfig, SandboxState, SandboxStatus, SeccompProfile,
+        SandboxConfig, SandboxState, SandboxStatus,
     },
 };
 
@@ -63,29 +69,9 @@ pub fn sandbox_config(owner: &Owner, driver: CgroupDriver, config: &SandboxConfi
         annotations: config.annotations.clone().into_iter().collect(),
         linux: Some(api::LinuxPodSandboxConfig {
             cgroup_parent: driver.parent(&driver.root(owner).unwrap_or_default().join(&config.cgroup_parent).to_string_lossy()),
-            security_context: Some(api::LinuxSandboxSecurityContext {
-                namespace_options: Some(namespaces(config)),
-                readonly_rootfs: false,
-                privileged: false,
-            }),
+            security_context: Some(security::of_sandbox(config)),
             sysctls: config.sysctls.clone().into_iter().collect(),
         }),
-    }
-}
-
-/// The user in an image's configuration: a number, a name, or nothing.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ImageUser {
-    pub uid: Option<i64>,
-    pub name: String,
-}
-
-/// The user for a pod that sets a group and no user. The CRI does not accept a group alone.
-pub fn image_user(image: &api::Image) -> ImageUser {
-    match (&image.uid, image.username.as_str()) {
-        (Some(uid), _) => ImageUser { uid: Some(uid.value), name: String::new() },
-        (None, "") => ImageUser { uid: Some(0), name: String::new() },
-        (None, name) => ImageUser { uid: None, name: name.to_owned() },
     }
 }
 
@@ -99,12 +85,6 @@ pub fn container_config(
     labels.extend(pod_labels(&sandbox.pod));
     labels.insert(CONTAINER_NAME.to_owned(), config.name.clone());
     labels.extend(selector(owner, None));
-    let security = &config.security;
-    let (masked_paths, readonly_paths) = match security.privileged {
-        true => (Vec::new(), Vec::new()),
-        false => (protected_paths::masked(), protected_paths::READ_ONLY.map(str::to_owned).to_vec()),
-    };
-    let number = |value: Option<i64>| value.map(|value| api::Int64Value { value });
     api::ContainerConfig {
         metadata: Some(api::ContainerMetadata { name: config.name.clone(), attempt: config.attempt }),
         image: Some(image_spec(&config.image)),
@@ -128,7 +108,10 @@ pub fn container_config(
                 container_path: mount.container_path.to_string_lossy().into_owned(),
                 host_path: mount.host_path.to_string_lossy().into_owned(),
                 readonly: mount.read_only,
-                selinux_relabel: false,
+                recursive_read_only: mount.recursive_read_only,
+                selinux_relabel: mount.relabel && machine::has_selinux(),
+                uid_mappings: security::id_mappings(sandbox),
+                gid_mappings: security::id_mappings(sandbox),
                 propagation: match mount.propagation {
                     MountPropagation::Private => api::MountPropagation::PropagationPrivate,
                     MountPropagation::HostToContainer => api::MountPropagation::PropagationHostToContainer,
@@ -145,33 +128,31 @@ pub fn container_config(
         stop_signal: config.stop_signal.as_deref().and_then(signal::number).unwrap_or_default(),
         linux: Some(api::LinuxContainerConfig {
             resources: Some(resources(&config.resources)),
-            security_context: Some(api::LinuxContainerSecurityContext {
-                capabilities: Some(api::Capability {
-                    add_capabilities: security.add_capabilities.clone(),
-                    drop_capabilities: security.drop_capabilities.clone(),
-                }),
-                privileged: security.privileged,
-                namespace_options: Some(container_namespaces(sandbox, config)),
-                run_as_user: number(security.run_as_user.or(image_user.uid)),
-                run_as_username: if security.run_as_user.is_none() { image_user.name.clone() } else { String::new() },
-                readonly_rootfs: security.read_only_root_filesystem,
-                supplemental_groups: security.supplemental_groups.clone(),
-                no_new_privs: security.no_new_privileges,
-                run_as_group: number(security.run_as_group),
-                masked_paths,
-                readonly_paths,
-                seccomp: Some(seccomp(security)),
-            }),
+            security_context: Some(security::of_container(sandbox, config, image_user)),
         }),
     }
 }
 
 pub fn resources(limits: &ContainerResources) -> api::LinuxContainerResources {
+    let memory_limit_bytes = limits.memory_limit_bytes.unwrap_or(0);
+    // The kubelet's defaults: no swap, and a container that lacks memory is killed as a whole.
+    let mut unified = HashMap::new();
+    if machine::has_unified_cgroups() {
+        unified.insert("memory.oom.group".to_owned(), "1".to_owned());
+        if machine::has_v2_swap_limit() {
+            unified.insert("memory.swap.max".to_owned(), "0".to_owned());
+        }
+    }
+    let huge_pages =
+        |(size, limit): (&u64, &u64)| api::HugepageLimit { page_size: machine::huge_page_name(*size), limit: *limit };
     api::LinuxContainerResources {
+        unified,
+        memory_swap_limit_in_bytes: if machine::has_v1_swap_limit() { memory_limit_bytes } else { 0 },
+        hugepage_limits: limits.huge_pages.iter().map(huge_pages).collect(),
         cpu_period: limits.cpu_period_us.and_then(|period| i64::try_from(period).ok()).unwrap_or(0),
         cpu_quota: limits.cpu_quota_us.unwrap_or(0),
         cpu_shares: limits.cpu_shares.and_then(|shares| i64::try_from(shares).ok()).unwrap_or(0),
-        memory_limit_in_bytes: limits.memory_limit_bytes.unwrap_or(0),
+        memory_limit_in_bytes: memory_limit_bytes,
         oom_score_adj: i64::from(limits.oom_score_adj),
     }
 }
@@ -181,18 +162,6 @@ pub fn selector(owner: &Owner, pod: Option<&PodIdentity>) -> HashMap<String, Str
     let own = [(OWNER_CLUSTER, &owner.cluster), (OWNER_NODE, &owner.node)];
     let pod = pod.map(|pod| (POD_UID, &pod.uid));
     own.into_iter().chain(pod).map(|(key, value)| (key.to_owned(), value.clone())).collect()
-}
-
-fn seccomp(security: &crate::runtime::ContainerSecurity) -> api::SecurityProfile {
-    use api::security_profile::ProfileType;
-    let (kind, localhost_ref) = match &security.seccomp {
-        // The runtimes refuse a privileged container with a filter.
-        _ if security.privileged => (ProfileType::Unconfined, String::new()),
-        SeccompProfile::Unconfined => (ProfileType::Unconfined, String::new()),
-        SeccompProfile::RuntimeDefault => (ProfileType::RuntimeDefault, String::new()),
-        SeccompProfile::Localhost(path) => (ProfileType::Localhost, path.to_string_lossy().into_owned()),
-    };
-    api::SecurityProfile { profile_type: kind as i32, localhost_ref }
 }
 
 pub fn sandbox_status(status: api::PodSandboxStatus) -> Option<SandboxStatus> {
@@ -243,6 +212,7 @@ pub fn container_status(sandbox_id: String, status: api::ContainerStatus) -> Opt
         },
         image_id: status.image_ref,
         log_path: status.log_path.into(),
+        user: status.user.and_then(security::container_user),
     })
 }
 
@@ -254,7 +224,7 @@ pub fn image(image: api::Image) -> Image {
 }
 
 pub fn image_spec(image: &str) -> api::ImageSpec {
-    api::ImageSpec { image: image.to_owned(), annotations: Default::default() }
+    api::ImageSpec { image: image.to_owned(), annotations: Default::default(), user_specified_image: image.to_owned() }
 }
 
 /// The pod that is named by the labels of a sandbox or container.
@@ -268,32 +238,6 @@ fn pod_labels(pod: &PodIdentity) -> [(String, String); 3] {
         .map(|(key, value)| (key.to_owned(), value.clone()))
 }
 
-fn namespaces(config: &SandboxConfig) -> api::NamespaceOption {
-    let mode = |on_node: bool| if on_node { api::NamespaceMode::Node } else { api::NamespaceMode::Pod } as i32;
-    let pid = match (config.host_pid, config.share_process_namespace) {
-        (true, _) => api::NamespaceMode::Node,
-        (false, true) => api::NamespaceMode::Pod,
-        (false, false) => api::NamespaceMode::Container,
-    };
-    api::NamespaceOption {
-        network: mode(config.host_network),
-        pid: pid as i32,
-        ipc: mode(config.host_ipc),
-        target_id: String::new(),
-    }
-}
-
-/// A container may see the processes of another one, if its pod does not share all processes.
-fn container_namespaces(sandbox: &SandboxConfig, config: &ContainerConfig) -> api::NamespaceOption {
-    let options = namespaces(sandbox);
-    match &config.target_container {
-        Some(target) if options.pid == api::NamespaceMode::Container as i32 => {
-            api::NamespaceOption { pid: api::NamespaceMode::Target as i32, target_id: target.clone(), ..options }
-        }
-        _ => options,
-    }
-}
-
 fn time(nanoseconds: i64) -> Option<Timestamp> {
     Timestamp::from_nanosecond(i128::from(nanoseconds)).ok().filter(|_| nanoseconds > 0)
 }
@@ -304,35 +248,6 @@ mod tests {
 
     fn owner(node: &str) -> Owner {
         Owner { cluster: "c1".to_owned(), node: node.to_owned() }
-    }
-
-    #[test]
-    fn a_group_without_a_user_uses_the_images_user() {
-        let image = |uid: Option<i64>, username: &str| api::Image {
-            uid: uid.map(|value| api::Int64Value { value }),
-            username: username.to_owned(),
-            ..api::Image::default()
-        };
-        for (image, uid, name) in
-            [(image(Some(1000), ""), Some(1000), ""), (image(None, "web"), None, "web"), (image(None, ""), Some(0), "")]
-        {
-            assert_eq!(image_user(&image), ImageUser { uid, name: name.to_owned() });
-        }
-    }
-
-    #[test]
-    fn only_privileged_containers_see_the_machines_protected_paths() {
-        let security = |privileged| {
-            let mut config = crate::testing::container("main", "true");
-            config.security.privileged = privileged;
-            let config = container_config(&owner("n1"), &SandboxConfig::default(), &config, &ImageUser::default());
-            config.linux.unwrap().security_context.unwrap()
-        };
-        for path in ["/proc/kcore", "/proc/scsi", "/proc/timer_stats", "/sys/firmware"] {
-            assert!(security(false).masked_paths.iter().any(|masked| masked == path), "{path}");
-        }
-        assert_eq!(security(false).readonly_paths, protected_paths::READ_ONLY);
-        assert_eq!((security(true).masked_paths, security(true).readonly_paths), (Vec::new(), Vec::new()));
     }
 
     #[test]

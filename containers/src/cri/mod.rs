@@ -7,6 +7,7 @@ mod cgroup_driver;
 mod convert;
 mod image_mount;
 mod owner;
+mod security;
 mod signal;
 mod streams;
 mod usage;
@@ -39,8 +40,8 @@ use crate::{
     image::ImageReference,
     runtime::{
         Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, Image, PodIdentity,
-        PodResources, Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeVersion, SandboxConfig,
-        SandboxStatus, StorageFolders, StreamOptions,
+        PodResources, Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures, RuntimeVersion,
+        SandboxConfig, SandboxStatus, StorageFolders, StreamOptions,
     },
     usage::TreeUsage,
 };
@@ -106,6 +107,11 @@ impl CriRuntime {
             }
             Err(status) => Err(failed("runtime", REQUEST_TIMEOUT)(status)),
         }
+    }
+
+    async fn status(&self) -> Result<api::StatusResponse, RuntimeError> {
+        let answer = self.runtime().status(with_timeout(api::StatusRequest { verbose: false }, REQUEST_TIMEOUT)).await;
+        Ok(answer.map_err(failed("status", REQUEST_TIMEOUT))?.into_inner())
     }
 
     fn sandbox_config(&self, config: &SandboxConfig) -> api::PodSandboxConfig {
@@ -185,15 +191,12 @@ impl Runtime for CriRuntime {
         Ok(RuntimeVersion { name: answer.runtime_name, version: answer.runtime_version })
     }
 
+    async fn features(&self) -> Result<RuntimeFeatures, RuntimeError> {
+        Ok(security::features(self.status().await?))
+    }
+
     async fn ready(&self) -> Result<(), RuntimeError> {
-        let request = api::StatusRequest { verbose: false };
-        let answer = self
-            .runtime()
-            .status(with_timeout(request, REQUEST_TIMEOUT))
-            .await
-            .map_err(failed("status", REQUEST_TIMEOUT))?
-            .into_inner();
-        let conditions = answer.status.unwrap_or_default().conditions;
+        let conditions = self.status().await?.status.unwrap_or_default().conditions;
         for (name, subject) in [("RuntimeReady", "container runtime"), ("NetworkReady", "container runtime network")] {
             let condition = conditions.iter().find(|condition| condition.r#type == name);
             let Some(condition) = condition else {
@@ -210,7 +213,10 @@ impl Runtime for CriRuntime {
     }
 
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<String, RuntimeError> {
-        let request = api::RunPodSandboxRequest { config: Some(self.sandbox_config(config)), runtime_handler: String::new() };
+        let request = api::RunPodSandboxRequest {
+            config: Some(self.sandbox_config(config)),
+            runtime_handler: config.runtime_handler.clone(),
+        };
         let answer = self
             .runtime()
             .run_pod_sandbox(with_timeout(request, CHANGE_TIMEOUT))
@@ -244,9 +250,8 @@ impl Runtime for CriRuntime {
         sandbox: &SandboxConfig,
         container: &ContainerConfig,
     ) -> Result<String, RuntimeError> {
-        let security = &container.security;
-        let image_user = match (security.run_as_user, security.run_as_group) {
-            (None, Some(_)) => self.image_status(&container.image).await?.map(|image| convert::image_user(&image)),
+        let image_user = match (container.security.run_as_user, container.security.run_as_group) {
+            (None, Some(_)) => self.image_status(&container.image).await?.map(|image| security::image_user(&image)),
             _ => None,
         };
         let config = convert::container_config(&self.owner, sandbox, container, &image_user.unwrap_or_default());

@@ -182,6 +182,7 @@ fn container_status(record: ContainerRecord, run: Option<RunRecord>, shim_is_ali
         image: record.image_reference,
         image_id: record.image_id,
         log_path: record.log_path,
+        user: run.user,
     }
 }
 

@@ -84,6 +84,9 @@ impl Sandboxes {
 
     /// Creates a sandbox. If that fails, removes what was created.
     pub async fn create(&self, id: &str, config: &SandboxConfig) -> Result<(), RuntimeError> {
+        if !["", "runc"].contains(&config.runtime_handler.as_str()) {
+            return Err(RuntimeError::Container(format!("no runtime for {:?} is configured", config.runtime_handler)));
+        }
         let folder = SandboxFolder(self.config.data_dir.join("sandboxes").join(id));
         let parent = config.cgroup_parent.trim_start_matches('/');
         if Path::new(parent).components().any(|component| !matches!(component, Component::Normal(_))) {
@@ -307,5 +310,6 @@ fn attachment(record: &SandboxRecord, namespace: Option<PathBuf>) -> Attachment 
         pod: record.config.pod.clone(),
         namespace,
         port_mappings: record.config.port_mappings.clone(),
+        bandwidth: record.config.bandwidth,
     }
 }

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use crate::{
     files::write_atomically,
     image::ProcessDefaults,
-    runtime::{ContainerConfig, PodIdentity, SandboxConfig},
+    runtime::{ContainerConfig, ContainerUser, PodIdentity, SandboxConfig},
 };
 
 /// A sandbox, as the agent created it.
@@ -77,6 +77,8 @@ pub struct RunRecord {
     pub signal: i32,
     pub reason: String,
     pub message: String,
+    #[serde(default)]
+    pub user: Option<ContainerUser>,
 }
 
 /// The paths of a sandbox.

@@ -199,11 +199,21 @@ impl Runtime for HollowRuntime {
         Ok(RuntimeVersion { name: "hollow".to_owned(), version: env!("CARGO_PKG_VERSION").to_owned() })
     }
 
+    /// Nothing runs, so nothing is left unconfined.
+    async fn features(&self) -> Result<super::RuntimeFeatures, RuntimeError> {
+        let handler = super::HandlerFeatures { recursive_read_only: true, user_namespaces: false };
+        let handlers = [(String::new(), handler)].into();
+        Ok(super::RuntimeFeatures { handlers, strict_groups: true, app_armor: true, selinux: false })
+    }
+
     async fn ready(&self) -> Result<(), RuntimeError> {
         self.inner.state.lock().known_range().map(drop)
     }
 
     async fn run_sandbox(&self, config: &SandboxConfig) -> Result<String, RuntimeError> {
+        if !["", "runc"].contains(&config.runtime_handler.as_str()) {
+            return Err(RuntimeError::Container(format!("no runtime for {:?} is configured", config.runtime_handler)));
+        }
         let now = self.inner.clock.now();
         let mut state = self.inner.state.lock();
         let addresses = if config.host_network { Vec::new() } else { vec![state.address()?] };
@@ -303,6 +313,7 @@ impl Runtime for HollowRuntime {
             image: container.image.clone(),
             image_id: image_of(&container.image).id,
             log_path: sandbox.log_directory.join(&container.log_path),
+            user: None,
         };
         if let Some(pod) = state.pods.get_mut(&sandbox.pod.uid) {
             if container.annotations.contains_key(INIT) {

@@ -3,13 +3,15 @@
 //! There are three implementations: `embedded` (built in), `cri` (containerd or CRI-O over its socket) and `hollow` (simulated).
 //! The pod workers only use this trait.
 
+mod config;
 mod error;
+mod features;
 pub mod hollow;
 mod location;
 mod process;
+mod security;
 
 use std::{
-    collections::BTreeMap,
     net::IpAddr,
     path::{Path, PathBuf},
     time::Duration,
@@ -19,9 +21,15 @@ use async_trait::async_trait;
 use jiff::Timestamp;
 
 pub use self::{
+    config::{
+        Bandwidth, BlockDevice, ContainerConfig, ContainerResources, DnsConfig, Mount, MountPropagation, PodIdentity,
+        PodResources, PortMapping, SandboxConfig,
+    },
     error::RuntimeError,
+    features::{HandlerFeatures, RuntimeFeatures},
     location::{ContainerLocation, StorageFolders},
     process::{Connection, ExecOutput, Process, StreamOptions},
+    security::{AppArmorProfile, ContainerSecurity, ContainerUser, IdRange, SeccompProfile, SelinuxLabel},
 };
 use crate::usage::TreeUsage;
 
@@ -30,70 +38,6 @@ use crate::usage::TreeUsage;
 pub struct RuntimeVersion {
     pub name: String,
     pub version: String,
-}
-
-/// The pod of a sandbox or container. The runtime stores it, so that a restarted agent can adopt what runs.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
-#[cfg_attr(test, derive(Default))]
-pub struct PodIdentity {
-    pub namespace: String,
-    pub name: String,
-    pub uid: String,
-}
-
-/// The settings of a sandbox: network namespace, address and cgroup of a pod.
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-#[cfg_attr(test, derive(Default))]
-pub struct SandboxConfig {
-    pub pod: PodIdentity,
-    /// 0 for the pod's first sandbox, then one more for each replacement.
-    pub attempt: u32,
-    pub hostname: String,
-    /// Whether the pod uses the node's network instead of its own namespace (`spec.hostNetwork`).
-    pub host_network: bool,
-    pub host_pid: bool,
-    pub host_ipc: bool,
-    pub share_process_namespace: bool,
-    /// The content of `/etc/resolv.conf`. With `None`, the runtime writes no such file.
-    pub dns: Option<DnsConfig>,
-    pub sysctls: BTreeMap<String, String>,
-    /// The folder of the pod's volumes. `None` if the pod also mounts volumes of other pods.
-    #[serde(default)]
-    pub volumes_directory: Option<PathBuf>,
-    /// The folder of the containers' log files: `<log_directory>/<container>/<attempt>.log`.
-    pub log_directory: PathBuf,
-    pub labels: BTreeMap<String, String>,
-    pub annotations: BTreeMap<String, String>,
-    /// The parent cgroup of the pod, relative to the agent's cgroup root: `burstable/pod<uid>`.
-    pub cgroup_parent: String,
-    pub port_mappings: Vec<PortMapping>,
-    #[serde(default)]
-    pub resources: PodResources,
-}
-
-/// The limits of a pod's cgroup. `None` means no limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct PodResources {
-    pub cpu_shares: Option<u64>,
-    /// CPU time in each 100 ms.
-    pub cpu_quota_us: Option<i64>,
-    pub memory_limit_bytes: Option<i64>,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct DnsConfig {
-    pub servers: Vec<String>,
-    pub searches: Vec<String>,
-    pub options: Vec<String>,
-}
-
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub struct PortMapping {
-    /// `TCP`, `UDP` or `SCTP`.
-    pub protocol: String,
-    pub container_port: u16,
-    pub host_port: u16,
-    pub host_ip: Option<IpAddr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -111,116 +55,6 @@ pub struct SandboxStatus {
     pub created_at: Timestamp,
     /// Empty for pods on the node's network.
     pub addresses: Vec<IpAddr>,
-}
-
-/// The settings of a container. All references and defaults are resolved.
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub struct ContainerConfig {
-    pub name: String,
-    /// The number of restarts before this instance.
-    pub attempt: u32,
-    /// The reference in the pod's spec. The image must be on the node.
-    pub image: String,
-    /// Overrides the image's entrypoint when not empty.
-    pub command: Vec<String>,
-    /// Overrides the image's command if this or `command` is not empty.
-    pub args: Vec<String>,
-    pub working_directory: Option<String>,
-    pub environment: Vec<(String, String)>,
-    pub mounts: Vec<Mount>,
-    #[serde(default)]
-    pub devices: Vec<BlockDevice>,
-    pub resources: ContainerResources,
-    pub security: ContainerSecurity,
-    pub stdin: bool,
-    pub stdin_once: bool,
-    pub tty: bool,
-    /// The id of a container in the same sandbox whose processes this one sees. Without effect if the whole pod shares a process
-    /// namespace.
-    #[serde(default)]
-    pub target_container: Option<String>,
-    /// The name of the signal that stops the container, instead of the image's.
-    #[serde(default)]
-    pub stop_signal: Option<String>,
-    /// Relative to the sandbox's log directory. The log has the CRI's format.
-    pub log_path: PathBuf,
-    pub labels: BTreeMap<String, String>,
-    pub annotations: BTreeMap<String, String>,
-}
-
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub struct Mount {
-    pub host_path: PathBuf,
-    pub container_path: PathBuf,
-    pub read_only: bool,
-    pub propagation: MountPropagation,
-}
-
-#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
-pub struct BlockDevice {
-    pub host_path: PathBuf,
-    pub container_path: PathBuf,
-    pub read_only: bool,
-}
-
-impl BlockDevice {
-    /// As the devices cgroup spells them.
-    pub(crate) fn permissions(&self) -> &'static str {
-        if self.read_only { "r" } else { "rwm" }
-    }
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum MountPropagation {
-    #[default]
-    Private,
-    HostToContainer,
-    Bidirectional,
-}
-
-/// The limits of a container's cgroup. `None` means no limit.
-#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
-pub struct ContainerResources {
-    pub cpu_shares: Option<u64>,
-    pub cpu_quota_us: Option<i64>,
-    pub cpu_period_us: Option<u64>,
-    pub memory_limit_bytes: Option<i64>,
-    pub pids_limit: Option<i64>,
-    pub oom_score_adj: i32,
-}
-
-#[derive(Clone, Debug, Default, serde::Serialize, serde::Deserialize)]
-pub struct ContainerSecurity {
-    pub privileged: bool,
-    pub run_as_user: Option<i64>,
-    pub run_as_group: Option<i64>,
-    pub run_as_non_root: bool,
-    pub supplemental_groups: Vec<i64>,
-    pub read_only_root_filesystem: bool,
-    pub no_new_privileges: bool,
-    pub add_capabilities: Vec<String>,
-    pub drop_capabilities: Vec<String>,
-    #[serde(default)]
-    pub seccomp: SeccompProfile,
-}
-
-impl ContainerSecurity {
-    /// The profile that applies. A privileged container may make every system call, whatever its profile.
-    pub fn effective_seccomp(&self) -> &SeccompProfile {
-        if self.privileged { &SeccompProfile::Unconfined } else { &self.seccomp }
-    }
-}
-
-/// Which system calls a container may make (`securityContext.seccompProfile`).
-#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub enum SeccompProfile {
-    /// All system calls.
-    #[default]
-    Unconfined,
-    /// The runtime's default profile.
-    RuntimeDefault,
-    /// The profile in a file on the node.
-    Localhost(PathBuf),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -253,6 +87,8 @@ pub struct ContainerStatus {
     pub image_id: String,
     /// An absolute path.
     pub log_path: PathBuf,
+    /// Who the first process started as, if the runtime knows it.
+    pub user: Option<ContainerUser>,
 }
 
 #[derive(Clone, Debug)]
@@ -274,6 +110,13 @@ pub struct RegistryCredentials {
     pub password: String,
 }
 
+/// How far the download of an image is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PullProgress {
+    pub done_bytes: u64,
+    pub total_bytes: u64,
+}
+
 /// Something changed in a pod. Its worker should check it.
 #[derive(Clone, Debug)]
 pub struct RuntimeEvent {
@@ -293,6 +136,11 @@ pub enum RuntimeKind {
 #[async_trait]
 pub trait Runtime: Send + Sync + 'static {
     async fn version(&self) -> Result<RuntimeVersion, RuntimeError>;
+
+    /// Which of the optional settings of pods the runtime can enforce on this machine.
+    async fn features(&self) -> Result<RuntimeFeatures, RuntimeError> {
+        Ok(RuntimeFeatures::default())
+    }
 
     /// Returns an error as long as the runtime cannot start pods. The node's Ready condition shows it.
     async fn ready(&self) -> Result<(), RuntimeError>;
@@ -392,6 +240,11 @@ pub trait Runtime: Send + Sync + 'static {
 
     /// Pulls an image from its registry.
     async fn pull_image(&self, reference: &str, credentials: &[RegistryCredentials]) -> Result<Image, RuntimeError>;
+
+    /// `None` if the image is not being pulled, or the runtime does not know.
+    fn pull_progress(&self, _reference: &str) -> Option<PullProgress> {
+        None
+    }
 
     /// Mounts the files of an image read-only on a folder. The caller unmounts it and removes the folder above it. Blocking.
     fn mount_image(&self, _id: &str, _target: &Path) -> Result<(), RuntimeError> {

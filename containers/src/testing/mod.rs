@@ -112,21 +112,10 @@ impl RuntimeFixture {
     pub fn sandbox(&self, name: &str) -> SandboxConfig {
         SandboxConfig {
             pod: PodIdentity { namespace: "default".to_owned(), name: name.to_owned(), uid: format!("uid-{name}") },
-            attempt: 0,
             hostname: name.to_owned(),
-            host_network: false,
-            host_pid: false,
-            host_ipc: false,
-            share_process_namespace: false,
-            dns: None,
-            sysctls: Default::default(),
-            volumes_directory: None,
             log_directory: self.folder.path().join("logs").join(name),
-            labels: Default::default(),
-            annotations: Default::default(),
             cgroup_parent: format!("besteffort/pod{name}"),
-            port_mappings: Vec::new(),
-            resources: Default::default(),
+            ..SandboxConfig::default()
         }
     }
 

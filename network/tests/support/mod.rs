@@ -98,7 +98,13 @@ impl Node {
 
 pub fn attachment(id: &str, namespace: &Namespace) -> Attachment {
     let pod = PodIdentity { namespace: "default".to_owned(), name: id.to_owned(), uid: id.to_owned() };
-    Attachment { sandbox_id: id.to_owned(), pod, namespace: Some(namespace.path()), port_mappings: Vec::new() }
+    Attachment {
+        sandbox_id: id.to_owned(),
+        pod,
+        namespace: Some(namespace.path()),
+        port_mappings: Vec::new(),
+        bandwidth: Default::default(),
+    }
 }
 
 impl Pod {

@@ -5,18 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use k8s_openapi::{
     api::core::v1::{
-        ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeSpec, NodeStatus,
-        NodeSystemInfo,
+        ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeFeatures, NodeRuntimeHandler,
+        NodeRuntimeHandlerFeatures, NodeSpec, NodeStatus, NodeSystemInfo,
     },
     apimachinery::pkg::{
         api::resource::Quantity,
         apis::meta::v1::{ObjectMeta, Time},
     },
 };
+use trireme_containers::runtime::HandlerFeatures;
 
 use crate::{
     config::{Capacity, NodeAgentConfig},
     node::{eviction::Pressure, machine},
+    pod::{resources::huge_pages_resource, status::NodeFacts},
 };
 
 /// A condition of the node, without times.
@@ -141,7 +143,13 @@ pub fn labels(config: &NodeAgentConfig) -> BTreeMap<String, String> {
 }
 
 /// The part of the status that does not change while the agent runs.
-pub fn fixed_status(config: &NodeAgentConfig, capacity: Capacity, info: NodeSystemInfo) -> NodeStatus {
+pub fn fixed_status(
+    config: &NodeAgentConfig,
+    capacity: Capacity,
+    allocatable: Capacity,
+    facts: &NodeFacts,
+    info: NodeSystemInfo,
+) -> NodeStatus {
     let quantities = |amounts: Capacity| {
         let texts = [
             ("cpu", cpu_quantity(amounts.cpu_millis)),
@@ -149,14 +157,27 @@ pub fn fixed_status(config: &NodeAgentConfig, capacity: Capacity, info: NodeSyst
             ("ephemeral-storage", format!("{}Ki", amounts.ephemeral_storage_bytes / 1024)),
             ("pods", config.max_pods.to_string()),
         ];
-        BTreeMap::from(texts.map(|(name, amount)| (name.to_owned(), Quantity(amount))))
+        let mut all = BTreeMap::from(texts.map(|(name, amount)| (name.to_owned(), Quantity(amount))));
+        for (size, bytes) in &facts.huge_pages {
+            all.insert(huge_pages_resource(*size), Quantity(format!("{}Ki", bytes / 1024)));
+        }
+        all
+    };
+    let handler = |(name, has): (&String, &HandlerFeatures)| NodeRuntimeHandler {
+        name: Some(name.clone()),
+        features: Some(NodeRuntimeHandlerFeatures {
+            recursive_read_only_mounts: Some(has.recursive_read_only),
+            user_namespaces: Some(has.user_namespaces),
+        }),
     };
     let address = |kind: &str, address: String| NodeAddress { type_: kind.to_owned(), address };
     let internal = config.node_ips().into_iter().map(|ip| address("InternalIP", ip.to_string()));
     NodeStatus {
         addresses: Some(internal.chain([address("Hostname", config.name.clone())]).collect()),
         capacity: Some(quantities(capacity)),
-        allocatable: Some(quantities(capacity.allocatable(config.reservations(), &config.eviction_hard))),
+        allocatable: Some(quantities(allocatable)),
+        runtime_handlers: Some(facts.features.handlers.iter().map(handler).collect()),
+        features: Some(NodeFeatures { supplemental_groups_policy: Some(facts.features.strict_groups) }),
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(config.listen.port()) }),
         }),

@@ -282,6 +282,8 @@ impl Reporter {
         object::fixed_status(
             config,
             self.agent.capacity,
+            self.agent.allocatable,
+            &self.agent.facts,
             machine::system_info(&config.kubelet_version, self.agent.runtime_version.clone()),
         )
     }

@@ -35,10 +35,10 @@ pub struct NodeView {
 }
 
 impl NodeView {
-    /// Only the extended resources come from the object. The agent knows the others better.
+    /// Only the extended resources and the huge pages come from the object. The agent knows the others better.
     pub fn new(node: &Node, own: Capacity, max_pods: u32) -> Self {
         let capacity = node.status.as_ref().and_then(|status| status.capacity.as_ref());
-        let extended = capacity.into_iter().flatten().filter(|(name, _)| is_extended(name));
+        let extended = capacity.into_iter().flatten().filter(|(name, _)| is_extended(name) || name.starts_with("hugepages-"));
         let extended = extended.map(|(name, _)| (name.clone(), amount_in(capacity, name).unwrap_or(0)));
         let own = [
             ("pods", u64::from(max_pods)),

@@ -69,6 +69,7 @@ pub fn observed(text: &str) -> ObservedPod {
             image: "image".to_owned(),
             image_id: "sha256:1".to_owned(),
             log_path: format!("/logs/{}/{attempt}.log", words[0]).into(),
+            user: None,
         });
     }
     ObservedPod::new(sandboxes, containers)

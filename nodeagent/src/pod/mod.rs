@@ -3,6 +3,7 @@
 pub mod admission;
 pub mod allocation;
 pub mod backoff;
+pub mod bandwidth;
 mod conditions;
 pub mod deadline;
 pub mod desired;
@@ -36,5 +37,6 @@ pub mod sysctl;
 pub mod termination_message;
 pub mod tokens;
 pub mod tracked;
+pub mod user_namespace;
 pub mod worker;
 pub mod workers;

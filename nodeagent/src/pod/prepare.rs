@@ -22,6 +22,7 @@ use crate::{
     context::AgentContext,
     log,
     pod::{
+        bandwidth,
         dns::{self, PodDns},
         downward_api::DownwardApi,
         environment::environment,
@@ -33,6 +34,7 @@ use crate::{
         references::ReferencedData,
         resources, security,
         service_links::Services,
+        user_namespace,
     },
     volume::{
         HOSTS_FILE, TERMINATION_LOGS,
@@ -45,13 +47,15 @@ use crate::{
     },
 };
 
-/// The configuration of a pod's sandbox.
+/// The configuration of a pod's sandbox, with the default runtime handler.
 pub fn sandbox_config(agent: &AgentContext, pod: &Pod, attempt: u32) -> SandboxConfig {
     let spec = model::spec(pod);
     let identity = model::identity(pod);
     let class = qos_class(pod).cgroup_parent().map(|class| format!("{class}/")).unwrap_or_default();
     let sysctls = spec.security_context.as_ref().and_then(|context| context.sysctls.as_deref()).unwrap_or_default();
     let ports = model::all_slots(pod).into_iter().flat_map(|slot| slot.container.ports.clone().unwrap_or_default());
+    let users_folder = agent.config.data_dir.as_deref().filter(|_| spec.host_users == Some(false));
+    let selinux = spec.security_context.as_ref().and_then(|context| context.se_linux_options.clone());
     SandboxConfig {
         attempt,
         hostname: if model::host_network(pod) { node_hostname(agent) } else { pod_hostname(agent, pod) },
@@ -67,6 +71,12 @@ pub fn sandbox_config(agent: &AgentContext, pod: &Pod, attempt: u32) -> SandboxC
         annotations: pod.metadata.annotations.clone().unwrap_or_default(),
         cgroup_parent: format!("{class}pod{}", identity.uid),
         port_mappings: if model::host_network(pod) { Vec::new() } else { ports.filter_map(|port| port_mapping(&port)).collect() },
+        // No sandbox is created for a pod with an invalid limit.
+        bandwidth: bandwidth::of(pod).unwrap_or_default(),
+        runtime_handler: String::new(),
+        privileged: security::of_all_containers(pod).iter().any(|container| container.privileged),
+        user_namespace: users_folder.and_then(|folder| user_namespace::of(folder, &identity.uid)),
+        selinux: selinux.and_then(security::selinux_label),
         pod: identity,
         resources: resources::pod_resources(pod),
     }
@@ -201,7 +211,7 @@ pub fn container_config(agent: &AgentContext, from: &ContainerInputs<'_>) -> Res
         mounts: mounts(agent, from, &variables)?,
         devices: devices(agent, from)?,
         environment,
-        resources: resources::container_resources(pod, container, agent.capacity.memory_bytes),
+        resources: resources::container_resources(pod, container, agent.capacity.memory_bytes, &agent.facts.huge_pages),
         security,
         stdin: container.stdin.unwrap_or(false),
         stdin_once: container.stdin_once.unwrap_or(false),
@@ -257,7 +267,10 @@ fn mounts(agent: &AgentContext, from: &ContainerInputs<'_>, variables: &BTreeMap
                     bind_path
                 }
             },
-            container_path: PathBuf::from(&wanted.mount_path),
+            // The API accepts a relative path.
+            container_path: Path::new("/").join(&wanted.mount_path),
+            recursive_read_only: security::is_recursively_read_only(wanted, &agent.facts.features)?,
+            relabel: volume.starts_with(pods_directory(data_dir)),
             read_only: wanted.read_only.unwrap_or(false) || record.location.read_only,
             propagation: match wanted.mount_propagation.as_deref() {
                 Some("HostToContainer") => MountPropagation::HostToContainer,
@@ -294,7 +307,7 @@ fn devices(agent: &AgentContext, from: &ContainerInputs<'_>) -> Result<Vec<Block
 }
 
 fn file_mount(host_path: PathBuf, container_path: &str) -> Mount {
-    Mount { host_path, container_path: PathBuf::from(container_path), read_only: false, propagation: MountPropagation::Private }
+    Mount { host_path, container_path: Path::new("/").join(container_path), relabel: true, ..Mount::default() }
 }
 
 /// The `subPath` of a mount, or its `subPathExpr` with the container's variables expanded.

@@ -8,7 +8,7 @@ use k8s_openapi::{
 };
 use trireme_api::{
     pod_resources::{is_sidecar, pod_requests},
-    quantity::Quantity,
+    quantity::{Format, Quantity},
 };
 use trireme_containers::runtime::{ContainerResources, PodResources};
 
@@ -68,15 +68,27 @@ fn own_limit(container: &Container, resource: &str) -> Option<i64> {
     amount_in(container.resources.as_ref()?.limits.as_ref(), resource)
 }
 
-/// The cgroup settings of a container on a node with `memory_capacity_bytes`.
-pub fn container_resources(pod: &Pod, container: &Container, memory_capacity_bytes: u64) -> ContainerResources {
-    let limit = |resource| own_limit(container, resource).or_else(|| pod_level_limit(pod, resource));
+/// The name of the resource for huge pages of one size, such as `hugepages-2Mi`.
+pub fn huge_pages_resource(size_bytes: u64) -> String {
+    format!("hugepages-{}", Quantity::from_units(size_bytes.cast_signed(), Format::BinarySi))
+}
+
+/// The cgroup settings of a container on a node with this much memory, and these huge pages by their size.
+pub fn container_resources(
+    pod: &Pod,
+    container: &Container,
+    memory_capacity_bytes: u64,
+    huge_pages: &BTreeMap<u64, u64>,
+) -> ContainerResources {
+    let limit = |resource: &str| own_limit(container, resource).or_else(|| pod_level_limit(pod, resource));
+    let huge_page_limit = |size: &u64| (*size, limit(&huge_pages_resource(*size)).map_or(0, i64::unsigned_abs));
     ContainerResources {
         cpu_shares: Some(shares(request(container, "cpu").and_then(to_millis).unwrap_or(0))),
         cpu_quota_us: limit("cpu").map(quota),
         cpu_period_us: limit("cpu").map(|_| CPU_PERIOD_US),
         memory_limit_bytes: limit("memory"),
         pids_limit: None,
+        huge_pages: huge_pages.keys().map(huge_page_limit).collect(),
         oom_score_adj: oom_score(pod, container, memory_capacity_bytes),
     }
 }
@@ -182,7 +194,7 @@ mod tests {
         let case = |resources: serde_json::Value| {
             let pod: Pod =
                 serde_json::from_value(json!({ "spec": { "containers": [{ "name": "c", "resources": resources }] } })).unwrap();
-            let resources = container_resources(&pod, &pod.spec.as_ref().unwrap().containers[0], 4 * gibibyte);
+            let resources = container_resources(&pod, &pod.spec.as_ref().unwrap().containers[0], 4 * gibibyte, &BTreeMap::new());
             (resources.cpu_shares, resources.cpu_quota_us, resources.memory_limit_bytes, resources.oom_score_adj)
         };
         assert_eq!(case(json!({})), (Some(2), None, None, 1000));
@@ -207,6 +219,18 @@ mod tests {
             pod_resources(&pod),
             PodResources { cpu_shares: Some(1024), cpu_quota_us: None, memory_limit_bytes: Some(105) }
         );
-        assert_eq!(container_resources(&pod, &model::spec(&pod).containers[0], 1).memory_limit_bytes, Some(100));
+        assert_eq!(
+            container_resources(&pod, &model::spec(&pod).containers[0], 1, &BTreeMap::new()).memory_limit_bytes,
+            Some(100)
+        );
+    }
+
+    #[test]
+    fn a_container_gets_only_the_huge_pages_that_it_asks_for() {
+        let container = json!({ "name": "c", "resources": { "limits": { "hugepages-2Mi": "4Mi" } } });
+        let pod: Pod = serde_json::from_value(json!({ "spec": { "containers": [container] } })).unwrap();
+        let machine = BTreeMap::from([(2 << 20, 8 << 20), (1 << 30, 1 << 30)]);
+        let found = container_resources(&pod, &model::spec(&pod).containers[0], 1, &machine);
+        assert_eq!(found.huge_pages, BTreeMap::from([(2 << 20, 4 << 20), (1 << 30, 0)]));
     }
 }

@@ -1,9 +1,18 @@
 //! The security settings of a container: its own security context over the pod's (`pkg/securitycontext`). No I/O.
 
-use k8s_openapi::api::core::v1::{Container, Pod, SeccompProfile as ApiSeccompProfile};
-use trireme_containers::runtime::{ContainerSecurity, Image, SeccompProfile};
+use k8s_openapi::api::core::v1::{
+    AppArmorProfile as ApiAppArmorProfile, Container, Pod, SELinuxOptions, SeccompProfile as ApiSeccompProfile, VolumeMount,
+};
+use trireme_containers::runtime::{AppArmorProfile, ContainerSecurity, Image, RuntimeFeatures, SeccompProfile, SelinuxLabel};
 
-use crate::pod::model::{display, identity, spec};
+use crate::pod::{
+    model::{all_slots, display, identity, spec},
+    tracked::PodFailure,
+};
+
+const MAX_USER: i64 = i32::MAX as i64;
+/// Followed by a container's name. The field has replaced it, but the kubelet still reads it.
+const APP_ARMOR_ANNOTATION: &str = "container.apparmor.security.beta.kubernetes.io/";
 
 /// Combines the security contexts of the container and the pod.
 pub fn security(pod: &Pod, container: &Container) -> ContainerSecurity {
@@ -24,6 +33,79 @@ pub fn security(pod: &Pod, container: &Container) -> ContainerSecurity {
         add_capabilities: capabilities.add.unwrap_or_default(),
         drop_capabilities: capabilities.drop.unwrap_or_default(),
         seccomp: own.seccomp_profile.or(of_pod.seccomp_profile).map(seccomp).unwrap_or_default(),
+        strict_groups: of_pod.supplemental_groups_policy.as_deref() == Some("Strict"),
+        unmasked_proc: own.proc_mount.as_deref() == Some("Unmasked"),
+        app_armor: own
+            .app_armor_profile
+            .map(app_armor)
+            .or_else(|| annotated_app_armor(pod, &container.name))
+            .or_else(|| of_pod.app_armor_profile.map(app_armor))
+            .unwrap_or_default(),
+        selinux: own.se_linux_options.or(of_pod.se_linux_options).and_then(selinux_label),
+    }
+}
+
+/// The settings of all containers of the pod.
+pub fn of_all_containers(pod: &Pod) -> Vec<ContainerSecurity> {
+    all_slots(pod).iter().map(|slot| security(pod, &slot.container)).collect()
+}
+
+/// `None` for options that name nothing, as many charts have them.
+pub fn selinux_label(options: SELinuxOptions) -> Option<SelinuxLabel> {
+    let label = SelinuxLabel {
+        user: options.user.unwrap_or_default(),
+        role: options.role.unwrap_or_default(),
+        kind: options.type_.unwrap_or_default(),
+        level: options.level.unwrap_or_default(),
+    };
+    (label != SelinuxLabel::default()).then_some(label)
+}
+
+fn app_armor(profile: ApiAppArmorProfile) -> AppArmorProfile {
+    match profile.type_.as_str() {
+        "Unconfined" => AppArmorProfile::Unconfined,
+        "Localhost" => AppArmorProfile::Localhost(profile.localhost_profile.unwrap_or_default()),
+        _ => AppArmorProfile::RuntimeDefault,
+    }
+}
+
+fn annotated_app_armor(pod: &Pod, container: &str) -> Option<AppArmorProfile> {
+    match pod.metadata.annotations.as_ref()?.get(&format!("{APP_ARMOR_ANNOTATION}{container}"))?.as_str() {
+        "unconfined" => Some(AppArmorProfile::Unconfined),
+        "runtime/default" => Some(AppArmorProfile::RuntimeDefault),
+        other => other.strip_prefix("localhost/").map(|name| AppArmorProfile::Localhost(name.to_owned())),
+    }
+}
+
+/// Why the node rejects a pod that asks for confinement which the runtime cannot give.
+pub fn unenforceable(pod: &Pod, features: &RuntimeFeatures) -> Option<PodFailure> {
+    let containers = of_all_containers(pod);
+    let needs_app_armor =
+        |one: &ContainerSecurity| matches!(one.app_armor, AppArmorProfile::RuntimeDefault | AppArmorProfile::Localhost(_));
+    if !features.app_armor && containers.iter().any(needs_app_armor) {
+        return Some(PodFailure::new("AppArmor", "Cannot enforce AppArmor: AppArmor is not enabled on the host"));
+    }
+    if !features.strict_groups && containers.iter().any(|one| one.strict_groups) {
+        let message = "SupplementalGroupsPolicy=Strict is not supported in this node";
+        return Some(PodFailure::new("SupplementalGroupsPolicyNotSupported", message));
+    }
+    None
+}
+
+/// Whether the mounts below a volume are read-only too.
+///
+/// # Errors
+/// The message of `CreateContainerConfigError`.
+pub fn is_recursively_read_only(mount: &VolumeMount, features: &RuntimeFeatures) -> Result<bool, String> {
+    let is_possible = features.of_default_handler().recursive_read_only;
+    match mount.recursive_read_only.as_deref() {
+        Some("Enabled") if !is_possible => Err(format!(
+            "failed to resolve recursive read-only mode: volume {:?} requested recursive read-only mode, but it is not supported \
+             by the runtime",
+            mount.name
+        )),
+        Some("Enabled" | "IfPossible") => Ok(is_possible),
+        _ => Ok(false),
     }
 }
 
@@ -49,11 +131,18 @@ pub fn verify_non_root(
         return Ok(());
     }
     let about = format!("(pod: {:?}, container: {})", display(&identity(pod)), container.name);
-    match (security.run_as_user, image.and_then(|image| image.user)) {
-        (Some(0), _) => Err(format!("container's runAsUser breaks non-root policy {about}")),
-        (Some(_), _) => Ok(()),
-        (None, Some(user)) if user != 0 => Ok(()),
-        (None, _) => Err(format!("container has runAsNonRoot and image will run as root {about}")),
+    match (security.run_as_user, image.and_then(|image| image.user), image.and_then(|image| image.user_name.as_ref())) {
+        (Some(0), ..) => Err(format!("container's runAsUser breaks non-root policy {about}")),
+        (Some(_), ..) => Ok(()),
+        (None, Some(1..=MAX_USER), _) => Ok(()),
+        (None, None, Some(name)) => Err(format!(
+            "container has runAsNonRoot and image has non-numeric user ({name}), cannot verify user is non-root {about}"
+        )),
+        (None, None | Some(0), _) => Err(format!("container has runAsNonRoot and image will run as root {about}")),
+        (None, Some(user), _) => Err(format!(
+            "container has runAsNonRoot and image has an invalid user id ({user}). (Must be 1-({MAX_USER})): must be between 0 and \
+             {MAX_USER}, inclusive {about}"
+        )),
     }
 }
 
@@ -107,5 +196,25 @@ mod tests {
             Err("container has runAsNonRoot and image will run as root (pod: \"web_ns(u)\", container: c)".to_owned())
         );
         assert!(verify_non_root(&pod, container, &must_not(Some(0)), None).is_err());
+        let named = Image { user_name: Some("app".to_owned()), ..image(None) };
+        assert!(verify_non_root(&pod, container, &must_not(None), Some(&named)).unwrap_err().contains("non-numeric user (app)"));
+        assert!(verify_non_root(&pod, container, &must_not(None), Some(&image(Some(1 << 32)))).is_err(), "it would wrap to root");
+    }
+
+    #[test]
+    fn the_app_armor_annotation_ranks_between_the_containers_field_and_the_pods() {
+        let unconfined = json!({ "appArmorProfile": { "type": "Unconfined" } });
+        let annotations = json!({
+            "container.apparmor.security.beta.kubernetes.io/a": "localhost/web",
+            "container.apparmor.security.beta.kubernetes.io/b": "localhost/web" });
+        let pod: Pod = serde_json::from_value(json!({ "metadata": { "annotations": annotations }, "spec": {
+            "securityContext": { "appArmorProfile": { "type": "RuntimeDefault" } },
+            "containers": [{ "name": "a", "securityContext": unconfined }, { "name": "b" }, { "name": "c" }] } }))
+        .unwrap();
+        let found: Vec<_> = of_all_containers(&pod).into_iter().map(|security| security.app_armor).collect();
+        let local = AppArmorProfile::Localhost("web".to_owned());
+        assert_eq!(found, [AppArmorProfile::Unconfined, local, AppArmorProfile::RuntimeDefault]);
+        assert!(unenforceable(&pod, &RuntimeFeatures::default()).is_some_and(|refusal| refusal.reason == "AppArmor"));
+        assert!(unenforceable(&pod, &RuntimeFeatures { app_armor: true, ..RuntimeFeatures::default() }).is_none());
     }
 }

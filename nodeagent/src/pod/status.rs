@@ -1,31 +1,36 @@
 //! Generates the pod's status. No I/O. Follows the kubelet's `generateAPIPodStatus`, `getPhase` and
 //! `pkg/kubelet/status/generate.go`.
 
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use k8s_openapi::{
     api::core::v1::{
         ContainerState as ApiState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting,
-        ContainerStatus as ApiContainerStatus, HostIP, PodIP, PodStatus,
+        ContainerStatus as ApiContainerStatus, ContainerUser as ApiUser, HostIP, LinuxContainerUser, PodIP, PodStatus,
+        VolumeMount, VolumeMountStatus,
     },
     apimachinery::pkg::apis::meta::v1::Time,
 };
-use trireme_containers::runtime::{ContainerState, ContainerStatus};
+use trireme_containers::runtime::{ContainerState, ContainerStatus, ContainerUser, RuntimeFeatures};
 
 use crate::pod::{
     conditions::Conditions,
     model::{Role, Slot, container_statuses, ephemeral_slots, host_network, init_slots, regular_slots},
     plan::{LOST_EXIT_CODE, PodView, TerminalPhase, is_initialized, is_started, lost_exit_code, restarts, terminal_phase},
     qos::qos_class,
+    security::is_recursively_read_only,
     tracked::{Termination, Waiting},
 };
 
-/// The facts about the node in a pod's status.
-#[derive(Clone, Debug)]
+/// The facts about the node that pods and their statuses depend on.
+#[derive(Clone, Debug, Default)]
 pub struct NodeFacts {
     pub node_ips: Vec<IpAddr>,
     /// The scheme of container ids: `trireme`, `containerd`, …
     pub runtime_name: String,
+    pub features: RuntimeFeatures,
+    /// The bytes that are set aside as huge pages, by the size of a page.
+    pub huge_pages: BTreeMap<u64, u64>,
 }
 
 /// Generates the status. `previous` is the last generated status or the API's. Unchanged conditions keep their transition times
@@ -101,7 +106,20 @@ impl Generator<'_> {
             allocated_resources: allocated.requests.clone(),
             resources: (slot.role != Role::Ephemeral).then(|| actual.cloned().unwrap_or(allocated)),
             stop_signal: slot.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.stop_signal.clone()),
+            volume_mounts: slot.container.volume_mounts.as_ref().map(|all| all.iter().map(|one| self.mount(one)).collect()),
             ..self.latest_instance(slot)
+        }
+    }
+
+    fn mount(&self, mount: &VolumeMount) -> VolumeMountStatus {
+        let read_only = mount.read_only.filter(|is_read_only| *is_read_only);
+        let is_recursive = is_recursively_read_only(mount, &self.node.features) == Ok(true);
+        VolumeMountStatus {
+            name: mount.name.clone(),
+            mount_path: mount.mount_path.clone(),
+            read_only,
+            recursive_read_only: read_only.map(|_| if is_recursive { "Enabled" } else { "Disabled" }.to_owned()),
+            ..VolumeMountStatus::default()
         }
     }
 
@@ -146,6 +164,7 @@ impl Generator<'_> {
             restart_count: i32::try_from(latest.attempt).unwrap_or(i32::MAX),
             started: (slot.role != Role::Ephemeral).then_some(is_started),
             state: Some(state),
+            user: latest.user.as_ref().map(api_user),
             last_state: last_state.filter(|state| *state != ApiState::default()),
             ..ApiContainerStatus::default()
         }
@@ -304,6 +323,11 @@ impl Generator<'_> {
             _ => "Running",
         }
     }
+}
+
+fn api_user(user: &ContainerUser) -> ApiUser {
+    let groups = Some(user.groups.iter().copied().map(i64::from).collect());
+    ApiUser { linux: Some(LinuxContainerUser { uid: user.user.into(), gid: user.group.into(), supplemental_groups: groups }) }
 }
 
 fn waiting_state(reason: &str, message: Option<&str>) -> ApiState {

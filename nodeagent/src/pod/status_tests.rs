@@ -11,7 +11,8 @@ fn generated(spec: Value, state: &str, tracked: &TrackedPod, previous: Option<Va
     let mut pod = pod(spec);
     pod.status = previous.map(|status| serde_json::from_value(status).unwrap());
     let observed = observed(state);
-    let node = NodeFacts { node_ips: vec!["192.0.2.1".parse().unwrap()], runtime_name: "trireme".to_owned() };
+    let node =
+        NodeFacts { node_ips: vec!["192.0.2.1".parse().unwrap()], runtime_name: "trireme".to_owned(), ..NodeFacts::default() };
     let view = PodView { pod: &pod, observed: &observed, tracked, now: at(1000) };
     serde_json::to_value(generate(view, &node, pod.status.as_ref())).unwrap()
 }

@@ -47,6 +47,7 @@ async fn containers_cannot_access_the_agents_program_or_volumes_of_other_pods() 
                 container_path: format!("/{name}").into(),
                 read_only: true,
                 propagation: MountPropagation::Private,
+                ..Mount::default()
             })
             .into();
         let id = start(&runtime, sandbox, config, &wanted).await;

@@ -301,6 +301,7 @@ impl Server {
             signal: 0,
             reason: "StartError".to_owned(),
             message: message.clone(),
+            user: None,
         };
         let cleaned = container::clean_up(&self.folder, &record.id, &record.cgroup);
         let saved = state::save(&self.folder.container(&record.id).run_record(), &run);

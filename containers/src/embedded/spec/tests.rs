@@ -10,21 +10,10 @@ fn records() -> (SandboxRecord, ShimRecord, ContainerRecord) {
     let pod = PodIdentity { namespace: "default".to_owned(), name: "web".to_owned(), uid: "u1".to_owned() };
     let config = SandboxConfig {
         pod: pod.clone(),
-        attempt: 0,
         hostname: "web".to_owned(),
-        host_network: false,
-        host_pid: false,
-        host_ipc: false,
-        share_process_namespace: false,
-        dns: None,
-        sysctls: Default::default(),
         log_directory: "/var/log/pods/x".into(),
-        labels: Default::default(),
-        annotations: Default::default(),
         cgroup_parent: "besteffort/podu1".to_owned(),
-        port_mappings: Vec::new(),
-        volumes_directory: None,
-        resources: Default::default(),
+        ..SandboxConfig::default()
     };
     let sandbox = SandboxRecord {
         id: "s1".to_owned(),
@@ -158,6 +147,7 @@ fn the_pods_mounts_replace_defaults_and_parents_are_mounted_first() {
         container_path: path.into(),
         read_only: true,
         propagation: MountPropagation::HostToContainer,
+        ..Mount::default()
     };
     container.config.mounts = vec![mount("/data/inner"), mount("/data"), mount("/dev/shm")];
     let configuration = build(&sandbox, &shim, &container);
@@ -206,12 +196,7 @@ fn only_a_privileged_container_sees_masked_paths_and_devices() {
 fn on_cgroup_v2_a_container_cannot_create_or_use_device_nodes() {
     let unified = HostInfo { unified_cgroups: true, ..host() };
     let (sandbox, shim, mut container) = records();
-    let volume = Mount {
-        host_path: "/host".into(),
-        container_path: "/data".into(),
-        read_only: false,
-        propagation: MountPropagation::Private,
-    };
+    let volume = Mount { host_path: "/host".into(), container_path: "/data".into(), read_only: false, ..Mount::default() };
     container.config.mounts = vec![volume];
     let build = |container: &ContainerRecord| {
         let files = SandboxFiles { shared_memory: "/shm".into(), ..SandboxFiles::default() };

@@ -3,6 +3,7 @@
 
 mod admit;
 mod resize;
+mod sandbox;
 mod start;
 mod state;
 mod steps;

@@ -71,7 +71,9 @@ impl Worker {
         let running = observed.running().filter_map(|instance| Some((&instance.id, *specs.get(&instance.name)?)));
         let (restarting, staying): (Vec<_>, Vec<_>) =
             running.partition(|(id, container)| self.tracked.allocation.needs_restart(container, id));
-        let limits = |container| resources::container_resources(pod, container, self.agent.capacity.memory_bytes);
+        let limits = |container| {
+            resources::container_resources(pod, container, self.agent.capacity.memory_bytes, &self.agent.facts.huge_pages)
+        };
         let limits: Vec<_> = staying.iter().map(|(id, container)| ((*id).clone(), limits(container))).collect();
         let has_memory = self.check_memory(pod, &limits).await;
         if has_memory.is_ok() {

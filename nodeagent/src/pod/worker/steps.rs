@@ -2,27 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use k8s_openapi::api::{core::v1::Pod, node::v1::RuntimeClass};
-use kube::Api;
+use k8s_openapi::api::core::v1::Pod;
 use trireme_controlloop::EventKind;
 
 use super::state::{Interrupted, Progress, Worker};
-use crate::{
-    node::reporter::NO_POD_CIDR,
-    pod::{
-        backoff::go_duration,
-        deadline, hosts, model,
-        observed::ObservedPod,
-        plan::Step,
-        prepare,
-        stop::Stopper,
-        sysctl,
-        tracked::{PodFailure, Waiting},
-    },
+use crate::pod::{
+    backoff::go_duration, deadline, model, observed::ObservedPod, plan::Step, prepare, stop::Stopper, tracked::Waiting,
 };
-
-/// The only handler of a RuntimeClass that nodes have.
-const DEFAULT_HANDLER: &str = "runc";
 
 impl Worker {
     /// Shows the containers that wait for their next start in the pod's status and in events.
@@ -120,73 +106,5 @@ impl Worker {
             self.stop_attempts.forget(id);
         }
         Ok(self.log_failure(stopped?))
-    }
-
-    async fn run_sandbox(&mut self, pod: &Pod, attempt: u32) -> Progress {
-        // PodSecurity does not ask a pod for Windows to drop its capabilities, so it must not run here.
-        let other_os = model::spec(pod).os.as_ref().filter(|os| os.name != "linux").map(|_| PodFailure {
-            reason: "PodOSNotSupported".into(),
-            message: "Failed to admit pod as the OS field doesn't match node OS".to_owned(),
-        });
-        if let Some(forbidden) = other_os.or_else(|| sysctl::forbidden(pod, &self.agent.config.allowed_unsafe_sysctls)) {
-            self.reject(pod, forbidden);
-            return Progress::Made;
-        }
-        if model::spec(pod).host_users == Some(false) {
-            let text =
-                "Failed to create pod sandbox: can't set `spec.hostUsers: false`, runtime does not support user namespaces";
-            self.agent.recorder.pod(pod, EventKind::Warning, "FailedCreatePodSandBox", text);
-            return Progress::None;
-        }
-        let has_range = self.pod_cidrs.borrow_and_update().is_some() || !self.agent.runtime.needs_pod_cidrs();
-        if !has_range && !model::host_network(pod) {
-            let text = format!("network is not ready: {NO_POD_CIDR}");
-            self.agent.recorder.pod(pod, EventKind::Warning, "NetworkNotReady", text);
-            return Progress::None;
-        }
-        if attempt > 0 {
-            let text = "Pod sandbox changed, it will be killed and re-created.";
-            self.agent.recorder.pod(pod, EventKind::Normal, "SandboxChanged", text);
-        }
-        if let Err(error) = self.check_runtime_class(pod).await.and(self.check_names(pod).await) {
-            let text = format!("Failed to create pod sandbox: {error}");
-            self.agent.recorder.pod(pod, EventKind::Warning, "FailedCreatePodSandBox", text);
-            return Progress::None;
-        }
-        let config = prepare::sandbox_config(&self.agent, pod, attempt);
-        if let Some(logs) = &self.agent.logs {
-            logs.add_pod(&self.identity);
-        }
-        match self.agent.runtime.run_sandbox(&config).await {
-            Ok(_) => Progress::Made,
-            Err(error) => {
-                let text = format!("Failed to create pod sandbox: {error}");
-                self.agent.recorder.pod(pod, EventKind::Warning, "FailedCreatePodSandBox", text);
-                Progress::None
-            }
-        }
-    }
-
-    /// Another handler usually stands for stronger isolation, so its pods must not run with the default one.
-    async fn check_runtime_class(&self, pod: &Pod) -> Result<(), String> {
-        let Some(name) = &model::spec(pod).runtime_class_name else { return Ok(()) };
-        match Api::<RuntimeClass>::all(self.agent.client.clone()).get(name).await {
-            Ok(class) if class.handler == DEFAULT_HANDLER => Ok(()),
-            Ok(class) => Err(format!("no runtime for {:?} is configured", class.handler)),
-            Err(error) => Err(format!("failed to get RuntimeClass {name:?}: {error}")),
-        }
-    }
-
-    /// Checks the pod's host name and DNS settings, and records events about them. Simulated pods have neither.
-    async fn check_names(&self, pod: &Pod) -> Result<(), String> {
-        let Some(services) = &self.agent.services else { return Ok(()) };
-        services.listed().await?;
-        for warning in prepare::pod_dns(&self.agent, pod).warnings {
-            self.agent.recorder.pod(pod, EventKind::Warning, warning.reason, warning.message);
-        }
-        if model::host_network(pod) {
-            return Ok(());
-        }
-        hosts::kernel_hostname(pod, &self.agent.config.cluster_domain).map(drop)
     }
 }
