@@ -9,6 +9,7 @@
 
 mod addresses;
 mod allocator;
+mod bandwidth;
 mod cni;
 pub mod dns;
 pub mod encryption;

@@ -23,6 +23,7 @@ use trireme_containers::{
 
 use super::{
     allocator::AddressAllocator,
+    bandwidth::{self, DETOUR_PREFIX},
     encryption::{self, Encryption},
     host_ports::HostPorts,
     interfaces::{self, set_parameter},
@@ -247,7 +248,7 @@ impl NodeNetwork {
         let status = packet_rules::apply(&wanted, state.packet_rules.as_ref()).await?;
         if status == nft::Status::NotInstalled && !state.has_warned_about_nft {
             state.has_warned_about_nft = true;
-            tracing::warn!("nft is not installed: pods cannot reach addresses outside the cluster");
+            tracing::warn!("nft is not installed: pods cannot reach addresses outside the cluster; install the package nftables");
         }
         state.packet_rules = Some(wanted);
         for (program, is_ipv4) in [("iptables", true), ("ip6tables", false)] {
@@ -274,6 +275,7 @@ impl NodeNetwork {
             mtu = mtu.min(encryption.mtu(&uplink));
         }
         pod_link::create(&netlink.handle, &name, file.as_raw_fd(), mtu).await?;
+        bandwidth::limit(&netlink.handle, &name, &detour_name(&attachment.sandbox_id), attachment.bandwidth).await?;
         self.configure_pod(&netlink.handle, &uplink, &name, namespace, addresses).await?;
         if attachment.port_mappings.is_empty() {
             return Ok(());
@@ -352,8 +354,12 @@ impl PodNetwork for NodeNetwork {
 
     async fn detach(&self, attachment: &Attachment) -> Result<(), NetworkError> {
         // The kernel blocks the thread that deletes an interface for tens of milliseconds. Several threads wait side by side.
-        let name = interface_name(&attachment.sandbox_id);
-        namespace::inside(namespace::OWN.into(), |handle| async move { interfaces::delete(&handle, &name).await }).await?;
+        let [name, detour] = interface_names(&attachment.sandbox_id);
+        let delete = |handle| async move {
+            interfaces::delete(&handle, &name).await?;
+            interfaces::delete(&handle, &detour).await
+        };
+        namespace::inside(namespace::OWN.into(), delete).await?;
         let mut state = self.state.lock().await;
         // Remove the ports before the address is free, so that the next pod with this address does not get them.
         state.host_ports.withdraw(|id| id == attachment.sandbox_id).await?;
@@ -363,9 +369,10 @@ impl PodNetwork for NodeNetwork {
     async fn retain(&self, sandbox_ids: &BTreeSet<String>) -> Result<(), NetworkError> {
         let mut state = self.state.lock().await;
         let netlink = Netlink::open()?;
-        let kept: BTreeSet<String> = sandbox_ids.iter().map(|id| interface_name(id)).collect();
+        let kept: BTreeSet<String> = sandbox_ids.iter().flat_map(|id| interface_names(id)).collect();
         let interfaces = interfaces::list(&netlink.handle).await?;
-        for name in interfaces.keys().filter(|name| name.starts_with(VETH_PREFIX) && !kept.contains(*name)) {
+        let is_of_pod = |name: &str| name.starts_with(VETH_PREFIX) || name.starts_with(DETOUR_PREFIX);
+        for name in interfaces.keys().filter(|name| is_of_pod(name) && !kept.contains(*name)) {
             interfaces::delete(&netlink.handle, name).await?;
         }
         state.host_ports.withdraw(|id| !sandbox_ids.contains(id)).await?;
@@ -421,4 +428,13 @@ fn forward_packets(ranges: &[IpCidr]) -> Result<(), NetworkError> {
 
 fn interface_name(sandbox_id: &str) -> String {
     interfaces::unique_name(VETH_PREFIX, sandbox_id)
+}
+
+fn detour_name(sandbox_id: &str) -> String {
+    interfaces::unique_name(DETOUR_PREFIX, sandbox_id)
+}
+
+/// All interfaces that a pod can have on the node.
+fn interface_names(sandbox_id: &str) -> [String; 2] {
+    [interface_name(sandbox_id), detour_name(sandbox_id)]
 }

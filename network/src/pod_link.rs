@@ -38,10 +38,13 @@ const GATEWAY_V6: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 const GATEWAY_HARDWARE_ADDRESS: [u8; 6] = [0x0a, 0x58, 169, 254, 1, 1];
 
 /// Creates the pair: `name` on the node, and `eth0` in the namespace of the file descriptor.
+///
+/// The node's end gets its hardware address here. udev replaces a random one, possibly after ours is set (systemd issue 21185).
 pub async fn create(handle: &Handle, name: &str, namespace: RawFd, mtu: u32) -> Result<(), NetworkError> {
     interfaces::delete(handle, name).await?;
     let peer = LinkUnspec::new_with_name(POD_INTERFACE).mtu(mtu).setns_by_fd(namespace).build();
-    let message = LinkVeth::new(name, POD_INTERFACE).mtu(mtu).set_info_data(InfoData::Veth(InfoVeth::Peer(peer))).build();
+    let message = LinkVeth::new(name, POD_INTERFACE).mtu(mtu).address(GATEWAY_HARDWARE_ADDRESS.to_vec());
+    let message = message.set_info_data(InfoData::Veth(InfoVeth::Peer(peer))).build();
     handle.link().add(message).execute().await.map_err(netlink(format!("cannot make interface {name}")))
 }
 

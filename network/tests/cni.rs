@@ -258,3 +258,24 @@ fn real_plugins_connect_real_pods() {
     });
     assert_eq!(outside.run(async || own_address("172.30.7.1:18080").await), None);
 }
+
+#[tokio::test]
+async fn plugins_of_version_1_1_report_their_status_and_collect_garbage() {
+    let place = Scripted::new();
+    let mut list = json!({ "cniVersion": "1.0.0", "cniVersions": ["1.1.0"], "name": "net", "plugins": [{ "type": "first" }] });
+    place.write("conf/10-net.conflist", &list.to_string());
+    let network = place.network();
+    network.ready().await.unwrap();
+    network.attach(&place.attachment()).await.unwrap();
+    let running = BTreeSet::from(["abc123".to_owned()]);
+    network.retain(&running).await.unwrap();
+    assert_eq!(place.calls(), ["STATUS first", "ADD first", "GC first"]);
+    assert_eq!(place.input("first.GC")["cni.dev/valid-attachments"], json!([{ "containerID": "abc123", "ifname": "eth0" }]));
+    list["disableGC"] = json!(true);
+    place.write("conf/10-net.conflist", &list.to_string());
+    network.retain(&running).await.unwrap();
+    assert_eq!(place.calls(), Vec::<String>::new());
+    place.write("bin/first.STATUS.exit", "");
+    place.write("bin/first.answer", r#"{ "code": 50, "msg": "no address left" }"#);
+    assert_eq!(network.ready().await.unwrap_err().to_string(), "plugin type=\"first\" failed (status): no address left");
+}

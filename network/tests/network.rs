@@ -286,3 +286,31 @@ fn pods_of_the_former_bridge_keep_their_connections() {
     assert_eq!(seen_as(client_namespace, server.ip()), address(client));
     assert_eq!(seen_as(&node.machine, server.ip()), node.address);
 }
+
+#[test]
+fn the_traffic_of_a_pod_with_limits_passes_token_buckets_in_both_directions() {
+    let machine = Namespace::create();
+    let _switch = switch(&[(&machine, "172.30.0.1/24")], false);
+    let node = Node::new(machine, "172.30.0.1", &["10.244.0.0/24"]);
+    node.configure(&[]);
+    let pod = Namespace::create();
+    let mut limited = attachment("limited", &pod);
+    limited.bandwidth.ingress_bits_per_second = Some(2_000_000);
+    limited.bandwidth.egress_bits_per_second = Some(40_000_000_000);
+    let (network, attached) = (node.network.clone(), limited.clone());
+    let addresses = node.machine.run(async move || network.attach(&attached).await.unwrap());
+    serve(&pod);
+    let (mut stream, _) = connect(&node.machine, SocketAddr::new(addresses[0], PORT)).unwrap();
+    stream.write_all(&[0; 20_000]).unwrap();
+    stream.read_exact(&mut [0; 20_000]).unwrap();
+    let qdiscs: Vec<serde_json::Value> = serde_json::from_str(&output(&node.machine, "tc -json -stats qdisc")).unwrap();
+    for (prefix, bytes_per_second) in [("trv", 250_000_u64), ("trb", 5_000_000_000)] {
+        let bucket = qdiscs.iter().find(|qdisc| qdisc["kind"] == "tbf" && qdisc["dev"].as_str().unwrap().starts_with(prefix));
+        let bucket = bucket.unwrap_or_else(|| panic!("no bucket on {prefix}: {qdiscs:?}"));
+        assert_eq!(bucket["options"]["rate"], bytes_per_second);
+        assert!(bucket["bytes"].as_u64().unwrap() > 20_000, "{bucket}");
+    }
+    let network = node.network.clone();
+    node.machine.run(async move || network.detach(&limited).await.unwrap());
+    assert!(!output(&node.machine, "ip link").contains(": tr"));
+}

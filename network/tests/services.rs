@@ -7,7 +7,13 @@ mod sctp;
 #[allow(dead_code, reason = "each test binary uses a part")]
 mod support;
 
-use std::{collections::BTreeSet, net::IpAddr, thread::sleep, time::Duration};
+use std::{
+    collections::BTreeSet,
+    io::Write,
+    net::{IpAddr, TcpStream},
+    thread::sleep,
+    time::Duration,
+};
 
 use cluster::{Cluster, PORT, Reply, ask, ask_udp, eventually, open, serve, udp_client};
 use serde_json::{Value, json};
@@ -286,4 +292,20 @@ fn no_service_can_take_over_the_address_of_the_clusters_dns() {
     eventually("the node answers", |reply| reply == own, || ask_both()[1]);
     assert_eq!(ask_both(), [own; 2]);
     assert_eq!(ask(node, "10.96.0.10:53").server(), Some(address("10.96.0.10")), "from the node");
+}
+
+#[test]
+fn a_node_has_the_health_port_and_the_timeouts_of_kube_proxy() {
+    let cluster = Cluster::start(false);
+    let [first, second] = &cluster.nodes;
+    let port = (first.address, 10256);
+    let health = || {
+        second.machine.run(async move || {
+            let mut stream = TcpStream::connect(port).ok()?;
+            stream.write_all(b"GET /healthz HTTP/1.0\r\n\r\n").ok()?;
+            std::io::read_to_string(stream).ok()
+        })
+    };
+    eventually("the node is healthy", |answer: Option<String>| answer.is_some_and(|answer| answer.contains(" 200 OK")), health);
+    assert_eq!(output(&first.machine, "sysctl -n net.netfilter.nf_conntrack_tcp_timeout_close_wait"), "3600\n");
 }

@@ -1,16 +1,22 @@
 //! Reads network configuration lists, selects the list of a folder, and derives the input of each plugin. No I/O except reading
 //! the folder.
 //!
-//! By the CNI specification 1.0, sections 1 ("Network configuration format") and 4 ("Plugin delegation", "Deriving execution
+//! By the CNI specification 1.1, sections 1 ("Network configuration format") and 4 ("Plugin delegation", "Deriving execution
 //! configuration from plugin configuration").
 
 use std::{fs, io, path::Path};
 
 use serde_json::{Map, Value};
-use trireme_containers::{network::NetworkError, runtime::PortMapping};
+use trireme_containers::{
+    network::NetworkError,
+    runtime::{Bandwidth, PortMapping},
+};
 
 /// The first version of the protocol with CHECK, and with the result of ADD as input of DEL.
 const FIRST_WITH_CHECK: (u32, u32, u32) = (0, 4, 0);
+/// The first version with STATUS and GC.
+const FIRST_WITH_STATUS: (u32, u32, u32) = (1, 1, 0);
+const NEWEST_KNOWN: (u32, u32, u32) = (1, 1, 0);
 
 /// A network: a list of plugins that connect a pod, one after another.
 #[derive(Clone, Debug, PartialEq, serde::Serialize, serde::Deserialize)]
@@ -58,6 +64,19 @@ impl NetworkList {
         self.check_policy == CheckPolicy::Allowed && self.passes_previous_result()
     }
 
+    pub fn has_status(&self) -> bool {
+        version_number(&self.version) >= FIRST_WITH_STATUS
+    }
+
+    /// Whether GC may be used.
+    pub fn can_collect_garbage(&self) -> bool {
+        self.has_status() && self.document.get("disableGC") != Some(&Value::Bool(true))
+    }
+
+    pub fn has_capability(&self, name: &str) -> bool {
+        self.plugins.iter().any(|plugin| plugin.configuration.get("capabilities").is_some_and(|all| all[name] == true))
+    }
+
     /// Whether CHECK and DEL get the result of ADD.
     pub fn passes_previous_result(&self) -> bool {
         version_number(&self.version) >= FIRST_WITH_CHECK
@@ -100,7 +119,7 @@ impl TryFrom<Value> for NetworkList {
         if name.is_empty() {
             return Err("it has no name".to_owned());
         }
-        let version = Some(text("cniVersion")).filter(|version| !version.is_empty()).unwrap_or_else(|| "0.1.0".to_owned());
+        let version = version(&document).to_owned();
         let disabled = document.get("disableCheck") == Some(&Value::Bool(true));
         let check_policy = if disabled { CheckPolicy::Disabled } else { CheckPolicy::Allowed };
         Ok(NetworkList { name, version, check_policy, plugins, document })
@@ -122,6 +141,14 @@ fn plugin(value: &Value) -> Result<Plugin, String> {
         other if other.contains('/') => Err(format!("{kind:?} is no plugin's name")),
         _ => Ok(Plugin { kind, configuration }),
     }
+}
+
+/// The newest version in `cniVersions` and `cniVersion` that this runtime knows.
+fn version(document: &Value) -> &str {
+    let single = document["cniVersion"].as_str().filter(|version| !version.is_empty());
+    let listed = document["cniVersions"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let known = listed.chain(single).filter(|version| version_number(version) <= NEWEST_KNOWN);
+    known.max_by_key(|version| version_number(version)).or(single).unwrap_or("0.1.0")
 }
 
 /// Parses `1.0.0` into three numbers. Missing numbers are 0.
@@ -162,7 +189,7 @@ pub fn select(folder: &Path) -> Result<NetworkList, NetworkError> {
 }
 
 /// The capabilities that the pod requests from plugins, with the names from the CNI's `CONVENTIONS.md`.
-pub fn requested_capabilities(port_mappings: &[PortMapping]) -> Map<String, Value> {
+pub fn requested_capabilities(port_mappings: &[PortMapping], bandwidth: Bandwidth) -> Map<String, Value> {
     let mut requested_capabilities = Map::new();
     let ports: Vec<Value> = port_mappings
         .iter()
@@ -177,6 +204,17 @@ pub fn requested_capabilities(port_mappings: &[PortMapping]) -> Map<String, Valu
         .collect();
     if !ports.is_empty() {
         requested_capabilities.insert("portMappings".to_owned(), Value::Array(ports));
+    }
+    let mut limits = Map::new();
+    for (direction, rate) in [("ingress", bandwidth.ingress_bits_per_second), ("egress", bandwidth.egress_bits_per_second)] {
+        if let Some(rate) = rate {
+            limits.insert(format!("{direction}Rate"), rate.into());
+            // Plugins need a burst. This is containerd's.
+            limits.insert(format!("{direction}Burst"), u32::MAX.into());
+        }
+    }
+    if !limits.is_empty() {
+        requested_capabilities.insert("bandwidth".to_owned(), Value::Object(limits));
     }
     requested_capabilities
 }
@@ -211,8 +249,9 @@ mod tests {
         }))
         .unwrap();
         let port = PortMapping { protocol: "TCP".to_owned(), container_port: 80, host_port: 8080, host_ip: None };
-        let mut requested_capabilities = requested_capabilities(&[port]);
-        requested_capabilities.insert("bandwidth".to_owned(), json!({ "ingressRate": 1 }));
+        let requested_capabilities =
+            requested_capabilities(&[port], Bandwidth { ingress_bits_per_second: Some(1000), egress_bits_per_second: None });
+        assert_eq!(requested_capabilities["bandwidth"], json!({ "ingressRate": 1000, "ingressBurst": u32::MAX }));
         let previous = json!({ "ips": [] });
         assert_eq!(
             chain.execution(&chain.plugins()[0], &requested_capabilities, None),
@@ -258,5 +297,17 @@ mod tests {
             fs::write(folder.path().join(file), content).unwrap();
         }
         assert_eq!(select(folder.path()).unwrap().name, "first");
+    }
+
+    #[test]
+    fn the_newest_known_version_is_used() {
+        for (document, expected) in [
+            (json!({}), "0.1.0"),
+            (json!({ "cniVersion": "2.0.0" }), "2.0.0"),
+            (json!({ "cniVersion": "1.0.0", "cniVersions": ["0.4.0"] }), "1.0.0"),
+            (json!({ "cniVersion": "1.0.0", "cniVersions": ["2.0.0", "1.1.0", "0.4.0"] }), "1.1.0"),
+        ] {
+            assert_eq!(version(&document), expected, "{document}");
+        }
     }
 }

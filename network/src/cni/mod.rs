@@ -1,4 +1,4 @@
-//! Connects pods with the plugins of a folder of network configurations (the Container Network Interface, specification 1.0).
+//! Connects pods with the plugins of a folder of network configurations (the Container Network Interface, specification 1.1).
 
 mod configuration;
 mod plugin;
@@ -12,7 +12,8 @@ use std::{
 };
 
 use async_trait::async_trait;
-use serde_json::Value;
+use serde_json::{Map, Value, json};
+use tokio::sync::RwLock;
 use trireme_containers::network::{Attachment, NetworkError, PodNetwork};
 
 use self::{
@@ -51,6 +52,8 @@ pub struct CniNetwork {
     configuration_dir: PathBuf,
     plugins: Plugins,
     records: Records,
+    /// Plugins must not collect garbage while they connect or disconnect a pod.
+    operations: RwLock<()>,
 }
 
 impl CniNetwork {
@@ -59,6 +62,7 @@ impl CniNetwork {
             configuration_dir: config.configuration_dir,
             plugins: Plugins { search_path: config.plugin_dirs, timeout: config.plugin_timeout },
             records: Records::open(config.state_dir.join("results"))?,
+            operations: RwLock::default(),
         })
     }
 
@@ -109,6 +113,30 @@ impl CniNetwork {
         }
         self.records.remove(sandbox_id)
     }
+
+    /// Lets the plugins free what they have for pods that this node has no record of, as after a power failure.
+    async fn collect_garbage(&self, sandbox_ids: &BTreeSet<String>) -> Result<(), NetworkError> {
+        // The plugins' own pods may not have written the configuration yet.
+        let Ok(network) = configuration::select(&self.configuration_dir) else { return Ok(()) };
+        if !network.can_collect_garbage() {
+            return Ok(());
+        }
+        let _alone = self.operations.write().await;
+        let mut valid = sandbox_ids.clone();
+        valid.extend(self.records.sandbox_ids()?);
+        let valid: Value = valid.iter().map(|id| json!({ "containerID": id, "ifname": pod_link::POD_INTERFACE })).collect();
+        let mut result = Ok(());
+        for plugin in network.plugins() {
+            let mut execution = network.execution(plugin, &Map::new(), None);
+            // The second name is that of the specification's first edition.
+            for key in ["cni.dev/valid-attachments", "cni.dev/attachments"] {
+                execution[key] = valid.clone();
+            }
+            let collected = self.plugins.run(plugin, Operation::CollectGarbage, &Environment::none(), &execution).await;
+            result = result.and(collected.map(drop));
+        }
+        result
+    }
 }
 
 fn environment<'a>(sandbox_id: &'a str, record: &'a Record, namespace: &'a Path) -> Environment<'a> {
@@ -118,10 +146,19 @@ fn environment<'a>(sandbox_id: &'a str, record: &'a Record, namespace: &'a Path)
 #[async_trait]
 impl PodNetwork for CniNetwork {
     async fn ready(&self) -> Result<(), NetworkError> {
-        self.plugins.check_installed(&configuration::select(&self.configuration_dir)?)
+        let network = configuration::select(&self.configuration_dir)?;
+        self.plugins.check_installed(&network)?;
+        if network.has_status() {
+            for plugin in network.plugins() {
+                let execution = network.execution(plugin, &Map::new(), None);
+                self.plugins.run(plugin, Operation::Status, &Environment::none(), &execution).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn attach(&self, attachment: &Attachment) -> Result<Vec<IpAddr>, NetworkError> {
+        let _no_collection = self.operations.read().await;
         let id = &attachment.sandbox_id;
         let namespace = attachment.namespace.clone();
         let namespace = namespace.ok_or_else(|| NetworkError::Invalid("the pod has no network namespace".to_owned()))?;
@@ -136,10 +173,14 @@ impl PodNetwork for CniNetwork {
             interface: pod_link::POD_INTERFACE.to_owned(),
             arguments: arguments(attachment),
             namespace: namespace.clone(),
-            capabilities: configuration::requested_capabilities(&attachment.port_mappings),
+            capabilities: configuration::requested_capabilities(&attachment.port_mappings, attachment.bandwidth),
             result: None,
         };
         self.plugins.check_installed(&record.network)?;
+        // It is no error, because some plugins read the pod's annotations from the API.
+        for capability in record.capabilities.keys().filter(|name| !record.network.has_capability(name)) {
+            tracing::warn!(pod = attachment.pod.name, capability, "no CNI plugin declares a capability that the pod needs");
+        }
         // Save the record first. After a crash, a partial attachment can be undone with it.
         self.records.save(id, &record)?;
         let connected = async {
@@ -160,6 +201,7 @@ impl PodNetwork for CniNetwork {
     }
 
     async fn detach(&self, attachment: &Attachment) -> Result<(), NetworkError> {
+        let _no_collection = self.operations.read().await;
         let Some(record) = self.records.load(&attachment.sandbox_id)? else { return Ok(()) };
         let namespace = attachment.namespace.as_deref().filter(|path| path.exists());
         self.delete(&attachment.sandbox_id, &record, namespace).await
@@ -177,6 +219,9 @@ impl PodNetwork for CniNetwork {
             if let Err(error) = undone.await {
                 tracing::warn!(sandbox = id, %error, "failed to disconnect a sandbox that is gone; retrying later");
             }
+        }
+        if let Err(error) = self.collect_garbage(sandbox_ids).await {
+            tracing::warn!(%error, "failed to collect the garbage of the CNI plugins");
         }
         Ok(())
     }

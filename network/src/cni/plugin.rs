@@ -24,6 +24,8 @@ pub enum Operation {
     Add,
     Delete,
     Check,
+    Status,
+    CollectGarbage,
 }
 
 impl Operation {
@@ -32,6 +34,8 @@ impl Operation {
             Operation::Add => "ADD",
             Operation::Delete => "DEL",
             Operation::Check => "CHECK",
+            Operation::Status => "STATUS",
+            Operation::CollectGarbage => "GC",
         }
     }
 
@@ -41,6 +45,8 @@ impl Operation {
             Operation::Add => "add",
             Operation::Delete => "delete",
             Operation::Check => "check",
+            Operation::Status => "status",
+            Operation::CollectGarbage => "gc",
         }
     }
 }
@@ -63,6 +69,13 @@ pub struct Environment<'a> {
     pub interface: &'a str,
     /// `CNI_ARGS`.
     pub arguments: &'a str,
+}
+
+impl Environment<'_> {
+    /// For the operations on a whole network.
+    pub fn none() -> Self {
+        Self { container_id: "", namespace: Path::new(""), interface: "", arguments: "" }
+    }
 }
 
 impl Plugins {

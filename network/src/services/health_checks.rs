@@ -3,36 +3,19 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    convert::Infallible,
     io,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-    time::Duration,
+    net::IpAddr,
 };
 
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::{
-    Response, StatusCode,
-    header::{CONTENT_TYPE, HeaderValue},
-    server::conn::http1,
-    service::service_fn,
-};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::StatusCode;
 use serde_json::json;
-use tokio::{
-    net::TcpListener,
-    sync::{Semaphore, watch},
+use tokio::sync::watch;
+use tokio_util::sync::DropGuard;
+
+use super::{
+    health_server::{self, Response, json_response},
+    service_plan::HealthCheck,
 };
-use tokio_util::sync::{CancellationToken, DropGuard};
-use trireme_transport::{serve::accept, tcp::TcpConnection};
-
-use super::service_plan::HealthCheck;
-
-/// How long a client may take to send its request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// A limit for all ports together. Further connections are closed.
-const MAX_CONNECTIONS: usize = 256;
 
 /// What the answers depend on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,12 +36,11 @@ struct Server {
 /// The ports that are open.
 pub struct HealthChecks {
     servers: HashMap<String, Server>,
-    connections: Arc<Semaphore>,
 }
 
 impl HealthChecks {
     pub fn new() -> HealthChecks {
-        HealthChecks { servers: HashMap::new(), connections: Arc::new(Semaphore::new(MAX_CONNECTIONS)) }
+        HealthChecks { servers: HashMap::new() }
     }
 
     /// Opens and closes ports, and updates the answers. Returns the Services whose port cannot be opened.
@@ -78,7 +60,7 @@ impl HealthChecks {
                 server.health.send_replace(health);
                 continue;
             }
-            match self.open(service, check.port, addresses, health).await {
+            match Self::open(service, check.port, addresses, health).await {
                 Ok(server) => drop(self.servers.insert(service.clone(), server)),
                 Err(error) => failed.push((service.clone(), error)),
             }
@@ -86,69 +68,34 @@ impl HealthChecks {
         failed
     }
 
-    async fn open(&self, service: &str, port: u16, addresses: &[IpAddr], health: Health) -> io::Result<Server> {
-        let mut listeners = Vec::new();
-        for address in addresses {
-            match TcpListener::bind(SocketAddr::new(*address, port)).await {
-                Ok(listener) => listeners.push(listener),
-                // Clouds translate external addresses on the way to the machine.
-                Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {}
-                Err(error) => return Err(error),
-            }
-        }
-        let (health, _) = watch::channel(health);
-        let stop = CancellationToken::new();
-        for listener in listeners {
-            let (service, health, stop) = (service.to_owned(), health.subscribe(), stop.clone());
-            let connections = self.connections.clone();
-            tokio::spawn(async move {
-                let serve = |stream, _| {
-                    let (service, health) = (service.clone(), health.clone());
-                    let permit = connections.clone().try_acquire_owned();
-                    async move {
-                        if let Ok(_permit) = permit {
-                            answer(stream, &service, &health).await;
-                        }
-                    }
-                };
-                drop(accept(listener, &stop, serve).await);
-            });
-        }
-        Ok(Server { port, addresses: addresses.to_vec(), health, _running: stop.drop_guard() })
+    async fn open(service: &str, port: u16, addresses: &[IpAddr], health: Health) -> io::Result<Server> {
+        let (health, current) = watch::channel(health);
+        let service = service.to_owned();
+        let running = health_server::serve(addresses, port, move |_| response(&service, *current.borrow())).await?;
+        Ok(Server { port, addresses: addresses.to_vec(), health, _running: running })
     }
 }
 
-async fn answer(stream: TcpConnection, service: &str, health: &watch::Receiver<Health>) {
-    let respond = service_fn(async |_| Ok::<_, Infallible>(response(service, *health.borrow())));
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).keep_alive(false);
-    // A client that goes away early is no reason to log anything.
-    let _ = tokio::time::timeout(2 * REQUEST_TIMEOUT, http.serve_connection(TokioIo::new(stream), respond)).await;
-}
-
-fn response(service: &str, Health { local_endpoints, is_current }: Health) -> Response<Full<Bytes>> {
+fn response(service: &str, Health { local_endpoints, is_current }: Health) -> Response {
     let (namespace, name) = service.split_once('/').unwrap_or_default();
     let body = json!({
         "service": { "namespace": namespace, "name": name },
         "localEndpoints": local_endpoints,
         "serviceProxyHealthy": is_current,
     });
-    let mut response = Response::new(Full::new(Bytes::from(format!("{body:#}"))));
-    *response.status_mut() = if local_endpoints > 0 && is_current { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert("x-content-type-options", HeaderValue::from_static("nosniff"));
-    headers.insert("x-load-balancing-endpoint-weight", local_endpoints.into());
+    let status = if local_endpoints > 0 && is_current { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let mut response = json_response(status, format!("{body:#}"));
+    response.headers_mut().insert("x-load-balancing-endpoint-weight", local_endpoints.into());
     response
 }
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
+    use std::{net::Ipv4Addr, time::Duration};
 
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
-        net::TcpStream,
+        net::{TcpListener, TcpStream},
     };
 
     use super::*;

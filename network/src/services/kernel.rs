@@ -67,7 +67,11 @@ impl Kernel {
         self.has_ipv6 |= existing.chains.iter().any(|chain| !chain.is_ipv4);
         let versions: &[bool] = if self.has_ipv6 { &[true, false] } else { &[true] };
         let script = script::replace_all(node, versions, &existing, ruleset.all(), &mut self.choices);
-        if let Err(error) = run(&script.text).await {
+        let replaced = nft::run(&script.text).await;
+        if matches!(replaced, Ok(nft::Status::NotInstalled)) {
+            return Err(not_installed());
+        }
+        if let Err(error) = replaced {
             // Another version of this program may have written the table.
             tracing::warn!(%error, "failed to keep the clients' endpoints; replacing the whole table");
             let deletion: String = versions.iter().map(|is_ipv4| delete_table(*is_ipv4)).collect();
@@ -152,10 +156,12 @@ fn is_ipv4(item: &Item) -> bool {
 async fn run(script: &str) -> Result<(), NetworkError> {
     match nft::run(script).await? {
         nft::Status::Applied => Ok(()),
-        nft::Status::NotInstalled => {
-            Err(NetworkError::Invalid("Services need nftables: nft is not installed on the node".to_owned()))
-        }
+        nft::Status::NotInstalled => Err(not_installed()),
     }
+}
+
+fn not_installed() -> NetworkError {
+    NetworkError::Invalid("nft is not installed, so no Service works on this node; install the package nftables".to_owned())
 }
 
 /// Reads the names of the chains and of the sets of clients.

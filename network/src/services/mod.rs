@@ -9,10 +9,12 @@ mod conntrack_message;
 mod difference_tests;
 mod endpoints;
 mod health_checks;
+mod health_server;
 mod items;
 mod kernel;
 #[cfg(test)]
 mod kernel_model;
+mod node_health;
 mod objects;
 #[cfg(test)]
 mod plan_tests;
@@ -21,10 +23,12 @@ mod script;
 mod service_plan;
 mod this_node;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
+use trireme_api::clock::Clock;
+use trireme_containers::network::NetworkError;
 use trireme_controlloop::{EventKind, Informers, ObjectKey, Recorder};
 
 pub(crate) use self::conntrack::{Serving, end_stale_flows};
@@ -32,6 +36,7 @@ use self::{
     conntrack::{former_addresses, serving_endpoints},
     health_checks::HealthChecks,
     kernel::Kernel,
+    node_health::NodeHealth,
     objects::{Changed, Objects},
     ruleset::Ruleset,
     service_plan::ServicePlan,
@@ -41,6 +46,7 @@ pub use self::{
     service_plan::{Answer, Frontend, FrontendKind, HealthCheck, PortPlan, TrafficPolicy, plan},
     this_node::ThisNode,
 };
+use crate::interfaces::set_parameter;
 
 /// The least time between two transactions. Changes that come faster share one.
 const MIN_PAUSE: Duration = Duration::from_millis(200);
@@ -48,6 +54,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// How often to check that no other program has deleted the rules.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// kube-proxy's. With the kernel's minute in CLOSE_WAIT, a client that has closed its sending side loses a late answer.
+const CONNTRACK_TIMEOUTS_SECONDS: [(&str, &str); 2] = [("established", "86400"), ("close_wait", "3600")];
 
 #[derive(Clone, Debug)]
 pub struct ServicesConfig {
@@ -59,7 +67,13 @@ pub struct ServicesConfig {
 }
 
 /// Keeps the rules up to date until `shutdown`. They stay after that.
-pub async fn run(informers: &Informers, config: ServicesConfig, recorder: Recorder, shutdown: CancellationToken) {
+pub async fn run(
+    informers: &Informers,
+    config: ServicesConfig,
+    recorder: Recorder,
+    clock: Arc<dyn Clock>,
+    shutdown: CancellationToken,
+) {
     let objects = Objects::watch(informers, &config.node_name);
     let mut services = Services {
         node: ThisNode {
@@ -71,6 +85,9 @@ pub async fn run(informers: &Informers, config: ServicesConfig, recorder: Record
         ruleset: Ruleset::default(),
         kernel: Kernel::default(),
         health_checks: HealthChecks::new(),
+        node_health: NodeHealth::new(clock),
+        last_failure: None,
+        has_set_timeouts: false,
         unchecked_flows: Serving::new(),
         recorder,
     };
@@ -89,6 +106,10 @@ struct Services {
     ruleset: Ruleset,
     kernel: Kernel,
     health_checks: HealthChecks,
+    node_health: NodeHealth,
+    /// Why the rules could not be set. A failure that repeats is logged once.
+    last_failure: Option<String>,
+    has_set_timeouts: bool,
     /// The addresses that may have UDP flows to former endpoints.
     unchecked_flows: Serving,
     recorder: Recorder,
@@ -123,6 +144,9 @@ impl Services {
     /// Brings the kernel up to date. Returns whether that succeeded.
     async fn update(&mut self, objects: &Objects) -> bool {
         let Changed { mut services, node } = objects.take_changed();
+        if let Some(node) = &node {
+            self.node_health.note_node(node);
+        }
         if node.is_some_and(|node| self.node.update(&node)) {
             services.extend(objects.all_services());
             self.kernel.distrust();
@@ -134,14 +158,40 @@ impl Services {
         self.unchecked_flows.extend(plans.iter().flat_map(|(_, plan)| serving_endpoints(plan)));
         let changes = self.ruleset.update(plans);
         let applied = self.kernel.apply(&self.node, &self.ruleset, &changes).await;
-        if let Err(error) = &applied {
-            tracing::warn!(%error, "failed to set the rules for Services; retrying");
+        match &applied {
+            Ok(()) => self.note_success(),
+            Err(error) => self.note_failure(error),
         }
+        self.node_health.listen(&self.node.addresses).await;
         self.update_health_checks(objects).await;
         if applied.is_ok() {
             self.end_stale_flows().await;
         }
         applied.is_ok()
+    }
+
+    fn note_success(&mut self) {
+        self.node_health.note_success();
+        if self.last_failure.take().is_some() {
+            tracing::info!("the rules for Services are up to date again");
+        }
+        // The parameters exist since the first rules have loaded the kernel's module. Each network namespace has its own.
+        if !std::mem::replace(&mut self.has_set_timeouts, true) {
+            for (state, seconds) in CONNTRACK_TIMEOUTS_SECONDS {
+                if let Err(error) = set_parameter(&format!("netfilter/nf_conntrack_tcp_timeout_{state}"), seconds) {
+                    tracing::warn!(%error, "failed to set a timeout of connection tracking");
+                }
+            }
+        }
+    }
+
+    fn note_failure(&mut self, error: &NetworkError) {
+        self.node_health.note_failure();
+        let failure = Some(error.to_string());
+        if failure != self.last_failure {
+            tracing::warn!(%error, "failed to set the rules for Services; retrying");
+            self.last_failure = failure;
+        }
     }
 
     async fn update_health_checks(&mut self, objects: &Objects) {

@@ -124,7 +124,7 @@ impl Agent {
             runtime.block_on(async {
                 let informers = Informers::new(api.client(), TaskTracker::new(), stopped.clone(), 0);
                 let events = RecorderSink::new(Arc::new(SystemClock));
-                let forwarding = run(&informers, config, events.recorder("kube-proxy"), stopped.clone());
+                let forwarding = run(&informers, config, events.recorder("kube-proxy"), Arc::new(SystemClock), stopped.clone());
                 tokio::join!(forwarding, events.run(api.client(), stopped));
             });
         });

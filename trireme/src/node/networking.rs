@@ -42,7 +42,8 @@ pub async fn run(
             let config = ServicesConfig { node_name: settings.name.clone(), answered_here, pod_interface_prefix };
             let events = RecorderSink::new(Arc::new(SystemClock));
             let recorder = events.recorder("kube-proxy").on_host(&settings.name);
-            tokio::join!(services::run(informers, config, recorder, shutdown.clone()), events.run(client, shutdown.clone()));
+            let rules = services::run(informers, config, recorder, Arc::new(SystemClock), shutdown.clone());
+            tokio::join!(rules, events.run(client, shutdown.clone()));
         } else if let Err(error) = services::remove_rules().await {
             tracing::warn!(%error, "failed to remove the former rules for Services");
         }

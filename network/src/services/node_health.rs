@@ -1,0 +1,126 @@
+//! Tells load balancers whether this node forwards the traffic of Services: kube-proxy's port 10256
+//! (`pkg/proxy/healthcheck/proxy_health.go`). `/livez` reports the rules. `/healthz` also fails for a node that is going away.
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+    time::Duration,
+};
+
+use hyper::StatusCode;
+use k8s_openapi::api::core::v1::Node;
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::time::Instant;
+use tokio_util::sync::DropGuard;
+use trireme_api::clock::Clock;
+
+use super::health_server::{self, Response, json_response};
+
+const PORT: u16 = 10256;
+/// How long the rules may be out of date.
+const MAX_LAG: Duration = Duration::from_secs(60);
+/// The cluster autoscaler sets it before it deletes a node.
+const TO_BE_DELETED_TAINT: &str = "ToBeDeletedByClusterAutoscaler";
+
+#[derive(Debug, Default)]
+struct State {
+    /// When the rules were last set, as text.
+    last_updated: Option<String>,
+    failing_since: Option<Instant>,
+    is_eligible: bool,
+}
+
+pub struct NodeHealth {
+    state: Arc<Mutex<State>>,
+    clock: Arc<dyn Clock>,
+    /// The open ports, by address.
+    servers: Vec<(IpAddr, DropGuard)>,
+    has_warned: bool,
+}
+
+impl NodeHealth {
+    pub fn new(clock: Arc<dyn Clock>) -> Self {
+        Self { state: Arc::default(), clock, servers: Vec::new(), has_warned: false }
+    }
+
+    pub fn note_node(&self, node: &Node) {
+        let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+        let is_leaving = node.metadata.deletion_timestamp.is_some() || taints.any(|taint| taint.key == TO_BE_DELETED_TAINT);
+        self.state.lock().is_eligible = !is_leaving;
+    }
+
+    pub fn note_success(&self) {
+        let mut state = self.state.lock();
+        state.last_updated = Some(self.clock.now().to_string());
+        state.failing_since = None;
+    }
+
+    pub fn note_failure(&self) {
+        self.state.lock().failing_since.get_or_insert_with(Instant::now);
+    }
+
+    /// Opens the port at the node's addresses and on loopback. A port that another program has is tried again by the next call.
+    pub async fn listen(&mut self, node_addresses: &[IpAddr]) {
+        let addresses = [node_addresses, &[Ipv4Addr::LOCALHOST.into()]].concat();
+        self.servers.retain(|(address, _)| addresses.contains(address));
+        for address in addresses {
+            if self.servers.iter().any(|(open, _)| *open == address) {
+                continue;
+            }
+            let (state, clock) = (self.state.clone(), self.clock.clone());
+            match health_server::serve(&[address], PORT, move |path| state.lock().response(path, &*clock)).await {
+                Ok(server) => self.servers.push((address, server)),
+                Err(_) if self.has_warned => {}
+                Err(error) => {
+                    self.has_warned = true;
+                    tracing::warn!(%address, port = PORT, %error, "failed to open the health port for load balancers; retrying");
+                }
+            }
+        }
+    }
+}
+
+impl State {
+    fn response(&self, path: &str, clock: &dyn Clock) -> Response {
+        let is_healthy = self.last_updated.is_some() && self.failing_since.is_none_or(|since| since.elapsed() < MAX_LAG);
+        let now = clock.now().to_string();
+        // Rules that need no change are up to date, however old they are.
+        let last_updated = if is_healthy { Some(&now) } else { self.last_updated.as_ref() };
+        let mut body = json!({ "lastUpdated": last_updated, "currentTime": now, "healthy": is_healthy });
+        let passes = match path {
+            "/livez" => is_healthy,
+            "/healthz" => {
+                body["nodeEligible"] = self.is_eligible.into();
+                is_healthy && self.is_eligible
+            }
+            _ => return json_response(StatusCode::NOT_FOUND, json!({ "paths": ["/healthz", "/livez"] }).to_string()),
+        };
+        json_response(if passes { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, body.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use trireme_api::clock::SystemClock;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_is_healthy_while_its_rules_are_current_and_it_is_not_leaving() {
+        let health = NodeHealth::new(Arc::new(SystemClock));
+        let codes = || ["/livez", "/healthz"].map(|path| health.state.lock().response(path, &SystemClock).status().as_u16());
+        health.note_node(&Node::default());
+        assert_eq!(codes(), [503, 503], "no rules yet");
+        health.note_success();
+        health.note_failure();
+        assert_eq!(codes(), [200, 200], "one failure");
+        tokio::time::advance(MAX_LAG).await;
+        health.note_failure();
+        assert_eq!(codes(), [503, 503]);
+        health.note_success();
+        let leaving = json!({ "spec": { "taints": [{ "key": TO_BE_DELETED_TAINT, "effect": "NoSchedule" }] } });
+        health.note_node(&serde_json::from_value(leaving).unwrap());
+        assert_eq!(codes(), [200, 503]);
+    }
+}
