@@ -32,7 +32,7 @@ use crate::{
     node::{self, machine, reporter},
     pod::{ledger::Ledger, publish, resources, service_links::Services, status::NodeFacts, workers},
     server,
-    stats::{sampler::Sampler, storage::StorageMeter},
+    stats::{sampler::Sampler, storage::StorageMeter, terminations::Terminations},
     volume::{
         self,
         provisioner::{self, Provisioner},
@@ -42,11 +42,11 @@ use crate::{
 /// Why an agent could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeAgentError {
-    #[error("the container runtime does not answer: {0}")]
+    #[error("the container runtime does not answer")]
     Runtime(#[source] RuntimeError),
     #[error("the capacity and the reservations leave no CPU or no memory for pods")]
     NothingAllocatable,
-    #[error("{context}: {source}")]
+    #[error("{context}")]
     Io { context: String, source: io::Error },
 }
 
@@ -96,6 +96,7 @@ pub async fn run(
         ledger: Ledger::default(),
         sampler: Sampler::new(Arc::clone(&runtime), Arc::clone(&clock), config.machine, capacity.memory_bytes),
         storage: StorageMeter::new(Arc::clone(&runtime), config.data_dir.clone(), config.status_check_interval / 2),
+        terminations: Terminations::default(),
         pressure: watch::Sender::default(),
         pulled_images: config.data_dir.as_deref().map(PulledImages::open).unwrap_or_default(),
         logs: config.data_dir.as_deref().map(|folder| LogFolders::new(folder, config.machine)),

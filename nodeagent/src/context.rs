@@ -19,7 +19,7 @@ use crate::{
     log::folders::LogFolders,
     node::eviction::Pressure,
     pod::{admission::NodeView, ledger::Ledger, service_links::Services, status::NodeFacts},
-    stats::{sampler::Sampler, storage::StorageMeter},
+    stats::{sampler::Sampler, storage::StorageMeter, terminations::Terminations},
 };
 
 pub struct AgentContext {
@@ -35,6 +35,7 @@ pub struct AgentContext {
     pub ledger: Ledger,
     pub sampler: Sampler,
     pub storage: StorageMeter,
+    pub terminations: Terminations,
     /// What the node is short of. The eviction manager writes it.
     pub pressure: watch::Sender<BTreeSet<Pressure>>,
     pub pulled_images: PulledImages,

@@ -13,6 +13,7 @@ pub mod context;
 pub mod events;
 pub mod eviction;
 pub mod fleet;
+mod go_text;
 pub mod housekeeping;
 pub mod image_collection;
 pub mod log;

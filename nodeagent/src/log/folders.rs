@@ -38,6 +38,11 @@ impl LogFolders {
         Self { public: if machine == Machine::Own { VAR_LOG.into() } else { own.clone() }, own }
     }
 
+    /// What pods see as the node's `/var/log`.
+    pub fn root(&self) -> &Path {
+        &self.public
+    }
+
     /// The path on the machine for the path of a hostPath volume.
     pub fn host_path(&self, path: &Path) -> PathBuf {
         path.strip_prefix(VAR_LOG).map_or_else(|_| path.to_owned(), |rest| self.public.join(rest))

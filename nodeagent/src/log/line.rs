@@ -27,6 +27,14 @@ pub enum Completeness {
 }
 
 impl Line {
+    /// The time with nine digits after the second, as the kubelet shows it. containerd leaves out zeros at the end.
+    pub fn padded_time(&self) -> String {
+        let text = &self.time_text;
+        let (time, zone) = text.split_at(text.rfind(['Z', '+', '-']).unwrap_or(text.len()));
+        let (seconds, fraction) = time.split_once('.').unwrap_or((time, ""));
+        format!("{seconds}.{fraction:0<9}{zone}")
+    }
+
     /// The text to show after the content.
     pub fn ending(&self) -> &'static str {
         match self.completeness {

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::line::{self, Stream};
+use super::line::{self, Completeness, Stream};
 
 /// The query of `/containerLogs/…`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,7 +30,8 @@ impl LogOptions {
                 "previous" => options.previous = parse_bool(value).ok_or_else(invalid)?,
                 "timestamps" => options.timestamps = parse_bool(value).ok_or_else(invalid)?,
                 // A negative number means all lines.
-                "tailLines" => options.tail_lines = u64::try_from(value.parse::<i64>().map_err(|_| invalid())?).ok(),
+                "tail" if value == "all" => options.tail_lines = None,
+                "tailLines" | "tail" => options.tail_lines = u64::try_from(value.parse::<i64>().map_err(|_| invalid())?).ok(),
                 "limitBytes" => options.limit_bytes = Some(value.parse().map_err(|_| invalid())?),
                 "sinceSeconds" => {
                     let seconds: i64 = value.parse().map_err(|_| invalid())?;
@@ -67,31 +68,44 @@ pub struct Filter {
     timestamps: bool,
     stream: Option<Stream>,
     left_bytes: Option<u64>,
+    /// Without `follow`, what the container writes during the request must not add to the last lines.
+    left_lines: Option<u64>,
+    /// That of the last line that was shown. Only the first part of a long line gets a time.
+    completeness: Completeness,
 }
 
 impl Filter {
     pub fn new(options: &LogOptions) -> Self {
-        Self { since: options.since, timestamps: options.timestamps, stream: options.stream, left_bytes: options.limit_bytes }
+        Self {
+            since: options.since,
+            timestamps: options.timestamps,
+            stream: options.stream,
+            left_bytes: options.limit_bytes,
+            left_lines: options.tail_lines.filter(|_| !options.follow),
+            completeness: Completeness::Full,
+        }
     }
 
-    /// Whether `limitBytes` has been reached.
+    /// Whether `limitBytes` or `tailLines` has been reached.
     pub fn is_exhausted(&self) -> bool {
-        self.left_bytes == Some(0)
+        self.left_bytes == Some(0) || self.left_lines == Some(0)
     }
 
     /// Appends the text to show for a line, which has no newline.
     pub fn render(&mut self, line: &[u8], shown: &mut Vec<u8>) {
-        let Some(line) = line::parse(line) else { return };
+        let Some(line) = line::parse(line).filter(|_| !self.is_exhausted()) else { return };
+        self.left_lines = self.left_lines.map(|lines| lines - 1);
         let is_filtered_out =
             self.since.is_some_and(|since| line.time < since) || self.stream.is_some_and(|stream| stream != line.stream);
         if is_filtered_out {
             return;
         }
         let before = shown.len();
-        if self.timestamps {
-            shown.extend_from_slice(line.time_text.as_bytes());
+        if self.timestamps && self.completeness == Completeness::Full {
+            shown.extend_from_slice(line.padded_time().as_bytes());
             shown.push(b' ');
         }
+        self.completeness = line.completeness;
         shown.extend_from_slice(&line.content);
         shown.extend_from_slice(line.ending().as_bytes());
         if let Some(left) = &mut self.left_bytes {
@@ -132,7 +146,11 @@ mod tests {
             ("stream=Stdout", "one\n"),
             ("limitBytes=6", "one\ntw"),
             ("limitBytes=4", "one\n"),
-            ("timestamps=true&sinceSeconds=1", "2026-01-01T00:00:03Z three\n"),
+            ("timestamps=true&sinceSeconds=1", "2026-01-01T00:00:03.000000000Z three\n"),
+            ("timestamps=true", "2026-01-01T00:00:01.000000001Z one\n2026-01-01T00:00:02.000000000Z two-three\n"),
+            // The reader has found the start of the last line, and the container has written more since.
+            ("tailLines=1", "one\n"),
+            ("tailLines=1&follow=true", "one\ntwo-three\n"),
         ] {
             assert_eq!(show(query), expected, "{query}");
         }

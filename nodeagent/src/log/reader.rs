@@ -104,13 +104,9 @@ async fn rotated(file: &File, path: &Path) -> io::Result<Option<File>> {
     }
 }
 
-/// Returns the start of the last `lines` lines.
+/// Returns the start of the last `lines` complete lines. The runtime may be writing another one.
 async fn tail_offset(file: &mut File, lines: u64) -> io::Result<u64> {
-    let size = file.metadata().await?.len();
-    if lines == 0 {
-        return Ok(size);
-    }
-    let mut end = size;
+    let mut end = file.metadata().await?.len();
     let mut found = 0;
     let mut chunk = vec![0; CHUNK_BYTES];
     while end > 0 {
@@ -119,13 +115,12 @@ async fn tail_offset(file: &mut File, lines: u64) -> io::Result<u64> {
         file.seek(SeekFrom::Start(start)).await?;
         file.read_exact(part).await?;
         for (index, byte) in part.iter().enumerate().rev() {
-            let position = start + index as u64;
-            // The newline at the end of the file does not start another line.
-            if *byte == b'\n' && position + 1 < size {
-                found += 1;
+            // The last newline ends a line, and each one before it starts one.
+            if *byte == b'\n' {
                 if found == lines {
-                    return Ok(position + 1);
+                    return Ok(start + index as u64 + 1);
                 }
+                found += 1;
             }
         }
         end = start;
@@ -178,6 +173,14 @@ mod tests {
             assert_eq!(shown.lines().last(), Some("4999"));
         }
         assert_eq!(all(&path, LogOptions { tail_lines: Some(0), ..LogOptions::default() }).await, "");
+    }
+
+    #[tokio::test]
+    async fn a_line_that_is_being_written_is_not_one_of_the_last_lines() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("0.log");
+        fs::write(&path, line("one") + &line("two") + "2026-01-01T00:").unwrap();
+        assert_eq!(all(&path, LogOptions { tail_lines: Some(1), ..LogOptions::default() }).await, "two\n");
     }
 
     #[tokio::test]

@@ -8,7 +8,8 @@ use trireme_containers::runtime::SandboxState;
 
 use crate::pod::{
     model::{Role, Slot, host_network, init_slots, regular_slots},
-    plan::{PodView, is_initialized},
+    plan::{PodView, is_initialized, must_restart_all},
+    restart_rules::can_restart_all,
     tracked::TrackedPod,
 };
 
@@ -34,7 +35,29 @@ impl Conditions<'_> {
             containers_ready,
             condition("PodScheduled", true),
         ];
-        all.into_iter().chain(temporary_conditions(view.tracked)).map(|condition| self.with_times(condition)).collect()
+        let all = all.into_iter().chain(self.all_containers_restarting(phase)).chain(temporary_conditions(view.tracked));
+        all.map(|condition| self.with_times(condition)).collect()
+    }
+
+    fn all_containers_restarting(&self, phase: &str) -> Option<PodCondition> {
+        let (holds, reason) = match phase {
+            _ if !can_restart_all(self.view.pod) => return None,
+            "Succeeded" => (false, Some("PodCompleted")),
+            "Failed" => (false, Some("PodFailed")),
+            _ if must_restart_all(self.view) => (true, Some("RestartAllContainersStarted")),
+            _ => (false, None),
+        };
+        Some(PodCondition {
+            reason: reason.map(str::to_owned),
+            message: holds.then(|| "container exited with restart policy rule".to_owned()),
+            ..condition("AllContainersRestarting", holds)
+        })
+    }
+
+    /// A pod stays initialized while its init containers run again.
+    fn was_initialized(&self) -> bool {
+        let mut previous = self.previous.iter().flat_map(|previous| previous.conditions.iter().flatten());
+        previous.any(|condition| condition.type_ == "Initialized" && condition.status == "True")
     }
 
     fn initialized_condition(&self, phase: &str, init: &[ContainerStatus]) -> PodCondition {
@@ -42,7 +65,8 @@ impl Conditions<'_> {
             return PodCondition { reason: Some("PodCompleted".to_owned()), ..condition("Initialized", true) };
         }
         let anything_ran = regular_slots(self.view.pod).iter().any(|slot| self.view.observed.latest(slot.name()).is_some());
-        if init.is_empty() || is_initialized(self.view) || (anything_ran && self.view.tracked.termination.is_some()) {
+        let is_stopping = anything_ran && self.view.tracked.termination.is_some();
+        if init.is_empty() || is_initialized(self.view) || is_stopping || self.was_initialized() {
             return condition("Initialized", true);
         }
         let slots = init_slots(self.view.pod);

@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::{Container, Pod, ResourceFieldSelector};
 
 use crate::{
     config::Capacity,
+    go_text::quote,
     pod::{
         model::{all_slots, spec},
         quantity::to_nanos,
@@ -78,8 +79,12 @@ impl DownwardApi<'_> {
             name if name.starts_with("hugepages-") => 0,
             _ => return Err(unsupported()),
         };
+        let spec = spec(self.pod);
+        let of_pod = spec.resources.as_ref().and_then(|resources| resources.limits.as_ref()?.get(resource));
+        let of_pod = of_pod.filter(|_| matches!(resource, "cpu" | "memory")).map(|limit| limit.0.as_str());
+        let mut limits = [resources::limit(container, resource), of_pod].into_iter().flatten().filter_map(to_nanos);
         let amount = match list {
-            "limits" => resources::limit(container, resource).and_then(to_nanos).unwrap_or(whole_node),
+            "limits" => limits.find(|limit| *limit > 0).unwrap_or(whole_node),
             "requests" => resources::request(container, resource).and_then(to_nanos).unwrap_or(0),
             _ => return Err(unsupported()),
         };
@@ -99,7 +104,7 @@ fn map_lines(map: &Option<BTreeMap<String, String>>) -> String {
     for (index, (key, value)) in map.iter().flatten().enumerate() {
         let separator = if index == 0 { "" } else { "\n" };
         // Writing to a String cannot fail.
-        let _ = write!(lines, "{separator}{key}={value:?}");
+        let _ = write!(lines, "{separator}{key}={}", quote(value));
     }
     lines
 }
@@ -155,6 +160,17 @@ mod tests {
                 let selector = serde_json::from_value(json!({ "resource": resource, "divisor": divisor })).unwrap();
                 assert_eq!(downward.resource(&selector, Some(own)).as_deref(), Ok(expected), "{resource} {divisor:?}");
             }
+        });
+    }
+
+    #[test]
+    fn a_container_without_a_limit_has_that_of_its_pod() {
+        with_pod(|downward, pod| {
+            let mut pod = pod.clone();
+            let spec = pod.spec.as_mut().unwrap();
+            spec.resources = serde_json::from_value(json!({ "limits": { "memory": "1Ki" } })).unwrap();
+            let selector = serde_json::from_value(json!({ "containerName": "c", "resource": "limits.memory" })).unwrap();
+            assert_eq!(DownwardApi { pod: &pod, ..downward }.resource(&selector, None).as_deref(), Ok("1024"));
         });
     }
 }

@@ -1,13 +1,17 @@
-//! The environment of a container (`kubelet_pods.go: makeEnvironmentVariables`). No I/O.
+//! The environment of a container (`kubelet_pods.go: makeEnvironmentVariables`).
 
 use std::collections::BTreeMap;
 
 use k8s_openapi::api::core::v1::{Container, EnvVarSource};
 
-use crate::pod::{
-    downward_api::DownwardApi,
-    expansion::expand,
-    references::{Content, ReferencedData},
+use crate::{
+    pod::{
+        downward_api::DownwardApi,
+        env_file,
+        expansion::expand,
+        references::{Content, ReferencedData},
+    },
+    volume::setup::PodVolumes,
 };
 
 /// Returns the variables in the order in which they are set. A variable may refer to earlier ones and to those of `services`. The
@@ -20,18 +24,19 @@ pub fn environment(
     downward: DownwardApi<'_>,
     referenced: &ReferencedData,
     services: &BTreeMap<String, String>,
+    volumes: &PodVolumes,
 ) -> Result<Vec<(String, String)>, String> {
     let mut variables = Variables::default();
     for source in container.env_from.iter().flatten() {
         let prefix = source.prefix.as_deref().unwrap_or_default();
         let (found, optional, kind, name) = if let Some(reference) = &source.config_map_ref {
-            (referenced.config_maps.get(&reference.name), reference.optional, "configmap", &reference.name)
+            (referenced.config_map_texts(&reference.name), reference.optional, "configmap", &reference.name)
         } else if let Some(reference) = &source.secret_ref {
-            (referenced.secrets.get(&reference.name), reference.optional, "secret", &reference.name)
+            (referenced.secret(&reference.name), reference.optional, "secret", &reference.name)
         } else {
             continue;
         };
-        match found.and_then(Option::as_ref) {
+        match found {
             Some(content) => {
                 for (key, value) in content.iter().filter(|(key, _)| !key.is_empty() && !key.contains('=')) {
                     variables.set(format!("{prefix}{key}"), String::from_utf8_lossy(value).into_owned());
@@ -47,6 +52,7 @@ pub fn environment(
                 let text = variable.value.as_deref().unwrap_or_default();
                 Some(expand(text, |name| variables.values.get(name).or_else(|| services.get(name)).map(String::as_str)))
             }
+            Some(EnvVarSource { file_key_ref: Some(selector), .. }) => env_file::value(volumes, selector)?,
             Some(from) => from_source(from, container, downward, referenced)?,
         };
         if let Some(value) = value {
@@ -77,7 +83,7 @@ fn from_source(
     if let Some(reference) = &from.config_map_key_ref {
         let optional = reference.optional == Some(true);
         return value_of_key(
-            &referenced.config_maps,
+            referenced.config_map_texts(&reference.name),
             &reference.name,
             &reference.key,
             optional,
@@ -87,20 +93,28 @@ fn from_source(
     }
     if let Some(reference) = &from.secret_key_ref {
         let optional = reference.optional == Some(true);
-        return value_of_key(&referenced.secrets, &reference.name, &reference.key, optional, ("secret", "Secret"), namespace);
+        return value_of_key(
+            referenced.secret(&reference.name),
+            &reference.name,
+            &reference.key,
+            optional,
+            ("secret", "Secret"),
+            namespace,
+        );
     }
-    Err("the variable's source is not supported".to_owned())
+    // The API has dropped a source whose feature is off.
+    Ok(Some(String::new()))
 }
 
 fn value_of_key(
-    objects: &BTreeMap<String, Option<Content>>,
+    object: Option<Content>,
     name: &str,
     key: &str,
     optional: bool,
     (lower, kind): (&str, &str),
     namespace: &str,
 ) -> Result<Option<String>, String> {
-    match objects.get(name).and_then(Option::as_ref) {
+    match object {
         None if optional => Ok(None),
         None => Err(format!("{lower} {name:?} not found")),
         Some(content) => match content.get(key) {
@@ -154,14 +168,15 @@ mod tests {
             Some(pairs.iter().map(|(key, value)| ((*key).to_owned(), value.as_bytes().to_vec())).collect())
         };
         let mut referenced = ReferencedData::default();
-        referenced.config_maps.insert("cm".to_owned(), content(&[("a", "1"), ("b", "2")]));
+        referenced.config_maps.insert("cm".to_owned(), content(&[("a", "1"), ("b", "2"), ("binary", "3")]));
+        referenced.binary_keys.insert("cm".to_owned(), ["binary".to_owned()].into());
         referenced.config_maps.insert("gone".to_owned(), None);
         referenced.secrets.insert("s".to_owned(), content(&[("password", "x")]));
         let capacity = Capacity { cpu_millis: 1000, memory_bytes: 1, ephemeral_storage_bytes: 1 };
         let ips = ["10.0.0.7".to_owned()];
         let downward = DownwardApi { pod: &pod, capacity, host_ips: &[[192, 0, 2, 1].into()], pod_ips: &ips };
         let services = services.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        environment(&pod.spec.as_ref().unwrap().containers[0], downward, &referenced, &services)
+        environment(&pod.spec.as_ref().unwrap().containers[0], downward, &referenced, &services, &PodVolumes::new())
     }
 
     fn pairs(list: &[(&str, &str)]) -> Result<Vec<(String, String)>, String> {

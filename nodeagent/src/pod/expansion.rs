@@ -1,8 +1,10 @@
 //! Expands `$(NAME)` in commands, arguments and variables (`k8s.io/kubernetes/third_party/forked/golang/expansion`). A known name
 //! is replaced, an unknown one stays, and `$$` becomes `$`.
 
+use std::collections::BTreeSet;
+
 /// Expands the references in `text`.
-pub fn expand<'a>(text: &str, lookup: impl Fn(&str) -> Option<&'a str>) -> String {
+pub fn expand<'a>(text: &str, mut lookup: impl FnMut(&str) -> Option<&'a str>) -> String {
     let mut expanded = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(dollar) = rest.find('$') {
@@ -25,6 +27,22 @@ pub fn expand<'a>(text: &str, lookup: impl Fn(&str) -> Option<&'a str>) -> Strin
     }
     expanded.push_str(rest);
     expanded
+}
+
+/// Expands a `subPathExpr`.
+///
+/// # Errors
+/// If a variable is unknown or empty: the container would get another folder, or the whole volume.
+pub fn expand_completely<'a>(text: &str, lookup: impl Fn(&str) -> Option<&'a str>) -> Result<String, String> {
+    let mut missing = BTreeSet::new();
+    let expanded = expand(text, |name| {
+        let value = lookup(name).filter(|value| !value.is_empty());
+        if value.is_none() {
+            missing.insert(name.to_owned());
+        }
+        value
+    });
+    if missing.is_empty() { Ok(expanded) } else { Err(format!("missing value for {}", Vec::from_iter(missing).join(", "))) }
 }
 
 #[cfg(test)]
@@ -56,5 +74,7 @@ mod tests {
         ] {
             assert_eq!(expand(text, lookup), expected, "{text}");
         }
+        assert_eq!(expand_completely("$(NESTED)/$$(B)", lookup).as_deref(), Ok("$(A)/$(B)"));
+        assert_eq!(expand_completely("$(Z)/$(EMPTY)/$(A)", lookup).unwrap_err(), "missing value for EMPTY, Z");
     }
 }

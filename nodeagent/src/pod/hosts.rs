@@ -1,6 +1,6 @@
 //! The pod's host name and `/etc/hosts` (`kubelet_pods.go: managedHostsFileContent`). No I/O.
 
-use std::fmt::Write;
+use std::{fmt::Write, net::IpAddr};
 
 use k8s_openapi::api::core::v1::{HostAlias, Pod};
 
@@ -72,6 +72,15 @@ pub fn content(pod: &Pod, addresses: &[String], cluster_domain: &str, node_hosts
     text + &alias_lines(aliases)
 }
 
+/// Adds a name to a hosts file that lacks it.
+pub fn with_entry(file: String, address: IpAddr, name: &str) -> String {
+    let mut entries = file.lines().filter_map(|line| line.split('#').next());
+    if entries.any(|entry| entry.split_whitespace().any(|word| word == name)) {
+        return file;
+    }
+    format!("{}\n{address}\t{name}\n", file.trim_end())
+}
+
 fn alias_lines(aliases: &[HostAlias]) -> String {
     if aliases.is_empty() {
         return String::new();
@@ -126,5 +135,11 @@ mod tests {
         assert!(name(long).unwrap_err().ends_with("is too long (64 characters is the max, 65 characters requested)"));
         let other = json!({ "hostnameOverride": "other.example.com", "subdomain": "sub" });
         assert!(content(&pod(other), &["10.0.0.7".to_owned()], "cluster.local", "").ends_with("10.0.0.7\tother.example.com\n"));
+    }
+
+    #[test]
+    fn a_missing_name_is_added_once() {
+        let add = |file| with_entry(file, [192, 0, 2, 1].into(), "node-1");
+        assert_eq!(add(add("::1 localhost # node-1".to_owned())), "::1 localhost # node-1\n192.0.2.1\tnode-1\n");
     }
 }

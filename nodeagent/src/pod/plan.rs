@@ -9,8 +9,9 @@ use trireme_containers::runtime::{ContainerState, ContainerStatus, SandboxState}
 
 use crate::pod::{
     deadline,
-    model::{RestartPolicy, Role, Slot, container_statuses, ephemeral_slots, init_slots, regular_slots, restart_policy},
+    model::{RestartPolicy, Role, Slot, all_slots, container_statuses, ephemeral_slots, init_slots, regular_slots},
     observed::ObservedPod,
+    restart_rules,
     tracked::{PodFailure, TrackedPod},
 };
 
@@ -54,6 +55,8 @@ pub enum Step {
     RemoveContainer {
         id: String,
     },
+    /// Stops and removes all containers, so that they start again.
+    RestartAll,
     /// Removes a dead sandbox without containers.
     RemoveSandbox {
         id: String,
@@ -85,6 +88,9 @@ pub fn decide(view: PodView<'_>) -> Decision {
         let message = "Pod was active on the node longer than the specified deadline".to_owned();
         return Decision::Terminate { failure: Some(PodFailure { reason: "DeadlineExceeded".into(), message }) };
     }
+    if must_restart_all(view) {
+        return Decision::Continue { steps: vec![Step::RestartAll], wake_at: deadline };
+    }
     let mut planner = Planner { view, steps: Vec::new(), wake_at: deadline };
     planner.plan_sandbox_and_containers();
     planner.remove_old_instances();
@@ -98,6 +104,7 @@ pub fn terminal_phase(view: PodView<'_>) -> Option<TerminalPhase> {
     match phase {
         Some("Succeeded") => return Some(TerminalPhase::Succeeded),
         Some("Failed") => return Some(TerminalPhase::Failed),
+        _ if must_restart_all(view) => return None,
         _ => {}
     }
     let final_exit_code = |slot: &Slot<'_>| final_exit_code(view, slot);
@@ -111,28 +118,52 @@ pub fn terminal_phase(view: PodView<'_>) -> Option<TerminalPhase> {
     Some(if codes.iter().all(|code| *code == 0) { TerminalPhase::Succeeded } else { TerminalPhase::Failed })
 }
 
+/// Whether a container has exited with a code for which its rule says `RestartAllContainers`.
+pub fn must_restart_all(view: PodView<'_>) -> bool {
+    view.tracked.termination.is_none() && restart_rules::triggers(view.pod, view.observed).next().is_some()
+}
+
 /// The exit code of a container that has ended and does not run again.
 fn final_exit_code(view: PodView<'_>, slot: &Slot<'_>) -> Option<i32> {
     let Some(latest) = view.observed.latest(slot.name()) else { return lost_exit_code(view.pod, slot) };
     match latest.state {
         ContainerState::Exited => (!restarts(view, slot, latest)).then_some(latest.exit_code),
-        ContainerState::Unknown => (!slot.restart_policy(view.pod).restarts(LOST_EXIT_CODE)).then_some(LOST_EXIT_CODE),
+        ContainerState::Unknown => (!restarts_after(view.pod, slot, LOST_EXIT_CODE)).then_some(LOST_EXIT_CODE),
         ContainerState::Created | ContainerState::Running => None,
     }
 }
 
 /// Whether an instance that has exited gets a successor.
 pub fn restarts(view: PodView<'_>, slot: &Slot<'_>, container: &ContainerStatus) -> bool {
-    let policy = slot.restart_policy(view.pod);
-    policy.restarts(container.exit_code)
-        || policy != RestartPolicy::Never && view.tracked.allocation.restarting.contains(&container.id)
+    let was_stopped = view.tracked.allocation.restarting.contains(&container.id);
+    restarts_after(view.pod, slot, container.exit_code)
+        || was_stopped && (slot.restart_policy(view.pod) != RestartPolicy::Never || has_old_image(view, slot, container))
+}
+
+/// Whether the container's rules, or else its policy, restart it after this exit code.
+fn restarts_after(pod: &Pod, slot: &Slot<'_>, exit_code: i32) -> bool {
+    let has_done_its_work = slot.role == Role::Init && exit_code == 0;
+    let has_rule = restart_rules::action(&slot.container, exit_code).is_some();
+    slot.restart_policy(pod).restarts(exit_code) || has_rule && !has_done_its_work
+}
+
+/// Whether the image in the spec has changed since the instance was started.
+fn has_old_image(view: PodView<'_>, slot: &Slot<'_>, container: &ContainerStatus) -> bool {
+    let started_with = view.tracked.containers.get(slot.name()).and_then(|tracked| tracked.images.get(&container.id));
+    // The runtime knows the image of an instance that an earlier agent has started.
+    let started_with = started_with.or(Some(&container.image).filter(|image| !image.is_empty()));
+    started_with.is_some_and(|image| Some(image) != slot.container.image.as_ref())
 }
 
 /// The exit code of a container that only the pod's status knows, if its restart policy forbids a second run.
 pub fn lost_exit_code(pod: &Pod, slot: &Slot<'_>) -> Option<i32> {
+    // The API's status may not know yet that the container was removed for a restart.
+    if slot.role != Role::Ephemeral && restart_rules::can_restart_all(pod) {
+        return None;
+    }
     let state = container_statuses(pod.status.as_ref()).find(|status| status.name == slot.name())?.state.as_ref()?;
     let code = state.terminated.as_ref().map(|ended| ended.exit_code).or(state.running.as_ref().map(|_| LOST_EXIT_CODE))?;
-    (!slot.restart_policy(pod).restarts(code)).then_some(code)
+    (!restarts_after(pod, slot, code)).then_some(code)
 }
 
 /// Whether the init containers are done. This is also true if a regular container was created in this sandbox.
@@ -158,7 +189,7 @@ pub fn is_started(view: PodView<'_>, slot: &Slot<'_>, container: &ContainerStatu
 
 /// The attempt number of a container's next instance.
 pub fn next_attempt(view: PodView<'_>, name: &str) -> u32 {
-    match view.observed.latest(name) {
+    match view.observed.latest(name).or(view.tracked.removed(name)) {
         Some(latest) => latest.attempt + 1,
         None => lost_restarts(view.pod, name),
     }
@@ -221,7 +252,11 @@ impl Planner<'_> {
     fn replace_sandbox(&mut self) {
         let view = self.view;
         let was_running = !view.observed.containers.is_empty();
-        let stays_down = was_running && restart_policy(view.pod) == RestartPolicy::Never;
+        let can_restart = |slot: &Slot<'_>| {
+            let has_rules = slot.container.restart_policy_rules.iter().flatten().next().is_some();
+            slot.role != Role::Sidecar && (has_rules || slot.restart_policy(view.pod) != RestartPolicy::Never)
+        };
+        let stays_down = was_running && !all_slots(view.pod).iter().any(can_restart);
         for sandbox in &view.observed.sandboxes {
             let alive = view.observed.running().any(|container| container.sandbox_id == sandbox.id);
             // The new sandbox needs the host ports of the old one, and perhaps its address.
@@ -276,14 +311,13 @@ impl Planner<'_> {
         let view = self.view;
         let name = slot.name();
         let probe_failure = view.tracked.probe_results.get(&container.id).and_then(|results| results.failure.as_ref());
-        let started_with = view.tracked.containers.get(name).and_then(|tracked| tracked.images.get(&container.id));
-        // The runtime knows the image of an instance that an earlier agent has started.
-        let started_with = started_with.or(Some(&container.image).filter(|image| !image.is_empty()));
-        let changed = started_with.is_some_and(|image| Some(image) != slot.container.image.as_ref());
-        let (message, grace_seconds) = match probe_failure {
-            Some(failure) => (failure.message.clone(), failure.grace_seconds),
-            None if changed => (format!("Container {name} definition changed, will be restarted"), None),
-            None => return,
+        let (message, grace_seconds) = match (probe_failure, slot.role) {
+            (Some(failure), _) => (failure.message.clone(), failure.grace_seconds),
+            _ if !has_old_image(view, slot, container) => return,
+            (None, Role::Regular) => (format!("Container {name} definition changed, will be restarted"), None),
+            (None, Role::Sidecar) => (format!("Init container {name} definition changed"), None),
+            // An init container gets its new image with its next attempt.
+            (None, Role::Init | Role::Ephemeral) => return,
         };
         self.steps.push(Step::KillContainer { id: container.id.clone(), message, grace_seconds });
     }

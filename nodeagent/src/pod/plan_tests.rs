@@ -23,6 +23,7 @@ fn words(decision: &Decision) -> String {
             Step::BackOff { name, delay } => format!("back-off {name} {}s", delay.as_secs()),
             Step::KillContainer { id, .. } => format!("kill {id}"),
             Step::RemoveContainer { id } => format!("remove {id}"),
+            Step::RestartAll => "restart-all".to_owned(),
             Step::RemoveSandbox { id } => format!("remove-sandbox {id}"),
         })
         .collect();
@@ -240,4 +241,49 @@ fn ephemeral_containers_start_at_any_time_but_only_once() {
         &[("sandbox 0 ready\n i 0 0 running", "start d 0"), ("sandbox 0 ready\n i 0 0 running\n d 0 0 exited 0", "")],
     );
     check(debugged(json!({ "restartPolicy": "Never" })), &[("sandbox 0 ready\n a 0 0 exited 0\n d 0 0 running", "terminate")]);
+}
+
+fn with_rule(name: &str, policy: &str, action: &str, operator: &str, codes: &[i32]) -> Value {
+    let rule = json!({ "action": action, "exitCodes": { "operator": operator, "values": codes } });
+    json!({ "name": name, "restartPolicy": policy, "restartPolicyRules": [rule] })
+}
+
+#[test]
+fn a_rule_restarts_a_container_whatever_the_policies_say() {
+    let init = with_rule("i", "Never", "Restart", "NotIn", &[1]);
+    check(
+        json!({ "restartPolicy": "Never", "initContainers": [init], "containers": [with_rule("a", "Never", "Restart", "In", &[0, 42])] }),
+        &[
+            ("sandbox 0 ready\n i 0 0 exited 2", "start i 1"),
+            ("sandbox 0 ready\n i 0 0 exited 1", "terminate"),
+            ("sandbox 0 ready\n i 0 0 exited 0", "start a 0"),
+            ("sandbox 0 ready\n i 0 0 exited 0\n a 0 0 exited 42", "start a 1"),
+            ("sandbox 0 ready\n i 0 0 exited 0\n a 0 0 exited 0", "start a 1"),
+            ("sandbox 0 ready\n i 0 0 exited 0\n a 0 0 exited 1", "terminate"),
+            ("sandbox 0 dead\n i 0 0 exited 0\n a 0 0 exited 42", "stop-sandbox s0, sandbox 1"),
+        ],
+    );
+}
+
+#[test]
+fn a_rule_restarts_all_containers() {
+    let watcher = with_rule("s", "Always", "RestartAllContainers", "In", &[88]);
+    check(
+        json!({ "restartPolicy": "Never", "initContainers": [watcher], "containers": [{ "name": "a" }] }),
+        &[
+            ("sandbox 0 ready\n s 0 0 exited 88\n a 0 0 running", "restart-all"),
+            // The restart has stopped `a`, and was interrupted.
+            ("sandbox 0 ready\n s 0 0 exited 88\n a 0 0 exited 137", "restart-all"),
+            ("sandbox 0 ready\n s 0 0 exited 1\n a 0 0 running", "start s 1"),
+            ("sandbox 0 ready\n s 0 0 running\n a 0 0 exited 88", "terminate"),
+        ],
+    );
+}
+
+#[test]
+fn a_new_image_restarts_a_container_that_never_restarts_otherwise() {
+    let spec = json!({ "restartPolicy": "Never", "containers": [{ "name": "a", "image": "new" }] });
+    let mut tracked = TrackedPod::default();
+    tracked.allocation.restarting.insert("a-0".to_owned());
+    assert_eq!(decided(spec, "sandbox 0 ready\n a 0 0 exited 143", &tracked, 100), "start a 1");
 }

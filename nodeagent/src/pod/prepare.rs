@@ -19,6 +19,7 @@ use trireme_containers::{
 use trireme_controlloop::EventKind;
 
 use crate::{
+    config::Machine,
     context::AgentContext,
     log,
     pod::{
@@ -26,7 +27,7 @@ use crate::{
         dns::{self, PodDns},
         downward_api::DownwardApi,
         environment::environment,
-        expansion::expand,
+        expansion::{expand, expand_completely},
         hosts,
         model::{self, Role, Slot},
         observed::ObservedPod,
@@ -39,10 +40,11 @@ use crate::{
     volume::{
         HOSTS_FILE, TERMINATION_LOGS,
         claim::Claims,
+        nested,
         plugin::{FetchedSources, PulledImage, VolumeContext},
         pod_directory, pods_directory,
-        record::Location,
-        setup::{PodVolumes, VolumeError},
+        record::{Location, PROJECTED},
+        setup::{PodVolumes, VolumeError, VolumeReport},
         subpath,
     },
 };
@@ -135,18 +137,15 @@ pub fn addresses(agent: &AgentContext, pod: &Pod, observed: &ObservedPod) -> Vec
 }
 
 /// Makes or updates the pod's volumes. An agent without a data folder makes none.
-///
-/// # Errors
-/// The volume that failed, and the reason.
 pub async fn volumes(
     agent: &Arc<AgentContext>,
     pod: &Arc<Pod>,
     referenced: &Arc<ReferencedData>,
     pod_ips: Vec<String>,
     images: BTreeMap<String, PulledImage>,
-) -> Result<PodVolumes, VolumeError> {
+) -> VolumeReport {
     let no_volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_ref()).is_none_or(Vec::is_empty);
-    let Some(data_dir) = agent.config.data_dir.clone().filter(|_| !no_volumes) else { return Ok(PodVolumes::new()) };
+    let Some(data_dir) = agent.config.data_dir.clone().filter(|_| !no_volumes) else { return VolumeReport::default() };
     let claims = Claims { client: &agent.client, node: &agent.config.name, data_dir: &data_dir, pod }.resolve().await;
     let (agent, pod, referenced) = (Arc::clone(agent), Arc::clone(pod), Arc::clone(referenced));
     let work = move || {
@@ -163,8 +162,9 @@ pub async fn volumes(
         };
         setup.set_up_all(spec.volumes.as_deref().unwrap_or_default())
     };
-    let failure = |message: String| VolumeError { volume: String::new(), message };
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(failure(error.to_string())))
+    let failure =
+        |message| VolumeReport { failures: vec![VolumeError { volume: String::new(), message }], ..VolumeReport::default() };
+    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| failure(error.to_string()))
 }
 
 /// What the configuration of a container instance is built from.
@@ -190,7 +190,7 @@ pub fn container_config(agent: &AgentContext, from: &ContainerInputs<'_>) -> Res
     let ContainerInputs { pod, slot, attempt, referenced, pod_ips, .. } = *from;
     let container = &*slot.container;
     let downward = DownwardApi { pod, capacity: agent.allocatable, host_ips: &agent.facts.node_ips, pod_ips };
-    let environment = environment(container, downward, referenced, from.services)?;
+    let environment = environment(container, downward, referenced, from.services, from.volumes)?;
     let variables: BTreeMap<&str, &str> = environment.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let expand_all = |words: &Option<Vec<String>>| -> Vec<String> {
         words.iter().flatten().map(|word| expand(word, |name| variables.get(name).copied())).collect()
@@ -293,6 +293,10 @@ fn mounts(agent: &AgentContext, from: &ContainerInputs<'_>, variables: &BTreeMap
         create_termination_log(&file).map_err(|error| failed("termination log", error))?;
         mounts.push(file_mount(file, log));
     }
+    if agent.runtime.kind() == RuntimeKind::Real {
+        let volume_at = |position: usize| from.volumes.get(&container.volume_mounts.as_ref()?.get(position)?.name);
+        nested::complete(&mounts, |position| volume_at(position).is_some_and(|record| record.plugin == PROJECTED))?;
+    }
     Ok(mounts)
 }
 
@@ -312,19 +316,14 @@ fn file_mount(host_path: PathBuf, container_path: &str) -> Mount {
 
 /// The `subPath` of a mount, or its `subPathExpr` with the container's variables expanded.
 fn sub_path(wanted: &VolumeMount, variables: &BTreeMap<&str, &str>) -> Result<Option<String>, String> {
-    let expanded = wanted.sub_path_expr.as_deref().filter(|path| !path.is_empty()).map(|path| {
-        let expanded = expand(path, |name| variables.get(name).copied());
-        if expanded.contains("$(") { Err(format!("missing value for {path:?}")) } else { Ok(expanded) }
-    });
-    match expanded {
-        Some(expanded) => expanded.map(Some),
+    match wanted.sub_path_expr.as_deref().filter(|path| !path.is_empty()) {
+        Some(path) => expand_completely(path, |name| variables.get(name).copied()).map(Some),
         None => Ok(wanted.sub_path.clone().filter(|path| !path.is_empty())),
     }
 }
 
 fn hosts_file(agent: &AgentContext, from: &ContainerInputs<'_>, folder: &Path) -> io::Result<PathBuf> {
-    let node_hosts =
-        if model::host_network(from.pod) { fs::read_to_string("/etc/hosts").unwrap_or_default() } else { String::new() };
+    let node_hosts = if model::host_network(from.pod) { node_hosts(agent) } else { String::new() };
     let text = hosts::content(from.pod, from.pod_ips, &agent.config.cluster_domain, &node_hosts);
     fs::create_dir_all(folder)?;
     let path = folder.join(HOSTS_FILE);
@@ -334,6 +333,15 @@ fn hosts_file(agent: &AgentContext, from: &ContainerInputs<'_>, folder: &Path) -
         fs::set_permissions(&path, fs::Permissions::from_mode(0o644))?;
     }
     Ok(path)
+}
+
+/// A node that shares its machine has a host name of its own, which the machine's file does not list.
+fn node_hosts(agent: &AgentContext) -> String {
+    let text = fs::read_to_string("/etc/hosts").unwrap_or_default();
+    match agent.config.machine {
+        Machine::Own => text,
+        Machine::Shared => hosts::with_entry(text, agent.config.node_ip, &node_hostname(agent)),
+    }
 }
 
 /// The path of a container instance's termination log on the node.

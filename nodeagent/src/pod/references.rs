@@ -23,8 +23,23 @@ const TOKENS_LIMIT: usize = 64;
 #[derive(Clone, Debug, Default)]
 pub struct ReferencedData {
     pub config_maps: BTreeMap<String, Option<Content>>,
+    /// The keys of `binaryData`, by the name of their ConfigMap. They become files, but no variables.
+    pub binary_keys: BTreeMap<String, BTreeSet<String>>,
     pub secrets: BTreeMap<String, Option<Content>>,
     pub tokens: Tokens,
+}
+
+impl ReferencedData {
+    /// The entries in a ConfigMap's `data`.
+    pub fn config_map_texts(&self, name: &str) -> Option<Content> {
+        let content = self.config_maps.get(name)?.as_ref()?;
+        let is_binary = |key: &str| self.binary_keys.get(name).is_some_and(|keys| keys.contains(key));
+        Some(content.iter().filter(|(key, _)| !is_binary(key)).map(|(key, value)| (key.clone(), value.clone())).collect())
+    }
+
+    pub fn secret(&self, name: &str) -> Option<Content> {
+        self.secrets.get(name)?.clone()
+    }
 }
 
 /// The entries of a ConfigMap or Secret.
@@ -103,6 +118,7 @@ pub async fn fetch(
     }
     let has_same_tokens = !known.tokens.is_empty() && referenced.tokens == known.tokens;
     let config_maps: Api<ConfigMap> = Api::namespaced(client.clone(), namespace);
+    referenced.binary_keys.clone_from(&known.binary_keys);
     for name in references.config_maps {
         if let Some(Some(content)) = known.config_maps.get(&name).filter(|_| name == ROOT_CA && has_same_tokens)
             && content.get("ca.crt").is_some_and(|pem| !pem.is_empty())
@@ -111,7 +127,13 @@ pub async fn fetch(
             continue;
         }
         let content = match config_maps.get_opt(&name).await {
-            Ok(object) => object.map(config_map_content),
+            Ok(object) => {
+                match object.as_ref().and_then(|object| object.binary_data.as_ref()) {
+                    Some(data) => referenced.binary_keys.insert(name.clone(), data.keys().cloned().collect()),
+                    None => referenced.binary_keys.remove(&name),
+                };
+                object.map(config_map_content)
+            }
             Err(error) => known.config_maps.get(&name).cloned().ok_or_else(|| failed("configmap", &name, &error))?,
         };
         referenced.config_maps.insert(name, content);

@@ -18,9 +18,13 @@ use crate::pod::{
     model::{Role, Slot, container_statuses, ephemeral_slots, host_network, init_slots, regular_slots},
     plan::{LOST_EXIT_CODE, PodView, TerminalPhase, is_initialized, is_started, lost_exit_code, restarts, terminal_phase},
     qos::qos_class,
+    restart_rules::{self, can_restart_all},
     security::is_recursively_read_only,
     tracked::{Termination, Waiting},
 };
+
+const RESTARTING_ALL: &str = "RestartingAllContainers";
+const REMOVED_FOR_RESTART: &str = "The container is removed because RestartAllContainers in place";
 
 /// The facts about the node that pods and their statuses depend on.
 #[derive(Clone, Debug, Default)]
@@ -51,8 +55,8 @@ pub fn generate(view: PodView<'_>, node: &NodeFacts, previous: Option<&PodStatus
         allocated_resources: allocated.and_then(|allocated| allocated.requests.clone()),
         resources: actual.or(allocated).cloned(),
         conditions: Some(Conditions { view, previous }.generate(phase, &init, &regular)),
-        container_statuses: Some(regular),
-        ephemeral_container_statuses: (!ephemeral.is_empty()).then_some(ephemeral),
+        container_statuses: Some(sorted_by_name(regular)),
+        ephemeral_container_statuses: (!ephemeral.is_empty()).then(|| sorted_by_name(ephemeral)),
         init_container_statuses: (!init.is_empty()).then_some(init),
         host_ip: node.node_ips.first().map(IpAddr::to_string),
         host_ips: Some(node.node_ips.iter().map(|ip| HostIP { ip: ip.to_string() }).collect()),
@@ -66,6 +70,11 @@ pub fn generate(view: PodView<'_>, node: &NodeFacts, previous: Option<&PodStatus
         start_time: view.tracked.start_time.map(Time),
         ..PodStatus::default()
     }
+}
+
+fn sorted_by_name(mut statuses: Vec<ApiContainerStatus>) -> Vec<ApiContainerStatus> {
+    statuses.sort_by(|one, other| one.name.cmp(&other.name));
+    statuses
 }
 
 struct Generator<'a> {
@@ -91,7 +100,9 @@ impl Generator<'_> {
     /// the API would refuse it as a whole, and with it the pod's new address.
     fn init_container(&self, slot: &Slot<'_>) -> ApiContainerStatus {
         let status = self.container(slot);
-        let is_final = |code| !slot.declared_restart_policy(self.view.pod).restarts(code);
+        let pod = self.view.pod;
+        let has_rule = |code| can_restart_all(pod) || restart_rules::action(&slot.container, code).is_some();
+        let is_final = |code| !slot.declared_restart_policy(pod).restarts(code) && !has_rule(code);
         match self.previous_container(slot.name()).filter(|old| exit_code(old).is_some_and(is_final)) {
             Some(old) if exit_code(&status).is_none() => ApiContainerStatus { state: old.state.clone(), ..status },
             _ => status,
@@ -181,6 +192,15 @@ impl Generator<'_> {
             ..ApiContainerStatus::default()
         };
         let waiting = view.tracked.containers.get(slot.name()).and_then(|tracked| tracked.waiting.as_ref());
+        if let Some(removed) = view.tracked.removed(slot.name()) {
+            let (reason, message) = waiting.map_or((RESTARTING_ALL, REMOVED_FOR_RESTART), |own| (&own.reason, &own.message));
+            let ended = killed_state(&None, RESTARTING_ALL, REMOVED_FOR_RESTART);
+            status.restart_count = i32::try_from(removed.attempt + 1).unwrap_or(i32::MAX);
+            status.state =
+                Some(if view.tracked.termination.is_some() { ended.clone() } else { waiting_state(reason, Some(message)) });
+            status.last_state = Some(ended);
+            return status;
+        }
         let old_state = old.and_then(|old| old.state.as_ref());
         let is_final = lost_exit_code(view.pod, slot).is_some();
         if let (Some(old), Some(terminated)) = (old, old_state.and_then(|state| state.terminated.as_ref()))
@@ -341,12 +361,16 @@ fn waiting_state(reason: &str, message: Option<&str>) -> ApiState {
 }
 
 fn lost_state(id: &Option<String>) -> ApiState {
+    killed_state(id, "ContainerStatusUnknown", "The container could not be located when the pod was terminated")
+}
+
+fn killed_state(id: &Option<String>, reason: &str, message: &str) -> ApiState {
     ApiState {
         terminated: Some(ContainerStateTerminated {
             container_id: id.clone(),
             exit_code: LOST_EXIT_CODE,
-            reason: Some("ContainerStatusUnknown".to_owned()),
-            message: Some("The container could not be located when the pod was terminated".to_owned()),
+            reason: Some(reason.to_owned()),
+            message: Some(message.to_owned()),
             ..ContainerStateTerminated::default()
         }),
         ..ApiState::default()

@@ -3,6 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use jiff::Timestamp;
+use trireme_containers::runtime::ContainerStatus;
 
 use crate::pod::{allocation::Allocation, backoff::Backoff};
 
@@ -27,6 +28,10 @@ impl TrackedPod {
     pub fn container(&mut self, name: &str) -> &mut TrackedContainer {
         self.containers.entry(name.to_owned()).or_default()
     }
+
+    pub fn removed(&self, name: &str) -> Option<&ContainerStatus> {
+        self.containers.get(name)?.removed.as_deref()
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -38,6 +43,8 @@ pub struct TrackedContainer {
     pub allowed_image: Option<String>,
     /// The images of the instances that this agent process has started, by container id.
     pub images: BTreeMap<String, String>,
+    /// The newest instance that a restart of all containers has removed.
+    pub removed: Option<Box<ContainerStatus>>,
 }
 
 /// Why a container is not running.

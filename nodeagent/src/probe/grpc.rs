@@ -4,12 +4,19 @@ use std::time::Duration;
 
 use http::uri::PathAndQuery;
 use prost::{Enumeration, Message};
-use tonic::{Code, Request, client::Grpc, transport::Endpoint};
+use tokio::time::{Instant, sleep, timeout_at};
+use tonic::{
+    Code, Request,
+    client::Grpc,
+    transport::{Channel, Endpoint},
+};
 use tonic_prost::ProstCodec;
 
-use crate::probe::USER_AGENT;
+use crate::{pod::backoff::go_duration, probe::USER_AGENT};
 
 const METHOD: &str = "/grpc.health.v1.Health/Check";
+/// gRPC's first back-off.
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 /// A response has a few bytes.
 const MAX_RESPONSE_BYTES: usize = 4096;
 
@@ -37,13 +44,34 @@ enum ServingStatus {
 ///
 /// # Errors
 /// Why the service is not healthy, or that the server does not answer.
-pub async fn check(authority: &str, service: &str) -> Result<(), String> {
-    let not_connected =
-        |error: tonic::transport::Error| format!("error: failed to connect service at {authority:?}: {}", cause(&error));
-    let endpoint = Endpoint::from_shared(format!("http://{authority}")).map_err(not_connected)?;
-    let channel = endpoint.user_agent(USER_AGENT).map_err(not_connected)?.connect().await.map_err(not_connected)?;
-    let mut client = Grpc::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-    client.ready().await.map_err(not_connected)?;
+pub async fn check(authority: &str, service: &str, timeout: Duration) -> Result<(), String> {
+    let deadline = Instant::now() + timeout;
+    let limit = go_duration(timeout);
+    let client = match timeout_at(deadline, connect(authority)).await {
+        Ok(Ok(client)) => client,
+        Ok(Err(error)) => return Err(format!("error: failed to connect service at {authority:?}: {error}")),
+        Err(_) => {
+            return Err(format!("timeout: failed to connect service {authority:?} within {limit}: context deadline exceeded"));
+        }
+    };
+    let answer = timeout_at(deadline, ask(client, service)).await;
+    answer.unwrap_or_else(|_| Err(format!("timeout: health rpc did not complete within {limit}")))
+}
+
+/// Tries until the server accepts a connection, as the kubelet does.
+async fn connect(authority: &str) -> Result<Grpc<Channel>, tonic::transport::Error> {
+    let endpoint = Endpoint::from_shared(format!("http://{authority}"))?.user_agent(USER_AGENT)?;
+    loop {
+        if let Ok(channel) = endpoint.connect().await {
+            let mut client = Grpc::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+            client.ready().await?;
+            return Ok(client);
+        }
+        sleep(RECONNECT_DELAY).await;
+    }
+}
+
+async fn ask(mut client: Grpc<Channel>, service: &str) -> Result<(), String> {
     let request = Request::new(HealthCheckRequest { service: service.to_owned() });
     let codec = ProstCodec::<HealthCheckRequest, HealthCheckResponse>::default();
     let answer = client.unary(request, PathAndQuery::from_static(METHOD), codec).await;
@@ -54,12 +82,10 @@ pub async fn check(authority: &str, service: &str) -> Result<(), String> {
             "error: this server does not implement the grpc health protocol (grpc.health.v1.Health): {}",
             status.message()
         )),
-        Err(status) => Err(format!("error: health rpc probe failed: {status}")),
+        Err(status) => {
+            Err(format!("error: health rpc probe failed: rpc error: code = {:?} desc = {}", status.code(), status.message()))
+        }
     }
-}
-
-pub fn timeout_text(timeout: Duration) -> String {
-    format!("timeout: health rpc did not complete within {timeout:?}")
 }
 
 fn name(status: ServingStatus) -> &'static str {
@@ -69,12 +95,4 @@ fn name(status: ServingStatus) -> &'static str {
         ServingStatus::NotServing => "NOT_SERVING",
         ServingStatus::ServiceUnknown => "SERVICE_UNKNOWN",
     }
-}
-
-/// The innermost cause of an error. The outer ones only say that something failed.
-fn cause(mut error: &dyn std::error::Error) -> String {
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }

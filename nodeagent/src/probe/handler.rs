@@ -1,33 +1,38 @@
-//! Does one check of a probe, or runs one hook: exec, HTTP, TCP or gRPC.
+//! Does one check of a probe: exec, HTTP, TCP or gRPC (`pkg/kubelet/prober/prober.go`).
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper_util::rt::TokioIo;
 use k8s_openapi::{
     api::core::v1::{Container, ExecAction, GRPCAction, HTTPGetAction, Probe, TCPSocketAction},
     apimachinery::pkg::util::intstr::IntOrString,
 };
-use rustls_pki_types::ServerName;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-};
+use tokio::time::{Instant, timeout_at};
 use trireme_containers::runtime::{Runtime, RuntimeError};
-use trireme_transport::unverified_tls;
 
-use crate::probe::{USER_AGENT, counter::ProbeResult, grpc};
+use crate::{
+    go_text::quote,
+    pod::{backoff::go_duration, expansion::expand},
+    probe::{
+        MAX_OUTPUT_BYTES, USER_AGENT, grpc,
+        http::{self, Cause, HttpError, Request},
+        tcp,
+    },
+};
 
-/// The rest of a longer response is ignored.
-const MAX_BODY_BYTES: usize = 10 << 10;
+/// A check that gives no result is repeated at once.
+const MAX_ATTEMPTS: usize = 3;
 
-/// The result of one check.
+/// The result of one check, with the text of its event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbeReport {
-    Result(ProbeResult, String),
-    /// The check could not be done.
+    Success,
+    /// Counts as a success.
+    Warning(String),
+    Failure(String),
+    /// The check could not be done. It does not count.
     Error(String),
+    /// The body of an HTTP answer broke off. The check does not count.
+    Incomplete(String),
 }
 
 /// The container to check.
@@ -43,206 +48,104 @@ pub struct Target<'a> {
 impl Target<'_> {
     /// Does the check of a probe.
     pub async fn probe(&self, probe: &Probe, timeout: Duration) -> ProbeReport {
-        if let Some(exec) = &probe.exec {
-            return self.exec(exec, timeout).await;
-        }
-        let network = async {
-            if let Some(action) = &probe.http_get {
-                self.http(action).await
-            } else if let Some(action) = &probe.tcp_socket {
-                self.tcp(action).await
-            } else if let Some(action) = &probe.grpc {
-                self.grpc(action).await
-            } else {
-                ProbeReport::Error("missing probe handler".to_owned())
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let report = self.attempt(probe, timeout).await.unwrap_or_else(ProbeReport::Error);
+            if attempts == MAX_ATTEMPTS || !matches!(report, ProbeReport::Error(_) | ProbeReport::Incomplete(_)) {
+                return report;
             }
-        };
-        match tokio::time::timeout(timeout, network).await {
-            Ok(found) => found,
-            Err(_) => ProbeReport::Result(ProbeResult::Failure, self.timeout_text(probe, timeout)),
         }
     }
 
-    fn timeout_text(&self, probe: &Probe, timeout: Duration) -> String {
-        match &probe.http_get {
-            None if probe.grpc.is_some() => grpc::timeout_text(timeout),
-            Some(action) => match self.url(action) {
-                Ok(url) => {
-                    format!("Get {:?}: context deadline exceeded (Client.Timeout exceeded while awaiting headers)", url.text)
-                }
-                Err(message) => message,
-            },
-            None => "dial tcp: i/o timeout".to_owned(),
+    async fn attempt(&self, probe: &Probe, timeout: Duration) -> Result<ProbeReport, String> {
+        match probe {
+            Probe { exec: Some(action), .. } => self.exec(action, timeout).await,
+            Probe { http_get: Some(action), .. } => self.http(action, timeout).await,
+            Probe { tcp_socket: Some(action), .. } => self.tcp(action, timeout).await,
+            Probe { grpc: Some(action), .. } => self.grpc(action, timeout).await,
+            _ => Err("missing probe handler".to_owned()),
         }
     }
 
-    async fn exec(&self, exec: &ExecAction, timeout: Duration) -> ProbeReport {
-        let command = exec.command.clone().unwrap_or_default();
+    async fn exec(&self, action: &ExecAction, timeout: Duration) -> Result<ProbeReport, String> {
+        let command: Vec<String> = action.command.iter().flatten().map(|word| self.expand_literal_variables(word)).collect();
         match self.runtime.run_command(self.container_id, &command, timeout).await {
+            Ok(output) if output.exit_code == 0 => Ok(ProbeReport::Success),
             Ok(output) => {
-                let mut text = output.stdout;
-                text.extend_from_slice(&output.stderr);
-                text.truncate(MAX_BODY_BYTES);
-                let text = String::from_utf8_lossy(&text).into_owned();
-                let result = if output.exit_code == 0 { ProbeResult::Success } else { ProbeResult::Failure };
-                ProbeReport::Result(result, text)
+                let mut text = [output.stdout, output.stderr].concat();
+                text.truncate(MAX_OUTPUT_BYTES);
+                Ok(ProbeReport::Failure(String::from_utf8_lossy(&text).into_owned()))
             }
             Err(RuntimeError::Timeout(..)) => {
-                let command = command.join(" ");
-                ProbeReport::Result(
-                    ProbeResult::Failure,
-                    format!("command timed out: {command:?} timed out after {}s", timeout.as_secs()),
-                )
+                let command = quote(&command.join(" "));
+                Ok(ProbeReport::Failure(format!("command timed out: {command} timed out after {}", go_duration(timeout))))
             }
-            Err(error) => ProbeReport::Error(error.to_string()),
+            Err(error) => Err(error.to_string()),
         }
     }
 
-    async fn tcp(&self, action: &TCPSocketAction) -> ProbeReport {
+    /// As in the kubelet, only the spec counts: a variable with `valueFrom` is empty, and those of `envFrom` are unknown.
+    fn expand_literal_variables(&self, word: &str) -> String {
+        let variables = self.container.env.as_deref().unwrap_or_default();
+        expand(word, |name| {
+            let variable = variables.iter().rfind(|variable| variable.name == name)?;
+            Some(variable.value.as_deref().unwrap_or_default())
+        })
+    }
+
+    async fn tcp(&self, action: &TCPSocketAction, timeout: Duration) -> Result<ProbeReport, String> {
         let host = action.host.as_deref().filter(|host| !host.is_empty()).unwrap_or(self.address);
-        let port = match port(&action.port, self.container) {
-            Ok(port) => port,
-            Err(message) => return ProbeReport::Error(message),
+        let port = self.port(&action.port)?;
+        Ok(match tokio::time::timeout(timeout, tcp::connect(host, port)).await {
+            Ok(Ok(_)) => ProbeReport::Success,
+            Ok(Err(message)) => ProbeReport::Failure(message),
+            Err(_) => ProbeReport::Failure(format!("dial tcp {}: i/o timeout", tcp::authority(host, port))),
+        })
+    }
+
+    async fn grpc(&self, action: &GRPCAction, timeout: Duration) -> Result<ProbeReport, String> {
+        let authority = tcp::authority(self.address, self.port(&IntOrString::Int(action.port))?);
+        let health = grpc::check(&authority, action.service.as_deref().unwrap_or_default(), timeout).await;
+        Ok(health.map_or_else(ProbeReport::Failure, |()| ProbeReport::Success))
+    }
+
+    async fn http(&self, action: &HTTPGetAction, timeout: Duration) -> Result<ProbeReport, String> {
+        let request = self.http_request(action, USER_AGENT)?;
+        let deadline = Instant::now() + timeout;
+        let response = match timeout_at(deadline, http::get(&request)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error)) => return Ok(ProbeReport::Failure(error.to_string())),
+            Err(_) => return Ok(ProbeReport::Failure(HttpError::new(&request, Cause::Timeout).to_string())),
         };
-        match TcpStream::connect((host, port)).await {
-            Ok(_) => ProbeReport::Result(ProbeResult::Success, String::new()),
-            Err(error) => ProbeReport::Result(ProbeResult::Failure, format!("dial tcp {host}:{port}: {error}")),
-        }
+        let status = response.status;
+        let too_slow =
+            |_| Err("context deadline exceeded (Client.Timeout or context cancellation while reading body)".to_owned());
+        Ok(match (timeout_at(deadline, response.body()).await.unwrap_or_else(too_slow), status) {
+            (Err(message), _) => ProbeReport::Incomplete(message),
+            (Ok(_), 200..300) => ProbeReport::Success,
+            (Ok(body), 300..400) => ProbeReport::Warning(format!("Probe terminated redirects, Response body: {body}")),
+            (Ok(_), _) => ProbeReport::Failure(format!("HTTP probe failed with statuscode: {status}")),
+        })
     }
 
-    async fn grpc(&self, action: &GRPCAction) -> ProbeReport {
-        let port = match port(&IntOrString::Int(action.port), self.container) {
-            Ok(port) => port,
-            Err(message) => return ProbeReport::Error(message),
+    /// # Errors
+    /// If the container has no such port.
+    pub(crate) fn http_request(&self, action: &HTTPGetAction, user_agent: &str) -> Result<Request, String> {
+        Ok(Request::new(action, self.address, self.port(&action.port)?, user_agent))
+    }
+
+    /// Resolves a port number, or the name of one of the container's ports.
+    fn port(&self, port: &IntOrString) -> Result<u16, String> {
+        let number = match port {
+            IntOrString::Int(number) => *number,
+            IntOrString::String(name) => {
+                let named = self.container.ports.iter().flatten().find(|port| port.name.as_ref() == Some(name));
+                let number = named.map(|port| port.container_port).or_else(|| name.parse().ok());
+                number.ok_or_else(|| format!("the container has no port with the name {}", quote(name)))?
+            }
         };
-        match grpc::check(&authority(self.address, port), action.service.as_deref().unwrap_or_default()).await {
-            Ok(()) => ProbeReport::Result(ProbeResult::Success, "service healthy".to_owned()),
-            Err(message) => ProbeReport::Result(ProbeResult::Failure, message),
-        }
-    }
-
-    async fn http(&self, action: &HTTPGetAction) -> ProbeReport {
-        let url = match self.url(action) {
-            Ok(url) => url,
-            Err(message) => return ProbeReport::Error(message),
-        };
-        match get(&url, action).await {
-            Ok((status, body)) if (200..400).contains(&status) => ProbeReport::Result(ProbeResult::Success, body),
-            Ok((status, _)) => ProbeReport::Result(ProbeResult::Failure, format!("HTTP probe failed with statuscode: {status}")),
-            Err(error) => ProbeReport::Result(ProbeResult::Failure, format!("Get {:?}: {error}", url.text)),
-        }
-    }
-
-    fn url(&self, action: &HTTPGetAction) -> Result<Url, String> {
-        let host = action.host.as_deref().filter(|host| !host.is_empty()).unwrap_or(self.address).to_owned();
-        let port = port(&action.port, self.container)?;
-        let secure = action.scheme.as_deref() == Some("HTTPS");
-        let path = action.path.as_deref().unwrap_or_default();
-        let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
-        let authority = authority(&host, port);
-        let scheme = if secure { Scheme::Https } else { Scheme::Http };
-        let text = format!("{}://{authority}{path}", scheme.as_str());
-        Ok(Url { scheme, authority, host, port, path, text })
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scheme {
-    Http,
-    Https,
-}
-
-impl Scheme {
-    fn as_str(self) -> &'static str {
-        match self {
-            Self::Http => "http",
-            Self::Https => "https",
-        }
-    }
-}
-
-struct Url {
-    scheme: Scheme,
-    host: String,
-    port: u16,
-    authority: String,
-    path: String,
-    text: String,
-}
-
-/// Host and port. An IPv6 address gets brackets.
-fn authority(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-/// Resolves a port number, or the name of one of the container's ports.
-fn port(port: &IntOrString, container: &Container) -> Result<u16, String> {
-    let number = match port {
-        IntOrString::Int(number) => Some(*number),
-        IntOrString::String(name) => {
-            let named = container.ports.iter().flatten().find(|port| port.name.as_ref() == Some(name));
-            named.map(|port| port.container_port).or_else(|| name.parse().ok())
-        }
-    };
-    number
-        .and_then(|number| u16::try_from(number).ok())
-        .filter(|number| *number > 0)
-        .ok_or_else(|| format!("invalid port number: {port:?}"))
-}
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
-async fn get(url: &Url, action: &HTTPGetAction) -> Result<(u16, String), BoxError> {
-    let stream = TcpStream::connect((url.host.as_str(), url.port))
-        .await
-        .map_err(|error| format!("dial tcp {}: {error}", url.authority))?;
-    match url.scheme {
-        Scheme::Http => exchange(stream, url, action).await,
-        Scheme::Https => {
-            let connector = tokio_rustls::TlsConnector::from(Arc::new(unverified_tls::client()?));
-            let name = ServerName::try_from(url.host.clone())?;
-            exchange(connector.connect(name, stream).await?, url, action).await
-        }
-    }
-}
-
-async fn exchange(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    url: &Url,
-    action: &HTTPGetAction,
-) -> Result<(u16, String), BoxError> {
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    let headers: Vec<(&str, &str)> =
-        action.http_headers.iter().flatten().map(|header| (header.name.as_str(), header.value.as_str())).collect();
-    let is_set = |wanted: &str| headers.iter().any(|(name, _)| name.eq_ignore_ascii_case(wanted));
-    let mut request = http::Request::get(&url.path);
-    for (name, default) in [("host", url.authority.as_str()), ("user-agent", USER_AGENT), ("accept", "*/*")] {
-        if !is_set(name) {
-            request = request.header(name, default);
-        }
-    }
-    for (name, value) in &headers {
-        request = request.header(*name, *value);
-    }
-    let request = request.header("connection", "close").body(Empty::<Bytes>::new())?;
-    let exchange = async {
-        let response = sender.send_request(request).await?;
-        let status = response.status().as_u16();
-        // A body that is too long or incomplete does not change the result.
-        let body =
-            Limited::new(response.into_body(), MAX_BODY_BYTES).collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-        Ok((status, String::from_utf8_lossy(&body).into_owned()))
-    };
-    // The connection may end before the response has been read, so its end is only logged.
-    let drive = async {
-        if let Err(error) = connection.await {
-            tracing::trace!(%error, "a probe's connection ended");
-        }
-        std::future::pending::<Infallible>().await
-    };
-    tokio::select! {
-        response = exchange => response,
-        never = drive => match never {},
+        u16::try_from(number).ok().filter(|number| *number > 0).ok_or_else(|| format!("invalid port number: {number}"))
     }
 }
 

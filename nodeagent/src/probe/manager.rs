@@ -12,7 +12,7 @@ use trireme_controlloop::EventKind;
 use crate::{
     context::AgentContext,
     pod::{
-        model::{Role, all_slots},
+        model::{RestartPolicy, Role, all_slots},
         observed::ObservedPod,
         tracked::{ProbeFailure, ProbeResults},
     },
@@ -182,18 +182,7 @@ impl Prober {
                 container_id: &self.id,
                 address: &self.address,
             };
-            let (result, message) = match target.probe(&self.probe, timing.timeout).await {
-                ProbeReport::Result(result, text) => {
-                    (result, (result == ProbeResult::Failure).then(|| format!("{} probe failed: {text}", self.kind.title())))
-                }
-                ProbeReport::Error(text) => {
-                    self.record_unhealthy(format!("{} probe errored: {text}", self.kind.title()));
-                    continue;
-                }
-            };
-            if let Some(message) = message {
-                self.record_unhealthy(message);
-            }
+            let Some(result) = self.announce(target.probe(&self.probe, timing.timeout).await) else { continue };
             if let Some(result) = counter.record(result)
                 && self.apply(result) == Next::Stop
             {
@@ -202,8 +191,31 @@ impl Prober {
         }
     }
 
-    fn record_unhealthy(&self, message: String) {
-        self.agent.recorder.container(&self.pod, &self.container.name, EventKind::Warning, "Unhealthy", message);
+    /// Records the event of a check. Returns its result, if it counts.
+    fn announce(&self, report: ProbeReport) -> Option<ProbeResult> {
+        let (result, reason, text) = match report {
+            ProbeReport::Success => return Some(ProbeResult::Success),
+            ProbeReport::Warning(text) => (Some(ProbeResult::Success), "ProbeWarning", format!("warning: {text}")),
+            ProbeReport::Failure(text) => (Some(ProbeResult::Failure), "Unhealthy", format!("failed: {text}")),
+            ProbeReport::Error(text) => (None, "Unhealthy", format!("errored and resulted in unknown state: {text}")),
+            ProbeReport::Incomplete(text) => (None, "Unhealthy", format!("errored and resulted in failure state: {text}")),
+        };
+        let message = format!("{} probe {text}", self.kind.title());
+        self.agent.recorder.container(&self.pod, &self.container.name, EventKind::Warning, reason, message);
+        result
+    }
+
+    /// The text of the Killing event after a failed liveness or startup probe.
+    fn kill_message(&self) -> String {
+        let name = &self.container.name;
+        let kind = self.kind.title().to_lowercase();
+        match all_slots(&self.pod).iter().find(|slot| slot.name() == name) {
+            Some(slot) if slot.role == Role::Sidecar => format!("Init container {name} failed {kind} probe"),
+            Some(slot) if slot.restart_policy(&self.pod) == RestartPolicy::Never => {
+                format!("Container {name} failed {kind} probe")
+            }
+            _ => format!("Container {name} failed {kind} probe, will be restarted"),
+        }
     }
 
     fn is_started(&self) -> bool {
@@ -218,7 +230,6 @@ impl Prober {
 
     /// Applies a result that has reached its threshold.
     fn apply(&self, result: ProbeResult) -> Next {
-        let name = &self.container.name;
         let succeeded = result == ProbeResult::Success;
         let mut all = self.results.lock();
         let results = all.entry(self.id.clone()).or_default();
@@ -233,7 +244,7 @@ impl Prober {
             (ProbeKind::Liveness, true) => {}
             (ProbeKind::Startup | ProbeKind::Liveness, false) => {
                 results.failure = Some(ProbeFailure {
-                    message: format!("Container {name} failed {} probe, will be restarted", self.kind.title().to_lowercase()),
+                    message: self.kill_message(),
                     grace_seconds: self.probe.termination_grace_period_seconds,
                 });
                 next = Next::Stop;

@@ -19,7 +19,7 @@ use trireme_transport::{
     tcp::TcpConnection,
 };
 
-use super::open_streams::OpenStreams;
+use super::{host_listeners, open_streams::OpenStreams};
 use crate::{context::AgentContext, pod::model};
 
 const PROTOCOL: &str = "trireme-tcp";
@@ -50,7 +50,8 @@ pub(super) async fn dial(
 
 async fn connect(agent: &AgentContext, address: IpAddr, port: u16) -> Result<TcpConnection, String> {
     let is_own = if agent.facts.node_ips.contains(&address) {
-        agent.pods.read().values().any(|pod| is_declared_on_host(pod, port))
+        let is_declared = agent.pods.read().values().any(|pod| is_declared_on_host(pod, port));
+        is_declared || host_listeners::belong_to_pods(agent, port).await
     } else {
         belongs_to_pod(agent, address).await.map_err(|error| error.to_string())?
     };
@@ -88,7 +89,7 @@ async fn belongs_to_pod(agent: &AgentContext, address: IpAddr) -> Result<bool, R
     Ok(false)
 }
 
-/// Whether a pod on the node's network says that it uses this port. All other ports of the node belong to the node's own
+/// Whether a pod on the node's network says that it uses this port. Other ports of the node may belong to the node's own
 /// services, which may trust connections from the node.
 fn is_declared_on_host(pod: &Pod, port: u16) -> bool {
     model::host_network(pod) && model::tcp_ports(pod).contains(&port)

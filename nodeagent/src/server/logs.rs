@@ -48,9 +48,9 @@ async fn open_logs(
     let pairs = decoded.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     let options = LogOptions::parse(pairs, agent.clock.now()).map_err(|message| refuse(StatusCode::BAD_REQUEST, message))?;
     let found = find_pod(&agent, namespace, name);
-    let pod = found.ok_or_else(|| refuse(StatusCode::NOT_FOUND, format!("pod \"{name}_{namespace}\" not found")))?;
+    let pod = found.ok_or_else(|| refuse(StatusCode::NOT_FOUND, format!("pod {name:?} does not exist")))?;
     if !model::all_slots(&pod).iter().any(|slot| slot.name() == container) {
-        return Err(refuse(StatusCode::NOT_FOUND, format!("container {container:?} not found in pod \"{name}_{namespace}\"")));
+        return Err(refuse(StatusCode::NOT_FOUND, format!("container {container:?} not found in pod {name:?}")));
     }
     let identity = model::identity(&pod);
     let (sandboxes, containers) =
@@ -104,8 +104,13 @@ fn choose_instance(pod: &Pod, observed: &ObservedPod, container: &str, options: 
         return previous.cloned().ok_or_else(missing);
     }
     let waiting = || {
-        let reason = waiting_reason(pod, container).unwrap_or("ContainerCreating");
-        refuse(StatusCode::BAD_REQUEST, format!("container {container:?} in pod {name:?} is waiting to start: {reason}"))
+        let state = match waiting_reason(pod, container) {
+            None if model::has_ended(pod) => "is terminated".to_owned(),
+            Some("ErrImagePull") => "is waiting to start: image can't be pulled".to_owned(),
+            Some("ImagePullBackOff") => "is waiting to start: trying and failing to pull image".to_owned(),
+            reason => format!("is waiting to start: {}", reason.unwrap_or("ContainerCreating")),
+        };
+        refuse(StatusCode::BAD_REQUEST, format!("container {container:?} in pod {name:?} {state}"))
     };
     instances.next().cloned().ok_or_else(waiting)
 }

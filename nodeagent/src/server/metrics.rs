@@ -1,6 +1,9 @@
 //! The pods that this agent runs, and their number.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use axum::{
     extract::State,
@@ -9,8 +12,8 @@ use axum::{
 use http::{StatusCode, header};
 use k8s_openapi::api::core::v1::Pod;
 use prometheus_client::{encoding::text::encode, metrics::gauge::Gauge};
-use serde_json::json;
-use trireme_containers::runtime::{ContainerState, ContainerStatus};
+use serde_json::{Value, json};
+use trireme_containers::runtime::{ContainerState, ContainerStatus, PodIdentity};
 
 use super::stats::claim_metrics;
 use crate::context::AgentContext;
@@ -18,6 +21,24 @@ use crate::context::AgentContext;
 pub(super) async fn pods(State(agent): State<Arc<AgentContext>>) -> Response {
     let items: Vec<Arc<Pod>> = agent.pods.read().values().cloned().collect();
     let items: Vec<&Pod> = items.iter().map(AsRef::as_ref).collect();
+    pod_list(&json!(items))
+}
+
+/// What runs according to the runtime, also if the API does not know it.
+pub(super) async fn running_pods(State(agent): State<Arc<AgentContext>>) -> Response {
+    let containers = match agent.runtime.list_containers().await {
+        Ok(containers) => containers,
+        Err(error) => return (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+    };
+    let mut pods: BTreeMap<&PodIdentity, Vec<Value>> = BTreeMap::new();
+    for container in containers.iter().filter(|container| container.state == ContainerState::Running) {
+        pods.entry(&container.pod).or_default().push(json!({ "name": container.name, "image": container.image }));
+    }
+    let item = |(pod, containers)| json!({ "metadata": pod, "spec": { "containers": containers }, "status": {} });
+    pod_list(&pods.into_iter().map(item).collect())
+}
+
+fn pod_list(items: &Value) -> Response {
     let list = json!({ "kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": items });
     ([("content-type", "application/json")], list.to_string()).into_response()
 }
@@ -36,6 +57,7 @@ pub(super) async fn metrics(State(agent): State<Arc<AgentContext>>) -> Response 
     add("kubelet_running_pods", "Number of pods that have a running container", pods.len());
     add("kubelet_running_containers", "Number of containers currently running", running.len());
     add("kubelet_desired_pods", "The number of pods the kubelet is being instructed to run", agent.pods.read().len());
+    agent.terminations.register(&mut registry);
     let mut text = String::new();
     match encode(&mut text, &registry) {
         Ok(()) => ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], text).into_response(),

@@ -4,8 +4,10 @@ mod authorization;
 mod command;
 mod dial;
 mod find;
+mod host_listeners;
 mod logs;
 mod metrics;
+mod node_logs;
 mod open_streams;
 mod pod_metrics;
 mod port_forward;
@@ -92,6 +94,11 @@ async fn connection(
 fn router(agent: Arc<AgentContext>, streams: OpenStreams) -> Router {
     Router::new()
         .route("/pods", get(metrics::pods))
+        .route("/runningpods", get(metrics::running_pods))
+        .route("/runningpods/", get(metrics::running_pods))
+        .route("/logs", get(node_logs::root))
+        .route("/logs/", get(node_logs::root))
+        .route("/logs/{*path}", get(node_logs::entry))
         .route("/metrics", get(metrics::metrics))
         .route("/metrics/resource", get(stats::resource))
         .route("/metrics/cadvisor", get(stats::cadvisor))

@@ -9,3 +9,4 @@ pub mod sampler;
 pub mod series;
 pub mod storage;
 pub mod summary;
+pub mod terminations;

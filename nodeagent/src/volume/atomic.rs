@@ -35,9 +35,8 @@ pub fn write(
     prepare: impl FnOnce(&Path) -> io::Result<()>,
 ) -> io::Result<Change> {
     for path in payload.keys() {
-        let inside =
-            path.components().all(|part| matches!(part, Component::Normal(name) if !name.to_string_lossy().starts_with("..")));
-        if !inside || path.as_os_str().is_empty() {
+        let is_inside = path.components().all(|part| matches!(part, Component::Normal(_)));
+        if !is_inside || path.as_os_str().is_empty() || path.to_string_lossy().starts_with("..") {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("invalid path {:?} in volume", path.display())));
         }
     }
@@ -77,6 +76,11 @@ pub fn write(
     Ok(Change::Written)
 }
 
+/// Whether a write has been completed.
+pub fn is_written(target: &Path) -> bool {
+    target.join(DATA).is_dir()
+}
+
 fn unused_name(target: &Path, now: Timestamp) -> String {
     let stamp = now.strftime("..%Y_%m_%d_%H_%M_%S.%9f").to_string();
     let mut name = stamp.clone();
@@ -90,7 +94,12 @@ fn unused_name(target: &Path, now: Timestamp) -> String {
 
 /// Whether the folder has exactly these files, with this content and these modes.
 fn has_files(folder: &Path, payload: &Payload) -> io::Result<bool> {
-    if files_under(folder, Path::new(""))? != payload.keys().cloned().collect() {
+    // Empty files without permissions are the mount points of `nested`.
+    let is_mount_point = |path: &Path| {
+        let metadata = fs::metadata(folder.join(path));
+        !payload.contains_key(path) && metadata.is_ok_and(|file| file.len() == 0 && file.permissions().mode() & 0o777 == 0)
+    };
+    if !files_under(folder, Path::new(""))?.iter().filter(|path| !is_mount_point(path)).eq(payload.keys()) {
         return Ok(false);
     }
     for (path, file) in payload {

@@ -5,6 +5,7 @@
 pub mod atomic;
 pub mod claim;
 mod mount;
+pub mod nested;
 pub mod ownership;
 pub mod payload;
 pub mod plugin;

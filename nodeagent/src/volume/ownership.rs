@@ -16,7 +16,8 @@ use nix::{
 use trireme_containers::files::descriptor;
 
 /// With the setgid bit, so that new files belong to the group, too.
-const FOLDER_BITS: u32 = 0o2770;
+const FOLDER_ONLY_BITS: u32 = 0o2110;
+const FOLDER_BITS: u32 = FOLDER_ONLY_BITS | 0o660;
 /// Each level holds two descriptors. Files below this depth keep their group.
 const MAX_DEPTH: usize = 128;
 
@@ -74,7 +75,7 @@ impl FsGroup {
                 }
             }
         }
-        let bits = if metadata.is_dir() { FOLDER_BITS } else { file_bits };
+        let bits = if metadata.is_dir() { FOLDER_ONLY_BITS | file_bits } else { file_bits };
         if self.has_access(&metadata, bits) {
             return Ok(());
         }

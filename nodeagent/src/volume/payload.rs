@@ -1,6 +1,9 @@
 //! The files of configMap, secret, downwardAPI and projected volumes. No I/O.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Component, Path, PathBuf},
+};
 
 use k8s_openapi::api::core::v1::{
     ConfigMapVolumeSource, DownwardAPIVolumeFile, KeyToPath, Pod, ProjectedVolumeSource, SecretVolumeSource, Volume,
@@ -87,7 +90,7 @@ fn select(
         match content.get(&item.key) {
             Some(data) => {
                 let mode = item.mode.map_or(default, bits);
-                payload.insert(PathBuf::from(&item.path), File { data: data.clone(), mode, owner: None });
+                payload.insert(file_path(&item.path), File { data: data.clone(), mode, owner: None });
             }
             None if object.optional => {}
             None if object.kind == "configmap" => {
@@ -108,17 +111,25 @@ fn downward_files(items: &[DownwardAPIVolumeFile], mode: Option<i32>, downward: 
             (None, None) => return Err(format!("downward API item {:?} has no source", item.path)),
         };
         let mode = bits(item.mode.or(mode).unwrap_or(DEFAULT_MODE));
-        payload.insert(PathBuf::from(&item.path), File { data: text.into_bytes(), mode, owner: None });
+        payload.insert(file_path(&item.path), File { data: text.into_bytes(), mode, owner: None });
     }
     Ok(payload)
 }
 
 fn projected(source: &ProjectedVolumeSource, downward: DownwardApi<'_>, referenced: &ReferencedData) -> Result<Payload, String> {
     let mut payload = Payload::new();
+    let mut failures = Vec::new();
     for projection in source.sources.iter().flatten() {
-        payload.extend(projection_files(projection, source.default_mode, downward, referenced)?);
+        match projection_files(projection, source.default_mode, downward, referenced) {
+            Ok(files) => payload.extend(files),
+            Err(message) => failures.push(message),
+        }
     }
-    Ok(payload)
+    match failures.as_slice() {
+        [] => Ok(payload),
+        [only] => Err(only.clone()),
+        all => Err(format!("[{}]", all.join(", "))),
+    }
 }
 
 fn projection_files(
@@ -145,9 +156,15 @@ fn projection_files(
         let has_group = spec(downward.pod).security_context.as_ref().is_some_and(|context| context.fs_group.is_some());
         let mode = if owner.is_some() || has_group { 0o600 } else { bits(mode.unwrap_or(DEFAULT_MODE)) };
         let file = File { data: token.text.into_bytes(), mode, owner };
-        return Ok([(PathBuf::from(&source.path), file)].into());
+        return Ok([(file_path(&source.path), file)].into());
     }
-    Err("projected volume source is not supported".to_owned())
+    let unsupported = |field: &str| Err(format!("projected sources of type {field:?} are not supported by this node"));
+    match projection {
+        VolumeProjection { cluster_trust_bundle: Some(_), .. } => unsupported("clusterTrustBundle"),
+        VolumeProjection { pod_certificate: Some(_), .. } => unsupported("podCertificate"),
+        // The API has dropped a source whose feature is off.
+        _ => Ok(Payload::new()),
+    }
 }
 
 /// The `runAsUser` of all containers, if they have the same one.
@@ -157,6 +174,10 @@ fn common_user(pod: &Pod) -> Option<u32> {
     let mut users = slots.map(|slot| slot.container.security_context.as_ref().and_then(|context| context.run_as_user).or(of_pod));
     let first = users.next()??;
     u32::try_from(first).ok().filter(|_| users.all(|user| user == Some(first)))
+}
+
+fn file_path(text: &str) -> PathBuf {
+    Path::new(text).components().filter(|part| *part != Component::CurDir).collect()
 }
 
 fn bits(mode: i32) -> u32 {
@@ -202,7 +223,7 @@ mod tests {
     fn volumes_have_all_keys_or_the_selected_ones() {
         let whole = json!({ "configMap": { "name": "cm" } });
         assert_eq!(files(whole), list(&[("a.conf", "1", 0o644), ("b.conf", "2", 0o644)]));
-        let items = json!([{ "key": "a.conf", "path": "etc/a", "mode": 0o400 }, { "key": "b.conf", "path": "b" }]);
+        let items = json!([{ "key": "a.conf", "path": "./etc/a", "mode": 0o400 }, { "key": "b.conf", "path": "b" }]);
         let chosen = json!({ "secret": { "secretName": "s", "defaultMode": 0o440, "items": items } });
         assert_eq!(files(chosen), list(&[("b", "2", 0o440), ("etc/a", "1", 0o400)]));
     }
@@ -211,6 +232,10 @@ mod tests {
     fn missing_objects_and_keys_fail_unless_optional() {
         for (volume, message) in [
             (json!({ "configMap": { "name": "no" } }), "configmap \"no\" not found"),
+            (
+                json!({ "projected": { "sources": [{ "secret": { "name": "no" } }, { "clusterTrustBundle": { "path": "a" } }] } }),
+                "[secret \"no\" not found, projected sources of type \"clusterTrustBundle\" are not supported by this node]",
+            ),
             (json!({ "secret": { "secretName": "no" } }), "secret \"no\" not found"),
             (
                 json!({ "configMap": { "name": "cm", "items": [{ "key": "z", "path": "z" }] } }),

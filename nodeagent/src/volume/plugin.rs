@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     config::Machine,
-    pod::{downward_api::DownwardApi, references::ReferencedData},
+    pod::{downward_api::DownwardApi, references::ReferencedData, resources::pod_resources},
 };
 
 pub trait VolumePlugin: Sync {
@@ -31,6 +31,11 @@ pub trait VolumePlugin: Sync {
 
     /// Creates or updates the volume. The call is repeated while the pod runs, and completes what a crash has interrupted.
     fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()>;
+
+    /// Whether containers can start with what an earlier call of `set_up` has left, although the last one has failed.
+    fn is_usable(&self, _record: &VolumeRecord) -> bool {
+        false
+    }
 
     /// Undoes `set_up`, even an incomplete one. Deletes no files: what remains in the pod's folder is removed afterwards.
     fn tear_down(&self, record: &VolumeRecord) -> io::Result<()> {
@@ -59,6 +64,13 @@ impl VolumeContext<'_> {
     /// With a simulated runtime the agent may not be root. It mounts nothing and changes no owners.
     pub fn is_real(&self) -> bool {
         self.runtime_kind == RuntimeKind::Real
+    }
+
+    /// The size of a volume in memory: the least of its own limit, the pod's and what the node has for pods.
+    pub fn memory_volume_bytes(&self, own_limit: Option<i64>) -> u64 {
+        let limits = [own_limit, pod_resources(self.downward.pod).memory_limit_bytes].into_iter().flatten();
+        let limits = limits.filter_map(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0);
+        limits.fold(self.downward.capacity.memory_bytes, u64::min)
     }
 
     pub fn fs_group(&self) -> Option<FsGroup> {

@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{names_in, pod_directory, pods_directory};
 
+/// The plug-in of the volumes with content from the API.
+pub const PROJECTED: &str = "projected";
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct VolumeRecord {
     /// The volume's name in the pod.

@@ -13,6 +13,7 @@ use super::{
     pod_directory,
     record::{self, ClaimedVolume, VolumeRecord},
 };
+use crate::pod::model::all_slots;
 
 /// The volumes of a pod that are ready, by name.
 pub type PodVolumes = BTreeMap<String, VolumeRecord>;
@@ -23,18 +24,49 @@ pub struct VolumeError {
     pub message: String,
 }
 
+/// The result of one pass over a pod's volumes.
+#[derive(Debug, Default)]
+pub struct VolumeReport {
+    pub ready: PodVolumes,
+    /// A volume that could not be updated is both here and ready.
+    pub failures: Vec<VolumeError>,
+}
+
+impl VolumeReport {
+    pub fn containers_can_start(&self) -> bool {
+        self.failures.iter().all(|failure| self.ready.contains_key(&failure.volume))
+    }
+}
+
 impl VolumeContext<'_> {
     /// Creates all volumes, and updates those that exist. Blocking.
-    ///
-    /// # Errors
-    /// The first volume that fails. The others are still updated, because their tokens would expire.
-    pub fn set_up_all(&self, volumes: &[Volume]) -> Result<PodVolumes, VolumeError> {
-        let one = |volume: &Volume| match self.set_up(volume) {
-            Ok(record) => Ok((volume.name.clone(), record)),
-            Err(error) => Err(VolumeError { volume: volume.name.clone(), message: error.to_string() }),
-        };
-        let results: Vec<_> = volumes.iter().map(one).collect();
-        results.into_iter().collect()
+    pub fn set_up_all(&self, volumes: &[Volume]) -> VolumeReport {
+        let mut report = VolumeReport::default();
+        for volume in volumes {
+            let record = match self.set_up(volume) {
+                Ok(record) => Some(record),
+                // The kubelet does not even try such a volume.
+                Err(error) if error.kind() != io::ErrorKind::Unsupported && !self.is_used(volume) => None,
+                Err(error) => {
+                    report.failures.push(VolumeError { volume: volume.name.clone(), message: error.to_string() });
+                    self.usable_record(volume)
+                }
+            };
+            report.ready.extend(record.map(|record| (volume.name.clone(), record)));
+        }
+        report
+    }
+
+    fn is_used(&self, volume: &Volume) -> bool {
+        all_slots(self.downward.pod).iter().any(|slot| {
+            slot.container.volume_mounts.iter().flatten().any(|mount| mount.name == volume.name)
+                || slot.container.volume_devices.iter().flatten().any(|device| device.name == volume.name)
+        })
+    }
+
+    fn usable_record(&self, volume: &Volume) -> Option<VolumeRecord> {
+        let record = VolumeRecord::load(self.data_dir, self.uid, &volume.name).ok()??;
+        PLUGINS.iter().any(|plugin| plugin.name() == record.plugin && plugin.is_usable(&record)).then_some(record)
     }
 
     fn set_up(&self, volume: &Volume) -> io::Result<VolumeRecord> {
@@ -85,7 +117,7 @@ fn unsupported(source: Source<'_>) -> io::Error {
     let mut objects =
         fields.as_object().into_iter().flatten().filter(|(_, value)| value.is_object()).map(|(name, _)| name.as_str());
     let kind = objects.find(|name| !["capacity", "claimRef", "nodeAffinity"].contains(name)).unwrap_or_default();
-    io::Error::other(format!("volumes of type {kind:?} are not supported by this node"))
+    io::Error::new(io::ErrorKind::Unsupported, format!("volumes of type {kind:?} are not supported by this node"))
 }
 
 fn tear_down_one(record: &VolumeRecord) -> io::Result<()> {
@@ -170,17 +202,19 @@ mod tests {
             now: Timestamp::UNIX_EPOCH,
         };
         let volumes = pod.spec.as_ref().unwrap().volumes.as_ref().unwrap();
-        let records = setup.set_up_all(volumes).unwrap();
+        let records = setup.set_up_all(volumes).ready;
         assert_eq!(fs::metadata(&records["scratch"].location.path).unwrap().permissions().mode() & 0o777, 0o777);
         assert_eq!(fs::read_to_string(records["info"].location.path.join("name")).unwrap(), "web");
         assert_eq!(records["host"].location.path, Path::new("/etc"));
         let read_only: Vec<_> = records.values().filter(|record| record.location.read_only).map(|record| &record.name).collect();
         assert_eq!(read_only, ["all", "config", "info", "secret"], "volumes with content from the API");
         fs::write(records["scratch"].location.path.join("kept"), "x").unwrap();
-        setup.set_up_all(volumes).unwrap();
+        assert_eq!(setup.set_up_all(volumes).ready, records);
         assert!(records["scratch"].location.path.join("kept").exists(), "setting up again keeps the content");
         let unsupported: Volume = serde_json::from_value(json!({ "name": "x", "nfs": { "path": "/", "server": "s" } })).unwrap();
-        assert_eq!(setup.set_up_all(&[unsupported]).unwrap_err().volume, "x");
+        let refusal =
+            VolumeError { volume: "x".to_owned(), message: "volumes of type \"nfs\" are not supported by this node".to_owned() };
+        assert_eq!(setup.set_up_all(&[unsupported]).failures, [refusal]);
         tear_down(folder.path(), "u").unwrap();
         assert!(!pod_directory(folder.path(), "u").exists());
         assert!(Path::new("/etc").exists());
@@ -210,10 +244,10 @@ mod tests {
             runtime_kind: RuntimeKind::Real,
             now: Timestamp::UNIX_EPOCH,
         };
-        let records = setup.set_up_all(pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()).unwrap();
-        for (name, record) in &records {
-            let found = fs::metadata(&record.location.path).unwrap();
-            assert_eq!((found.permissions().mode() & 0o7777, found.gid()), (0o2777, 2000), "{name}");
+        let records = setup.set_up_all(pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()).ready;
+        for (name, mode) in [("disk", 0o2777), ("memory", 0o3777)] {
+            let found = fs::metadata(&records[name].location.path).unwrap();
+            assert_eq!((found.permissions().mode() & 0o7777, found.gid()), (mode, 2000), "{name}");
         }
         tear_down(&data_dir, "u").unwrap();
         assert!(!pod_directory(&data_dir, "u").exists());
@@ -266,7 +300,7 @@ mod tests {
                 runtime_kind,
                 now,
             };
-            let records = setup.set_up_all(pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()).unwrap();
+            let records = setup.set_up_all(pod.spec.as_ref().unwrap().volumes.as_ref().unwrap()).ready;
             let file = fs::metadata(records["v"].location.path.join("token")).unwrap();
             tear_down(data_dir, "u").unwrap();
             assert_eq!((file.mode() & 0o777, file.uid(), file.gid()), expected);

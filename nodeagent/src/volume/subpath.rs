@@ -34,8 +34,11 @@ pub fn bind_path(data_dir: &Path, uid: &str, container: &str, number: usize) -> 
 /// A message, if the path is absolute or has `..`.
 pub fn verify(subpath: &str) -> Result<(), String> {
     let relative = Path::new(subpath);
-    if relative.is_absolute() || relative.components().any(|part| part == Component::ParentDir) {
-        return Err(format!("subPath {subpath:?} must be relative and must not contain '..'"));
+    if relative.is_absolute() {
+        return Err(format!("error SubPath `{subpath}` must not be an absolute path"));
+    }
+    if relative.components().any(|part| part == Component::ParentDir) {
+        return Err(format!("unable to provision SubPath `{subpath}`: must not contain '..'"));
     }
     Ok(())
 }

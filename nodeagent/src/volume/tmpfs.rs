@@ -1,11 +1,17 @@
 //! Folders in memory.
 
-use std::{io, path::Path};
+use std::{fs, io, os::unix::fs::PermissionsExt, path::Path};
 
-use nix::mount::{MsFlags, mount};
+use nix::{
+    errno::Errno,
+    mount::{MsFlags, mount},
+};
 use trireme_containers::mounts::is_mount_point;
 
 use super::ownership::Access;
+
+/// A tmpfs has it by default, and the kubelet keeps it.
+const STICKY_BIT: u32 = 0o1000;
 
 /// Mounts a tmpfs on `target` if none is mounted.
 ///
@@ -15,9 +21,34 @@ pub fn ensure(target: &Path, access: Access, size_bytes: Option<u64>) -> io::Res
     if is_mount_point(target)? {
         return Ok(());
     }
-    let mut options = format!("mode={:o}", access.mode);
-    options.extend(access.group.map(|group| format!(",gid={group}")));
+    let mut options = access_options(Access { mode: access.mode | STICKY_BIT, ..access });
     options.extend(size_bytes.map(|bytes| format!(",size={bytes}")));
-    mount(Some("tmpfs"), target, Some("tmpfs"), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options.as_str()))?;
-    Ok(())
+    // Secrets must not reach a swap device. Linux knows the option since 6.4.
+    match mount_with("tmpfs", target, &format!("{options},noswap")) {
+        Err(Errno::EINVAL) => Ok(mount_with("tmpfs", target, &options)?),
+        other => Ok(other?),
+    }
+}
+
+/// Mounts a hugetlbfs on `target` if none is mounted.
+///
+/// # Errors
+/// If the kernel has no pages of this size.
+pub fn ensure_huge_pages(target: &Path, access: Access, page_bytes: i64) -> io::Result<()> {
+    if is_mount_point(target)? {
+        return Ok(());
+    }
+    mount_with("hugetlbfs", target, &format!("{},pagesize={page_bytes}", access_options(access)))
+        .map_err(|error| io::Error::other(format!("failed to mount hugetlbfs with pages of {page_bytes} bytes: {error}")))?;
+    // Its option `mode` drops the setgid bit.
+    fs::set_permissions(target, fs::Permissions::from_mode(access.mode))
+}
+
+fn access_options(access: Access) -> String {
+    let group = access.group.map(|group| format!(",gid={group}")).unwrap_or_default();
+    format!("mode={:o}{group}", access.mode)
+}
+
+fn mount_with(file_system: &str, target: &Path, options: &str) -> nix::Result<()> {
+    mount(Some(file_system), target, Some(file_system), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options))
 }

@@ -72,7 +72,8 @@ async fn lost_containers_run_again_only_if_their_policy_allows_it() {
         let mut node = SmallNode::start().await;
         node.add("done", json!({ "restartPolicy": policy, "containers": [{}, { "name": "busy", "image": "i:1" }] })).await;
         exit(&node, "done").await;
-        let is_done = |status: &Value| status["containerStatuses"][0]["state"]["terminated"]["exitCode"] == 0;
+        // The statuses are sorted by name.
+        let is_done = |status: &Value| status["containerStatuses"][1]["state"]["terminated"]["exitCode"] == 0;
         node.until("done", is_done).await;
         node.stop().await;
         node.runtime = empty_runtime();
@@ -129,4 +130,16 @@ async fn a_pod_stays_ready_if_its_new_image_starts_at_once() {
     node.until("web", |status| status["containerStatuses"][0]["restartCount"] == 1).await;
     let history = node.api.history(&path("web"));
     assert!(history[earlier..].iter().all(|pod| condition(&pod["status"], "Ready")["status"] == "True"), "{history:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_hook_of_a_sidecar_runs_when_the_pod_begins_to_stop() {
+    let node = SmallNode::start().await;
+    let mut spec = slow_to_stop(3);
+    let hook = json!({ "preStop": { "exec": { "command": ["drain"] } } });
+    spec["initContainers"] = json!([{ "name": "proxy", "image": "i:1", "restartPolicy": "Always", "lifecycle": hook }]);
+    node.add("web", spec).await;
+    node.api.delete_gracefully(&path("web"), 10);
+    node.api.until_gone(&path("web")).await;
+    assert_eq!(node.calls(&["exec", "stop"]), ["exec drain", "stop web", "stop proxy"]);
 }

@@ -105,3 +105,25 @@ async fn an_agent_that_stops_ends_its_connections() {
     dialed.read_to_end(&mut last).await.unwrap_err();
     node.cluster.stop().await;
 }
+
+#[tokio::test]
+async fn the_node_shows_what_runs_what_has_ended_and_its_log_files() {
+    let node = start().await;
+    let mut job = pod(json!({ "restartPolicy": "Never" }));
+    job["metadata"] = json!({ "name": "job", "namespace": "default", "annotations": { "hollow.trireme.io/exit-after-seconds": "0", "hollow.trireme.io/exit-code": "3" } });
+    let job_path = "/api/v1/namespaces/default/pods/job";
+    node.cluster.api.put_at(job_path, job);
+    node.cluster.api.until_at(job_path, "failed", |pod| pod["status"]["phase"] == "Failed").await;
+    for (path, text) in [
+        ("/runningpods/", r#""metadata":{"name":"web","#),
+        ("/metrics", r#"kubelet_terminated_containers_total{container_type="container",exit_code="3",reason="Error"} 1"#),
+        ("/logs/", r#"<a href="pods/">pods/</a>"#),
+        ("/logs/containers/", "web_default_c-"),
+    ] {
+        let answer = node.request(NODE_CLIENTS, path, PLAIN).await;
+        assert!(answer.starts_with("HTTP/1.1 200 ") && answer.contains(text), "{path}: {answer}");
+        let refused = node.request("system:nodes", path, PLAIN).await;
+        assert!(refused.starts_with("HTTP/1.1 403 "), "{path}: {refused}");
+    }
+    node.cluster.stop().await;
+}

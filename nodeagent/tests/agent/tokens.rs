@@ -24,7 +24,8 @@ fn api_with_pod(token_seconds: i64) -> FakeApi {
         { "name": "settings", "configMap": { "name": "settings" } },
         { "name": "api", "projected": { "sources": [token, { "configMap": { "name": "kube-root-ca.crt" } }] } },
     ]);
-    let spec = json!({ "nodeName": "n1", "containers": [{ "name": "c", "image": "i" }], "volumes": volumes });
+    let mounts = json!([{ "name": "settings", "mountPath": "/settings" }, { "name": "api", "mountPath": "/api" }]);
+    let spec = json!({ "nodeName": "n1", "containers": [{ "name": "c", "image": "i", "volumeMounts": mounts }], "volumes": volumes });
     api.add(json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "p", "namespace": "default" }, "spec": spec }));
     api
 }

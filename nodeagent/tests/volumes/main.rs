@@ -2,6 +2,7 @@
 //! e2fsprogs.
 
 mod claims;
+mod content;
 mod isolation;
 mod node;
 mod providers;

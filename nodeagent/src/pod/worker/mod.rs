@@ -3,6 +3,7 @@
 
 mod admit;
 mod resize;
+mod restart_all;
 mod sandbox;
 mod start;
 mod state;

@@ -17,6 +17,11 @@ impl Worker {
             self.reject(pod, refusal);
             return Progress::Made;
         }
+        if model::spec(pod).resource_claims.iter().flatten().next().is_some() {
+            let text = "Failed to prepare dynamic resources: spec.resourceClaims is not supported by this node";
+            self.agent.recorder.pod(pod, EventKind::Warning, "FailedPrepareDynamicResources", text);
+            return Progress::None;
+        }
         let has_range = self.pod_cidrs.borrow_and_update().is_some() || !self.agent.runtime.needs_pod_cidrs();
         if !has_range && !model::host_network(pod) {
             let text = format!("network is not ready: {NO_POD_CIDR}");

@@ -11,17 +11,21 @@ use trireme_controlloop::EventKind;
 use super::state::{Interrupted, Progress, Worker};
 use crate::{
     pod::{
-        deadline, hooks, images,
+        deadline,
+        hooks::Hooks,
+        images,
         model::{self, Slot},
         observed::ObservedPod,
         prepare, references,
         tracked::{TrackedContainer, Waiting},
     },
+    probe::handler::Target,
     volume::{plugin::PulledImage, setup::PodVolumes},
 };
 
 /// In a new namespace, a pod can arrive a moment before its service account and the root CA.
 const FIRST_VOLUME_RETRY: Duration = Duration::from_millis(250);
+const POST_START_FAILED: &str = "PostStartHookError";
 
 impl Worker {
     /// Updates the files of volumes at regular intervals, so that running containers see changes.
@@ -56,17 +60,16 @@ impl Worker {
         let fetched = references::fetch(&self.agent.client, pod, wanted, &self.referenced, self.agent.clock.now()).await;
         self.referenced = Arc::new(fetched.map_err(|message| failed("CreateContainerConfigError", message))?);
         let pod_ips = prepare::addresses(&self.agent, pod, observed);
-        match prepare::volumes(&self.agent, pod, &self.referenced, pod_ips, images).await {
-            Ok(volumes) => {
-                self.volumes = Some((volumes, Instant::now()));
-                Ok(())
-            }
-            Err(failure) => {
-                let text = format!("MountVolume.SetUp failed for volume {:?} : {}", failure.volume, failure.message);
-                self.agent.recorder.pod(pod, EventKind::Warning, "FailedMount", text);
-                Err(failed("ContainerCreating", String::new()))
-            }
+        let report = prepare::volumes(&self.agent, pod, &self.referenced, pod_ips, images).await;
+        for failure in &report.failures {
+            let text = format!("MountVolume.SetUp failed for volume {:?} : {}", failure.volume, failure.message);
+            self.agent.recorder.pod(pod, EventKind::Warning, "FailedMount", text);
         }
+        if !report.containers_can_start() {
+            return Err(failed("ContainerCreating", String::new()));
+        }
+        self.volumes = Some((report.ready, Instant::now()));
+        Ok(())
     }
 
     pub async fn start_container(
@@ -89,7 +92,8 @@ impl Worker {
                 Ok(Progress::Made)
             }
             Ok(Err(waiting)) => {
-                if waiting.reason != "ContainerCreating" {
+                // Volumes and hooks have events of their own.
+                if !matches!(waiting.reason.as_str(), "ContainerCreating" | POST_START_FAILED) {
                     let text = match waiting.reason.as_str() {
                         // Like the kubelet, show only the reason here. Another event has the cause.
                         reason @ ("ErrImagePull" | "ImagePullBackOff" | "ErrImageNeverPull" | "InvalidImageName") => reason,
@@ -173,7 +177,7 @@ impl Worker {
             Ok(id) => id,
             Err(error) => return failed("CreateContainerError", error.to_string()),
         };
-        self.agent.recorder.container(pod, name, EventKind::Normal, "Created", format!("Created container: {name}"));
+        self.agent.recorder.container(pod, name, EventKind::Normal, "Created", "Container created");
         tracked.images.insert(id.clone(), config.image.clone());
         if let Err(error) = self.agent.runtime.start_container(&id).await {
             return failed("RunContainerError", error.to_string());
@@ -181,7 +185,7 @@ impl Worker {
         if let Some(logs) = &self.agent.logs {
             logs.add_container(&self.identity, name, attempt, &id);
         }
-        self.agent.recorder.container(pod, name, EventKind::Normal, "Started", format!("Started container {name}"));
+        self.agent.recorder.container(pod, name, EventKind::Normal, "Started", "Container started");
         self.post_start(pod, slot, &id, pod_ips.first().map_or("", String::as_str)).await
     }
 
@@ -199,12 +203,13 @@ impl Worker {
         let Some(hook) = slot.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.post_start.as_ref()) else {
             return Ok(Ok(()));
         };
-        let running = hooks::run(&*self.agent.runtime, &slot.container, id, address, hook, TIMEOUT);
-        let Err(error) = self.interruptible(running).await? else { return Ok(Ok(())) };
+        let target = Target { runtime: &*self.agent.runtime, container: &slot.container, container_id: id, address };
+        let hooks = Hooks { pod, target, recorder: &self.agent.recorder };
+        let Err(error) = self.interruptible(hooks.run(hook, TIMEOUT)).await? else { return Ok(Ok(())) };
         let name = slot.name();
         tracing::warn!(container = name, error, "postStart hook failed; killing the container");
         self.agent.recorder.container(pod, name, EventKind::Warning, "FailedPostStartHook", "PostStartHook failed");
         self.stop_container(pod, (name, id), address, deadline::grace_period(pod), "FailedPostStartHook".to_owned()).await?;
-        Ok(Err(Waiting { reason: "PostStartHookError".to_owned(), message: format!("PostStartHook failed: {error}") }))
+        Ok(Err(Waiting { reason: POST_START_FAILED.to_owned(), message: error }))
     }
 }

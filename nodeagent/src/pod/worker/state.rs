@@ -86,6 +86,7 @@ impl Worker {
             if !self.tracked.termination_messages.contains_key(&container.id) {
                 let message = self.termination_message(pod, container);
                 self.tracked.termination_messages.insert(container.id.clone(), message);
+                self.agent.terminations.count(pod, container);
             }
         }
         Ok(observed)
@@ -98,11 +99,12 @@ impl Worker {
         let slot = slots.iter().find(|slot| slot.name() == container.name);
         let falls_back =
             slot.and_then(|slot| slot.container.termination_message_policy.as_deref()) == Some("FallbackToLogsOnError");
-        match message {
-            message if !message.is_empty() => message,
-            _ if falls_back && container.exit_code != 0 => termination_message::from_log(&container.log_path),
-            _ => container.message.clone(),
-        }
+        let message = if message.is_empty() && falls_back && container.exit_code != 0 {
+            termination_message::from_log(&container.log_path)
+        } else {
+            message
+        };
+        termination_message::combine(&container.message, &message, slots.len())
     }
 
     pub fn pod_folder(&self) -> Option<PathBuf> {

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
+use trireme_containers::runtime::ContainerStatus;
 use trireme_controlloop::EventKind;
 
 use super::state::{Interrupted, Progress, Worker};
@@ -43,6 +44,7 @@ impl Worker {
                     }
                     Progress::None
                 }
+                Step::RestartAll => Box::pin(self.restart_all(pod, observed)).await?,
                 Step::RemoveSandbox { id } => {
                     self.log_failure(self.agent.runtime.remove_sandbox(&id).await);
                     Progress::None
@@ -67,12 +69,16 @@ impl Worker {
         if self.log_failure(self.agent.runtime.remove_container(id).await) == Progress::None {
             return Progress::None;
         }
-        if let Some(container) = observed.containers.iter().find(|container| container.id == id)
-            && let Some(Err(error)) = self.agent.logs.as_ref().map(|logs| logs.remove_container(container))
-        {
-            tracing::warn!(log = %container.log_path.display(), %error, "failed to remove the log of a removed container");
+        if let Some(container) = observed.containers.iter().find(|container| container.id == id) {
+            self.remove_log(container);
         }
         Progress::Made
+    }
+
+    pub fn remove_log(&self, container: &ContainerStatus) {
+        if let Some(Err(error)) = self.agent.logs.as_ref().map(|logs| logs.remove_container(container)) {
+            tracing::warn!(log = %container.log_path.display(), %error, "failed to remove the log of a removed container");
+        }
     }
 
     /// Stops an instance of a pod that continues.

@@ -1,9 +1,14 @@
-//! `emptyDir`: a folder on the disk or in memory that ends with its pod.
+//! `emptyDir`: a folder on the disk, in memory or in huge pages that ends with its pod (`pkg/volume/emptydir`).
 
-use std::io;
+use std::{collections::BTreeSet, io};
+
+use k8s_openapi::api::core::v1::Pod;
 
 use crate::{
-    pod::quantity::to_units,
+    pod::{
+        model::{all_slots, spec},
+        quantity::to_units,
+    },
     volume::{
         ownership::Access,
         plugin::{Source, VolumeContext, VolumePlugin},
@@ -11,6 +16,8 @@ use crate::{
         tmpfs,
     },
 };
+
+const HUGE_PAGES: &str = "HugePages";
 
 pub struct EmptyDir;
 
@@ -20,19 +27,86 @@ impl VolumePlugin for EmptyDir {
     }
 
     fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
-        let medium =
-            if source.volume.empty_dir.as_ref()?.medium.as_deref() == Some("Memory") { Medium::Memory } else { Medium::Disk };
+        let is_on_disk = source.volume.empty_dir.as_ref()?.medium.as_deref().is_none_or(str::is_empty);
+        let medium = if is_on_disk { Medium::Disk } else { Medium::Memory };
         Some(Location { path: context.directory(self.name(), source), read_only: false, medium: Some(medium) })
     }
 
     fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
-        let Location { path, medium, .. } = &record.location;
+        let wanted = source.volume.empty_dir.as_ref().ok_or(io::ErrorKind::InvalidInput)?;
+        let path = &record.location.path;
+        let storage = storage(wanted.medium.as_deref().unwrap_or_default(), context.downward.pod).map_err(io::Error::other)?;
         let access = Access::new(0o777, context.fs_group());
         access.create_folder(path)?;
-        if *medium == Some(Medium::Memory) && context.is_real() {
-            let limit = source.volume.empty_dir.as_ref().and_then(|source| to_units(&source.size_limit.as_ref()?.0));
-            tmpfs::ensure(path, access, limit.and_then(|limit| u64::try_from(limit).ok()))?;
+        match storage {
+            Storage::Memory if context.is_real() => {
+                let limit = wanted.size_limit.as_ref().and_then(|limit| to_units(&limit.0));
+                tmpfs::ensure(path, access, Some(context.memory_volume_bytes(limit)))
+            }
+            Storage::HugePages { page_bytes } if context.is_real() => tmpfs::ensure_huge_pages(path, access, page_bytes),
+            _ => Ok(()),
         }
-        Ok(())
+    }
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Storage {
+    Disk,
+    Memory,
+    HugePages { page_bytes: i64 },
+}
+
+fn storage(medium: &str, pod: &Pod) -> Result<Storage, String> {
+    let mut sizes = requested_page_sizes(pod);
+    match (medium, medium.strip_prefix("HugePages-")) {
+        ("", _) => return Ok(Storage::Disk),
+        ("Memory", _) => return Ok(Storage::Memory),
+        (HUGE_PAGES, _) if sizes.len() > 1 => {
+            return Err(format!("medium: {medium} can't be used if container requests multiple huge page sizes"));
+        }
+        (HUGE_PAGES, _) => {}
+        (_, Some(size)) => sizes.retain(|requested| Some(*requested) == to_units(size)),
+        _ => return Err(format!("unknown storage medium {medium:?}")),
+    }
+    let not_requested =
+        || format!("medium {medium}: hugePages storage requested, but there is no resource request for huge pages");
+    Ok(Storage::HugePages { page_bytes: sizes.pop_first().ok_or_else(not_requested)? })
+}
+
+fn requested_page_sizes(pod: &Pod) -> BTreeSet<i64> {
+    let spec = spec(pod);
+    let slots = all_slots(pod);
+    let resources = slots.iter().filter_map(|slot| slot.container.resources.as_ref()).chain(&spec.resources);
+    let names = resources.flat_map(|resources| [&resources.requests, &resources.limits]).flatten().flat_map(|list| list.keys());
+    names.filter_map(|name| to_units(name.strip_prefix("hugepages-")?)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Map, json};
+
+    use super::*;
+    use crate::pod::fixture::pod;
+
+    #[test]
+    fn the_medium_must_be_known_and_its_huge_pages_requested() {
+        let huge = |page_bytes| Ok(Storage::HugePages { page_bytes });
+        for (medium, requested, expected) in [
+            ("", &[][..], Ok(Storage::Disk)),
+            ("Memory", &[], Ok(Storage::Memory)),
+            ("memory", &[], Err("unknown storage medium \"memory\"")),
+            ("HugePages", &["2Mi"], huge(2 << 20)),
+            ("HugePages-1024Mi", &["2Mi", "1Gi"], huge(1 << 30)),
+            ("HugePages", &["2Mi", "1Gi"], Err("multiple huge page sizes")),
+            ("HugePages", &[], Err("no resource request for huge pages")),
+            ("HugePages-1Gi", &["2Mi"], Err("no resource request for huge pages")),
+        ] {
+            let requests: Map<_, _> = requested.iter().map(|size| (format!("hugepages-{size}"), json!("2Gi"))).collect();
+            let pod = pod(json!({ "containers": [{ "name": "c", "resources": { "requests": requests } }] }));
+            match (storage(medium, &pod), expected) {
+                (Err(message), Err(end)) => assert!(message.ends_with(end), "{message}"),
+                (found, expected) => assert_eq!(found.ok(), expected.ok(), "{medium}"),
+            }
+        }
     }
 }

@@ -5,11 +5,11 @@ use std::{io, path::Path};
 use k8s_openapi::api::core::v1::Volume;
 
 use crate::volume::{
-    atomic,
+    atomic, nested,
     ownership::Access,
     payload,
     plugin::{Source, VolumeContext, VolumePlugin},
-    record::{Location, Medium, VolumeRecord},
+    record::{Location, Medium, PROJECTED, VolumeRecord},
     tmpfs,
 };
 
@@ -17,7 +17,7 @@ pub struct Projected;
 
 impl VolumePlugin for Projected {
     fn name(&self) -> &'static str {
-        "projected"
+        PROJECTED
     }
 
     fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
@@ -38,11 +38,12 @@ impl VolumePlugin for Projected {
         let files = payload::volume_files(source.volume, context.downward, context.referenced);
         let mut files = files.ok_or(io::ErrorKind::InvalidInput)?.map_err(io::Error::other)?;
         let fs_group = context.fs_group();
-        let access = Access::new(0o755, fs_group);
+        let access = Access::new(0o777, fs_group);
         access.create_folder(path)?;
         if *medium == Some(Medium::Memory) && context.is_real() {
-            tmpfs::ensure(path, access, None)?;
+            tmpfs::ensure(path, access, Some(context.memory_volume_bytes(None)))?;
         }
+        nested::create_folders(context.downward.pod, &source.volume.name, path, &files)?;
         for file in files.values_mut() {
             // With the final mode, a file that has not changed is not written again.
             file.mode |= if fs_group.is_some() { 0o440 } else { 0 };
@@ -50,5 +51,10 @@ impl VolumePlugin for Projected {
         }
         let set_group = |folder: &Path| fs_group.map_or(Ok(()), |group| group.allow_reading(folder));
         atomic::write(path, &files, context.now, set_group).map(drop)
+    }
+
+    /// The files stay when their ConfigMap or Secret is deleted.
+    fn is_usable(&self, record: &VolumeRecord) -> bool {
+        atomic::is_written(&record.location.path)
     }
 }

@@ -1,0 +1,107 @@
+//! The HTTP client of probes and hooks (`pkg/probe/http`). `request` writes what Go's client would send, and `response` reads what
+//! it would accept. They do not use hyper, which refuses some paths and answers that work with the kubelet.
+
+mod request;
+mod response;
+
+use std::{io, sync::Arc};
+
+use rustls::{AlertDescription, InvalidMessage};
+use rustls_pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio_rustls::TlsConnector;
+use trireme_transport::unverified_tls;
+
+pub use self::request::Request;
+use self::{request::Scheme, response::Response};
+use crate::{go_text, probe::tcp};
+
+/// Counts the first request too.
+const MAX_REQUESTS: usize = 10;
+
+/// Why a request got no answer.
+#[derive(Debug, thiserror::Error)]
+#[error("Get {}: {cause}", go_text::quote(.url))]
+pub struct HttpError {
+    url: String,
+    pub cause: Cause,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Cause {
+    #[error("http: server gave HTTP response to HTTPS client")]
+    NotTls,
+    #[error("context deadline exceeded (Client.Timeout exceeded while awaiting headers)")]
+    Timeout,
+    #[error("stopped after {MAX_REQUESTS} redirects")]
+    TooManyRedirects,
+    #[error("{0}")]
+    Other(String),
+}
+
+impl HttpError {
+    pub fn new(request: &Request, cause: Cause) -> Self {
+        Self { url: request.url(), cause }
+    }
+}
+
+/// Sends a request, and follows redirects as long as they stay on its host. Returns the last answer before its body is read.
+///
+/// # Errors
+/// If a request gets no answer, or the redirects do not end.
+pub async fn get(first: &Request) -> Result<Response, HttpError> {
+    let mut request = first.clone();
+    let mut sent = 0;
+    loop {
+        let response = send(&request).await.map_err(|cause| HttpError::new(&request, cause))?;
+        sent += 1;
+        let Some(location) = response.redirect_location() else { return Ok(response) };
+        let redirected = request.redirected(location).map_err(|cause| HttpError::new(&request, Cause::Other(cause)))?;
+        let Some(next) = redirected else { return Ok(response) };
+        if sent == MAX_REQUESTS {
+            return Err(HttpError { url: location.to_owned(), cause: Cause::TooManyRedirects });
+        }
+        request = next;
+    }
+}
+
+async fn send(request: &Request) -> Result<Response, Cause> {
+    let head = request.head().map_err(Cause::Other)?;
+    let stream = tcp::connect(&request.host, request.port).await.map_err(Cause::Other)?;
+    match request.scheme {
+        Scheme::Http => exchange(stream, &head).await,
+        Scheme::Https => {
+            let config = unverified_tls::client().map_err(|error| Cause::Other(error.to_string()))?;
+            let name = match ServerName::try_from(request.host.clone()) {
+                Ok(name) => name,
+                Err(error) => return Err(Cause::Other(error.to_string())),
+            };
+            let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| tls_failure(&error))?;
+            exchange(stream, &head).await
+        }
+    }
+}
+
+async fn exchange(mut stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, head: &str) -> Result<Response, Cause> {
+    let failed = |error: io::Error| Cause::Other(format!("write: {}", go_text::system_error(&error)));
+    stream.write_all(head.as_bytes()).await.map_err(failed)?;
+    stream.flush().await.map_err(failed)?;
+    Response::read(Box::new(stream)).await.map_err(Cause::Other)
+}
+
+fn tls_failure(error: &io::Error) -> Cause {
+    match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => Cause::NotTls,
+        Some(
+            refusal @ (rustls::Error::PeerIncompatible(_)
+            | rustls::Error::AlertReceived(
+                AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity | AlertDescription::ProtocolVersion,
+            )),
+        ) => Cause::Other(format!(
+            "tls: handshake failure ({refusal}); the server must offer TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20: \
+             CBC ciphers are not supported, and P-521 keys need TLS 1.3"
+        )),
+        Some(other) => Cause::Other(format!("tls: {other}")),
+        None => Cause::Other(go_text::system_error(error)),
+    }
+}

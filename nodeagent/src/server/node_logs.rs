@@ -1,0 +1,130 @@
+//! `GET /logs/…`: the files in the node's `/var/log`. Unlike with the kubelet, links cannot lead out of that folder: pods that
+//! collect logs can often write there.
+
+use std::{
+    fmt::Write,
+    fs::{self, File},
+    io,
+    path::Path,
+    sync::Arc,
+};
+
+use axum::{
+    body::Body,
+    extract::{self, RawQuery, State},
+    response::{IntoResponse, Response},
+};
+use http::{StatusCode, header};
+use nix::{
+    errno::Errno,
+    fcntl::{OFlag, OpenHow, ResolveFlag, openat2},
+};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use tokio_util::io::ReaderStream;
+use trireme_containers::files::descriptor;
+
+use super::query::decode_query;
+use crate::{context::AgentContext, log::folders::LogFolders};
+
+const ESCAPED_IN_LINKS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+
+enum Entry {
+    Listing(String),
+    File(File),
+}
+
+pub(super) async fn root(state: State<Arc<AgentContext>>, query: RawQuery) -> Response {
+    entry(state, extract::Path(String::new()), query).await
+}
+
+pub(super) async fn entry(
+    State(agent): State<Arc<AgentContext>>,
+    extract::Path(path): extract::Path<String>,
+    RawQuery(query): RawQuery,
+) -> Response {
+    if decode_query(&query.unwrap_or_default()).iter().any(|(name, _)| name == "query") {
+        return (StatusCode::BAD_REQUEST, "queries of the journal are not supported; name a file: /logs/FILE").into_response();
+    }
+    let opening = tokio::task::spawn_blocking(move || open(agent.logs.as_ref().ok_or(io::ErrorKind::NotFound)?, &path));
+    match opening.await.unwrap_or_else(|error| Err(error.into())) {
+        Ok(Entry::Listing(text)) => ([(header::CONTENT_TYPE, "text/html; charset=utf-8")], text).into_response(),
+        Ok(Entry::File(file)) => {
+            let headers = [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
+            (headers, Body::from_stream(ReaderStream::new(tokio::fs::File::from_std(file)))).into_response()
+        }
+        Err(error) => match error.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
+                (StatusCode::NOT_FOUND, "404 page not found").into_response()
+            }
+            io::ErrorKind::PermissionDenied => (StatusCode::FORBIDDEN, error.to_string()).into_response(),
+            _ => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
+        },
+    }
+}
+
+fn open(folders: &LogFolders, path: &str) -> io::Result<Entry> {
+    let root = folders.root();
+    // The links in `containers` are absolute. The kernel checks their targets like any other path.
+    let target = fs::read_link(root.join(path)).map(|target| folders.host_path(&target)).unwrap_or_default();
+    let relative = Path::new(".").join(target.strip_prefix(root).unwrap_or(Path::new(path)));
+    let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_BENEATH);
+    let refuse = |why| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+    let found = match openat2(File::open(root)?, &relative, how) {
+        Err(Errno::EXDEV) => return refuse("the path leads out of /var/log"),
+        found => File::from(found?),
+    };
+    match found.metadata()? {
+        metadata if metadata.is_dir() => listing(&descriptor(&found)).map(Entry::Listing),
+        metadata if metadata.is_file() => File::open(descriptor(&found)).map(Entry::File),
+        _ => refuse("the path is not a regular file"),
+    }
+}
+
+fn listing(folder: &Path) -> io::Result<String> {
+    let mut entries = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        entries.push((entry.file_name().to_string_lossy().into_owned(), if entry.file_type()?.is_dir() { "/" } else { "" }));
+    }
+    entries.sort();
+    let mut page = String::from("<!doctype html>\n<meta name=\"viewport\" content=\"width=device-width\">\n<pre>\n");
+    for (name, slash) in entries {
+        let shown = name.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        // Writing to a String cannot fail.
+        let _ = writeln!(page, "<a href=\"{}{slash}\">{shown}{slash}</a>", utf8_percent_encode(&name, ESCAPED_IN_LINKS));
+    }
+    Ok(page + "</pre>\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+    use crate::config::Machine;
+
+    #[test]
+    fn only_files_in_the_folder_are_served() {
+        let data = tempfile::tempdir().unwrap();
+        let folders = LogFolders::new(data.path(), Machine::Shared);
+        let root = folders.root();
+        fs::create_dir_all(root.join("pods")).unwrap();
+        fs::write(root.join("pods/<a>.log"), "line").unwrap();
+        fs::write(data.path().join("key"), "secret").unwrap();
+        symlink("/var/log/pods/<a>.log", root.join("link")).unwrap();
+        symlink(data.path().join("key"), root.join("out")).unwrap();
+        symlink("/var/log/../key", root.join("around")).unwrap();
+        let read = |path: &str| match open(&folders, path) {
+            Ok(Entry::Listing(text)) => Ok(text),
+            Ok(Entry::File(file)) => Ok(io::read_to_string(file).unwrap()),
+            Err(error) => Err(error.kind()),
+        };
+        assert!(read("").unwrap().contains("<a href=\"pods/\">pods/</a>\n"));
+        assert!(read("pods/").unwrap().contains("<a href=\"%3Ca%3E.log\">&lt;a&gt;.log</a>\n"));
+        assert_eq!(read("link").as_deref(), Ok("line"));
+        assert_eq!(read("none"), Err(io::ErrorKind::NotFound));
+        for path in ["out", "around", "../key", data.path().join("key").to_str().unwrap()] {
+            assert_eq!(read(path), Err(io::ErrorKind::PermissionDenied), "{path}");
+        }
+    }
+}
