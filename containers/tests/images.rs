@@ -141,6 +141,94 @@ fn layers_keep_owners_modes_times_and_links() {
     assert_eq!(std::fs::read_to_string(root.join("etc/twice")).unwrap(), "second");
 }
 
+/// The mode and owner of each path in the mounted image, or `None` if it is no folder there.
+fn mounted_folders<const N: usize>(test: &TestStore, image: &ImageRecord, paths: [&str; N]) -> [Option<(u32, u32)>; N] {
+    let target = test.file("volume/root");
+    std::fs::create_dir_all(&target).unwrap();
+    test.store.mount(&image.id, &target).unwrap();
+    let folders = paths.map(|path| target.join(path).symlink_metadata().ok().filter(std::fs::Metadata::is_dir));
+    nix::mount::umount(&target).unwrap();
+    std::fs::remove_dir_all(test.file("volume")).unwrap();
+    folders.map(|folder| folder.map(|folder| (folder.mode() & 0o7777, folder.uid())))
+}
+
+fn owned_folder(layer: LayerBuilder, path: &str, mode: u32, owner: u64) -> LayerBuilder {
+    let mut folder = header(EntryType::Directory);
+    folder.set_mode(mode);
+    folder.set_uid(owner);
+    layer.raw(path, folder, &[]).unwrap()
+}
+
+fn files(paths: &[&str]) -> LayerBuilder {
+    paths.iter().fold(LayerBuilder::default(), |layer, path| layer.file(path, b"", 0o644).unwrap())
+}
+
+#[test]
+fn folders_without_an_entry_keep_what_the_layers_below_say() {
+    let test = TestStore::new();
+    let base = |owner| {
+        let folders =
+            [("tmp", 0o1777, 0), ("home", 0o751, 0), ("home/app", 0o700, owner), ("late", 0o700, 1), ("gone", 0o700, 1)];
+        folders.into_iter().fold(LayerBuilder::default(), |layer, (path, mode, owner)| owned_folder(layer, path, mode, owner))
+    };
+    let seeds = || owned_folder(files(&["tmp/seed", "home/app/conf", "new/file", "late/file", "gone/file"]), "late", 0o750, 2);
+    let paths = ["tmp", "home", "home/app", "new", "late", "gone"];
+    // Both images share the upper layers.
+    for owner in [1000, 2000] {
+        let image = test.load_layers(vec![base(owner), seeds(), files(&["tmp/more"]).whiteout("gone").unwrap()]).unwrap();
+        test.store.remove("absent").unwrap();
+        let expected =
+            [Some((0o1777, 0)), Some((0o751, 0)), Some((0o700, owner as u32)), Some((0o755, 0)), Some((0o750, 2)), None];
+        assert_eq!(mounted_folders(&test, &image, paths), expected);
+    }
+    let emptied = test.load_layers(vec![base(1), seeds(), owned_folder(files(&["home/.wh..wh..opq"]), "tmp", 0o711, 3)]).unwrap();
+    assert_eq!(mounted_folders(&test, &emptied, ["tmp", "home", "home/app"]), [Some((0o711, 3)), Some((0o751, 0)), None]);
+    test.store.remove("test").unwrap();
+    assert_eq!(std::fs::read_dir(test.store.layers_folder()).unwrap().count(), 0);
+}
+
+/// As in containerd with overlayfs (`applyNaive` in `pkg/archive/tar.go`).
+#[test]
+fn links_do_not_lead_into_lower_layers() {
+    let test = TestStore::new();
+    let base = || owned_folder(files(&["usr/bin/sh"]), "usr/bin", 0o750, 5).symbolic_link("bin", "usr/bin").unwrap();
+    let image = test.load_layers(vec![base(), files(&["bin/tool"])]).unwrap();
+    assert_eq!(mounted_folders(&test, &image, ["bin"]), [Some((0o750, 5))]);
+    let refused = test.load_layers(vec![base(), LayerBuilder::default().hard_link("copy", "usr/bin/sh").unwrap()]).unwrap_err();
+    assert!(refused.to_string().ends_with("a hard link to a file that is not in its layer"), "{refused}");
+}
+
+#[test]
+fn headers_are_read_as_go_reads_them() {
+    let test = TestStore::new();
+    // What `setcap cap_dac_override,cap_fowner+ep` writes. It has a newline.
+    let capabilities = [&[1, 0, 0, 2, b'\n'][..], &[0; 15]].concat();
+    let long_name = "n".repeat(150);
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut blank = Header::new_ustar();
+    blank.as_mut_bytes()[100..148].fill(0);
+    blank.set_size(0);
+    archive.append_data(&mut blank, "blank", &[][..]).unwrap();
+    let records: [(&str, &[u8]); 4] = [
+        ("SCHILY.xattr.security.capability", &capabilities),
+        ("SCHILY.xattr.user.note", b"one\n\n13 path=fake\n"),
+        ("path", long_name.as_bytes()),
+        ("uid", b"3000000"),
+    ];
+    let mut odd = header(EntryType::Regular);
+    odd.set_size(3);
+    archive.append_data(&mut odd, "odd", &b"odd"[..]).unwrap();
+    archive.append_pax_extensions(records).unwrap();
+    archive.append_data(&mut header(EntryType::Regular), "short", &[][..]).unwrap();
+    archive.append_data(&mut header(EntryType::Fifo), "pipe", &[][..]).unwrap();
+    ImageBuilder::default().layer(archive.into_inner().unwrap()).write_docker_archive(&test.file("image.tar"), "test").unwrap();
+    let root = test.layer(&test.store.load(&test.file("image.tar"), "test").unwrap(), 0);
+    let file = root.join(long_name);
+    assert_eq!(xattr::get(&file, "security.capability").unwrap(), Some(capabilities));
+    assert_eq!(file.metadata().unwrap().uid(), 3_000_000);
+    assert!(root.join("pipe").metadata().unwrap().file_type().is_fifo() && root.join("blank").is_file());
+}
+
 #[test]
 fn whiteouts_are_converted_for_overlayfs() {
     let test = TestStore::new();
@@ -327,7 +415,6 @@ async fn serve_to_users(layout: PathBuf) -> std::net::SocketAddr {
 
 #[tokio::test]
 async fn an_image_on_disk_still_needs_access_to_its_registry() {
-    let _already_installed = rustls::crypto::ring::default_provider().install_default();
     let test = TestStore::new();
     let layout = test.file("layout");
     ImageBuilder::default().layer(file("secret", "x").finish().unwrap()).write_layout(&layout, "private").unwrap();

@@ -13,6 +13,7 @@ use jiff::SignedDuration;
 use serde::Serialize;
 use trireme_api::member::{InitialMember, MemberId, cluster_id};
 use trireme_containers::choice::{CONTAINERD_SOCKET, RuntimeChoice};
+use trireme_containers::image::CONFIG_FOLDERS;
 use trireme_controllers::load_balancer::pool::AddressRange;
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_localcluster::api_switches::ApiSwitches;
@@ -173,12 +174,18 @@ pub struct NodeSettings {
     /// The image store of the embedded runtime. Nodes on one machine may share it [default: `images` in the data folder].
     #[arg(long, env = "TRIREME_IMAGE_DIR", value_name = "DIR")]
     pub image_dir: Option<PathBuf>,
-    /// Registries that the embedded runtime reaches with plain HTTP, separated by commas.
+    /// Registries that the embedded runtime reaches with unverified HTTPS or else with plain HTTP, separated by commas.
     #[arg(long, env = "TRIREME_INSECURE_REGISTRIES", value_name = "HOST[:PORT]", value_delimiter = ',')]
     pub insecure_registries: Vec<String>,
     /// Mirrors that the embedded runtime asks before a registry, separated by commas. They get the credentials for the registry.
     #[arg(long, env = "TRIREME_REGISTRY_MIRRORS", value_name = "REGISTRY=MIRROR", value_delimiter = ',', value_parser = mirror)]
     pub registry_mirrors: Vec<(String, String)>,
+    /// Folders with a folder for each registry, as containerd and Docker have them: `hosts.toml`, authorities and client certificates.
+    #[arg(long, env = "TRIREME_REGISTRY_CONFIG_DIRS", value_name = "DIRS", value_delimiter = ',', default_values = CONFIG_FOLDERS)]
+    pub registry_config_dirs: Vec<PathBuf>,
+    /// The network namespace in which the embedded runtime pulls images, such as `/run/netns/NAME` [default: the node's own].
+    #[arg(long, env = "TRIREME_PULL_NETWORK_NAMESPACE", value_name = "FILE")]
+    pub pull_network_namespace: Option<PathBuf>,
     /// A kubelet's CredentialProviderConfig, or a folder of them: the programs that return credentials for private registries.
     #[arg(long, env = "TRIREME_IMAGE_CREDENTIAL_PROVIDER_CONFIG", value_name = "PATH")]
     pub image_credential_provider_config: Option<PathBuf>,

@@ -171,7 +171,7 @@ impl Runtime for EmbeddedRuntime {
             image_reference: container.image.clone(),
             defaults: configuration.config.unwrap_or_default(),
             layers_folder: self.images.layers_folder(),
-            layers: image.layers.iter().rev().map(|layer| ImageStore::layer_name(layer)).collect(),
+            layers: self.images.layer_names(&image.id, &image.layers),
             cgroup: sandbox.record.cgroup.join(&id),
             log_path: sandbox.record.config.log_directory.join(&container.log_path),
             created_at: self.config.clock.now(),

@@ -12,14 +12,12 @@ use tar::{Archive, EntryType};
 
 use super::{
     ImageError,
+    manifest::{Descriptor, Document, MAX_DOCUMENT_BYTES, MAX_INDEX_DEPTH, Manifest, choose_for_this_machine, nested_too_deeply},
     reference::{ImageReference, is_sha256},
     store::{ImageConfiguration, ImageRecord, ImageStore, TemporaryFolder},
     stream::{HashingReader, TarPadding, decompress, digest_of},
 };
 
-/// Larger manifests and configurations are refused.
-const MAX_DOCUMENT_BYTES: u64 = 8 << 20;
-const MAX_INDEX_DEPTH: u32 = 4;
 const NAME_ANNOTATIONS: [&str; 2] = ["io.containerd.image.name", "org.opencontainers.image.ref.name"];
 
 impl ImageStore {
@@ -44,8 +42,10 @@ impl ImageStore {
     }
 
     fn load_layout(&self, source: &dyn ImageFiles, reference: &ImageReference) -> Result<ImageRecord, ImageError> {
-        let index: IndexDocument = parse("index.json", &read_document(source, "index.json")?)?;
-        let descriptor = choose_named(&index.manifests, reference)?;
+        let Document::Index(entries) = Document::parse(&read_document(source, "index.json")?)? else {
+            return Err(ImageError::Invalid("index.json is no image index".to_owned()));
+        };
+        let descriptor = choose_named(&entries, reference)?;
         let (manifest, manifest_digest) = resolve(source, descriptor, 0)?;
         let config = read_blob(source, &manifest.config.digest)?;
         let configuration = ImageConfiguration::parse(&config)?;
@@ -174,34 +174,6 @@ impl ImageFiles for ArchiveFiles {
 }
 
 #[derive(Deserialize)]
-struct IndexDocument {
-    manifests: Vec<Descriptor>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Descriptor {
-    #[serde(default)]
-    media_type: String,
-    digest: String,
-    #[serde(default)]
-    annotations: HashMap<String, String>,
-    platform: Option<Platform>,
-}
-
-#[derive(Deserialize)]
-struct Platform {
-    os: String,
-    architecture: String,
-}
-
-#[derive(Deserialize)]
-struct ManifestDocument {
-    config: Descriptor,
-    layers: Vec<Descriptor>,
-}
-
-#[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct DockerManifest {
     config: String,
@@ -209,52 +181,33 @@ struct DockerManifest {
     layers: Vec<String>,
 }
 
-/// The OCI name of the machine's architecture.
-pub(super) fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
-}
-
 fn choose_named<'a>(manifests: &'a [Descriptor], reference: &ImageReference) -> Result<&'a Descriptor, ImageError> {
     let named = |descriptor: &&Descriptor| {
         NAME_ANNOTATIONS
             .iter()
-            .filter_map(|key| descriptor.annotations.get(*key))
+            .filter_map(|key| descriptor.annotations.as_ref()?.get(*key))
             .any(|name| Some(name) == reference.tag.as_ref() || ImageReference::parse(name).is_ok_and(|name| name == *reference))
     };
     match (manifests, manifests.iter().find(named)) {
         (_, Some(descriptor)) => Ok(descriptor),
         ([], None) => Err(ImageError::Invalid("the layout's index is empty".to_owned())),
         ([descriptor], None) => Ok(descriptor),
-        (several, None) => match several.iter().find(|descriptor| is_for_this_machine(descriptor)) {
-            Some(descriptor) => Ok(descriptor),
-            None => Err(ImageError::Invalid(format!("the layout has {} images, but not {reference}", several.len()))),
+        (several, None) => match choose_for_this_machine(several) {
+            Ok(descriptor) if descriptor.platform.is_some() => Ok(descriptor),
+            _ => Err(ImageError::Invalid(format!("the layout has {} images, but not {reference}", several.len()))),
         },
     }
 }
 
-fn is_for_this_machine(descriptor: &Descriptor) -> bool {
-    descriptor.platform.as_ref().is_some_and(|platform| platform.os == "linux" && platform.architecture == architecture())
-}
-
-fn resolve(source: &dyn ImageFiles, descriptor: &Descriptor, depth: u32) -> Result<(ManifestDocument, String), ImageError> {
-    let bytes = read_blob(source, &descriptor.digest)?;
-    if !descriptor.media_type.contains("index") && !descriptor.media_type.contains("manifest.list") {
-        return Ok((parse("the manifest", &bytes)?, descriptor.digest.clone()));
+fn resolve(source: &dyn ImageFiles, descriptor: &Descriptor, depth: u32) -> Result<(Manifest, String), ImageError> {
+    match Document::parse(&read_blob(source, &descriptor.digest)?)? {
+        Document::Manifest(manifest) => Ok((manifest, descriptor.digest.clone())),
+        Document::Index(_) if depth >= MAX_INDEX_DEPTH => Err(nested_too_deeply()),
+        Document::Index(entries) => match entries.as_slice() {
+            [only] => resolve(source, only, depth + 1),
+            several => resolve(source, choose_for_this_machine(several)?, depth + 1),
+        },
     }
-    if depth >= MAX_INDEX_DEPTH {
-        return Err(ImageError::Invalid("image indexes are nested too deeply".to_owned()));
-    }
-    let index: IndexDocument = parse("the image index", &bytes)?;
-    let ours = match index.manifests.as_slice() {
-        [only] => Some(only),
-        several => several.iter().find(|descriptor| is_for_this_machine(descriptor)),
-    };
-    let ours = ours.ok_or_else(|| ImageError::Invalid(format!("no image for linux/{} in the index", architecture())))?;
-    resolve(source, ours, depth + 1)
 }
 
 fn read_blob(source: &dyn ImageFiles, digest: &str) -> Result<Vec<u8>, ImageError> {

@@ -175,7 +175,7 @@ impl ImageBuilder {
     fn configuration(&self) -> Vec<u8> {
         let diff_ids: Vec<String> = self.layers.iter().map(|layer| digest_of(layer)).collect();
         json!({
-            "architecture": super::archive::architecture(),
+            "architecture": super::manifest::architecture(),
             "os": "linux",
             "config": self.config,
             "rootfs": { "type": "layers", "diff_ids": diff_ids },

@@ -1,17 +1,26 @@
 //! The images on this machine: references, the store of unpacked layers, archives and registries.
 
 mod archive;
+mod attributes;
 pub mod build;
+mod download_lock;
+mod implicit_folders;
+mod layers;
+mod manifest;
 mod mount;
+mod progress;
 mod pull;
+mod pull_thread;
 mod reference;
+mod registry;
 mod removal;
 mod store;
 mod stream;
+mod tar_entry;
 mod unpack;
 
-pub use pull::RegistryOptions;
 pub use reference::{ImageReference, ReferenceError};
+pub use registry::{CONFIG_FOLDERS, Proxies, RegistryOptions};
 pub use store::{ImageConfiguration, ImageRecord, ImageStore, ProcessDefaults};
 pub use unpack::UnpackError;
 

@@ -1,6 +1,6 @@
 //! Mounts the files of an image read-only, for volumes.
 
-use std::{collections::HashSet, fs, io, path::Path};
+use std::{fs, io, path::Path};
 
 use nix::{
     mount::{MsFlags, mount},
@@ -17,11 +17,7 @@ impl ImageStore {
     /// Mounts an image on `target`. Its layers stay until the folder that contains `target` is removed. Blocking.
     pub fn mount(&self, id: &str, target: &Path) -> Result<(), ImageError> {
         self.add_use_by_file(&target.with_extension("image"), id)?;
-        let mut layers: Vec<_> =
-            self.configuration(id)?.rootfs.diff_ids.iter().rev().map(|layer| Self::layer_name(layer)).collect();
-        // overlayfs refuses a repeated layer. Only its topmost use has an effect.
-        let mut seen = HashSet::new();
-        layers.retain(|layer| seen.insert(layer.clone()));
+        let mut layers = self.layer_names(id, &self.configuration(id)?.rootfs.diff_ids);
         layers.extend(EMPTY_LAYERS.map(str::to_owned));
         let options = format!("lowerdir={}", layers.join(":"));
         // The options must fit into one page, so the names are relative. A thread can have a current folder of its own.

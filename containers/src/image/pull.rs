@@ -1,42 +1,39 @@
-//! Pulls images from registries by the OCI distribution protocol.
+//! Pulls an image into the store. Layers are unpacked while they arrive, several at a time, and never stored as archives.
 
-use std::{collections::BTreeMap, net::IpAddr, path::Path, sync::Arc};
-
-use futures::{StreamExt, TryStreamExt};
-use oci_client::{
-    Client, Reference,
-    client::{ClientConfig, ClientProtocol},
-    errors::{OciDistributionError, OciErrorCode},
-    manifest::OciDescriptor,
-    secrets::RegistryAuth,
+use std::{
+    collections::HashSet,
+    fs, io,
+    path::PathBuf,
+    sync::{Arc, Weak},
 };
-use tokio::io::AsyncWriteExt;
+
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
+use tokio::sync::mpsc;
+use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use super::{
     ImageError,
-    archive::architecture,
-    reference::ImageReference,
-    store::{ImageConfiguration, ImageRecord, ImageStore},
-    stream::{HashingReader, digest_of},
+    download_lock::DownloadLock,
+    manifest::{Descriptor, Document, MAX_INDEX_DEPTH, Manifest, choose_for_this_machine, nested_too_deeply},
+    progress::{LayerProgress, Progress},
+    pull_thread::on_own_thread,
+    reference::{ImageReference, is_loopback},
+    registry::{Download, RegistryOptions, Repository},
+    store::{ContentGuard, ImageConfiguration, ImageRecord, ImageStore},
 };
-use crate::runtime::RegistryCredentials;
+use crate::runtime::{PullProgress, RegistryCredentials};
 
+/// Of one image, as in containerd.
 const CONCURRENT_LAYERS: usize = 3;
-
-/// How to reach registries.
-#[derive(Clone, Debug, Default)]
-pub struct RegistryOptions {
-    /// Registries (`host` or `host:port`) that use plain HTTP. Registries on loopback addresses always do.
-    pub plain_http: Vec<String>,
-    /// The mirrors of each registry. They are tried first.
-    pub mirrors: BTreeMap<String, Vec<String>>,
-}
+/// Between the download of a layer and its unpacking. A chunk has at most 400 KiB.
+const QUEUED_CHUNKS: usize = 8;
 
 impl ImageStore {
     /// Pulls an image. Layers that are on disk are not downloaded again. The registry is always asked, as only the registry knows
     /// who may use the image.
     ///
-    /// Tries the credentials in their order, then anonymous access.
+    /// Tries the credentials in their order, then anonymous access. If all are refused, the error is that of the first.
     pub async fn pull(
         &self,
         options: &RegistryOptions,
@@ -44,193 +41,162 @@ impl ImageStore {
         credentials: &[RegistryCredentials],
     ) -> Result<ImageRecord, ImageError> {
         let reference = ImageReference::parse(reference)?;
-        let _lock = self.lock_key(&reference.to_string()).await;
-        let mut logins: Vec<RegistryAuth> =
-            credentials.iter().map(|login| RegistryAuth::Basic(login.username.clone(), login.password.clone())).collect();
-        logins.push(RegistryAuth::Anonymous);
-        let mut sources = options.mirrors.get(&reference.registry).cloned().unwrap_or_default();
-        sources.push(reference.registry.clone());
-
-        let mut last = None;
-        for source in &sources {
-            for login in &logins {
-                // A client keeps the first login that it has used.
-                let client = client(options, source)?;
-                match self.pull_from(&client, source, login, &reference).await {
-                    Err(error @ (ImageError::Refused(_) | ImageError::Unreachable(_))) => last = Some(error),
-                    result => return result,
-                }
+        let progress = self.progress_of(&reference);
+        let _turn = progress.turn.lock().await;
+        let pull_in = async |namespace: Option<PathBuf>| {
+            let pull = Pull { store: self.clone(), reference: reference.clone(), progress: progress.clone() };
+            let options = options.clone();
+            let credentials = credentials.to_vec();
+            on_own_thread(namespace, async move || pull.try_logins(&options, &credentials).await).await
+        };
+        // A pod may serve a registry on the node's own loopback interface, with a host port.
+        if options.network_namespace.is_some() && is_loopback(&reference.registry) {
+            match pull_in(None).await {
+                Err(ImageError::Unreachable(_)) => {}
+                result => return result,
             }
         }
-        Err(last.unwrap_or_else(|| ImageError::Refused(format!("no registry to pull {reference} from"))))
+        pull_in(options.network_namespace.clone()).await
     }
 
-    async fn pull_from(
+    /// How much of an image's missing layers has arrived. `None` unless this process waits for them.
+    pub fn pull_progress(&self, reference: &str) -> Option<PullProgress> {
+        let reference = ImageReference::parse(reference).ok()?;
+        self.pulls.lock().get(&reference.to_string())?.upgrade()?.get()
+    }
+
+    fn progress_of(&self, reference: &ImageReference) -> Arc<Progress> {
+        let mut pulls = self.pulls.lock();
+        pulls.retain(|_, progress| progress.strong_count() > 0);
+        let progress = pulls.get(&reference.to_string()).and_then(Weak::upgrade).unwrap_or_default();
+        pulls.insert(reference.to_string(), Arc::downgrade(&progress));
+        progress
+    }
+}
+
+/// Runs on its own thread, where short blocking calls delay nothing else.
+struct Pull {
+    store: ImageStore,
+    reference: ImageReference,
+    progress: Arc<Progress>,
+}
+
+impl Pull {
+    async fn try_logins(
         &self,
-        client: &Client,
-        source: &str,
-        login: &RegistryAuth,
-        reference: &ImageReference,
+        options: &RegistryOptions,
+        credentials: &[RegistryCredentials],
     ) -> Result<ImageRecord, ImageError> {
-        let remote = match (&reference.digest, &reference.tag) {
-            (Some(digest), _) => Reference::with_digest(source.to_owned(), reference.repository.clone(), digest.clone()),
-            (None, tag) => {
-                let tag = tag.clone().unwrap_or_else(|| "latest".to_owned());
-                Reference::with_tag(source.to_owned(), reference.repository.clone(), tag)
+        let mut first_refusal = None;
+        for login in credentials {
+            match self.run(&Repository::open(options, &self.reference, Some(login))?).await {
+                Err(refusal @ ImageError::Refused(_)) => first_refusal = first_refusal.or(Some(refusal)),
+                result => return result,
             }
-        };
-        let failed = |error| failure(reference, error);
-        let (manifest, manifest_digest, list_digest) =
-            client.pull_image_manifest_and_list_digest(&remote, login).await.map_err(failed)?;
-        if let Some(wanted) = &reference.digest
-            && *wanted != manifest_digest
-            && Some(wanted) != list_digest.as_ref()
-        {
-            return Err(ImageError::Invalid(format!("the registry returned manifest {manifest_digest} for {wanted}")));
         }
+        let anonymous = self.run(&Repository::open(options, &self.reference, None)?).await;
+        anonymous.map_err(|error| first_refusal.unwrap_or(error))
+    }
 
-        let mut configuration_bytes = Vec::new();
-        client.pull_blob(&remote, &manifest.config, &mut configuration_bytes).await.map_err(failed)?;
-        let found = digest_of(&configuration_bytes);
-        if found != manifest.config.digest {
-            return Err(ImageError::Invalid(format!("blob {} has digest {found}", manifest.config.digest)));
+    async fn run(&self, repository: &Repository) -> Result<ImageRecord, ImageError> {
+        let resolved = repository.resolve().await?;
+        let mut names = vec![self.reference.by_digest(&resolved.digest)];
+        if self.reference.digest.is_none() {
+            names.push(self.reference.to_string());
         }
-        let configuration = ImageConfiguration::parse(&configuration_bytes)?;
-        let diff_ids = configuration.rootfs.diff_ids;
+        let guard = Arc::new(self.store.content_guard()?);
+        if let Some(known) = self.store.find(&names[0])? {
+            return self.add_names(&guard, known, &names);
+        }
+        let document = match resolved.document {
+            Some(document) => document,
+            None => repository.manifest(&resolved.digest).await?,
+        };
+        let (manifest, digest) = descend(repository, document, resolved.digest).await?;
+        names.push(self.reference.by_digest(&digest));
+
+        let configuration = repository.small_blob(&manifest.config).await?;
+        let diff_ids = ImageConfiguration::parse(&configuration)?.rootfs.diff_ids;
         if diff_ids.len() != manifest.layers.len() {
-            return Err(ImageError::Invalid(format!("{reference}: manifest and configuration name different layers")));
+            let counts = format!("its manifest names {} layers and its configuration {}", manifest.layers.len(), diff_ids.len());
+            return Err(ImageError::Invalid(format!("{} is no container image: {counts}", self.reference)));
         }
-
-        let guard = Arc::new(self.blocking(ImageStore::content_guard).await?);
-        futures::stream::iter(manifest.layers.into_iter().zip(diff_ids).map(|(layer, diff_id)| {
-            let (guard, remote) = (guard.clone(), &remote);
-            async move {
-                let _lock = self.lock_key(&diff_id).await;
-                if self.has_layer(&diff_id) {
-                    return Ok(());
-                }
-                let folder = self.temporary_folder()?;
-                let file = folder.path.join("blob");
-                download(client, remote, &layer, &file).await.map_err(|error| match error {
-                    DownloadError::Registry(error) => failure(reference, error),
-                    DownloadError::Image(error) => error,
-                })?;
-                let digest = layer.digest;
-                self.blocking(move |store| {
-                    // The guard must live until this thread is done, even if the caller has stopped waiting.
-                    let guard = guard;
-                    let blob = std::fs::File::open(&file).map_err(ImageError::io_at("open", &file))?;
-                    let mut blob = HashingReader::new(blob);
-                    store.add_layer(&guard, &diff_id, &mut blob)?;
-                    std::io::copy(&mut blob, &mut std::io::sink()).map_err(ImageError::io_at("read", &file))?;
-                    let found = blob.digest();
-                    drop(folder);
-                    if found == digest { Ok(()) } else { Err(ImageError::Invalid(format!("blob {digest} has digest {found}"))) }
-                })
-                .await
-            }
-        }))
-        .buffer_unordered(CONCURRENT_LAYERS)
-        .try_collect::<()>()
-        .await?;
-
-        let mut names = vec![reference.to_string(), reference.by_digest(&manifest_digest)];
-        names.extend(list_digest.map(|digest| reference.by_digest(&digest)));
-        if reference.digest.is_some() {
-            names.remove(0);
-        }
-        self.blocking(move |store| {
-            let guard = guard;
-            store.commit(&guard, &configuration_bytes, &names)
-        })
-        .await
+        let mut seen = HashSet::new();
+        let mut missing: Vec<_> = manifest.layers.iter().zip(&diff_ids).collect();
+        missing.retain(|(_, diff_id)| seen.insert(*diff_id) && !self.store.has_layer(diff_id));
+        // The largest layer takes longest, so it must not wait for the others.
+        missing.sort_by_key(|(layer, _)| std::cmp::Reverse(layer.size));
+        let counters = self.progress.start(missing.iter().map(|(layer, _)| layer.size));
+        let layers = futures::stream::iter(missing.into_iter().zip(&counters));
+        let adding = layers.map(|((layer, diff_id), progress)| self.add_layer(repository, &guard, layer, diff_id, progress));
+        adding.buffer_unordered(CONCURRENT_LAYERS).try_collect::<()>().await?;
+        self.store.commit(&guard, &configuration, &names)
     }
 
-    /// Waits until no other task of this process works on `key`.
-    async fn lock_key(&self, key: &str) -> tokio::sync::OwnedMutexGuard<()> {
-        let lock = {
-            let mut in_flight = self.in_flight.lock();
-            in_flight.retain(|_, lock| lock.strong_count() > 0);
-            match in_flight.get(key).and_then(std::sync::Weak::upgrade) {
-                Some(lock) => lock,
-                None => {
-                    let lock = Arc::new(tokio::sync::Mutex::new(()));
-                    in_flight.insert(key.to_owned(), Arc::downgrade(&lock));
-                    lock
-                }
-            }
-        };
-        lock.lock_owned().await
+    fn add_names(&self, guard: &ContentGuard, known: ImageRecord, names: &[String]) -> Result<ImageRecord, ImageError> {
+        if names.iter().all(|name| known.references.contains(name)) {
+            return Ok(known);
+        }
+        let path = self.store.blob_path(&known.id);
+        self.store.commit(guard, &fs::read(&path).map_err(ImageError::io_at("read", &path))?, names)
     }
 
-    /// Runs work with the store on a thread that may block.
-    pub(crate) async fn blocking<T: Send + 'static>(
+    async fn add_layer(
         &self,
-        work: impl FnOnce(&ImageStore) -> Result<T, ImageError> + Send + 'static,
-    ) -> Result<T, ImageError> {
-        let store = self.clone();
-        match tokio::task::spawn_blocking(move || work(&store)).await {
-            Ok(result) => result,
-            Err(error) => Err(ImageError::Io { context: "image store".to_owned(), source: std::io::Error::other(error) }),
+        repository: &Repository,
+        guard: &Arc<ContentGuard>,
+        layer: &Descriptor,
+        diff_id: &str,
+        progress: &LayerProgress,
+    ) -> Result<(), ImageError> {
+        let lock_path = self.store.root.join("downloads").join(ImageStore::layer_name(diff_id));
+        let lock = DownloadLock::acquire(&lock_path, progress).await.map_err(ImageError::io_at("lock", &lock_path))?;
+        if self.store.has_layer(diff_id) {
+            progress.set(layer.size);
+            return Ok(());
         }
+        let mut download = Download::new(repository, layer)?;
+        let (sender, receiver) = mpsc::channel(QUEUED_CHUNKS);
+        let downloading = async move {
+            while let Some(chunk) = download.next_chunk().await? {
+                progress.set(download.done_bytes());
+                lock.report(download.done_bytes()).map_err(ImageError::io_at("write", &lock_path))?;
+                if sender.send(Some(chunk)).await.is_err() {
+                    return Ok(lock);
+                }
+            }
+            // If the unpacking has ended, its result says why.
+            drop(sender.send(None).await);
+            Ok::<_, ImageError>(lock)
+        };
+        let content = SyncIoBridge::new(StreamReader::new(Box::pin(until_end_mark(receiver))));
+        let guard = guard.clone();
+        let diff_id = diff_id.to_owned();
+        let unpacking = self.store.blocking(move |store| store.add_layer(&guard, &diff_id, content));
+        // A failed download also fails the unpacking, and has the better message.
+        let (downloaded, unpacked) = tokio::join!(downloading, unpacking);
+        let _lock = downloaded?;
+        unpacked
     }
 }
 
-enum DownloadError {
-    Registry(OciDistributionError),
-    Image(ImageError),
+/// The chunks of a download. Only `None` ends them without an error, so a layer is not added before its blob is verified.
+fn until_end_mark(receiver: mpsc::Receiver<Option<Bytes>>) -> impl futures::Stream<Item = io::Result<Bytes>> {
+    let chunks = futures::stream::unfold(receiver, |mut receiver| async {
+        let chunk = receiver.recv().await.ok_or_else(|| io::Error::other("the download has ended early"));
+        chunk.transpose().map(|chunk| (chunk, receiver))
+    });
+    chunks.fuse()
 }
 
-async fn download(client: &Client, image: &Reference, layer: &OciDescriptor, path: &Path) -> Result<(), DownloadError> {
-    let write_error = |error| DownloadError::Image(ImageError::io_at("write", path)(error));
-    let mut file = tokio::fs::File::create(path).await.map_err(write_error)?;
-    let mut stream = client.pull_blob_stream(image, layer).await.map_err(DownloadError::Registry)?;
-    while let Some(chunk) = stream.next().await {
-        let chunk = chunk.map_err(|error| DownloadError::Registry(OciDistributionError::IoError(error)))?;
-        file.write_all(&chunk).await.map_err(write_error)?;
-    }
-    file.flush().await.map_err(write_error)
-}
-
-fn client(options: &RegistryOptions, registry: &str) -> Result<Client, ImageError> {
-    let plain = is_loopback(registry) || options.plain_http.iter().any(|known| known == registry);
-    let config = ClientConfig {
-        protocol: if plain { ClientProtocol::Http } else { ClientProtocol::Https },
-        connect_timeout: Some(std::time::Duration::from_secs(15)),
-        read_timeout: Some(std::time::Duration::from_secs(60)),
-        platform_resolver: Some(Box::new(|entries| {
-            let ours = entries.iter().find(|entry| {
-                entry.platform.as_ref().is_some_and(|platform| {
-                    platform.os.to_string() == "linux" && platform.architecture.to_string() == architecture()
-                })
-            });
-            ours.map(|entry| entry.digest.clone())
-        })),
-        ..ClientConfig::default()
-    };
-    Client::try_from(config).map_err(|error| ImageError::Unreachable(format!("no client for registry {registry}: {error}")))
-}
-
-fn is_loopback(registry: &str) -> bool {
-    let host = match registry.rfind(':') {
-        Some(colon) if !registry.ends_with(']') => &registry[..colon],
-        _ => registry,
-    };
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
-}
-
-fn failure(reference: &ImageReference, error: OciDistributionError) -> ImageError {
-    let message = format!("failed to pull image \"{reference}\": {error}");
-    match &error {
-        OciDistributionError::RequestError(_) | OciDistributionError::IoError(_) => ImageError::Unreachable(message),
-        OciDistributionError::ServerError { code, .. } if *code >= 500 => ImageError::Unreachable(message),
-        OciDistributionError::RegistryError { envelope, .. }
-            if envelope.errors.iter().any(|error| error.code == OciErrorCode::Toomanyrequests) =>
-        {
-            ImageError::Unreachable(message)
+/// Follows indexes down to the manifest for this machine. Returns it with its digest.
+async fn descend(repository: &Repository, mut document: Vec<u8>, mut digest: String) -> Result<(Manifest, String), ImageError> {
+    for _ in 0..=MAX_INDEX_DEPTH {
+        match Document::parse(&document)? {
+            Document::Manifest(manifest) => return Ok((manifest, digest)),
+            Document::Index(entries) => digest.clone_from(&choose_for_this_machine(&entries)?.digest),
         }
-        OciDistributionError::DigestError(_) => ImageError::Invalid(message),
-        _ => ImageError::Refused(message),
+        document = repository.manifest(&digest).await?;
     }
+    Err(nested_too_deeply())
 }

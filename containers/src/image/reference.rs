@@ -100,6 +100,16 @@ pub fn is_sha256(text: &str) -> bool {
         .is_some_and(|hex| hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte)))
 }
 
+/// Whether a registry is on the machine that asks.
+pub(super) fn is_loopback(registry: &str) -> bool {
+    let host = match registry.rfind(':') {
+        Some(colon) if !registry.ends_with(']') => &registry[..colon],
+        _ => registry,
+    };
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|address| address.is_loopback())
+}
+
 fn is_tag(tag: &str) -> bool {
     (1..=128).contains(&tag.len())
         && !tag.starts_with(['.', '-'])

@@ -65,8 +65,9 @@ impl ImageStore {
         let mut images = self.used_ids()?;
         let used_layers = images.iter().filter_map(|id| self.configuration(id).ok()).flat_map(|image| image.rootfs.diff_ids);
         let layers = listed.iter().flat_map(|record| record.layers.clone()).chain(used_layers);
-        let needed: BTreeSet<String> = layers.map(|layer| Self::layer_name(&layer)).collect();
+        let mut needed: BTreeSet<String> = layers.map(|layer| Self::layer_name(&layer)).collect();
         images.extend(listed.into_iter().map(|record| record.id));
+        needed.extend(images.iter().map(|id| Self::top_layer_name(id)));
         // A layer is moved away first. After a crash, half of a layer under its own name would count as complete.
         let garbage = self.temporary_folder()?;
         for (number, layer) in entries(&self.layers_folder())?.iter().enumerate() {

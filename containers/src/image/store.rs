@@ -6,16 +6,20 @@
 //! content.lock            shared while layers are being added, exclusive while unused ones are deleted
 //! blobs/sha256/<hex>      image configurations
 //! layers/<hex>            unpacked layers by diffID (its first 32 digits: overlayfs limits the length of its options)
+//! layers/<hex>.size       the size of a layer's files
+//! layers/<hex>.implicit   the folders that a layer has no entry for, if there are any
+//! layers/t<hex>           by image id: the owners and modes of such folders, if they differ from the default
+//! downloads/<hex>         locked while a process downloads the layer
 //! uses/<owner>/<id>       the image of each container: its layers are not deleted
 //! uses/.links/<hex>       links to such files elsewhere, for the images of volumes
-//! temporary/              downloads and layers in progress
+//! temporary/              layers in progress
 //! ```
 //! A layer or a blob is renamed to its final name when it is complete and verified.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     fs::{self, File},
-    io::{self, Read},
+    io,
     path::{Path, PathBuf},
     sync::{Arc, Weak, atomic::AtomicBool},
 };
@@ -25,9 +29,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ImageError,
+    progress::Progress,
     reference::{ImageReference, is_sha256},
-    stream::{HashingReader, decompress, digest_of},
-    unpack::unpack_layer,
+    stream::digest_of,
 };
 use crate::{
     files::{remove_tree, write_atomically, write_unsynced},
@@ -118,8 +122,8 @@ pub struct ImageStore {
     pub(super) root: Arc<PathBuf>,
     /// The name of this agent's folder under `uses`.
     owner: Arc<str>,
-    /// One lock for each layer or reference that this process is downloading, so that it is downloaded once.
-    pub(super) in_flight: Arc<Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>>,
+    /// The pulls of this process, by their canonical references.
+    pub(super) pulls: Arc<Mutex<HashMap<String, Weak<Progress>>>>,
     /// Whether an image was removed and its layers are not deleted yet.
     pub(super) has_garbage: Arc<AtomicBool>,
 }
@@ -132,15 +136,14 @@ pub(super) struct ContentGuard {
 impl ImageStore {
     /// Opens or creates the store. `owner` is the name of this agent among those that share the store.
     pub fn open(root: &Path, owner: &str) -> Result<ImageStore, ImageError> {
-        for folder in ["blobs/sha256", "layers", "uses", "temporary"] {
+        for folder in ["blobs/sha256", "downloads", "layers", "uses", "temporary"] {
             let path = root.join(folder);
             fs::create_dir_all(&path).map_err(ImageError::io_at("create", &path))?;
         }
         let uses = root.join("uses").join(owner);
         fs::create_dir_all(&uses).map_err(ImageError::io_at("create", &uses))?;
         let root = root.canonicalize().map_err(ImageError::io_at("resolve", root))?;
-        let store =
-            ImageStore { root: Arc::new(root), owner: owner.into(), in_flight: Arc::default(), has_garbage: Arc::default() };
+        let store = ImageStore { root: Arc::new(root), owner: owner.into(), pulls: Arc::default(), has_garbage: Arc::default() };
         store.read_index()?;
         store.remove_leftovers()?;
         Ok(store)
@@ -240,11 +243,6 @@ impl ImageStore {
         Ok(ContentGuard { _lock: lock })
     }
 
-    /// Whether the layer is in the store. False for a name that is not a digest.
-    pub(super) fn has_layer(&self, diff_id: &str) -> bool {
-        self.layer_path(diff_id).is_ok_and(|path| path.is_dir())
-    }
-
     /// Creates an empty folder for work in progress on the store's file system. The folder is deleted when the result is dropped.
     pub(super) fn temporary_folder(&self) -> Result<TemporaryFolder, ImageError> {
         let path = self.root.join("temporary").join(format!("{}-{}", std::process::id(), uuid::Uuid::new_v4()));
@@ -252,54 +250,16 @@ impl ImageStore {
         Ok(TemporaryFolder { path })
     }
 
-    /// Unpacks a layer, compressed or not, verifies its diffID and adds it to the store. Blocking.
-    pub(super) fn add_layer(&self, _guard: &ContentGuard, diff_id: &str, layer: impl Read) -> Result<(), ImageError> {
-        let path = self.layer_path(diff_id)?;
-        if self.has_layer(diff_id) {
-            return Ok(());
-        }
-        let folder = self.temporary_folder()?;
-        let mut reader = HashingReader::new(decompress(layer).map_err(ImageError::io(format!("read layer {diff_id}")))?);
-        let root = folder.path.join("layer");
-        fs::create_dir(&root).map_err(ImageError::io_at("create", &root))?;
-        fs::set_permissions(&root, std::os::unix::fs::PermissionsExt::from_mode(0o755))
-            .map_err(ImageError::io_at("set the mode of", &root))?;
-        let size_bytes =
-            unpack_layer(&mut reader, &root).map_err(|source| ImageError::Layer { layer: diff_id.to_owned(), source })?;
-        io::copy(&mut reader, &mut io::sink()).map_err(ImageError::io(format!("read layer {diff_id}")))?;
-        let found = reader.digest();
-        if found != diff_id {
-            return Err(ImageError::Invalid(format!("a layer has digest {found}, the image names {diff_id}")));
-        }
-        // The folder's name promises this content, also after a power failure.
-        File::open(&root)
-            .and_then(|folder| Ok(nix::unistd::syncfs(folder)?))
-            .map_err(ImageError::io_at("flush to disk", &root))?;
-        let size_file = self.layer_size_path(diff_id);
-        write_atomically(&size_file, size_bytes.to_string().as_bytes()).map_err(ImageError::io_at("write", &size_file))?;
-        match fs::rename(&root, &path) {
-            Err(_) if path.is_dir() => Ok(()),
-            result => result.map_err(ImageError::io_at("put into place", &path)),
-        }
-    }
-
-    /// Adds an image to the index under the given names. Its layers must be in the store. Other images lose these names.
-    pub(super) fn commit(
+    /// Adds an image to the index under the given names. Other images lose these names.
+    pub(super) fn add_record(
         &self,
         _guard: &ContentGuard,
         configuration: &[u8],
+        size_bytes: u64,
         references: &[String],
     ) -> Result<ImageRecord, ImageError> {
         let parsed = ImageConfiguration::parse(configuration)?;
         let id = digest_of(configuration);
-        let mut size_bytes = configuration.len() as u64;
-        for layer in &parsed.rootfs.diff_ids {
-            if !self.has_layer(layer) {
-                return Err(ImageError::Invalid(format!("layer {layer} of image {id} is missing")));
-            }
-            size_bytes +=
-                fs::read_to_string(self.layer_size_path(layer)).ok().and_then(|size| size.parse::<u64>().ok()).unwrap_or(0);
-        }
         let blob = self.blob_path(&id);
         write_atomically(&blob, configuration).map_err(ImageError::io_at("write", &blob))?;
         let user = parsed.user().and_then(|user| user.parse().ok());
@@ -319,6 +279,18 @@ impl ImageStore {
             record.references.extend(references.iter().cloned());
             Ok(self.with_user_name(record.clone()))
         })
+    }
+
+    /// Runs work with the store on a thread that may block.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&ImageStore) -> Result<T, ImageError> + Send + 'static,
+    ) -> Result<T, ImageError> {
+        let store = self.clone();
+        match tokio::task::spawn_blocking(move || work(&store)).await {
+            Ok(result) => result,
+            Err(error) => Err(ImageError::Io { context: "image store".to_owned(), source: io::Error::other(error) }),
+        }
     }
 
     /// Deletes the temporary folders of processes that have exited.
@@ -363,17 +335,8 @@ impl ImageStore {
         Ok(result)
     }
 
-    fn blob_path(&self, digest: &str) -> PathBuf {
+    pub(super) fn blob_path(&self, digest: &str) -> PathBuf {
         self.root.join("blobs/sha256").join(hex_of(digest))
-    }
-
-    fn layer_path(&self, diff_id: &str) -> Result<PathBuf, ImageError> {
-        verify_diff_id(diff_id)?;
-        Ok(self.layers_folder().join(Self::layer_name(diff_id)))
-    }
-
-    fn layer_size_path(&self, diff_id: &str) -> PathBuf {
-        self.layers_folder().join(format!("{}.size", Self::layer_name(diff_id)))
     }
 
     fn use_path(&self, container: &str) -> PathBuf {
@@ -414,7 +377,7 @@ pub(super) fn find_record<'a>(index: &'a Index, reference: &ImageReference) -> O
 }
 
 /// The image chooses these names, so only a digest may become part of a path.
-fn verify_diff_id(diff_id: &str) -> Result<(), ImageError> {
+pub(super) fn verify_diff_id(diff_id: &str) -> Result<(), ImageError> {
     if is_sha256(diff_id) { Ok(()) } else { Err(ImageError::Invalid(format!("{diff_id:?} is not a layer digest"))) }
 }
 

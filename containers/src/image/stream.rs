@@ -1,23 +1,25 @@
 //! Readers for image layers: digest, decompression and padding.
 
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read};
 
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256, digest};
+
+const BUFFER_BYTES: usize = 128 << 10;
 
 /// Computes the digest of what is read through it.
 pub(super) struct HashingReader<R> {
     inner: R,
-    hasher: Sha256,
+    hasher: Context,
 }
 
 impl<R: Read> HashingReader<R> {
     pub fn new(inner: R) -> HashingReader<R> {
-        HashingReader { inner, hasher: Sha256::new() }
+        HashingReader { inner, hasher: Context::new(&SHA256) }
     }
 
     /// `sha256:…` of everything read so far.
     pub fn digest(self) -> String {
-        format_digest(&self.hasher.finalize())
+        format_digest(self.hasher.finish().as_ref())
     }
 }
 
@@ -31,7 +33,7 @@ impl<R: Read> Read for HashingReader<R> {
 
 /// `sha256:…` of the bytes.
 pub(super) fn digest_of(bytes: &[u8]) -> String {
-    format_digest(&Sha256::digest(bytes))
+    format_digest(digest(&SHA256, bytes).as_ref())
 }
 
 pub(super) fn format_digest(hash: &[u8]) -> String {
@@ -43,11 +45,13 @@ pub(super) fn format_digest(hash: &[u8]) -> String {
 }
 
 /// Decompresses gzip and zstd, which it recognises by their first bytes. Returns anything else unchanged.
-pub(super) fn decompress<'a>(reader: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
-    let mut reader = io::BufReader::with_capacity(128 * 1024, reader);
-    let start = io::BufRead::fill_buf(&mut reader)?;
+pub(super) fn decompress<'a>(mut reader: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
+    // One read from the network may return fewer bytes than are needed here.
+    let mut start = Vec::new();
+    reader.by_ref().take(4).read_to_end(&mut start)?;
+    let reader = BufReader::with_capacity(BUFFER_BYTES, io::Cursor::new(start.clone()).chain(reader));
     if start.starts_with(&[0x1f, 0x8b]) {
-        return Ok(Box::new(flate2::bufread::MultiGzDecoder::new(reader)));
+        return Ok(Box::new(BufReader::with_capacity(BUFFER_BYTES, flate2::bufread::MultiGzDecoder::new(reader))));
     }
     if start.starts_with(&[0x28, 0xb5, 0x2f, 0xfd]) {
         return Ok(Box::new(zstd::stream::read::Decoder::with_buffer(reader)?));
@@ -62,7 +66,7 @@ pub(super) struct TarPadding<R> {
     filled: usize,
 }
 
-const TAR_BLOCK_BYTES: usize = 512;
+pub(super) const TAR_BLOCK_BYTES: usize = 512;
 
 impl<R> TarPadding<R> {
     pub fn new(archive: R) -> Self {

@@ -5,13 +5,13 @@
 //! that no symbolic link, absolute name or `..` leads out of it.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     ffi::{OsStr, OsString},
-    fs::File,
-    io::{self, Read},
+    fs::{self, File},
+    io::{self, Read, Write},
     os::{
-        fd::{AsFd, AsRawFd, OwnedFd},
-        unix::ffi::{OsStrExt, OsStringExt},
+        fd::{AsFd, OwnedFd},
+        unix::ffi::OsStrExt,
     },
     path::{Component, Path, PathBuf},
 };
@@ -23,13 +23,16 @@ use nix::{
         stat::{FileStat, Mode, SFlag, UtimensatFlags, fchmod, fstatat, futimens, makedev, mkdirat, mknodat, utimensat},
         time::TimeSpec,
     },
-    unistd::{Gid, LinkatFlags, Uid, UnlinkatFlags, fchown, fchownat, linkat, symlinkat, unlinkat},
+    unistd::{LinkatFlags, UnlinkatFlags, fchownat, linkat, symlinkat, unlinkat},
 };
-use tar::{Archive, Entry, EntryType};
+use tar::EntryType;
 use xattr::FileExt;
 
-use super::stream::TarPadding;
-use crate::files::remove_tree;
+use super::{
+    attributes::{Attributes, OPAQUE_ATTRIBUTE},
+    tar_entry::{EntryHeader, for_each_entry},
+};
+use crate::files::{descriptor, remove_tree};
 
 #[derive(Debug, thiserror::Error)]
 pub enum UnpackError {
@@ -44,20 +47,32 @@ pub enum UnpackError {
 const WHITEOUT_PREFIX: &[u8] = b".wh.";
 const WHITEOUT_META_PREFIX: &[u8] = b".wh..wh.";
 const OPAQUE_MARKER: &[u8] = b".wh..wh..opq";
-const OPAQUE_ATTRIBUTE: &str = "trusted.overlay.opaque";
+const MAX_OPEN_ATTEMPTS: usize = 128;
+const COPY_BUFFER_BYTES: usize = 256 << 10;
+/// Of a folder that has no entry in any layer.
+const IMPLICIT_FOLDER_MODE: Mode = Mode::from_bits_truncate(0o755);
 
-/// Unpacks an uncompressed tar stream into `destination`, which must exist and be empty. Returns the size of all files' content
-/// in bytes. Needs root, for owners and device nodes.
-pub fn unpack_layer(reader: impl Read, destination: &Path) -> Result<u64, UnpackError> {
+pub(super) struct UnpackedLayer {
+    /// The size of all files' content.
+    pub content_bytes: u64,
+    /// The folders that the archive has no entry for, by their paths without symbolic links.
+    pub implicit_folders: BTreeSet<PathBuf>,
+}
+
+/// Unpacks an uncompressed tar stream into `destination`, which must exist and be empty. Needs root, for owners and device nodes.
+pub(super) fn unpack_layer(reader: impl Read, destination: &Path) -> Result<UnpackedLayer, UnpackError> {
     let root = open(destination, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())
         .map_err(entry_error("open", destination))?;
-    let mut unpacker = Unpacker { root, parent: None, folder_times: HashMap::new(), content_bytes: 0 };
-    let mut archive = Archive::new(TarPadding::new(reader));
-    for entry in archive.entries().map_err(UnpackError::Archive)? {
-        unpacker.entry(entry.map_err(UnpackError::Archive)?)?;
-    }
+    let mut unpacker = Unpacker {
+        root,
+        parent: None,
+        folder_times: HashMap::new(),
+        buffer: vec![0; COPY_BUFFER_BYTES],
+        layer: UnpackedLayer { content_bytes: 0, implicit_folders: BTreeSet::new() },
+    };
+    for_each_entry(reader, UnpackError::Archive, |header, content| unpacker.entry(header, content))?;
     unpacker.set_folder_times()?;
-    Ok(unpacker.content_bytes)
+    Ok(unpacker.layer)
 }
 
 struct Unpacker {
@@ -66,27 +81,14 @@ struct Unpacker {
     parent: Option<(PathBuf, OwnedFd)>,
     /// Applied at the end, since adding a file changes its folder's time.
     folder_times: HashMap<PathBuf, TimeSpec>,
-    content_bytes: u64,
-}
-
-/// The owner, mode, time and extended attributes of an entry.
-struct Attributes {
-    owner: Uid,
-    group: Gid,
-    mode: Mode,
-    modified: TimeSpec,
-    extended: Vec<(OsString, Vec<u8>)>,
+    buffer: Vec<u8>,
+    layer: UnpackedLayer,
 }
 
 impl Unpacker {
-    fn entry<R: Read>(&mut self, mut entry: Entry<'_, R>) -> Result<(), UnpackError> {
-        let raw = PathBuf::from(OsString::from_vec(entry.path_bytes().into_owned()));
-        let kind = entry.header().entry_type();
-        if matches!(kind, EntryType::XGlobalHeader | EntryType::XHeader | EntryType::GNULongName | EntryType::GNULongLink) {
-            return Ok(());
-        }
+    fn entry(&mut self, header: EntryHeader, content: &mut dyn Read) -> Result<(), UnpackError> {
+        let EntryHeader { kind, path: raw, link_target, device, attributes } = header;
         let path = relative(&raw)?;
-        let attributes = Attributes::of(&mut entry).map_err(UnpackError::Archive)?;
         let Some(name) = path.file_name().map(OsStr::to_owned) else {
             return self.root_folder(attributes, kind, &raw);
         };
@@ -105,19 +107,19 @@ impl Unpacker {
         }
         match kind {
             EntryType::Directory => self.folder(&path, &name, attributes),
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => self.file(&path, &name, &mut entry, attributes),
+            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => self.file(&path, &name, content, attributes),
             EntryType::Symlink => {
-                let target = link_target(&entry, &path)?;
+                let target = non_empty(link_target, &path)?;
                 self.remove_existing(&path, &name)?;
                 let parent = self.parent_fd();
                 symlinkat(target.as_os_str(), parent, name.as_os_str()).map_err(entry_error("link", &path))?;
                 self.attributes_of_link(&path, &name, &attributes)
             }
             EntryType::Link => {
-                let target = relative(&PathBuf::from(link_target(&entry, &path)?))?;
+                let target = relative(&PathBuf::from(non_empty(link_target, &path)?))?;
                 self.hard_link(&path, &name, &target)
             }
-            EntryType::Char | EntryType::Block | EntryType::Fifo => self.device(&path, &name, kind, &entry, attributes),
+            EntryType::Char | EntryType::Block | EntryType::Fifo => self.device(&path, &name, kind, device, attributes),
             _ => Err(UnpackError::Refused { path, problem: "its type is not supported" }),
         }
     }
@@ -142,22 +144,27 @@ impl Unpacker {
         let folder = File::from(openat(self.parent_fd(), name, flags, Mode::empty()).map_err(entry_error("open", path))?);
         attributes.apply(&folder).map_err(io_entry_error("set the attributes of", path))?;
         self.folder_times.insert(path.to_owned(), attributes.modified);
+        if !self.layer.implicit_folders.is_empty() {
+            let real = self.real_path(&folder).map_err(io_entry_error("resolve", path))?;
+            self.layer.implicit_folders.remove(&real);
+        }
         Ok(())
     }
 
-    fn file<R: Read>(
-        &mut self,
-        path: &Path,
-        name: &OsStr,
-        entry: &mut Entry<'_, R>,
-        attributes: Attributes,
-    ) -> Result<(), UnpackError> {
+    fn file(&mut self, path: &Path, name: &OsStr, content: &mut dyn Read, attributes: Attributes) -> Result<(), UnpackError> {
         self.remove_existing(path, name)?;
         let flags = OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let descriptor =
+        let created =
             openat(self.parent_fd(), name, flags, Mode::S_IRUSR | Mode::S_IWUSR).map_err(entry_error("create", path))?;
-        let mut file = File::from(descriptor);
-        self.content_bytes += io::copy(entry, &mut file).map_err(io_entry_error("write", path))?;
+        let mut file = File::from(created);
+        loop {
+            let count = content.read(&mut self.buffer).map_err(UnpackError::Archive)?;
+            if count == 0 {
+                break;
+            }
+            file.write_all(&self.buffer[..count]).map_err(io_entry_error("write", path))?;
+            self.layer.content_bytes += count as u64;
+        }
         attributes.apply(&file).map_err(io_entry_error("set the attributes of", path))?;
         futimens(&file, &attributes.modified, &attributes.modified).map_err(entry_error("set the time of", path))
     }
@@ -166,37 +173,39 @@ impl Unpacker {
         let Some(target_name) = target.file_name() else {
             return Err(UnpackError::Refused { path: path.to_owned(), problem: "a hard link to the root" });
         };
-        let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC).resolve(in_root());
-        let folder = target.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let target_parent = openat2(&self.root, folder, how).map_err(entry_error("link to the target of", path))?;
+        // As in containerd, the target must be in this layer.
+        let missing = |errno| match errno {
+            Errno::ENOENT => {
+                UnpackError::Refused { path: path.to_owned(), problem: "a hard link to a file that is not in its layer" }
+            }
+            errno => entry_error("link", path)(errno),
+        };
+        let target_parent = self.open_in_root(target.parent().unwrap_or(Path::new("")), OFlag::O_PATH).map_err(missing)?;
         if target == path {
             return Ok(());
         }
         self.remove_existing(path, name)?;
-        linkat(&target_parent, target_name, self.parent_fd(), name, LinkatFlags::empty()).map_err(entry_error("link", path))
+        linkat(&target_parent, target_name, self.parent_fd(), name, LinkatFlags::empty()).map_err(missing)
     }
 
-    fn device<R: Read>(
+    fn device(
         &mut self,
         path: &Path,
         name: &OsStr,
         kind: EntryType,
-        entry: &Entry<'_, R>,
+        device: u64,
         attributes: Attributes,
     ) -> Result<(), UnpackError> {
-        let number =
-            |value: io::Result<Option<u32>>| value.map_err(UnpackError::Archive).map(|value| u64::from(value.unwrap_or(0)));
-        let (major, minor) = (number(entry.header().device_major())?, number(entry.header().device_minor())?);
         let flag = match kind {
             EntryType::Char => SFlag::S_IFCHR,
             EntryType::Block => SFlag::S_IFBLK,
             _ => SFlag::S_IFIFO,
         };
-        if flag == SFlag::S_IFCHR && major == 0 && minor == 0 {
+        if flag == SFlag::S_IFCHR && device == 0 {
             return Err(UnpackError::Refused { path: path.to_owned(), problem: "a 0/0 device is an overlay's whiteout" });
         }
         self.remove_existing(path, name)?;
-        mknodat(self.parent_fd(), name, flag, attributes.mode, makedev(major, minor)).map_err(entry_error("create", path))?;
+        mknodat(self.parent_fd(), name, flag, attributes.mode, device).map_err(entry_error("create", path))?;
         self.attributes_of_link(path, name, &attributes)?;
         nix::sys::stat::fchmodat(self.parent_fd(), name, attributes.mode, nix::sys::stat::FchmodatFlags::FollowSymlink)
             .map_err(entry_error("set the mode of", path))
@@ -223,43 +232,50 @@ impl Unpacker {
         if self.parent.as_ref().is_some_and(|(known, _)| known == path) {
             return Ok(());
         }
-        let mut walked = PathBuf::new();
-        let mut folder = self.open_in_root(Path::new("."), OFlag::O_PATH).map_err(entry_error("open", path))?;
-        if !path.as_os_str().is_empty() {
-            match self.open_in_root(path, OFlag::O_PATH) {
-                Ok(found) => folder = found,
-                Err(Errno::ENOENT) => {
-                    for component in path.components() {
-                        walked.push(component);
-                        folder = match self.open_in_root(&walked, OFlag::O_PATH) {
-                            Ok(found) => found,
-                            Err(Errno::ENOENT) => {
-                                mkdirat(&folder, component.as_os_str(), Mode::from_bits_truncate(0o755))
-                                    .map_err(entry_error("create", &walked))?;
-                                self.open_in_root(&walked, OFlag::O_PATH).map_err(entry_error("open", &walked))?
-                            }
-                            Err(error) => return Err(entry_error("open", &walked)(error)),
-                        };
-                    }
-                }
-                Err(error) => return Err(entry_error("open", path)(error)),
-            }
-        }
+        let folder = match self.open_in_root(path, OFlag::O_PATH) {
+            Err(Errno::ENOENT) => self.create_implicit_folders(path)?,
+            found => found.map_err(entry_error("open", path))?,
+        };
         self.parent = Some((path.to_owned(), folder));
         Ok(())
     }
 
+    fn create_implicit_folders(&mut self, path: &Path) -> Result<OwnedFd, UnpackError> {
+        let mut walked = PathBuf::new();
+        let mut folder = self.open_in_root(&walked, OFlag::O_PATH).map_err(entry_error("open", path))?;
+        for component in path.components() {
+            walked.push(component);
+            folder = match self.open_in_root(&walked, OFlag::O_PATH) {
+                Err(Errno::ENOENT) => {
+                    mkdirat(&folder, component.as_os_str(), Mode::S_IRWXU).map_err(entry_error("create", &walked))?;
+                    let created = self.reopen_folder(&walked)?;
+                    fchmod(&created, IMPLICIT_FOLDER_MODE).map_err(entry_error("set the mode of", &walked))?;
+                    let real = self.real_path(&created).map_err(io_entry_error("resolve", &walked))?;
+                    self.layer.implicit_folders.insert(real);
+                    created.into()
+                }
+                found => found.map_err(entry_error("open", &walked))?,
+            };
+        }
+        Ok(folder)
+    }
+
+    /// Where an open folder is in the layer. Its entry may name it through a symbolic link.
+    fn real_path(&self, folder: &File) -> io::Result<PathBuf> {
+        let root = fs::read_link(descriptor(&self.root))?;
+        Ok(fs::read_link(descriptor(folder))?.strip_prefix(root).map_err(io::Error::other)?.to_owned())
+    }
+
     fn open_in_root(&self, path: &Path, flags: OFlag) -> Result<OwnedFd, Errno> {
-        openat2(&self.root, path, OpenHow::new().flags(flags | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC).resolve(in_root()))
+        open_folder_in_root(&self.root, path, flags)
     }
 
     fn reopen_folder(&self, path: &Path) -> Result<File, UnpackError> {
-        let inside = if path.as_os_str().is_empty() { Path::new(".") } else { path };
-        self.open_in_root(inside, OFlag::O_RDONLY).map(File::from).map_err(entry_error("open", path))
+        self.open_in_root(path, OFlag::O_RDONLY).map(File::from).map_err(entry_error("open", path))
     }
 
     fn parent_fd(&self) -> std::os::fd::BorrowedFd<'_> {
-        self.parent.as_ref().map_or(self.root.as_fd(), |(_, descriptor)| descriptor.as_fd())
+        self.parent.as_ref().map_or(self.root.as_fd(), |(_, folder)| folder.as_fd())
     }
 
     fn stat(&self, name: &OsStr) -> Result<Option<FileStat>, Errno> {
@@ -274,7 +290,7 @@ impl Unpacker {
     fn remove_existing(&mut self, path: &Path, name: &OsStr) -> Result<(), UnpackError> {
         let Some(stat) = self.stat(name).map_err(entry_error("stat", path))? else { return Ok(()) };
         if is_folder(&stat) {
-            let existing = PathBuf::from(format!("/proc/self/fd/{}", self.parent_fd().as_raw_fd())).join(name);
+            let existing = descriptor(&self.parent_fd()).join(name);
             remove_tree(&existing).map_err(io_entry_error("replace", path))?;
             self.folder_times.retain(|folder, _| !folder.starts_with(path));
             return Ok(());
@@ -295,53 +311,14 @@ impl Unpacker {
     }
 }
 
-impl Attributes {
-    fn of<R: Read>(entry: &mut Entry<'_, R>) -> io::Result<Attributes> {
-        let mut extended = Vec::new();
-        if let Some(extensions) = entry.pax_extensions()? {
-            for extension in extensions {
-                let extension = extension?;
-                if let Some(name) = extension.key_bytes().strip_prefix(b"SCHILY.xattr.")
-                    && is_allowed_attribute(name)
-                {
-                    extended.push((OsString::from_vec(name.to_vec()), extension.value_bytes().to_vec()));
-                }
-            }
-        }
-        let header = entry.header();
-        let id = |value: u64| u32::try_from(value).map_err(|_| io::Error::other("an owner's number is too large"));
-        Ok(Attributes {
-            owner: Uid::from_raw(id(header.uid()?)?),
-            group: Gid::from_raw(id(header.gid()?)?),
-            mode: Mode::from_bits_truncate(header.mode()? & 0o7777),
-            modified: TimeSpec::new(i64::try_from(header.mtime()?).unwrap_or(0), 0),
-            extended,
-        })
-    }
-
-    /// Sets the owner first: a change of the owner clears set-user-id bits and capabilities.
-    fn apply(&self, file: &File) -> io::Result<()> {
-        fchown(file, Some(self.owner), Some(self.group))?;
-        fchmod(file, self.mode)?;
-        for (name, value) in &self.extended {
-            match file.set_xattr(name, value) {
-                Err(error) if error.raw_os_error() == Some(Errno::ENOTSUP as i32) => {}
-                result => result?,
-            }
-        }
-        Ok(())
-    }
-}
-
-/// The extended attributes that an image may set. `trusted.overlay.*` is refused, as it would control overlayfs.
-fn is_allowed_attribute(name: &[u8]) -> bool {
-    name == b"security.capability"
-        || name.starts_with(b"user.") && !name.starts_with(b"user.overlay.")
-        || name.starts_with(b"system.posix_acl_")
-}
-
-fn in_root() -> ResolveFlag {
-    ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS
+/// Opens a folder as if `root` were the root of the file system. An empty path names the root.
+pub(super) fn open_folder_in_root(root: impl AsFd, path: &Path, flags: OFlag) -> Result<OwnedFd, Errno> {
+    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+    let resolve = ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS;
+    let how = OpenHow::new().flags(flags | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC).resolve(resolve);
+    // The kernel gives up on a link with `..` if anything on the machine is renamed or mounted meanwhile (openat2(2)).
+    let mut attempts = (0..MAX_OPEN_ATTEMPTS).map(|_| openat2(&root, path, how));
+    attempts.find(|opened| !matches!(opened, Err(Errno::EAGAIN))).unwrap_or(Err(Errno::EAGAIN))
 }
 
 fn is_folder(stat: &FileStat) -> bool {
@@ -363,11 +340,11 @@ fn relative(raw: &Path) -> Result<PathBuf, UnpackError> {
     Ok(path)
 }
 
-fn link_target<R: Read>(entry: &Entry<'_, R>, path: &Path) -> Result<OsString, UnpackError> {
-    match entry.link_name_bytes() {
-        Some(target) if !target.is_empty() => Ok(OsString::from_vec(target.into_owned())),
-        _ => Err(UnpackError::Refused { path: path.to_owned(), problem: "a link without a target" }),
+fn non_empty(link_target: OsString, path: &Path) -> Result<OsString, UnpackError> {
+    if link_target.is_empty() {
+        return Err(UnpackError::Refused { path: path.to_owned(), problem: "a link without a target" });
     }
+    Ok(link_target)
 }
 
 fn entry_error(action: &'static str, path: &Path) -> impl FnOnce(Errno) -> UnpackError {

@@ -16,7 +16,7 @@ use trireme_containers::{
     choice::RuntimeChoice,
     cri::{CriRuntime, Owner},
     embedded::{EmbeddedConfig, EmbeddedRuntime, SHIM, cgroup_root},
-    image::RegistryOptions,
+    image::{Proxies, RegistryOptions},
     network::PodNetwork,
     runtime::{
         Runtime,
@@ -139,7 +139,13 @@ fn open_hollow() -> OpenRuntime {
 }
 
 fn registries(settings: &NodeSettings) -> RegistryOptions {
-    let mut options = RegistryOptions { plain_http: settings.insecure_registries.clone(), ..RegistryOptions::default() };
+    let mut options = RegistryOptions {
+        insecure: settings.insecure_registries.clone(),
+        config_folders: settings.registry_config_dirs.clone(),
+        proxies: Proxies::from_environment(),
+        network_namespace: settings.pull_network_namespace.clone(),
+        ..RegistryOptions::default()
+    };
     for (registry, mirror) in settings.registry_mirrors.clone() {
         options.mirrors.entry(registry).or_default().push(mirror);
     }

@@ -1,0 +1,96 @@
+//! Answers a registry's challenge: with the password, or with a token from the service that the challenge names
+//! (`docs/spec/auth` in distribution).
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+use http_auth::ChallengeRef;
+use reqwest::{Client, RequestBuilder};
+use serde::Deserialize;
+use url::{Url, form_urlencoded};
+
+use super::{
+    failure::{Failure, FailureKind, read_body},
+    host::host_and_port,
+    options::Proxies,
+};
+use crate::runtime::RegistryCredentials;
+
+const MAX_TOKEN_ANSWER_BYTES: u64 = 1 << 20;
+
+pub(super) struct Login<'a> {
+    pub client: &'a Client,
+    pub proxies: &'a Proxies,
+    pub credentials: Option<&'a RegistryCredentials>,
+    /// The token's scope if the challenge names none.
+    pub default_scope: &'a str,
+}
+
+#[derive(Deserialize)]
+struct TokenAnswer {
+    token: Option<String>,
+    access_token: Option<String>,
+}
+
+impl Login<'_> {
+    /// The value of `Authorization` for a 401 with these headers. `None` if there is nothing to offer.
+    pub async fn answer(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, Failure> {
+        let values = headers.get_all(header::WWW_AUTHENTICATE).iter().filter_map(|value| value.to_str().ok());
+        // The challenges before a malformed part still count.
+        let challenges: Vec<_> = values.flat_map(|value| http_auth::ChallengeParser::new(value).map_while(Result::ok)).collect();
+        let find = |scheme: &str| challenges.iter().find(|challenge| challenge.scheme.eq_ignore_ascii_case(scheme));
+        let authorization = match (find("bearer"), find("basic"), self.credentials) {
+            (Some(challenge), ..) => {
+                let token = self.fetch_token(challenge).await.map_err(|failure| failure.preceded_by("failed to get a token"))?;
+                format!("Bearer {token}")
+            }
+            (None, Some(_), Some(login)) => {
+                format!("Basic {}", STANDARD.encode(format!("{}:{}", login.username, login.password)))
+            }
+            _ => return Ok(None),
+        };
+        let value = HeaderValue::try_from(authorization);
+        let mut value = value.map_err(|_| Failure::protocol("the token has a character that HTTP does not allow".to_owned()))?;
+        value.set_sensitive(true);
+        Ok(Some(value))
+    }
+
+    async fn fetch_token(&self, challenge: &ChallengeRef<'_>) -> Result<String, Failure> {
+        let parameter = |name: &str| {
+            challenge.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.to_unescaped())
+        };
+        let realm = parameter("realm").and_then(|realm| Url::parse(&realm).ok());
+        let realm = realm.ok_or_else(|| Failure::protocol("the challenge names no token service".to_owned()))?;
+        let service = parameter("service").map(|service| ("service", service));
+        let scopes = parameter("scope").filter(|scopes| !scopes.is_empty()).unwrap_or_else(|| self.default_scope.to_owned());
+
+        let each_scope: Vec<_> = scopes.split(' ').map(|scope| ("scope", scope)).collect();
+        let get = self.client.get(realm.clone()).query(service.as_slice()).query(&each_scope);
+        let post = |grant: &[(&str, &str)]| {
+            let mut form = form_urlencoded::Serializer::new(String::new());
+            form.extend_pairs(&service).extend_pairs([("scope", &*scopes), ("client_id", "trireme")]).extend_pairs(grant);
+            self.client.post(realm.clone()).header(header::CONTENT_TYPE, "application/x-www-form-urlencoded").body(form.finish())
+        };
+        let Some(RegistryCredentials { username, password }) = self.credentials else { return self.ask(&realm, get).await };
+        if username.is_empty() {
+            return self.ask(&realm, post(&[("grant_type", "refresh_token"), ("refresh_token", password)])).await;
+        }
+        match self.ask(&realm, get.basic_auth(username, Some(password))).await {
+            // The service knows only OAuth2.
+            Err(Failure { kind: FailureKind::Status(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED), .. }) => {
+                self.ask(&realm, post(&[("grant_type", "password"), ("username", username), ("password", password)])).await
+            }
+            result => result,
+        }
+    }
+
+    async fn ask(&self, realm: &Url, request: RequestBuilder) -> Result<String, Failure> {
+        let response =
+            request.send().await.map_err(|error| Failure::of_transport(realm, self.proxies.proxy_for(realm), error))?;
+        if !response.status().is_success() {
+            return Err(Failure::of_response(response).await);
+        }
+        let answer = serde_json::from_slice::<TokenAnswer>(&read_body(response, MAX_TOKEN_ANSWER_BYTES).await?).ok();
+        let mut tokens = answer.into_iter().flat_map(|answer| [answer.access_token, answer.token]).flatten();
+        tokens.find(|token| !token.is_empty()).ok_or_else(|| Failure::protocol(format!("{} sent none", host_and_port(realm))))
+    }
+}
