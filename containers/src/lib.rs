@@ -10,7 +10,7 @@ pub mod choice;
 pub mod cri;
 pub mod embedded;
 pub mod files;
-pub mod forward_policy;
+pub mod firewall;
 pub mod image;
 pub mod machine;
 pub mod mounts;

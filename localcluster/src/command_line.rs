@@ -10,6 +10,7 @@ use trireme_containers::choice::RuntimeChoice;
 use crate::{
     api_switches::ApiSwitches,
     layout::Layout,
+    namespaces,
     spec::{ClusterSpec, MasterSpec, NetworkMode, NodeSpec},
 };
 
@@ -217,5 +218,11 @@ pub fn process_arguments(layout: &Layout, spec: &ClusterSpec, name: &str) -> Res
     let found = found.with_context(|| format!("this cluster has no process `{name}`"))?;
     let shared = ["--image-dir".into(), layout.images().into()].into_iter().chain(SHARED_MACHINE.map(OsString::from));
     let encryption = spec.encrypt_pods.then(|| "--encrypt-pods".into());
-    Ok(node(layout, spec, found).arguments()?.into_iter().chain(shared).chain(encryption).chain(capacity(spec)).collect())
+    let mut arguments = node(layout, spec, found).arguments()?;
+    arguments.extend(shared.chain(encryption).chain(capacity(spec)));
+    // Pulls then find what the user's own programs find: the resolver, registries and proxies on loopback, and VPNs.
+    if spec.network != NetworkMode::Shared {
+        arguments.extend(["--pull-network-namespace".into(), namespaces::file(&namespaces::machine_name(spec)).into()]);
+    }
+    Ok(arguments)
 }

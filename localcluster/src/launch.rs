@@ -5,16 +5,22 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
+use nix::{
+    sched::{CloneFlags, unshare},
+    unistd::sethostname,
+};
+use tokio::process::Child;
 
-use crate::{network, spec::ClusterSpec};
+use crate::{namespaces, spec::ClusterSpec};
 
 /// Settings that the processes of a local cluster inherit from `trireme up`. Their flags set everything else.
-const INHERITED_SETTINGS: [&str; 6] = [
+const INHERITED_SETTINGS: [&str; 7] = [
     "TRIREME_LOG_FORMAT",
     "TRIREME_LOG_LEVEL",
     "TRIREME_INSECURE_REGISTRIES",
     "TRIREME_REGISTRY_MIRRORS",
+    "TRIREME_REGISTRY_CONFIG_DIRS",
     "TRIREME_IMAGE_CREDENTIAL_PROVIDER_CONFIG",
     "TRIREME_IMAGE_CREDENTIAL_PROVIDER_BIN_DIR",
 ];
@@ -41,7 +47,23 @@ pub fn command(program: &Path, namespace: Option<&Path>, inherited_settings: &[&
 
 /// A command that runs `program` where the process `name` of a local cluster runs.
 pub(crate) fn command_for(spec: &ClusterSpec, program: &Path, name: &str) -> Command {
-    command(program, network::namespace_path(spec, name).as_deref(), &INHERITED_SETTINGS)
+    command(program, namespaces::path(spec, name).as_deref(), &INHERITED_SETTINGS)
+}
+
+/// Starts the process `name` of a local cluster. With a network of its own, it also has its own host name.
+pub(crate) fn spawn(spec: &ClusterSpec, name: &str, command: Command) -> Result<Child> {
+    let mut command = tokio::process::Command::from(command);
+    if namespaces::path(spec, name).is_none() {
+        return Ok(command.spawn()?);
+    }
+    let runtime = tokio::runtime::Handle::current();
+    // A process inherits the namespaces of the thread that starts it.
+    let with_host_name = || {
+        unshare(CloneFlags::CLONE_NEWUTS).and_then(|()| sethostname(name)).context("cannot set its host name")?;
+        let _entered = runtime.enter();
+        Ok(command.spawn()?)
+    };
+    std::thread::scope(|scope| scope.spawn(with_host_name).join()).map_err(|_| anyhow!("the thread has panicked"))?
 }
 
 /// The path of this program.

@@ -8,11 +8,11 @@ use anyhow::{Context, Result, bail};
 use tokio::process::Command;
 use tracing::warn;
 use trireme_api::ip_cidr::IpCidr;
-use trireme_containers::forward_policy::{accept_forwarded, stop_accepting};
 
 use crate::{
+    firewall,
     ip::ip,
-    routes,
+    namespaces, routes,
     spec::{ClusterSpec, NetworkMode},
 };
 
@@ -34,18 +34,7 @@ impl Namespace<'_> {
     }
 }
 
-/// The name under which `ip netns` knows the namespace of a process.
-fn namespace_name(spec: &ClusterSpec, process: &str) -> String {
-    format!("trireme-{}-{process}", spec.short_id())
-}
-
-/// The file of a process's network namespace, if it has one.
-pub fn namespace_path(spec: &ClusterSpec, process: &str) -> Option<PathBuf> {
-    let own = namespaces(spec).iter().any(|namespace| namespace.process == process);
-    own.then(|| PathBuf::from("/run/netns").join(namespace_name(spec, process)))
-}
-
-fn namespaces(spec: &ClusterSpec) -> Vec<Namespace<'_>> {
+fn own_namespaces(spec: &ClusterSpec) -> Vec<Namespace<'_>> {
     let nodes = spec.nodes.iter().map(|node| Namespace { process: &node.name, address: node.address });
     let masters = spec.masters.iter().map(|master| Namespace { process: &master.name, address: master.api.ip() });
     match spec.network {
@@ -90,28 +79,26 @@ pub async fn ensure(spec: &ClusterSpec) -> Result<()> {
         ip(&["addr", "add", &format!("{}/24", spec.bridge_address()), "dev", &bridge]).await?;
         ip(&["link", "set", &bridge, "up"]).await?;
     }
-    for namespace in namespaces(spec) {
+    for namespace in own_namespaces(spec) {
         ensure_namespace(spec, &namespace, &bridge).await?;
     }
-    // Where `br_netfilter` is loaded, this also affects packets between the nodes.
-    if let Err(error) = accept_forwarded("iptables", &forwarded(&bridge)).await {
-        warn!("failed to accept forwarded packets; the nodes may not reach each other and other machines: {error:#}");
+    let machine = namespaces::machine_name(spec);
+    if !namespaces::file(&machine).exists() {
+        ip(&["netns", "attach", &machine, &std::process::id().to_string()]).await?;
+    }
+    if let Err(error) = firewall::open(spec).await {
+        warn!("failed to let the nodes through the firewall; they may not reach the masters and other machines: {error:#}");
     }
     if let Err(error) = masquerade(spec, &bridge).await {
-        warn!("failed to connect the nodes to other machines; they cannot pull images, so load them: {error:#}");
+        warn!("failed to connect the nodes to other machines; their pods cannot reach any: {error:#}");
     }
     Ok(())
 }
 
-/// Packets from the nodes, and the answers to them.
-fn forwarded(bridge: &str) -> [String; 2] {
-    [format!("-i {bridge}"), format!("-o {bridge} -m conntrack --ctstate RELATED,ESTABLISHED")]
-}
-
 async fn ensure_namespace(spec: &ClusterSpec, namespace: &Namespace<'_>, bridge: &str) -> Result<()> {
-    let name = namespace_name(spec, namespace.process);
+    let name = namespaces::name(spec, namespace.process);
     let outer = namespace.outer_interface(spec);
-    if interface_exists(&outer) && PathBuf::from("/run/netns").join(&name).exists() {
+    if interface_exists(&outer) && namespaces::file(&name).exists() {
         return Ok(());
     }
     remove_namespace(&name, &outer).await?;
@@ -128,9 +115,9 @@ async fn ensure_namespace(spec: &ClusterSpec, namespace: &Namespace<'_>, bridge:
 /// Creates the namespaces that are missing, without a network. That is enough to clean up after the processes, and works even
 /// while another cluster uses the subnet.
 pub async fn ensure_disconnected(spec: &ClusterSpec) -> Result<()> {
-    for namespace in namespaces(spec) {
-        let name = namespace_name(spec, namespace.process);
-        if !PathBuf::from("/run/netns").join(&name).exists() {
+    for namespace in own_namespaces(spec) {
+        let name = namespaces::name(spec, namespace.process);
+        if !namespaces::file(&name).exists() {
             ip(&["netns", "add", &name]).await?;
         }
     }
@@ -141,7 +128,7 @@ async fn remove_namespace(name: &str, outer: &str) -> Result<()> {
     if interface_exists(outer) {
         ip(&["link", "delete", outer]).await?;
     }
-    if PathBuf::from("/run/netns").join(name).exists() {
+    if namespaces::file(name).exists() {
         ip(&["netns", "delete", name]).await?;
     }
     Ok(())
@@ -149,8 +136,8 @@ async fn remove_namespace(name: &str, outer: &str) -> Result<()> {
 
 /// Removes the namespace of one process, if it has one.
 pub async fn remove_one(spec: &ClusterSpec, process: &str) -> Result<()> {
-    match namespaces(spec).iter().find(|namespace| namespace.process == process) {
-        Some(namespace) => remove_namespace(&namespace_name(spec, process), &namespace.outer_interface(spec)).await,
+    match own_namespaces(spec).iter().find(|namespace| namespace.process == process) {
+        Some(namespace) => remove_namespace(&namespaces::name(spec, process), &namespace.outer_interface(spec)).await,
         None => Ok(()),
     }
 }
@@ -161,14 +148,18 @@ pub async fn remove(spec: &ClusterSpec) -> Result<()> {
     if spec.network == NetworkMode::Shared {
         return Ok(());
     }
-    for namespace in namespaces(spec) {
-        remove_namespace(&namespace_name(spec, namespace.process), &namespace.outer_interface(spec)).await?;
+    for namespace in own_namespaces(spec) {
+        remove_namespace(&namespaces::name(spec, namespace.process), &namespace.outer_interface(spec)).await?;
+    }
+    let machine = namespaces::machine_name(spec);
+    if namespaces::file(&machine).exists() {
+        ip(&["netns", "delete", &machine]).await?;
     }
     let bridge = spec.bridge_name();
     if interface_exists(&bridge) {
         ip(&["link", "delete", &bridge]).await?;
     }
-    stop_accepting("iptables", &forwarded(&bridge)).await?;
+    firewall::close(spec).await?;
     // The table may not exist, because some machines have no `nft`.
     let removed = Command::new("nft").args(["delete", "table", "ip", &bridge]).stderr(Stdio::null()).status().await;
     if let Ok(status) = removed
@@ -179,7 +170,7 @@ pub async fn remove(spec: &ClusterSpec) -> Result<()> {
     Ok(())
 }
 
-/// Lets the nodes reach what this machine reaches, so that they can pull images. Packets to unused Service addresses would go back
+/// Lets the nodes reach what this machine reaches. Packets to unused Service addresses would go back
 /// and forth between a node and this machine.
 async fn masquerade(spec: &ClusterSpec, bridge: &str) -> Result<()> {
     std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").context("cannot switch on IP forwarding")?;

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, fs::OpenOptions, os::unix::process::CommandExt,
 
 use anyhow::{Context, Result, bail};
 use nix::sys::signal::Signal;
-use tokio::{process::Command, sync::Mutex};
+use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use crate::{
@@ -81,7 +81,7 @@ impl Processes {
             .open(&log_path)
             .with_context(|| format!("cannot open {}", log_path.display()))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
-        let mut child = Command::from(command).kill_on_drop(false).spawn().with_context(|| format!("cannot start {name}"))?;
+        let mut child = launch::spawn(spec, name, command).with_context(|| format!("cannot start {name}"))?;
         let pid = child.id().context("the process ended at once")? as i32;
         let id = ProcessId::of(pid).context("the process ended at once")?;
         // This fails on a full disk, for example. We know the process all the same, but a later supervisor will not find it.

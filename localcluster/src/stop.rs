@@ -7,7 +7,10 @@ use tokio::{
     process::Command,
     time::{Instant, sleep},
 };
-use trireme_containers::files::remove_tree;
+use trireme_containers::{
+    embedded::{cgroup_root, remove_node_cgroup},
+    files::remove_tree,
+};
 
 use crate::{
     command_line::process_arguments,
@@ -34,6 +37,10 @@ pub async fn clear(layout: &Layout, spec: &ClusterSpec) -> Result<()> {
     }
     for name in with_containers {
         stop_pods(layout, spec, name).await.with_context(|| format!("cannot stop the pods of {name}"))?;
+        if nix::unistd::geteuid().is_root() {
+            let cgroup = cgroup_root(&layout.process(name), name);
+            remove_node_cgroup(&cgroup).with_context(|| format!("cannot remove the cgroup {}", cgroup.display()))?;
+        }
     }
     network::remove(spec).await
 }

@@ -28,7 +28,7 @@ use crate::{
     balancer,
     control::{Action, Answer, Process, Request},
     layout::Layout,
-    network, pki, power, routes,
+    machine, network, pki, power, routes,
     running_cluster::RunningCluster,
     spec::ClusterSpec,
 };
@@ -92,6 +92,7 @@ impl Supervisor {
         let tls = Arc::new(admin.client()?);
         tasks.spawn(tls::reload_changed(vec![admin.watched(&paths)], shutdown.clone()));
         let api = client::connect(vec![spec.balancer().to_string()], admin.client()?)?;
+        tasks.spawn(machine::follow(spec.clone(), shutdown.clone()));
         tasks.spawn(routes::follow_nodes(spec, api, shutdown.clone()));
         let supervisor = self.clone();
         let current_spec = move || supervisor.cluster.spec();

@@ -17,7 +17,7 @@ use rtnetlink::Handle;
 use tokio::sync::Mutex;
 use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::{
-    forward_policy::accept_forwarded,
+    firewall::{self, Hook},
     network::{Attachment, NetworkError, PodNetwork},
 };
 
@@ -253,7 +253,7 @@ impl NodeNetwork {
         state.packet_rules = Some(wanted);
         for (program, is_ipv4) in [("iptables", true), ("ip6tables", false)] {
             if state.ranges.iter().any(|range| range.is_ipv4() == is_ipv4)
-                && let Err(error) = accept_forwarded(program, &FORWARDED).await
+                && let Err(error) = firewall::accept(program, Hook::Forward, &FORWARDED).await
             {
                 tracing::warn!(%error, "failed to accept forwarded packets; pods may not reach other machines");
             }

@@ -20,6 +20,7 @@ mod master;
 mod node;
 mod parts;
 mod process_control;
+mod process_limits;
 mod process_metrics;
 mod processor;
 mod progress;
@@ -118,11 +119,13 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::Store(args) => store::run(args).await,
         Command::Master(args) => {
             logging::start(&args.log)?;
+            process_limits::raise_open_files();
             fail_points::arm_from_environment()?;
             master::run(args.settings, shutdown::on_signals()?).await
         }
         Command::Node(args) => {
             logging::start(&args.log)?;
+            process_limits::prepare_agent();
             node::run(args.settings, shutdown::on_signals()?).await
         }
         Command::StopPods(args) => node::stop_pods(&args.settings).await,
@@ -146,6 +149,7 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::Version(args) => version::run(args.output),
         Command::Supervise(folder) => {
             logging::start(&LogArgs::to_stderr())?;
+            process_limits::raise_open_files();
             up::supervise(folder, shutdown::on_signals()?).await
         }
     }

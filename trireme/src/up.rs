@@ -15,6 +15,7 @@ use trireme_controlloop::client;
 use trireme_localcluster::{
     args::DataDirArgs,
     control::{self, Action, Request},
+    firewall,
     launch::own_path,
     layout::{Layout, last_line},
     probe,
@@ -33,6 +34,7 @@ use crate::{
     logging::{self, LogArgs},
     master::security::SecuritySettings,
     parts::Part,
+    process_limits,
     progress::Progress,
     settings::{changed_config_file, parse_api_switches, read_scheduler_config},
     shutdown,
@@ -148,6 +150,7 @@ pub async fn supervise(folder: DataDirArgs, shutdown: CancellationToken) -> Resu
 /// Supervises the cluster in this process until it is interrupted.
 async fn run_in_foreground(layout: Layout, spec: ClusterSpec, lock: Lock, started: Instant) -> Result<()> {
     logging::start(&LogArgs::to_file(layout.supervisor_log()))?;
+    process_limits::raise_open_files();
     let shutdown = shutdown::on_signals()?;
     let supervisor = Arc::new(Supervisor::new(layout.clone(), spec.clone())?);
     let mut supervising = tokio::spawn(supervisor.run(lock, shutdown.clone()));
@@ -174,6 +177,7 @@ async fn wait_ready(layout: &Layout, spec: &ClusterSpec, started: Instant) -> Re
     let progress = Progress::start(spec.masters.len() + spec.nodes.len());
     let deadline = started + READY_TIMEOUT;
     wait_masters_ready(layout, spec, deadline, &progress).await?;
+    firewall::check_nodes_reach_masters(spec).await?;
     wait_nodes_ready(layout, spec, deadline, &progress).await?;
     progress.finish();
     say!("Ready in {:.1} s: {} masters and {} nodes.", started.elapsed().as_secs_f64(), spec.masters.len(), spec.nodes.len());
@@ -181,6 +185,9 @@ async fn wait_ready(layout: &Layout, spec: &ClusterSpec, started: Instant) -> Re
         for RangeInUse { range, purpose, user } in ranges_in_use().await? {
             say!("This machine cannot reach {purpose} ({range}), because it uses these addresses itself: {user}.");
         }
+    }
+    if let Some(advice) = firewall::forwarding_advice(spec).await {
+        say!("{advice}");
     }
     say!("\n  export KUBECONFIG={}\n  kubectl get nodes -L topology.kubernetes.io/zone\n", layout.kubeconfig().display());
     Ok(())

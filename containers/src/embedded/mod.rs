@@ -25,7 +25,12 @@ mod streams;
 mod users;
 
 pub(crate) use self::pod_cgroup::set_node_limits;
-pub use self::{config::EmbeddedConfig, pod_cgroup::cgroup_root, runtime::EmbeddedRuntime, shim::shim_main};
+pub use self::{
+    config::EmbeddedConfig,
+    pod_cgroup::{cgroup_root, remove_node_cgroup},
+    runtime::EmbeddedRuntime,
+    shim::shim_main,
+};
 
 /// The first argument that makes the `trireme` program a pod's shim instead of a command.
 pub const SHIM: &str = "shim";

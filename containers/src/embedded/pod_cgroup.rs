@@ -31,6 +31,12 @@ pub fn cgroup_root(data_dir: &Path, name: &str) -> PathBuf {
     Path::new("/trireme").join(folder).join(name)
 }
 
+/// Removes the [`cgroup_root`] of a node without pods, and the cgroup of its data folder. Blocking.
+pub fn remove_node_cgroup(root: &Path) -> io::Result<()> {
+    cgroup::remove(root)?;
+    root.parent().map_or(Ok(()), cgroup::remove_if_empty)
+}
+
 /// Limits the cgroup of all pods of a node. Blocking.
 pub fn set_node_limits(root: &Path, resources: PodResources) -> io::Result<()> {
     limits(resources).try_for_each(|limit| cgroup::set_limit(root, limit))?;

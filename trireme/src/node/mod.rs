@@ -1,6 +1,7 @@
 //! One node agent: a client of the API, a container runtime, and the agent that connects both.
 
 pub mod eviction_settings;
+mod firewall;
 mod networking;
 pub mod node_folder;
 mod power_off;

@@ -14,6 +14,7 @@ use trireme_network::{
     services::{self, ServicesConfig},
 };
 
+use super::firewall;
 use crate::{
     parts::{DNS, LOAD_BALANCERS, SERVICES, is_enabled},
     random_seed::random_seed,
@@ -30,6 +31,15 @@ pub async fn run(
 ) {
     let pod_interface_prefix = network.is_some().then(|| VETH_PREFIX.to_owned());
     let enabled = |part| is_enabled(&settings.disable, part);
+    let has_built_in_network = network.is_some();
+    let opening = async {
+        if has_built_in_network {
+            firewall::warn_of_obstacles().await;
+            if enabled(DNS) {
+                shutdown.run_until_cancelled(firewall::keep_open_for_dns()).await;
+            }
+        }
+    };
     let routes = async {
         if let Some(network) = network {
             follow_nodes(informers.get(), settings.name.clone(), network, shutdown.clone()).await;
@@ -63,7 +73,7 @@ pub async fn run(
             tracing::warn!(%error, "pods on this node may not reach the cluster's DNS server");
         }
     };
-    tokio::join!(routes, forwarding, balancing, naming);
+    tokio::join!(routes, forwarding, balancing, naming, opening);
 }
 
 /// Removes what these parts have set in the kernel. It stays when an agent stops, so that traffic goes on.
@@ -71,6 +81,7 @@ pub async fn remove(settings: &NodeSettings, network: Option<Arc<NodeNetwork>>) 
     services::remove_rules().await?;
     load_balancer::withdraw_all(settings.address).await?;
     dns::prepare_node(&[]).await?;
+    firewall::close_for_dns().await?;
     match network {
         Some(network) => network.remove().await,
         None => Ok(()),
