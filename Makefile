@@ -101,10 +101,10 @@ jepsen: packages-test build ## Build bin/trireme-jepsen, which breaks clusters o
 	install --mode=755 $(CARGO_TARGET_DIR)/debug/trireme-jepsen bin/trireme-jepsen
 
 .PHONY: test-apps
-test-apps: packages-test build ## Run Spark, Prometheus, RabbitMQ and a web shop; downloads about 700 MB once
+test-apps: packages-test build ## Run Spark, Prometheus, RabbitMQ, a web shop, pulled images and real firewalls; downloads about 700 MB once
 	cargo xtask images
 	@$(if $(AS_ROOT),sudo -v)
-	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test workloads applications::
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test workloads --test machines applications::
 
 .PHONY: test-long
 test-long: test-apps jepsen ## Run test-apps, then break a cluster for half an hour and check that it keeps its promises
@@ -137,6 +137,12 @@ bench-scale: dist ## Fill and break a cluster of 1,000 hollow nodes, with the re
 bench-pods: dist bench-program packages-bench ## Measure how soon pods run and are gone, and what idle ones cost, with the release binary
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-bench pods
+
+.PHONY: bench-pull
+bench-pull: packages-test ## Measure the pull of an image of 500 MB side by side with containerd, in a release build
+	$(WITH_ROCKSDB) cargo build --locked --workspace --exclude trireme-jepsen --exclude trireme-tests --bin trireme-bench --profile dist
+	@$(if $(AS_ROOT),sudo -v)
+	$(if $(AS_ROOT),sudo) $(CARGO_TARGET_DIR)/dist/trireme-bench pull
 
 .PHONY: bench-services
 bench-services: build bench-program packages-bench ## Measure how soon a ready pod is reachable, and what a Service costs

@@ -9,6 +9,7 @@ mod curl;
 mod dns;
 mod local_api;
 mod pods;
+mod pull;
 mod services;
 
 use std::process::ExitCode;
@@ -37,6 +38,11 @@ enum Benchmark {
     Dns(dns::DnsArgs),
     /// Measure how soon real pods run, how soon they are gone, and what idle ones cost. Needs root.
     Pods(pods::PodsArgs),
+    /// Measure the pull of a large image side by side with containerd. Needs root.
+    Pull(pull::PullArgs),
+    /// Only pull an image, for `pull`.
+    #[command(hide = true)]
+    PullOnce(pull::PullOnceArgs),
     /// Measure Services: how soon a ready pod is reachable, and what a connection costs. Needs root.
     Services(services::ServicesArgs),
     /// Run only the DNS server, for `dns`.
@@ -52,6 +58,8 @@ fn main() -> ExitCode {
         Benchmark::CompareEtcd(args) => compare_etcd::run(&args),
         Benchmark::Dns(args) => dns::run(&args),
         Benchmark::Pods(args) => pods::run(&args),
+        Benchmark::Pull(args) => pull::run(&args),
+        Benchmark::PullOnce(args) => pull::pull_once(&args),
         Benchmark::Services(args) => services::run(&args),
         Benchmark::ServeNames(args) => dns::serve_names(&args),
     };

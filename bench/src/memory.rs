@@ -7,6 +7,11 @@ pub fn resident_kib(pid: i64) -> Result<u64> {
     read_kib(&format!("/proc/{pid}/status"), "VmRSS:")
 }
 
+/// The most resident memory (`VmHWM`) that a process has had, in KiB.
+pub fn peak_resident_kib(pid: i64) -> Result<u64> {
+    read_kib(&format!("/proc/{pid}/status"), "VmHWM:")
+}
+
 /// The memory that new processes can use without swapping, in KiB.
 pub fn available_kib() -> Result<u64> {
     read_kib("/proc/meminfo", "MemAvailable:")
