@@ -1,6 +1,11 @@
 //! The container images that tests run. They are built from programs of this machine, or from packages.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command};
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use trireme_containers::image::build::{ImageBuilder, LayerBuilder, busybox_image};
 
@@ -47,9 +52,17 @@ pub fn load_built(cluster: &Cluster, reference: &str, image: &ImageBuilder) {
 /// # Panics
 /// When it has not been built.
 pub fn load_packaged(cluster: &Cluster, name: &str) {
+    cluster.trireme(&["image", "load", &packaged(name).to_string_lossy(), "--name", &format!("example.test/{name}:1")]);
+}
+
+/// The archive of an image of `cargo xtask images`.
+///
+/// # Panics
+/// When it has not been built.
+pub fn packaged(name: &str) -> PathBuf {
     let archive = cache::folder().join("images").join(name).join("image.tar");
     assert!(archive.is_file(), "{} is missing; run `cargo xtask images {name}`", archive.display());
-    cluster.trireme(&["image", "load", &archive.to_string_lossy(), "--name", &format!("example.test/{name}:1")]);
+    archive
 }
 
 /// The C library loads it when a thread ends, so `ldd` does not show it.

@@ -33,6 +33,13 @@ struct Recipe {
 
 const RECIPES: &[Recipe] = &[
     Recipe {
+        name: "firewalls",
+        packages: &["firewalld", "iptables", "ufw"],
+        script: include_str!("../images/firewalls.sh"),
+        entrypoint: "firewalld",
+    },
+    Recipe { name: "nginx", packages: &["nginx"], script: "", entrypoint: "nginx" },
+    Recipe {
         name: "patroni",
         packages: &["patroni", "postgresql"],
         script: include_str!("../images/patroni.sh"),

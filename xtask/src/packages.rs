@@ -72,6 +72,7 @@ const PACKAGES: &[Package] = &[
     package("libfaketime", Content::Library("faketime/libfaketimeMT.so.1"), Purpose::Test, "masters are shown another time"),
     package("containerd", Content::Program("containerd"), Purpose::Test, "the CRI runtime's tests run against it"),
     package("docker-registry", Content::Program("docker-registry"), Purpose::Test, "pods pull private images from it"),
+    package("buildah", Content::Program("buildah"), Purpose::Test, "builds and pushes the images that nodes pull"),
     package("runc", Content::Program("runc"), Purpose::Test, "containerd runs containers with it"),
     package(
         "containernetworking-plugins",
