@@ -1,18 +1,24 @@
 //! Gets the images of containers and volumes onto the node, by their pull policy (`pkg/kubelet/images/image_manager.go`).
 
-use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
 use k8s_openapi::api::core::v1::Pod;
 use trireme_containers::{
     files::blocking,
     image::{ImageError, ImageReference},
-    runtime::{Image, RuntimeError, RuntimeKind},
+    runtime::{Image, PullProgress, RuntimeError, RuntimeKind},
 };
 use trireme_controlloop::EventKind;
 
 use crate::{
     context::AgentContext,
     pod::{
+        backoff::go_duration,
         model::{Slot, spec},
         tracked::{TrackedContainer, Waiting},
     },
@@ -23,6 +29,9 @@ use crate::{
     },
     volume::{plugin::PulledImage, plugins::image::is_missing},
 };
+
+const FIRST_REPORT_PAUSE: Duration = Duration::from_secs(10);
+const MAX_REPORT_PAUSE: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PullPolicy {
@@ -98,6 +107,14 @@ fn waiting(reason: &str, message: String) -> Waiting {
 impl ImageRequest<'_> {
     async fn ensure(&self, policy: PullPolicy, tracked: &mut TrackedContainer) -> Result<Image, Waiting> {
         let reference = self.reference;
+        // Simulated pods may name anything.
+        if self.agent.runtime.kind() == RuntimeKind::Real
+            && let Err(error) = ImageReference::parse(reference)
+        {
+            let message = format!("Failed to apply default image tag {reference:?}: {error}");
+            self.record(EventKind::Warning, "InspectFailed", message.clone());
+            return Err(waiting("InvalidImageName", message));
+        }
         let present = self.agent.runtime.image(reference).await.map_err(|error| {
             let message = format!("Failed to inspect image {reference:?}: {error}");
             self.record(EventKind::Warning, "InspectFailed", message.clone());
@@ -141,12 +158,13 @@ impl ImageRequest<'_> {
     async fn pull_and_report(&self, tracked: &mut TrackedContainer) -> Result<Image, Waiting> {
         let (reference, started) = (self.reference, self.agent.clock.now());
         self.record(EventKind::Normal, "Pulling", format!("Pulling image {reference:?}"));
-        let pulled = self.pull().await;
+        let runtime = &self.agent.runtime;
+        let report = |text| self.record(EventKind::Normal, "Pulling", format!("Still pulling image {reference:?}: {text}"));
+        let pulled = with_reports(self.pull(), || runtime.pull_progress(reference), report).await;
         let ended = self.agent.clock.now();
         match pulled {
             Ok(image) => {
-                let took = Duration::try_from(ended.duration_since(started)).unwrap_or_default();
-                let took = format!("{}.{:03}s", took.as_secs(), took.subsec_millis());
+                let took = in_milliseconds(Duration::try_from(ended.duration_since(started)).unwrap_or_default());
                 let message = format!(
                     "Successfully pulled image {reference:?} in {took} ({took} including waiting). Image size: {} bytes.",
                     image.size_bytes
@@ -180,6 +198,7 @@ impl ImageRequest<'_> {
             self.change_records(move |records| records.begin(&name, &attempt)).await?;
         }
         let mut remaining = logins.into_iter();
+        let mut failures = Vec::new();
         loop {
             let login = remaining.next();
             match self.pull_as(login.as_ref()).await {
@@ -188,8 +207,11 @@ impl ImageRequest<'_> {
                     self.change_records(move |records| records.complete(&name, &pulled, login.as_ref())).await?;
                     return Ok(image);
                 }
-                Err(_) if remaining.len() > 0 => {}
-                Err(error) => return self.change_records(move |records| records.abandon(&name, &attempt)).await.and(Err(error)),
+                Err(error) if remaining.len() > 0 => failures.push(error),
+                Err(error) => {
+                    self.change_records(move |records| records.abandon(&name, &attempt)).await?;
+                    return Err(aggregate(&failures, error));
+                }
             }
         }
     }
@@ -237,9 +259,78 @@ impl ImageRequest<'_> {
     }
 }
 
+/// Waits for a pull, and reports how far it is: soon at first, then less often, as a pod may have only few events.
+async fn with_reports<T>(
+    pull: impl Future<Output = T>,
+    progress: impl Fn() -> Option<PullProgress>,
+    report: impl Fn(String),
+) -> T {
+    let mut pull = std::pin::pin!(pull);
+    let mut pause = FIRST_REPORT_PAUSE;
+    loop {
+        if let Ok(pulled) = tokio::time::timeout(pause, &mut pull).await {
+            return pulled;
+        }
+        if let Some(PullProgress { done_bytes, total_bytes }) = progress() {
+            report(format!("{:.1} of {:.1} MB", done_bytes as f64 / 1e6, total_bytes as f64 / 1e6));
+        }
+        pause = (pause * 2).min(MAX_REPORT_PAUSE);
+    }
+}
+
+/// The different errors of all logins, in the form of Kubernetes' aggregates.
+fn aggregate(earlier: &[RuntimeError], last: RuntimeError) -> RuntimeError {
+    let mut seen = HashSet::new();
+    let mut messages: Vec<String> = earlier.iter().chain([&last]).map(ToString::to_string).collect();
+    messages.retain(|message| seen.insert(message.clone()));
+    if messages.len() == 1 {
+        return last;
+    }
+    RuntimeError::Image { reason: "ErrImagePull", message: format!("[{}]", messages.join(", ")) }
+}
+
+/// As Go prints a duration of whole milliseconds: `250ms`, `1.5s`, `2m3.25s`.
+fn in_milliseconds(duration: Duration) -> String {
+    match (duration.as_secs(), duration.subsec_millis()) {
+        (_, 0) => go_duration(duration),
+        (0, milliseconds) => format!("{milliseconds}ms"),
+        (_, milliseconds) => {
+            let fraction = format!("{milliseconds:03}");
+            format!("{}.{}s", go_duration(duration).trim_end_matches('s'), fraction.trim_end_matches('0'))
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
+    use std::cell::RefCell;
+
+    use tokio::time::{Instant, sleep};
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_pull_is_reported_less_and_less_often() {
+        let started = Instant::now();
+        let progress = || Some(PullProgress { done_bytes: started.elapsed().as_secs() * 150_000, total_bytes: 20_000_000 });
+        let reports = RefCell::new(Vec::new());
+        with_reports(sleep(Duration::from_secs(100)), progress, |text| reports.borrow_mut().push(text)).await;
+        assert_eq!(reports.into_inner(), ["1.5 of 20.0 MB", "4.5 of 20.0 MB", "10.5 of 20.0 MB"]);
+    }
+
+    #[test]
+    fn the_errors_of_all_logins_are_shown_once() {
+        let error = |message: &str| RuntimeError::Image { reason: "ErrImagePull", message: message.to_owned() };
+        assert_eq!(aggregate(&[error("a")], error("a")).to_string(), "a");
+        assert_eq!(aggregate(&[error("a"), error("b")], error("a")).to_string(), "[a, b]");
+    }
+
+    #[test]
+    fn durations_are_printed_as_in_go() {
+        for (milliseconds, expected) in [(0, "0s"), (250, "250ms"), (1500, "1.5s"), (60_000, "1m0s"), (123_025, "2m3.025s")] {
+            assert_eq!(in_milliseconds(Duration::from_millis(milliseconds)), expected);
+        }
+    }
 
     #[test]
     fn references_without_a_version_mean_latest() {

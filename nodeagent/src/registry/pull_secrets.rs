@@ -47,34 +47,39 @@ pub async fn fetch<'a>(client: &Client, pod: &'a Pod, image: &ImageReference) ->
 fn logins_in(secret: &Secret, image: &ImageReference) -> Option<Vec<Login>> {
     let data = secret.data.as_ref()?;
     let entries = match data.get(".dockerconfigjson") {
-        Some(text) => serde_json::from_slice::<DockerConfig>(&text.0).ok()?.auths,
+        Some(text) => serde_json::from_slice::<DockerConfig>(&text.0).ok()?.auths.unwrap_or_default(),
         None => serde_json::from_slice(&data.get(".dockercfg")?.0).ok()?,
     };
     let owner = Owner::Secret { uid: secret.uid()? };
     Some(matching(&entries, image).into_iter().filter_map(|entry| entry.login(&owner)).collect())
 }
 
+/// Go takes `null` for any field, and names with capitals.
 #[derive(Deserialize)]
 struct DockerConfig {
-    #[serde(default)]
-    auths: BTreeMap<String, DockerAuth>,
+    #[serde(alias = "Auths")]
+    auths: Option<BTreeMap<String, DockerAuth>>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
+#[derive(Deserialize)]
 pub(super) struct DockerAuth {
-    username: String,
-    password: String,
+    #[serde(alias = "Username", alias = "userName", alias = "UserName")]
+    username: Option<String>,
+    #[serde(alias = "Password")]
+    password: Option<String>,
     /// `username:password` in base64. It overrides the other two.
-    auth: String,
+    #[serde(alias = "Auth")]
+    auth: Option<String>,
 }
 
 impl DockerAuth {
     pub fn login(&self, owner: &Owner) -> Option<Login> {
+        let [username, password, auth] =
+            [&self.username, &self.password, &self.auth].map(|text| text.as_deref().unwrap_or_default());
         // base64(1) breaks long lines.
-        let encoded = self.auth.replace(['\n', '\r', '='], "");
+        let encoded = auth.replace(['\n', '\r', '='], "");
         let decoded = String::from_utf8(STANDARD_NO_PAD.decode(encoded).ok()?).ok()?;
-        let (username, password) = decoded.split_once(':').unwrap_or((&self.username, &self.password));
+        let (username, password) = decoded.split_once(':').unwrap_or((username, password));
         let credentials = RegistryCredentials { username: username.to_owned(), password: password.to_owned() };
         ((username, password) != ("", "")).then(|| Login { credentials, owner: owner.clone() })
     }
@@ -93,6 +98,7 @@ mod tests {
             "https://index.docker.io/v1/": { "auth": "dXNlcjpwYXNz" },
             "r.example:5000": { "username": "u", "password": "p" },
             "both.example": { "username": "old", "auth": "YTpi\nOmM=" },
+            "capital.example": { "Username": "u", "Password": "p", "Auth": null },
             "empty.example": {} });
         for (key, content) in [(".dockerconfigjson", json!({ "auths": entries })), (".dockercfg", entries)] {
             let data = ByteString(content.to_string().into_bytes());
@@ -101,6 +107,7 @@ mod tests {
                 ("library/nginx", &[("user", "pass")][..]),
                 ("r.example:5000/x/y:1", &[("u", "p")]),
                 ("both.example/x", &[("a", "b:c")]),
+                ("capital.example/x", &[("u", "p")]),
                 ("empty.example/x", &[]),
                 ("other.example/x", &[]),
             ] {

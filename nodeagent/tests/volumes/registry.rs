@@ -106,6 +106,8 @@ async fn a_private_image_needs_credentials_even_if_it_is_on_the_disk() {
         let result = node.run(name, spec).await;
         assert!(result.starts_with("Failed to pull image") || result.starts_with("Error: ErrImage"), "{name}: {result}");
     }
+    node.run("misspelt", with_image("Team/App", &[])).await;
+    assert!(node.event("misspelt", "InspectFailed").unwrap().starts_with("Failed to apply default image tag \"Team/App\": "));
     registry.process.kill().await.unwrap();
     assert_eq!(node.run("copy", with_image(&image, &["copy"])).await, "runs\n", "the registry is not asked again");
     node.finish().await;
