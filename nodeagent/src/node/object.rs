@@ -21,6 +21,9 @@ use crate::{
     pod::{resources::huge_pages_resource, status::NodeFacts},
 };
 
+/// A stock kube-scheduler places a pod that needs one of these only on nodes that declare it (KEP-5328). Sorted.
+const DECLARED_FEATURES: [&str; 1] = ["RestartAllContainersOnContainerExits"];
+
 /// A condition of the node, without times.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UntimedCondition {
@@ -181,6 +184,7 @@ pub fn fixed_status(
         daemon_endpoints: Some(NodeDaemonEndpoints {
             kubelet_endpoint: Some(DaemonEndpoint { port: i32::from(config.listen.port()) }),
         }),
+        declared_features: Some(DECLARED_FEATURES.map(str::to_owned).to_vec()),
         node_info: Some(info),
         ..NodeStatus::default()
     }

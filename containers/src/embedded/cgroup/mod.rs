@@ -1,0 +1,177 @@
+//! Cgroups, on v1, hybrid and v2 machines. This file creates, enters, kills and removes them. A cgroup has the same path in every
+//! hierarchy.
+
+mod device_program;
+mod devices;
+mod hierarchy;
+mod limits;
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use nix::{
+    errno::Errno,
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+
+use self::hierarchy::{Hierarchy, Version, hierarchies};
+pub use self::{
+    devices::{DeviceRule, filters_devices, restrict_devices},
+    hierarchy::{MOUNT_POINT, is_unified},
+    limits::{Limit, change_container_limit, set_container_limits, set_limit},
+};
+
+const KILL_ATTEMPTS: u32 = 100;
+const REMOVE_ATTEMPTS: u32 = 50;
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Creates a container's cgroup in every hierarchy, with all controllers.
+pub fn create(path: &Path) -> io::Result<()> {
+    hierarchies()?.iter().try_for_each(|hierarchy| hierarchy.create(path))
+}
+
+/// The name of each hierarchy's mount point, with the cgroup's folder in it.
+pub fn folders_by_hierarchy(path: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+    let named = |hierarchy: &Hierarchy| Some((hierarchy.mount_point.file_name()?.to_str()?.to_owned(), hierarchy.folder(path)));
+    Ok(hierarchies()?.iter().filter_map(named).collect())
+}
+
+/// Moves this process, which must have one thread, into a cgroup that exists.
+pub fn enter(path: &Path) -> io::Result<()> {
+    hierarchies()?.iter().try_for_each(|hierarchy| hierarchy.enter(path))
+}
+
+/// Like [`enter`]. On v2, a container that has made cgroups of its own, as systemd does, can have no process in its topmost one.
+/// This process then joins the container's `first` process.
+pub fn enter_beside(path: &Path, first: i32) -> io::Result<()> {
+    match enter(path) {
+        Err(error) if error.raw_os_error() == Some(Errno::EBUSY as i32) && is_unified() => {
+            let cgroups = fs::read_to_string(format!("/proc/{first}/cgroup"))?;
+            let inner = cgroups.lines().find_map(|line| line.strip_prefix("0::")).map(Path::new);
+            enter(inner.filter(|inner| inner.starts_with(path)).ok_or(error)?)
+        }
+        entered => entered,
+    }
+}
+
+/// Creates the cgroup and moves this process into it. The process stays where it was in a hierarchy that refuses that.
+pub fn enter_where_possible(path: &Path) -> io::Result<()> {
+    for hierarchy in hierarchies()? {
+        drop(hierarchy.create(path).and_then(|()| hierarchy.enter(path)));
+    }
+    Ok(())
+}
+
+/// Kills every process in the cgroup and below it, in all hierarchies, and waits until none is left.
+pub fn kill_all(path: &Path) -> io::Result<()> {
+    let folders = existing_folders(path)?;
+    for _ in 0..KILL_ATTEMPTS {
+        let mut found = false;
+        for folder in &folders {
+            found |= kill_tree(folder)?;
+        }
+        if !found {
+            return Ok(());
+        }
+        std::thread::sleep(RETRY_INTERVAL);
+    }
+    Err(io::Error::new(io::ErrorKind::TimedOut, format!("processes in cgroup {} do not exit", path.display())))
+}
+
+/// Removes the cgroup and those below it from all hierarchies. No process may be left in them.
+pub fn remove(path: &Path) -> io::Result<()> {
+    for folder in existing_folders(path)? {
+        remove_tree(&folder)?;
+    }
+    Ok(())
+}
+
+/// Removes the cgroup from each hierarchy in which it exists and is empty.
+pub fn remove_if_empty(path: &Path) -> io::Result<()> {
+    for folder in existing_folders(path)? {
+        drop(fs::remove_dir(folder));
+    }
+    Ok(())
+}
+
+/// How many processes of the cgroup the kernel has killed for lack of memory.
+pub fn count_oom_kills(path: &Path) -> u64 {
+    let Ok(hierarchies) = hierarchies() else { return 0 };
+    let count = |hierarchy: &Hierarchy| {
+        let file = match &hierarchy.version {
+            Version::V1(_) if hierarchy.has_v1_controller("memory") => "memory.oom_control",
+            Version::V1(_) => return None,
+            Version::V2 => "memory.events",
+        };
+        let text = fs::read_to_string(hierarchy.folder(path).join(file)).ok()?;
+        text.lines().find_map(|line| line.strip_prefix("oom_kill ")?.trim().parse::<u64>().ok())
+    };
+    hierarchies.iter().filter_map(count).max().unwrap_or(0)
+}
+
+fn existing_folders(path: &Path) -> io::Result<Vec<PathBuf>> {
+    assert!(path.components().count() > 1, "the root cgroup is never killed or removed");
+    let folders = hierarchies()?.iter().map(|hierarchy| hierarchy.folder(path));
+    Ok(folders.filter(|folder| folder.is_dir()).collect())
+}
+
+/// Sends SIGKILL to every process in the tree. Returns whether it found one.
+fn kill_tree(folder: &Path) -> io::Result<bool> {
+    let mut found = false;
+    for child in children(folder)? {
+        found |= kill_tree(&child)?;
+    }
+    let processes = match fs::read_to_string(folder.join("cgroup.procs")) {
+        Ok(processes) => processes,
+        Err(error) if is_gone(&error) => return Ok(found),
+        Err(error) => return Err(error),
+    };
+    for process in processes.lines().filter_map(|line| line.parse::<i32>().ok()) {
+        if process == 0 {
+            continue;
+        }
+        found = true;
+        let _ = kill(Pid::from_raw(process), Signal::SIGKILL);
+    }
+    Ok(found)
+}
+
+fn remove_tree(folder: &Path) -> io::Result<()> {
+    for child in children(folder)? {
+        remove_tree(&child)?;
+    }
+    let mut attempts = 0;
+    loop {
+        match fs::remove_dir(folder) {
+            Ok(()) => return Ok(()),
+            Err(error) if is_gone(&error) => return Ok(()),
+            Err(error) if error.raw_os_error() == Some(Errno::EBUSY as i32) && attempts < REMOVE_ATTEMPTS => attempts += 1,
+            Err(error) => return Err(error),
+        }
+        std::thread::sleep(RETRY_INTERVAL);
+    }
+}
+
+fn children(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let list = match fs::read_dir(folder) {
+        Ok(list) => list,
+        Err(error) if is_gone(&error) => return Ok(Vec::new()),
+        Err(error) => return Err(error),
+    };
+    let mut folders = Vec::new();
+    for entry in list {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            folders.push(entry.path());
+        }
+    }
+    Ok(folders)
+}
+
+fn is_gone(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(Errno::ENODEV as i32)
+}

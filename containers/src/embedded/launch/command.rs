@@ -1,0 +1,98 @@
+//! The last step of a start: the process becomes the container's command.
+
+use std::{
+    ffi::CString,
+    io::Write,
+    os::unix::ffi::OsStrExt,
+    path::{Path, PathBuf},
+};
+
+use nix::{
+    errno::Errno,
+    unistd::{AccessFlags, eaccess, execve},
+};
+use seccompiler::BpfProgram;
+
+use super::{
+    config::{Configuration, Process},
+    rights,
+};
+use crate::embedded::{
+    child::Report,
+    failure::{Failure, Step, describe},
+    seccomp, signals,
+};
+
+pub struct Command<'a> {
+    process: &'a Process,
+    arguments: Vec<CString>,
+    environment: Vec<CString>,
+    /// The system call filters, in the order in which they must be installed.
+    filters: Vec<BpfProgram>,
+}
+
+impl<'a> Command<'a> {
+    pub fn new(configuration: &'a Configuration) -> Result<Command<'a>, Failure> {
+        let process = &configuration.process;
+        let argument = |text: &String| CString::new(text.as_str()).map_err(|_| format!("argument {text:?} contains a nul byte"));
+        // The value may be a secret, so the message has only the name.
+        let variable = |text: &String| {
+            let name = text.split('=').next().unwrap_or_default();
+            CString::new(text.as_str()).map_err(|_| format!("invalid environment variable {name:?}: contains nul byte (\\x00)"))
+        };
+        Ok(Command {
+            process,
+            arguments: process.args.iter().map(argument).collect::<Result<_, _>>()?,
+            environment: process.env.iter().map(variable).collect::<Result<_, _>>()?,
+            filters: configuration.linux.seccomp.as_ref().map(seccomp::compile).transpose()?.unwrap_or_default(),
+        })
+    }
+
+    /// Gives up the process's rights and executes the command. If the kernel refuses the program, the reason goes to the
+    /// container's log, as in runc.
+    pub fn execute(&self, report: &mut Report) -> Result<(), Failure> {
+        rights::reduce(self.process, !self.filters.is_empty())?;
+        let program = find_program(self.process)?;
+        let path = CString::new(program.as_os_str().as_bytes()).step("name the program")?;
+        signals::restore().step("reset the signals")?;
+        report.succeed();
+        // The filters come last: a profile may forbid every system call but exec.
+        for filter in &self.filters {
+            seccomp::install(filter).step("install the seccomp profile")?;
+        }
+        let Err(error) = execve(&path, &self.arguments, &self.environment);
+        let message = format!("exec {}: {}\n", program.display(), describe(&error.into()));
+        drop(std::io::stderr().write_all(message.as_bytes()));
+        Ok(())
+    }
+}
+
+/// A name without a slash is looked up in the container's `PATH`. The errors have the wording of runc.
+fn find_program(process: &Process) -> Result<PathBuf, String> {
+    let name = process.args.first().ok_or("no command specified")?;
+    let check = |path: &Path| -> Result<(), Errno> {
+        eaccess(path, AccessFlags::X_OK)?;
+        if path.is_dir() { Err(Errno::EISDIR) } else { Ok(()) }
+    };
+    if name.contains('/') {
+        return match check(Path::new(name)) {
+            Ok(()) => Ok(PathBuf::from(name)),
+            Err(Errno::ENOENT) => Err(format!("exec: {name:?}: stat {name}: no such file or directory")),
+            Err(errno) => Err(format!("exec: {name:?}: {}", describe(&errno.into()))),
+        };
+    }
+    let search = process.env.iter().find_map(|variable| variable.strip_prefix("PATH=")).unwrap_or_default();
+    let mut refused = None;
+    for folder in search.split(':').filter(|folder| !folder.is_empty()) {
+        let path = Path::new(folder).join(name);
+        match check(&path) {
+            Ok(()) => return Ok(path),
+            Err(Errno::ENOENT | Errno::ENOTDIR | Errno::EISDIR) => {}
+            Err(errno) => refused = Some(errno),
+        }
+    }
+    Err(match refused {
+        Some(errno) => format!("exec: {name:?}: {}", describe(&errno.into())),
+        None => format!("exec: {name:?}: executable file not found in $PATH"),
+    })
+}
