@@ -119,6 +119,11 @@ pub fn descriptor(descriptor: &impl AsRawFd) -> PathBuf {
     PathBuf::from(format!("/proc/self/fd/{}", descriptor.as_raw_fd()))
 }
 
+/// Like [`descriptor`], for other processes.
+pub fn descriptor_for_others(descriptor: &impl AsRawFd) -> PathBuf {
+    PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), descriptor.as_raw_fd()))
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::symlink;

@@ -15,6 +15,7 @@ pub mod image;
 pub mod machine;
 pub mod mounts;
 pub mod network;
+mod overlay;
 mod protected_paths;
 pub mod resolv_conf;
 pub mod runtime;

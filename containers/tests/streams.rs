@@ -116,19 +116,11 @@ async fn a_command_has_streams_and_an_exit_code() {
 }
 
 #[tokio::test]
-async fn a_command_whose_start_is_not_completed_is_killed() {
+async fn a_command_that_cannot_start_says_why_and_leaves_no_process() {
     let pod = Pod::start(&container("main", "sleep 2000")).await;
-    let state = format!("runtime/sandboxes/{}/libcontainer/{}", pod.sandbox, pod.id);
-    // The shim removes the files with this prefix, but it cannot remove a folder.
-    let obstacle = pod.fixture.folder.path().join(state).join("tenant-folder");
-    std::fs::create_dir(&obstacle).unwrap();
-    for (command, expected) in [("missing", "executable file not found in $PATH"), ("sleep 1000", "directory")] {
-        let command: Vec<&str> = command.split(' ').collect();
-        let error = pod.runtime.exec(&pod.id, &words(&command), OUTPUT).await.err().unwrap().to_string();
-        assert!(error.contains(expected), "{command:?}: {error}");
-    }
-    std::fs::remove_dir(&obstacle).unwrap();
-    until("the command has ended", async || pod.count_processes("sleep 1000").await == "0").await;
+    let error = pod.runtime.exec(&pod.id, &words(&["missing"]), OUTPUT).await.err().unwrap().to_string();
+    assert!(error.contains("executable file not found in $PATH"), "{error}");
+    assert_eq!(pod.count_processes("trireme-shim").await, "0");
     pod.end().await;
 }
 

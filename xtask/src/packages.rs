@@ -74,6 +74,7 @@ const PACKAGES: &[Package] = &[
     package("docker-registry", Content::Program("docker-registry"), Purpose::Test, "pods pull private images from it"),
     package("buildah", Content::Program("buildah"), Purpose::Test, "builds and pushes the images that nodes pull"),
     package("runc", Content::Program("runc"), Purpose::Test, "containerd runs containers with it"),
+    package("crun", Content::Program("crun"), Purpose::Test, "a second handler of RuntimeClasses"),
     package(
         "containernetworking-plugins",
         Content::File("/usr/lib/cni/bridge"),

@@ -6,9 +6,15 @@ use std::{
     path::Path,
 };
 
-use crate::runtime::{DnsConfig, RuntimeError};
+use crate::{
+    files::write_atomically,
+    runtime::{DnsConfig, RuntimeError},
+};
 
-const FORMAT: &str = "1";
+const FORMAT: &str = "2";
+/// Its records lack some fields, whose defaults mean the same. An agent of that format would ignore a pod's user namespace and
+/// handler, so it must not open the folder again.
+const PREVIOUS_FORMAT: &str = "1";
 
 /// The content of a pod's `/etc/resolv.conf`.
 pub fn resolv_conf(dns: &DnsConfig) -> String {
@@ -40,19 +46,19 @@ pub fn lock_folder(folder: &Path) -> Result<File, RuntimeError> {
     Ok(lock)
 }
 
-/// Refuses a folder in the format of another version. A new folder gets this version's.
+/// Refuses a folder in an unknown format. A new folder, and one of the previous format, get this version's.
 pub fn check_format(folder: &Path) -> Result<(), RuntimeError> {
     let path = folder.join("format");
+    let write = || write_atomically(&path, FORMAT.as_bytes()).map_err(RuntimeError::io_at("write", &path));
     match fs::read_to_string(&path) {
         Ok(found) if found.trim() == FORMAT => Ok(()),
+        Ok(found) if found.trim() == PREVIOUS_FORMAT => write(),
         Ok(found) => Err(RuntimeError::Unavailable(format!(
             "{} has format {}; this version supports format {FORMAT}",
             folder.display(),
             found.trim()
         ))),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            fs::write(&path, FORMAT).map_err(RuntimeError::io_at("write", &path))
-        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => write(),
         Err(error) => Err(RuntimeError::io_at("read", &path)(error)),
     }
 }
@@ -60,6 +66,17 @@ pub fn check_format(folder: &Path) -> Result<(), RuntimeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_previous_format_is_raised_and_a_later_one_is_refused() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("format");
+        for (before, is_opened, after) in [("1", true, "2"), ("3", false, "3")] {
+            fs::write(&file, before).unwrap();
+            assert_eq!(check_format(folder.path()).is_ok(), is_opened);
+            assert_eq!(fs::read_to_string(&file).unwrap(), after);
+        }
+    }
 
     #[test]
     fn resolv_conf_has_the_order_of_the_cri_runtimes() {

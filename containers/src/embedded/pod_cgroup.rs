@@ -68,7 +68,7 @@ pub fn resize(record: &SandboxRecord, new: PodResources, containers: &[(String, 
         containers.iter().try_for_each(|(id, resources)| {
             let ContainerResources { cpu_shares, cpu_quota_us, memory_limit_bytes, .. } = *resources;
             limits(PodResources { cpu_shares, cpu_quota_us, memory_limit_bytes })
-                .try_for_each(|limit| cgroup::change_container_limit(&record.cgroup.join(id), limit))
+                .try_for_each(|limit| cgroup::change_container_limit(&record.cgroup.join(id), limit).map(drop))
         })
     };
     let first_attempt = set_containers();
@@ -123,6 +123,7 @@ mod tests {
             addresses: Vec::new(),
             complete: true,
             stopped: false,
+            handler_program: None,
         };
         assert_eq!(burstable_shares(&[]), 2);
         let pods =

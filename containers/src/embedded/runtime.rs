@@ -10,13 +10,15 @@ use std::{
 };
 
 use async_trait::async_trait;
-use nix::sys::signal::Signal;
+use nix::{errno::Errno, sys::signal::Signal};
 use tokio::sync::mpsc;
 
 use super::{
-    cgroup,
+    app_armor, cgroup,
     config::EmbeddedConfig,
     files::{check_format, lock_folder, restrict},
+    handlers,
+    in_root::Root,
     location, pod_cgroup,
     processes::{self, Session, unexpected},
     protocol::{Request, Response},
@@ -30,10 +32,11 @@ use super::{
 use crate::{
     files::{blocking, remove_tree},
     image::ImageStore,
+    machine,
     runtime::{
-        Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, Image, PodIdentity,
-        PodResources, Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeVersion, SandboxConfig,
-        SandboxState, SandboxStatus, SeccompProfile, StorageFolders, StreamOptions,
+        Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, HandlerFeatures, Image,
+        PodIdentity, PodResources, Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures,
+        RuntimeVersion, SandboxConfig, SandboxState, SandboxStatus, SeccompProfile, StorageFolders, StreamOptions,
     },
     usage::{TreeUsage, tree_usage},
 };
@@ -106,7 +109,25 @@ impl Runtime for EmbeddedRuntime {
         Ok(RuntimeVersion { name: "trireme".to_owned(), version: env!("CARGO_PKG_VERSION").to_owned() })
     }
 
+    async fn features(&self) -> Result<RuntimeFeatures, RuntimeError> {
+        // The shim prepares the mounts for every handler. It needs mount_setattr(2), and mapped owners on tmpfs for tokens.
+        let kernel = machine::kernel_version();
+        let has = HandlerFeatures { recursive_read_only: kernel >= (5, 12), user_namespaces: kernel >= (6, 3) };
+        Ok(RuntimeFeatures {
+            handlers: handlers::names(&self.config.data_dir).into_iter().map(|name| (name, has)).collect(),
+            strict_groups: true,
+            app_armor: machine::has_app_armor(),
+            selinux: machine::has_selinux(),
+        })
+    }
+
     async fn ready(&self) -> Result<(), RuntimeError> {
+        if Root::new(Path::new("/")).and_then(|root| root.find(Path::new("/"))).err() == Some(Errno::ENOSYS) {
+            let (major, minor) = machine::kernel_version();
+            return Err(RuntimeError::Unavailable(format!(
+                "Linux {major}.{minor} is too old for the embedded runtime, which needs 5.6; upgrade the kernel or set runtime: cri"
+            )));
+        }
         Ok(self.config.network.ready().await?)
     }
 
@@ -144,7 +165,14 @@ impl Runtime for EmbeddedRuntime {
         container: &ContainerConfig,
     ) -> Result<String, RuntimeError> {
         let sandbox = self.sandboxes.get(sandbox_id)?;
-        spec::verify(&container.security, cgroup::is_unified()).map_err(RuntimeError::Container)?;
+        spec::verify(&container.security, cgroup::filters_devices()).map_err(RuntimeError::Container)?;
+        if container.security.selinux.is_some() && machine::has_selinux() {
+            let message = "the embedded runtime cannot apply seLinuxOptions; run the pod on a node with runtime: cri";
+            return Err(RuntimeError::Container(message.to_owned()));
+        }
+        let security = container.security.clone();
+        let confined = blocking(move || app_armor::profile_for(&security).map_err(io::Error::other)).await;
+        let app_armor_profile = confined.map_err(|error| RuntimeError::Container(error.to_string()))?;
         let profile = match container.security.effective_seccomp() {
             SeccompProfile::Localhost(path) => Some(load_seccomp_profile(path).map_err(RuntimeError::Container)?),
             SeccompProfile::RuntimeDefault | SeccompProfile::Unconfined => None,
@@ -175,6 +203,7 @@ impl Runtime for EmbeddedRuntime {
             cgroup: sandbox.record.cgroup.join(&id),
             log_path: sandbox.record.config.log_directory.join(&container.log_path),
             created_at: self.config.clock.now(),
+            app_armor_profile,
         };
         let folder = sandbox.folder.container(&id);
         let made = blocking(move || {

@@ -301,6 +301,7 @@ mod tests {
             cgroup: "/c".into(),
             log_path: "/l".into(),
             created_at: jiff::Timestamp::UNIX_EPOCH,
+            app_armor_profile: None,
         }
     }
 
@@ -336,7 +337,7 @@ mod tests {
         let run = || state::load::<RunRecord>(&container.run_record()).unwrap().unwrap();
         state::save(&container.run_record(), &RunRecord::default()).unwrap();
         let process = i32::try_from(std::process::id()).unwrap();
-        state::save(&folder.shim_record(), &ShimRecord { process, pause: None }).unwrap();
+        state::save(&folder.shim_record(), &ShimRecord { process, pause: None, user_namespace: None }).unwrap();
         let busy = busy_socket(&folder.socket());
 
         let sandbox_record = SandboxRecord {
@@ -347,6 +348,7 @@ mod tests {
             addresses: Vec::new(),
             complete: true,
             stopped: false,
+            handler_program: None,
         };
         let (events, mut changes) = mpsc::channel(1);
         let sandbox = Sandbox::adopt(folder, sandbox_record, events, Arc::new(SystemClock)).await;

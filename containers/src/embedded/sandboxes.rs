@@ -2,7 +2,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
+    fs::{self, File},
+    io,
     path::{Component, Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -15,13 +16,13 @@ use super::{
     client,
     config::EmbeddedConfig,
     files::resolv_conf,
-    pod_cgroup,
+    handlers, pod_cgroup,
     sandbox::{self, Sandbox},
     sealed_program::SealedProgram,
     state::{self, SandboxFolder, SandboxRecord, ShimRecord},
 };
 use crate::{
-    files::{blocking, remove_tree},
+    files::{blocking, descriptor_for_others, remove_tree},
     image::ImageStore,
     network::Attachment,
     runtime::{RuntimeError, RuntimeEvent, SandboxConfig},
@@ -84,9 +85,8 @@ impl Sandboxes {
 
     /// Creates a sandbox. If that fails, removes what was created.
     pub async fn create(&self, id: &str, config: &SandboxConfig) -> Result<(), RuntimeError> {
-        if !["", "runc"].contains(&config.runtime_handler.as_str()) {
-            return Err(RuntimeError::Container(format!("no runtime for {:?} is configured", config.runtime_handler)));
-        }
+        let handler_program =
+            handlers::program(&self.config.data_dir, &config.runtime_handler).map_err(RuntimeError::Container)?;
         let folder = SandboxFolder(self.config.data_dir.join("sandboxes").join(id));
         let parent = config.cgroup_parent.trim_start_matches('/');
         if Path::new(parent).components().any(|component| !matches!(component, Component::Normal(_))) {
@@ -100,6 +100,7 @@ impl Sandboxes {
             addresses: Vec::new(),
             complete: false,
             stopped: false,
+            handler_program,
         };
         if let Err(error) = self.set_up(&folder, &mut record).await {
             if let Err(removal) = self.destroy(&folder, &record).await {
@@ -116,7 +117,6 @@ impl Sandboxes {
     /// Writes the sandbox's files, starts its shim and connects its network.
     async fn set_up(&self, folder: &SandboxFolder, record: &mut SandboxRecord) -> Result<(), RuntimeError> {
         fs::create_dir_all(folder.containers()).map_err(RuntimeError::io_at("create", &folder.0))?;
-        fs::create_dir_all(folder.libcontainer()).map_err(RuntimeError::io_at("create", &folder.0))?;
         let written = || {
             fs::write(folder.hostname(), format!("{}\n", record.config.hostname))?;
             record.config.dns.iter().try_for_each(|dns| fs::write(folder.resolv_conf(), resolv_conf(dns)))
@@ -143,11 +143,13 @@ impl Sandboxes {
         if sandbox.record.stopped {
             return Ok(());
         }
+        // A CNI plugin may have to undo something inside the pod's network namespace, so it is kept until then.
+        let namespace = network_namespace(&sandbox.folder)?.filter(|_| sandbox.is_alive()).and_then(|path| File::open(path).ok());
         sandbox::end_processes(&sandbox.folder, &sandbox.record).await.map_err(RuntimeError::io("end the sandbox"))?;
         let (folder, clock) = (sandbox.folder.clone(), self.config.clock.clone());
         let recorded = blocking(move || sandbox::record_unknown_exits(&folder, &*clock)).await;
         recorded.map_err(RuntimeError::io("record the containers' exits"))?;
-        self.disconnect(&sandbox.record).await?;
+        self.disconnect(&sandbox.record, namespace).await?;
         self.replace_record(sandbox, SandboxRecord { stopped: true, ..sandbox.record.clone() }).await
     }
 
@@ -262,7 +264,7 @@ impl Sandboxes {
     /// Ends the processes of a sandbox and removes its folder, its network and its uses of images.
     async fn destroy(&self, folder: &SandboxFolder, record: &SandboxRecord) -> Result<(), RuntimeError> {
         sandbox::end_processes(folder, record).await.map_err(RuntimeError::io("end the sandbox"))?;
-        self.disconnect(record).await?;
+        self.disconnect(record, None).await?;
         self.remove_files(folder).await
     }
 
@@ -274,11 +276,11 @@ impl Sandboxes {
         blocking(move || remove_tree(&path)).await.map_err(RuntimeError::io_at("remove", &folder.0))
     }
 
-    async fn disconnect(&self, record: &SandboxRecord) -> Result<(), RuntimeError> {
+    async fn disconnect(&self, record: &SandboxRecord, namespace: Option<File>) -> Result<(), RuntimeError> {
         if record.config.host_network {
             return Ok(());
         }
-        Ok(self.config.network.detach(&attachment(record, None)).await?)
+        Ok(self.config.network.detach(&attachment(record, namespace.as_ref().map(descriptor_for_others))).await?)
     }
 
     /// Gives the burstable class the sum of its pods' CPU shares.

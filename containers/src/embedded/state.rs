@@ -6,7 +6,9 @@
 //! sandboxes/<id>/containers/<id>/container.json   ContainerRecord, by the agent
 //! sandboxes/<id>/containers/<id>/status.json      RunRecord, by the shim
 //! sandboxes/<id>/containers/<id>/seccomp.json     the container's seccomp profile, if it is a file of the node
-//! sandboxes/<id>/libcontainer/<id>/               libcontainer's own state
+//! sandboxes/<id>/containers/<id>/config.json      its OCI configuration, by the shim
+//! sandboxes/<id>/handler/                         the state of the pod's OCI runtime, if it has one
+//! handlers/<name>                                 programs that the administrator has made handlers of RuntimeClasses
 //! ```
 
 use std::{
@@ -38,6 +40,9 @@ pub struct SandboxRecord {
     pub complete: bool,
     /// Set when the agent has stopped the sandbox.
     pub stopped: bool,
+    /// The OCI runtime that starts the containers. `None` if the shim does.
+    #[serde(default)]
+    pub handler_program: Option<PathBuf>,
 }
 
 /// The processes of a sandbox, written by its shim.
@@ -46,6 +51,9 @@ pub struct ShimRecord {
     pub process: i32,
     /// A process in the process namespace, if containers share one.
     pub pause: Option<i32>,
+    /// The path of the user namespace, if the pod has one.
+    #[serde(default)]
+    pub user_namespace: Option<PathBuf>,
 }
 
 /// A container, as the agent created it: all that the shim needs to start it.
@@ -65,6 +73,8 @@ pub struct ContainerRecord {
     pub cgroup: PathBuf,
     pub log_path: PathBuf,
     pub created_at: Timestamp,
+    #[serde(default)]
+    pub app_armor_profile: Option<String>,
 }
 
 /// One run of a container. The shim writes it when the container has started, and again when it has exited.
@@ -106,8 +116,8 @@ impl SandboxFolder {
         ContainerFolder(self.containers().join(id))
     }
 
-    pub fn libcontainer(&self) -> PathBuf {
-        self.0.join("libcontainer")
+    pub fn handler_state(&self) -> PathBuf {
+        self.0.join("handler")
     }
 
     pub fn shared_memory(&self) -> PathBuf {
@@ -141,6 +151,10 @@ impl ContainerFolder {
         self.0.join("seccomp.json")
     }
 
+    pub fn configuration(&self) -> PathBuf {
+        self.0.join("config.json")
+    }
+
     pub fn writable_layer(&self) -> PathBuf {
         self.0.join("upper")
     }
@@ -161,5 +175,23 @@ pub fn load<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
         Ok(bytes) => Ok(Some(serde_json::from_slice(&bytes)?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The fixtures are the files of a pod that the released binary has started.
+    #[test]
+    fn the_records_of_format_1_are_read() {
+        let folder = SandboxFolder(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/format-1"));
+        let sandbox: SandboxRecord = load(&folder.record()).unwrap().unwrap();
+        assert!(sandbox.complete && sandbox.handler_program.is_none() && sandbox.config.user_namespace.is_none());
+        assert!(load::<ShimRecord>(&folder.shim_record()).unwrap().unwrap().user_namespace.is_none());
+        let container = ContainerFolder(folder.0);
+        let record: ContainerRecord = load(&container.record()).unwrap().unwrap();
+        assert_eq!((record.config.name.as_str(), record.config.mounts.len()), ("web", 3));
+        assert!(load::<RunRecord>(&container.run_record()).unwrap().unwrap().started_at.is_some());
     }
 }

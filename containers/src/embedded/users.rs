@@ -8,18 +8,18 @@ use std::{
     path::Path,
 };
 
-use nix::{
-    fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2},
-    sys::stat::Mode,
-};
+use nix::fcntl::OFlag;
 
-use crate::runtime::ContainerSecurity;
+use super::in_root::Root;
+use crate::{files::descriptor, runtime::ContainerSecurity};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Credentials {
     pub user: u32,
     pub group: u32,
     pub additional_groups: BTreeSet<u32>,
+    /// Empty if the image does not know the user.
+    pub home: String,
 }
 
 /// The content of the image's `passwd` and `group` files. Empty where the image has no such file.
@@ -34,7 +34,7 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 
 impl Accounts {
     /// Reads the files from an image's root. Links cannot lead out of it.
-    pub fn read(root: &Path) -> io::Result<Accounts> {
+    pub fn read(root: &Root) -> io::Result<Accounts> {
         Ok(Accounts { passwd: read_inside(root, "etc/passwd")?, group: read_inside(root, "etc/group")? })
     }
 
@@ -57,12 +57,12 @@ impl Accounts {
         if security.run_as_non_root && account.number == 0 {
             return Err("container has runAsNonRoot and image will run as root".to_owned());
         }
-        let mut additional_groups = self.groups_of(account.name.as_deref());
+        let mut additional_groups = self.groups_of(account.name.as_deref().filter(|_| !security.strict_groups));
         for supplemental in &security.supplemental_groups {
             additional_groups.insert(parse_id(*supplemental)?);
         }
         additional_groups.insert(group);
-        Ok(Credentials { user: account.number, group, additional_groups })
+        Ok(Credentials { user: account.number, group, additional_groups, home: account.home })
     }
 
     fn user(&self, text: &str) -> Result<Account, String> {
@@ -72,11 +72,12 @@ impl Accounts {
             let [name, _, user, group, ..] = fields.as_slice() else { continue };
             let (Ok(user), Ok(group)) = (user.parse::<u32>(), group.parse::<u32>()) else { continue };
             if *name == text || number == Some(user) {
-                return Ok(Account { number: user, group, name: Some((*name).to_owned()) });
+                let home = fields.get(5).copied().unwrap_or_default().to_owned();
+                return Ok(Account { number: user, group, name: Some((*name).to_owned()), home });
             }
         }
         match number {
-            Some(number) => Ok(Account { number, group: 0, name: None }),
+            Some(number) => Ok(Account { number, group: 0, name: None, home: String::new() }),
             None => Err(format!("unable to find user {text}: no matching entries in passwd file")),
         }
     }
@@ -108,17 +109,16 @@ struct Account {
     number: u32,
     group: u32,
     name: Option<String>,
+    home: String,
 }
 
 fn parse_id(number: i64) -> Result<u32, String> {
     u32::try_from(number).map_err(|_| format!("{number} is not a user or group number"))
 }
 
-fn read_inside(root: &Path, name: &str) -> io::Result<String> {
-    let root = open(root, OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC, Mode::empty())?;
-    let flags = OFlag::O_RDONLY | OFlag::O_CLOEXEC | OFlag::O_NONBLOCK;
-    let how = OpenHow::new().flags(flags).resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
-    let file = match openat2(&root, name, how) {
+fn read_inside(root: &Root, name: &str) -> io::Result<String> {
+    // It is opened for reading only if it is a plain file: opening a device can have effects.
+    let file = match root.open(Path::new(name), OFlag::O_PATH) {
         Ok(file) => File::from(file),
         Err(nix::errno::Errno::ENOENT | nix::errno::Errno::ENOTDIR) => return Ok(String::new()),
         Err(error) => return Err(error.into()),
@@ -127,7 +127,7 @@ fn read_inside(root: &Path, name: &str) -> io::Result<String> {
         return Ok(String::new());
     }
     let mut bytes = Vec::new();
-    file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+    File::open(descriptor(&file))?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
@@ -155,10 +155,15 @@ mod tests {
             (pod(Some(1000), Some(42)), "root", (1000, 42, vec![42, 2000])),
         ] {
             let found = accounts().resolve(&security, image_user).unwrap();
-            let expected =
-                Credentials { user: expected.0, group: expected.1, additional_groups: expected.2.into_iter().collect() };
-            assert_eq!(found, expected, "{security:?} {image_user}");
+            let groups: Vec<u32> = found.additional_groups.into_iter().collect();
+            assert_eq!((found.user, found.group, groups), expected, "{security:?} {image_user}");
         }
+    }
+
+    #[test]
+    fn strict_groups_ignore_those_of_the_image() {
+        let strict = ContainerSecurity { strict_groups: true, supplemental_groups: vec![5], ..ContainerSecurity::default() };
+        assert_eq!(accounts().resolve(&strict, "worker").unwrap().additional_groups, BTreeSet::from([5, 1001]));
     }
 
     #[test]

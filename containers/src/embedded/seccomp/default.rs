@@ -28,7 +28,7 @@ const ALLOWED: [&str; 12] = [
     "io_cancel io_destroy io_getevents io_pgetevents io_pgetevents_time64 io_setup io_submit",
     // Sockets.
     "accept accept4 bind connect getpeername getsockname getsockopt listen recv recvfrom recvmmsg recvmmsg_time64 recvmsg send \
-     sendmmsg sendmsg sendto setsockopt shutdown socket socketcall socketpair",
+     sendmmsg sendmsg sendto setsockopt shutdown socketcall socketpair",
     // Memory.
     "brk madvise map_shadow_stack membarrier memfd_create memfd_secret mincore mlock mlock2 mlockall mmap mmap2 mprotect \
      mremap mseal msync munlock munlockall munmap pkey_alloc pkey_free pkey_mprotect process_mrelease remap_file_pages",
@@ -86,6 +86,10 @@ const ALLOWED_WITH: [(&str, &str); 14] = [
 
 const SYS_ADMIN: &str = "CAP_SYS_ADMIN";
 
+/// `AF_MAX` (linux/socket.h).
+const FAMILIES: i32 = 46;
+const FORBIDDEN_FAMILIES: [i32; 2] = [libc::AF_ALG, libc::AF_VSOCK];
+
 /// The flags of clone(2) that create namespaces.
 const NEW_NAMESPACES: u64 = 0x7e02_0000;
 
@@ -116,8 +120,16 @@ pub fn profile(capabilities: &BTreeSet<&str>) -> Result<LinuxSeccomp, String> {
             "args": [{ "index": 0, "op": "SCMP_CMP_EQ", "value": persona }],
         })
     }));
+    // No rule allows every family: in libseccomp, which other OCI runtimes use, it would override those that forbid one.
+    let allow_family = |operator: &str, family: i32| json!({ "names": ["socket"], "action": "SCMP_ACT_ALLOW", "args": [{ "index": 0, "op": operator, "value": family }] });
+    calls.push(allow_family("SCMP_CMP_LT", libc::AF_ALG));
+    calls.extend(
+        (libc::AF_ALG..FAMILIES)
+            .filter(|family| !FORBIDDEN_FAMILIES.contains(family))
+            .map(|family| allow_family("SCMP_CMP_EQ", family)),
+    );
     // The kernel only looks at the lower half of the argument.
-    calls.extend([libc::AF_ALG, libc::AF_VSOCK].map(|family| {
+    calls.extend(FORBIDDEN_FAMILIES.map(|family| {
         json!({
             "names": ["socket"], "action": "SCMP_ACT_ERRNO", "errnoRet": libc::EAFNOSUPPORT,
             "args": [{ "index": 0, "op": "SCMP_CMP_MASKED_EQ", "value": u32::MAX, "valueTwo": family }],

@@ -20,7 +20,7 @@ pub fn filter(
     let mut rules: BTreeMap<i64, Vec<SeccompRule>> = BTreeMap::new();
     for call in calls {
         let alternatives = alternatives(call.args().as_deref().unwrap_or_default())?;
-        for number in call.names().iter().filter_map(|name| number(name)) {
+        for number in call.names().iter().filter_map(|name| number(name).or_else(|| number(other_name(name)?))) {
             match rules.get_mut(&number) {
                 Some(known) if known.is_empty() => {}
                 Some(known) if !alternatives.is_empty() => known.extend(alternatives.iter().cloned()),
@@ -30,6 +30,11 @@ pub fn filter(
     }
     let target = TargetArch::try_from(std::env::consts::ARCH).map_err(failed)?;
     SeccompFilter::new(rules, otherwise.clone(), action.clone(), target).and_then(BpfProgram::try_from).map_err(failed)
+}
+
+/// The crate `syscalls` has one call of arm64 under another name than profiles do.
+fn other_name(name: &str) -> Option<&'static str> {
+    (name == "newfstatat").then_some("fstatat")
 }
 
 /// All conditions on the arguments must hold. If several conditions are about the same argument, one of them is enough, as in

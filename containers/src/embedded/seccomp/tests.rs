@@ -120,3 +120,13 @@ fn profiles_of_the_runtime_specification_are_compiled() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn the_default_profile_allows_stat_on_arm64() {
+    let profile = default_profile(&BTreeSet::new()).unwrap();
+    let calls: Vec<_> = profile.syscalls().iter().flatten().filter(|call| call.args().is_none()).collect();
+    let number = |name: &str| name.parse::<syscalls::aarch64::Sysno>().ok().map(|call| i64::from(call.id()));
+    let program = filter::filter(&calls, number, &SeccompAction::Allow, &SeccompAction::Errno(EPERM)).unwrap();
+    let architecture = program[1].k;
+    assert_eq!(run(&program, architecture, 79, [0, 0]), ALLOW);
+}

@@ -5,12 +5,10 @@ use std::os::{fd::AsFd, unix::net::UnixStream};
 use jiff::{SignedDuration, Timestamp};
 use nix::{
     poll::{PollFd, PollFlags, PollTimeout, poll},
-    sys::{
-        signal::{Signal, kill},
-        wait::WaitStatus,
-    },
+    sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use rustix::process::WaitStatus;
 
 use super::{super::protocol::Response, response::respond};
 
@@ -110,9 +108,8 @@ fn until_closed(client: &UnixStream) -> PollFd<'_> {
 
 /// The exit code as shells and Kubernetes report it, and the signal, or 0.
 pub fn code_and_signal(status: WaitStatus) -> (i32, i32) {
-    match status {
-        WaitStatus::Exited(_, code) => (code, 0),
-        WaitStatus::Signaled(_, signal, _) => (128 + signal as i32, signal as i32),
-        _ => (255, 0),
+    match status.terminating_signal() {
+        Some(signal) => (128 + signal, signal),
+        None => (status.exit_status().unwrap_or(255), 0),
     }
 }

@@ -1,20 +1,24 @@
 //! The shim: one small single-threaded process for each pod. It holds the pod's namespaces, is the parent of the pod's
 //! containers, writes their logs and records their exit codes. It outlives the agent; a new agent finds it by its socket.
 //!
-//! The shim is the agent's binary with another first argument. It must not start a thread: libcontainer forks, which is only
-//! sound in a process with one thread.
+//! The shim is the agent's binary with another first argument. It must not start a thread: its children run much code
+//! between `fork` and `exec`, which is only sound in a process with one thread.
 
 mod attachment;
-mod block_devices;
 mod commands;
+mod configure;
 mod container;
-mod executor;
+mod container_files;
+mod devices;
+mod handler;
 mod log_file;
+mod namespaces;
+mod pause;
+mod pod;
 mod response;
 mod running;
 mod server;
 mod setup;
-mod signals;
 mod stdio;
 
 use std::{
@@ -24,7 +28,7 @@ use std::{
     process::ExitCode,
 };
 
-use super::state::SandboxFolder;
+use super::{signals, state::SandboxFolder};
 
 /// The shim writes this to its standard output when the sandbox is ready.
 pub const READY: &str = "ready\n";
@@ -32,7 +36,7 @@ pub const READY: &str = "ready\n";
 /// Runs the shim. `arguments` follow the command's name: the sandbox's folder. The process must have only one thread.
 pub fn shim_main(arguments: &[OsString]) -> ExitCode {
     let result = match arguments {
-        [mode, empty] if mode == setup::PAUSE => setup::run_pause(Path::new(empty)),
+        [mode, empty] if mode == pause::ARGUMENT => pause::run(Path::new(empty)),
         [folder] => run(SandboxFolder(PathBuf::from(folder))),
         _ => Err(std::io::Error::new(std::io::ErrorKind::InvalidInput, "usage: shim FOLDER")),
     };
@@ -48,8 +52,8 @@ pub fn shim_main(arguments: &[OsString]) -> ExitCode {
 
 fn run(folder: SandboxFolder) -> std::io::Result<()> {
     let signals = signals::block()?;
-    let (sandbox, record, listener) = setup::become_sandbox(&folder)?;
-    let server = server::Server::new(folder, sandbox, record, listener, &signals)?;
+    let (pod, listener) = setup::become_sandbox(folder)?;
+    let server = server::Server::new(pod, listener, &signals)?;
     std::io::stdout().write_all(READY.as_bytes())?;
     setup::close_stdout()?;
     server.run()

@@ -16,22 +16,25 @@ use nix::{
         signal::{Signal, kill},
         signalfd::{SfdFlags, SignalFd},
         socket::{AddressFamily, SockFlag, SockType, socket},
-        wait::{WaitPidFlag, WaitStatus, waitpid},
     },
     unistd::Pid,
 };
+use rustix::process::{WaitOptions, WaitStatus, wait};
 use trireme_api::clock::{Clock, SystemClock};
 
 use super::{
     super::{
         cgroup,
+        failure::{Failure, Step},
         protocol::{Request, Response, StreamKind, send, unframe},
-        state::{self, ContainerRecord, RunRecord, SandboxFolder, SandboxRecord, ShimRecord},
+        signals,
+        state::{self, ContainerRecord, RunRecord, ShimRecord},
     },
     attachment::{Attachment, Change},
     commands::{Commands, code_and_signal},
     container,
     log_file::LogFile,
+    pod::Pod,
     response::{RESPONSE_TIMEOUT, respond, respond_with, send_streams},
     running::RunningContainer,
     stdio::Streams,
@@ -48,9 +51,7 @@ const READ_BYTES: usize = 4096;
 const START_ERROR_CODE: i32 = 128;
 
 pub struct Server {
-    folder: SandboxFolder,
-    sandbox: SandboxRecord,
-    record: ShimRecord,
+    pod: Pod,
     listener: UnixListener,
     children: SignalFd,
     containers: HashMap<String, RunningContainer>,
@@ -83,18 +84,10 @@ enum Ready {
 }
 
 impl Server {
-    pub fn new(
-        folder: SandboxFolder,
-        sandbox: SandboxRecord,
-        record: ShimRecord,
-        listener: UnixListener,
-        signals: &nix::sys::signal::SigSet,
-    ) -> io::Result<Server> {
+    pub fn new(pod: Pod, listener: UnixListener, signals: &nix::sys::signal::SigSet) -> io::Result<Server> {
         let children = SignalFd::with_flags(signals, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
         Ok(Server {
-            folder,
-            sandbox,
-            record,
+            pod,
             listener,
             children,
             containers: HashMap::new(),
@@ -252,23 +245,28 @@ impl Server {
         if self.shutdown.is_some() {
             return Response::Failed { message: "the sandbox is being stopped".to_owned() };
         }
-        let bundle = self.folder.container(id);
+        let bundle = self.pod.folder.container(id);
         let record: ContainerRecord = match state::load(&bundle.record()) {
             Ok(Some(record)) => record,
             Ok(None) => return Response::Failed { message: "the container has no record".to_owned() },
             Err(error) => return Response::Failed { message: format!("failed to read the container's record: {error}") },
         };
         let started = LogFile::open(record.log_path.clone())
-            .map_err(|error| format!("failed to open log file {}: {error}", record.log_path.display()))
+            .step(format_args!("open log file {}", record.log_path.display()))
             .and_then(|log| {
                 let processes = self.processes_for(&record)?;
-                Ok((log, container::start(&self.folder, &self.sandbox, &processes, &record)?))
+                Ok((log, container::start(&self.pod, &processes, &record)?))
             });
         let (log, started) = match started {
             Ok(started) => started,
-            Err(message) => return self.record_failed_start(&record, message),
+            Err(Failure(message)) => return self.record_failed_start(&record, message),
         };
-        let run = RunRecord { started_at: Some(SystemClock.now()), process: Some(started.process), ..RunRecord::default() };
+        let run = RunRecord {
+            started_at: Some(SystemClock.now()),
+            process: Some(started.process),
+            user: Some(started.user.clone()),
+            ..RunRecord::default()
+        };
         // A restarted agent reads from this record that the container was started.
         let saved = state::save(&bundle.run_record(), &run);
         self.containers.insert(id.to_owned(), RunningContainer::new(started, record, run, log));
@@ -283,12 +281,12 @@ impl Server {
 
     /// The sandbox's processes for the configuration of a container: its process namespace may be that of another container.
     fn processes_for(&self, record: &ContainerRecord) -> Result<ShimRecord, String> {
-        let shares_all = self.record.pause.is_some() || self.sandbox.config.host_pid;
+        let shares_all = self.pod.shim.pause.is_some() || self.pod.sandbox.config.host_pid;
         let Some(target) = record.config.target_container.as_ref().filter(|_| !shares_all) else {
-            return Ok(self.record.clone());
+            return Ok(self.pod.shim.clone());
         };
         let target = self.containers.get(target).ok_or_else(|| format!("the target container {target} is not running"))?;
-        Ok(ShimRecord { pause: Some(target.process), ..self.record.clone() })
+        Ok(ShimRecord { pause: Some(target.process), ..self.pod.shim.clone() })
     }
 
     fn record_failed_start(&self, record: &ContainerRecord, message: String) -> Response {
@@ -303,8 +301,8 @@ impl Server {
             message: message.clone(),
             user: None,
         };
-        let cleaned = container::clean_up(&self.folder, &record.id, &record.cgroup);
-        let saved = state::save(&self.folder.container(&record.id).run_record(), &run);
+        let cleaned = container::clean_up(&self.pod, record);
+        let saved = state::save(&self.pod.folder.container(&record.id).run_record(), &run);
         match cleaned.and(saved) {
             Ok(()) => Response::Failed { message },
             Err(error) => Response::Failed { message: format!("{message}; cleaning up: {error}") },
@@ -313,7 +311,7 @@ impl Server {
 
     fn signal(&mut self, id: &str, signal: i32) -> Response {
         let Some(container) = self.containers.get(id) else { return Response::NotRunning };
-        match Signal::try_from(signal).and_then(|signal| kill(Pid::from_raw(container.process), signal)) {
+        match signals::send(container.process, signal) {
             Ok(()) => Response::Done,
             Err(Errno::ESRCH) => Response::NotRunning,
             Err(error) => Response::Failed { message: error.desc().to_owned() },
@@ -332,8 +330,8 @@ impl Server {
             let message = "too many commands run in the pod's containers".to_owned();
             return respond(client, &Response::Failed { message });
         }
-        match container::exec(&self.folder, &container.record, command, options) {
-            Err(message) => respond(client, &Response::Failed { message }),
+        match container::exec(&self.pod, id, container.process, command, options) {
+            Err(Failure(message)) => respond(client, &Response::Failed { message }),
             Ok(started) => {
                 let Streams { stdin, stdout, stderr, terminal } = started.streams;
                 let streams = [
@@ -367,9 +365,9 @@ impl Server {
 
     /// Collects the exits of all children: containers, commands, and orphans that the kernel gave to this process.
     fn reap(&mut self) {
-        while let Ok(status) = waitpid(Pid::from_raw(-1), Some(WaitPidFlag::WNOHANG)) {
-            let Some(process) = status.pid() else { return };
-            let process = process.as_raw();
+        // nix would lose the exit of a process that a real-time signal has ended.
+        while let Ok(Some((process, status))) = wait(WaitOptions::NOHANG) {
+            let process = process.as_raw_nonzero().get();
             if self.commands.on_exit(process, status) {
                 continue;
             }
@@ -383,7 +381,7 @@ impl Server {
     fn on_container_exit(&mut self, id: &str, status: WaitStatus) {
         let Some(mut container) = self.containers.remove(id) else { return };
         let oom_killed = cgroup::count_oom_kills(&container.record.cgroup) > 0;
-        let cleaned = container::clean_up(&self.folder, id, &container.record.cgroup);
+        let cleaned = container::clean_up(&self.pod, &container.record);
         self.leaving.extend(container.finish());
         let (exit_code, signal) = code_and_signal(status);
         let mut run = RunRecord { finished_at: Some(SystemClock.now()), exit_code, signal, ..container.run };
@@ -406,7 +404,7 @@ impl Server {
     /// Writes the exits that are not on disk yet, and notifies the watchers if it could write one. The agent learns of an exit
     /// only from the disk.
     fn save_exits(&mut self) {
-        let (folder, before) = (&self.folder, self.unsaved_exits.len());
+        let (folder, before) = (&self.pod.folder, self.unsaved_exits.len());
         self.unsaved_exits.retain(|(id, run)| {
             // The exit of a removed container is dropped: its folder is gone.
             let container = folder.container(id);
@@ -435,7 +433,7 @@ impl Server {
     }
 
     fn shut_down(self) -> io::Result<()> {
-        if let Some(pause) = self.record.pause {
+        if let Some(pause) = self.pod.shim.pause {
             let _ = kill(Pid::from_raw(pause), Signal::SIGKILL);
         }
         for client in self.shutdown.into_iter().flatten() {

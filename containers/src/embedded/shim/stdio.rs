@@ -4,11 +4,13 @@ use std::{
     fs::{self, File},
     io::{self, IoSliceMut},
     mem::MaybeUninit,
-    os::{fd::OwnedFd, unix::net::UnixListener},
+    os::{
+        fd::OwnedFd,
+        unix::net::{UnixListener, UnixStream},
+    },
     path::Path,
 };
 
-use libcontainer::container::builder::ContainerBuilder;
 use nix::{
     fcntl::{FcntlArg, OFlag, fcntl},
     unistd::{Uid, fchown, pipe2},
@@ -16,13 +18,12 @@ use nix::{
 use rustix::{
     cmsg_space,
     net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg},
-    pty::{OpenptFlags, ioctl_tiocgptpeer},
 };
 
-use crate::runtime::StreamOptions;
+use crate::{embedded::launch::InnerStreams, runtime::StreamOptions};
 
 /// In the shim's working directory: a socket's address has too little room for the whole path.
-const CONSOLE_SOCKET: &str = "console.sock";
+pub const CONSOLE_SOCKET: &str = "console.sock";
 
 /// The outer ends of a process's streams. They do not block. With a terminal, `stdin` and `stdout` are the terminal too.
 #[derive(Debug, Default)]
@@ -36,19 +37,18 @@ pub struct Streams {
 /// The streams of a process that is about to start.
 pub struct Stdio {
     options: StreamOptions,
-    /// The process's user becomes the owner of the streams. Otherwise the process could not open `/dev/stdout` (runc does the same).
-    user: Uid,
     /// The process's standard input, output and error output. Empty if it gets a terminal.
     inner: Option<[OwnedFd; 3]>,
     outer: Streams,
-    /// libcontainer creates the terminal inside the container and sends it to this socket.
+    /// The terminal is created inside the container, and is sent to this socket.
     console: Option<UnixListener>,
 }
 
 impl Stdio {
-    /// Creates the streams that `options` ask for. The others lead to `/dev/null`.
+    /// Creates the streams that `options` ask for. The others lead to `/dev/null`. The process's `user` becomes
+    /// their owner, or the process could not open `/dev/stdout` (runc does the same).
     pub fn new(options: StreamOptions, user: Uid) -> io::Result<Stdio> {
-        let mut stdio = Stdio { options, user, inner: None, outer: Streams::default(), console: None };
+        let mut stdio = Stdio { options, inner: None, outer: Streams::default(), console: None };
         if options.tty {
             remove(Path::new(CONSOLE_SOCKET))?;
             let listener = UnixListener::bind(CONSOLE_SOCKET)?;
@@ -77,23 +77,25 @@ impl Stdio {
         Ok(stdio)
     }
 
-    /// Gives the inner ends to the process.
-    pub fn connect(&mut self, builder: ContainerBuilder) -> io::Result<ContainerBuilder> {
-        Ok(match self.inner.take() {
-            Some([stdin, stdout, stderr]) => builder.with_stdin(stdin).with_stdout(stdout).with_stderr(stderr),
-            None => builder.with_console_socket(Some(std::env::current_dir()?.join(CONSOLE_SOCKET))),
+    /// The inner ends for a handler. `None` if the process gets a terminal.
+    pub fn take_pipes(&mut self) -> Option<[OwnedFd; 3]> {
+        self.inner.take()
+    }
+
+    /// The inner ends for a process that the shim starts itself.
+    pub fn take_inner(&mut self) -> io::Result<InnerStreams> {
+        Ok(match self.take_pipes() {
+            Some(pipes) => InnerStreams::Pipes(pipes),
+            None => InnerStreams::Terminal(UnixStream::connect(CONSOLE_SOCKET)?),
         })
     }
 
-    /// The outer ends, once libcontainer has created the process.
+    /// The outer ends, once the process exists.
     pub fn into_streams(self) -> io::Result<Streams> {
         let Some(listener) = &self.console else { return Ok(self.outer) };
         let terminal = receive_terminal(listener)?;
         remove(Path::new(CONSOLE_SOCKET))?;
         set_nonblocking(&terminal)?;
-        // The process may already run. It can use its terminal, but opens `/dev/stdout` only after this.
-        let inner = ioctl_tiocgptpeer(&terminal, OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
-        fchown(&inner, Some(self.user), None)?;
         Ok(Streams {
             stdin: self.options.stdin.then(|| terminal.try_clone()).transpose()?,
             stdout: self.options.stdout.then(|| terminal.try_clone()).transpose()?,
@@ -114,7 +116,7 @@ fn pipe(user: Uid) -> io::Result<(OwnedFd, OwnedFd)> {
     Ok((reader, writer))
 }
 
-/// Receives the terminal that libcontainer has sent. Does not wait.
+/// Receives the terminal that the new process has sent. Does not wait.
 fn receive_terminal(listener: &UnixListener) -> io::Result<OwnedFd> {
     let (stream, _) = listener.accept()?;
     stream.set_nonblocking(true)?;

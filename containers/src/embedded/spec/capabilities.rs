@@ -67,21 +67,21 @@ pub(super) const ALL_CAPABILITIES: [&str; 41] = [
     "CHECKPOINT_RESTORE",
 ];
 
-/// On cgroup v2 this runtime filters no devices: a container with this capability could use any device of the machine.
+/// Where the kernel filters no devices, a container with this capability could use any device of the machine.
 const CREATE_DEVICE_NODES: &str = "MKNOD";
 
 /// Refuses unknown capabilities, and those that would give access to every device of the machine.
 ///
 /// # Errors
 /// The message of `CreateContainerError`.
-pub fn verify(security: &ContainerSecurity, unified_cgroups: bool) -> Result<(), String> {
+pub fn verify(security: &ContainerSecurity, filters_devices: bool) -> Result<(), String> {
     if security.privileged {
         return Ok(());
     }
     for text in security.add_capabilities.iter().filter(|text| !text.eq_ignore_ascii_case("ALL")) {
-        if parse(text)? == CREATE_DEVICE_NODES && unified_cgroups {
-            return Err("capability MKNOD cannot be added: with cgroup v2 this runtime filters no devices; only a privileged \
-                        container may make device nodes"
+        if parse(text)? == CREATE_DEVICE_NODES && !filters_devices {
+            return Err("capability MKNOD cannot be added: this kernel filters no devices (CONFIG_CGROUP_BPF), so only a \
+                        privileged container may make device nodes"
                 .to_owned());
         }
     }
@@ -92,6 +92,12 @@ fn parse(text: &str) -> Result<&'static str, String> {
     let upper = text.to_ascii_uppercase();
     let name = upper.strip_prefix("CAP_").unwrap_or(&upper);
     ALL_CAPABILITIES.into_iter().find(|known| *known == name).ok_or_else(|| format!("unknown capability {text:?}"))
+}
+
+/// The kernel's number of a capability, with or without `CAP_`.
+pub fn capability_number(name: &str) -> Option<usize> {
+    let name = name.strip_prefix("CAP_").unwrap_or(name);
+    ALL_CAPABILITIES.iter().position(|known| *known == name)
 }
 
 /// The bit of `CAP_SYS_RESOURCE`.
@@ -105,15 +111,14 @@ pub(super) fn oom_score_adjustment(requested: i32, capabilities: u64) -> i32 {
 /// The container's capabilities, by their names in the runtime specification.
 pub(super) fn capabilities(security: &ContainerSecurity, host: &HostInfo) -> Result<BTreeSet<String>, String> {
     let available = host.capabilities;
-    let is_available =
-        |name: &&str| ALL_CAPABILITIES.iter().position(|known| known == name).is_some_and(|number| available >> number & 1 == 1);
+    let is_available = |name: &&str| capability_number(name).is_some_and(|number| available >> number & 1 == 1);
     let everything = ALL_CAPABILITIES.iter().copied().filter(|name| is_available(name));
     let mut names: BTreeSet<&str> = BTreeSet::new();
     if security.privileged {
         names.extend(everything);
         return Ok(names.into_iter().map(|name| format!("CAP_{name}")).collect());
     }
-    verify(security, host.unified_cgroups)?;
+    verify(security, host.filters_devices)?;
     let is_all = |text: &String| text.eq_ignore_ascii_case("ALL");
     names.extend(DEFAULT_CAPABILITIES);
     if security.add_capabilities.iter().any(is_all) {
@@ -128,7 +133,7 @@ pub(super) fn capabilities(security: &ContainerSecurity, host: &HostInfo) -> Res
     for text in security.drop_capabilities.iter().filter(|text| !is_all(text)) {
         names.remove(parse(text)?);
     }
-    if host.unified_cgroups {
+    if !host.filters_devices {
         names.remove(CREATE_DEVICE_NODES);
     }
     Ok(names.into_iter().filter(is_available).map(|name| format!("CAP_{name}")).collect())

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 pub struct HostInfo {
     /// Whether the machine has only cgroup v2.
     pub unified_cgroups: bool,
-    /// The controllers of cgroup v1 whose files a container may read.
-    pub cgroup_controllers: Vec<&'static str>,
+    /// Whether the kernel keeps a container from the devices that it may not use.
+    pub filters_devices: bool,
     /// Whether the kernel can limit swap together with memory.
     pub limits_swap: bool,
     /// The machine's devices, for privileged containers.

@@ -6,23 +6,25 @@ mod inputs;
 mod mounts;
 mod resources;
 
+use std::path::Path;
+
 use serde_json::{Value, json};
 
-pub use self::{
-    capabilities::verify,
-    inputs::{Device, HostInfo, SandboxFiles},
-    mounts::root_flags,
-};
 use self::{
     capabilities::{capabilities, oom_score_adjustment},
     mounts::mounts,
     resources::resources,
 };
+pub use self::{
+    capabilities::{capability_number, verify},
+    inputs::{Device, HostInfo, SandboxFiles},
+    mounts::root_flags,
+};
 use super::{
     state::{ContainerRecord, SandboxRecord, ShimRecord},
     users::Credentials,
 };
-use crate::{protected_paths, runtime::SeccompProfile};
+use crate::{protected_paths, runtime::MountPropagation};
 
 const DEFAULT_PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -42,10 +44,10 @@ pub fn configuration(
         "ociVersion": "1.0.2",
         "process": process(sandbox, container, credentials, host)?,
         "root": { "path": "rootfs", "readonly": security.read_only_root_filesystem },
-        "mounts": mounts(container, files, host)?,
+        "mounts": mounts(container, files, host),
         "linux": {
             "cgroupsPath": container.cgroup,
-            "namespaces": namespaces(sandbox, shim, host),
+            "namespaces": namespaces(sandbox, shim, host.unified_cgroups && !security.privileged),
             "resources": resources(&container.config.resources, security, host),
         },
     });
@@ -61,7 +63,20 @@ pub fn configuration(
             })
             .collect();
         configuration["linux"]["devices"] = json!(devices);
-    } else {
+    }
+    if let Some(ids) = sandbox.config.user_namespace {
+        let mappings = json!([{ "containerID": 0, "hostID": ids.first, "size": ids.length }]);
+        configuration["linux"]["uidMappings"] = mappings.clone();
+        configuration["linux"]["gidMappings"] = mappings;
+    }
+    // Other OCI runtimes cut every mount off from the node unless the root says otherwise.
+    let has = |wanted| container.config.mounts.iter().any(|mount| mount.propagation == wanted);
+    if has(MountPropagation::Bidirectional) {
+        configuration["linux"]["rootfsPropagation"] = json!("rshared");
+    } else if has(MountPropagation::HostToContainer) {
+        configuration["linux"]["rootfsPropagation"] = json!("rslave");
+    }
+    if security.protects_paths() {
         configuration["linux"]["maskedPaths"] = json!(host.masked_paths);
         configuration["linux"]["readonlyPaths"] = json!(protected_paths::READ_ONLY);
     }
@@ -87,7 +102,9 @@ pub fn exec_process(configuration: &Value, command: &[String], has_terminal: boo
 fn arguments(container: &ContainerRecord) -> Result<Vec<String>, String> {
     let (command, args) = (&container.config.command, &container.config.args);
     let defaults = &container.defaults;
-    let mut arguments = if command.is_empty() { defaults.entrypoint.clone().unwrap_or_default() } else { command.clone() };
+    // Builders write one empty word to remove the entrypoint of the base image.
+    let entrypoint = defaults.entrypoint.clone().filter(|words| *words != [""]).unwrap_or_default();
+    let mut arguments = if command.is_empty() { entrypoint } else { command.clone() };
     if !args.is_empty() {
         arguments.extend(args.iter().cloned());
     } else if command.is_empty() {
@@ -99,8 +116,8 @@ fn arguments(container: &ContainerRecord) -> Result<Vec<String>, String> {
     Ok(arguments)
 }
 
-/// The image's variables, overridden by the pod's.
-fn environment(sandbox: &SandboxRecord, container: &ContainerRecord) -> Vec<String> {
+/// The image's variables, overridden by the pod's. `HOME` is never missing or empty, as in runc.
+fn environment(sandbox: &SandboxRecord, container: &ContainerRecord, home: &str) -> Vec<String> {
     let mut environment: Vec<String> = Vec::new();
     let mut set = |variable: String| {
         let name_length = variable.find('=').map_or(variable.len(), |equals| equals + 1);
@@ -120,6 +137,10 @@ fn environment(sandbox: &SandboxRecord, container: &ContainerRecord) -> Vec<Stri
     for (name, value) in &container.config.environment {
         set(format!("{name}={value}"));
     }
+    environment.retain(|variable| variable != "HOME=" && variable.contains('='));
+    if !environment.iter().any(|variable| variable.starts_with("HOME=")) {
+        environment.push(format!("HOME={}", if home.is_empty() { "/" } else { home }));
+    }
     environment
 }
 
@@ -130,19 +151,9 @@ fn process(
     host: &HostInfo,
 ) -> Result<Value, String> {
     let config = &container.config;
-    let working_directory = config
-        .working_directory
-        .clone()
-        .or_else(|| container.defaults.working_dir.clone())
-        .filter(|directory| !directory.is_empty())
-        .unwrap_or_else(|| "/".to_owned());
+    let working_directory =
+        config.working_directory.clone().or_else(|| container.defaults.working_dir.clone()).unwrap_or_default();
     let capabilities = capabilities(&config.security, host)?;
-    let mut until_exec = capabilities.clone();
-    if *config.security.effective_seccomp() != SeccompProfile::Unconfined {
-        // The executor needs the capability to install the filters. The command loses it at exec, as it is not in the bounding
-        // set.
-        until_exec.insert("CAP_SYS_ADMIN".to_owned());
-    }
     let mut process = json!({
         "terminal": config.tty,
         "user": {
@@ -151,18 +162,22 @@ fn process(
             "additionalGids": credentials.additional_groups,
         },
         "args": arguments(container)?,
-        "env": environment(sandbox, container),
-        "cwd": working_directory,
-        "capabilities": { "bounding": capabilities, "effective": until_exec, "permitted": until_exec },
+        "env": environment(sandbox, container, &credentials.home),
+        "cwd": Path::new("/").join(working_directory),
+        "capabilities": { "bounding": capabilities, "effective": capabilities, "permitted": capabilities },
         "oomScoreAdj": oom_score_adjustment(config.resources.oom_score_adj, host.capabilities),
     });
     if config.security.no_new_privileges {
         process["noNewPrivileges"] = json!(true);
     }
+    if let Some(profile) = &container.app_armor_profile {
+        process["apparmorProfile"] = json!(profile);
+    }
     Ok(process)
 }
 
-fn namespaces(sandbox: &SandboxRecord, shim: &ShimRecord, host: &HostInfo) -> Vec<Value> {
+/// A privileged container sees the machine's cgroups, which monitoring and network agents rely on.
+fn namespaces(sandbox: &SandboxRecord, shim: &ShimRecord, has_own_cgroups: bool) -> Vec<Value> {
     let of_shim = |kind: &str, file: &str| json!({ "type": kind, "path": format!("/proc/{}/ns/{file}", shim.process) });
     let mut namespaces = vec![json!({ "type": "mount" })];
     if !sandbox.config.host_network {
@@ -177,7 +192,10 @@ fn namespaces(sandbox: &SandboxRecord, shim: &ShimRecord, host: &HostInfo) -> Ve
         None if sandbox.config.host_pid => {}
         None => namespaces.push(json!({ "type": "pid" })),
     }
-    if host.unified_cgroups {
+    if let Some(path) = &shim.user_namespace {
+        namespaces.push(json!({ "type": "user", "path": path }));
+    }
+    if has_own_cgroups {
         namespaces.push(json!({ "type": "cgroup" }));
     }
     namespaces

@@ -23,6 +23,7 @@ fn records() -> (SandboxRecord, ShimRecord, ContainerRecord) {
         addresses: Vec::new(),
         complete: true,
         stopped: false,
+        handler_program: None,
     };
     let container = ContainerRecord {
         id: "c1".to_owned(),
@@ -62,14 +63,15 @@ fn records() -> (SandboxRecord, ShimRecord, ContainerRecord) {
         cgroup: "/trireme/besteffort/podu1/c1".into(),
         log_path: "/var/log/pods/x/main/0.log".into(),
         created_at: jiff::Timestamp::UNIX_EPOCH,
+        app_armor_profile: None,
     };
-    (sandbox, ShimRecord { process: 4711, pause: None }, container)
+    (sandbox, ShimRecord { process: 4711, pause: None, user_namespace: None }, container)
 }
 
 fn host() -> HostInfo {
     HostInfo {
         unified_cgroups: false,
-        cgroup_controllers: Vec::new(),
+        filters_devices: true,
         limits_swap: false,
         devices: Vec::new(),
         capabilities: (1 << 41) - 1,
@@ -109,14 +111,27 @@ fn commands_and_arguments_combine_as_documented_by_kubernetes() {
     let (_, _, mut empty) = records();
     empty.defaults = ProcessDefaults::default();
     assert_eq!(arguments(&empty), Err("no command specified".to_owned()));
+    empty.defaults = ProcessDefaults { entrypoint: Some(list(&[""])), cmd: Some(list(&["sh"])), ..ProcessDefaults::default() };
+    assert_eq!(arguments(&empty), Ok(list(&["sh"])));
 }
 
 #[test]
 fn the_pods_variables_override_the_images() {
     let (sandbox, _, mut container) = records();
     container.config.environment = vec![("A".to_owned(), "pod".to_owned())];
-    let environment = environment(&sandbox, &container);
-    assert_eq!(environment, [DEFAULT_PATH, "HOSTNAME=web", "A=pod", "AB=image"]);
+    let environment = environment(&sandbox, &container, "/root");
+    assert_eq!(environment, [DEFAULT_PATH, "HOSTNAME=web", "A=pod", "AB=image", "HOME=/root"]);
+}
+
+#[test]
+fn home_is_never_missing_or_empty() {
+    for (of_pod, of_account, expected) in
+        [(None, "", "HOME=/"), (Some(""), "/home/a", "HOME=/home/a"), (Some("/x"), "/y", "HOME=/x")]
+    {
+        let (sandbox, _, mut container) = records();
+        container.config.environment = of_pod.iter().map(|home| ("HOME".to_owned(), (*home).to_owned())).collect();
+        assert_eq!(environment(&sandbox, &container, of_account)[4..], [expected]);
+    }
 }
 
 #[test]
@@ -193,8 +208,8 @@ fn only_a_privileged_container_sees_masked_paths_and_devices() {
 }
 
 #[test]
-fn on_cgroup_v2_a_container_cannot_create_or_use_device_nodes() {
-    let unified = HostInfo { unified_cgroups: true, ..host() };
+fn without_a_device_filter_a_container_cannot_create_or_use_device_nodes() {
+    let unified = HostInfo { unified_cgroups: true, filters_devices: false, ..host() };
     let (sandbox, shim, mut container) = records();
     let volume = Mount { host_path: "/host".into(), container_path: "/data".into(), read_only: false, ..Mount::default() };
     container.config.mounts = vec![volume];
@@ -211,14 +226,15 @@ fn on_cgroup_v2_a_container_cannot_create_or_use_device_nodes() {
     assert!(!bounding(&build(&container).unwrap()).contains(&json!("CAP_MKNOD")), "ALL does not include it");
     container.config.security.add_capabilities = vec!["cap_mknod".to_owned()];
     assert!(build(&container).unwrap_err().contains("MKNOD cannot be added"));
-    assert_eq!(verify(&container.config.security, false), Ok(()), "cgroup v1 filters devices");
+    assert_eq!(verify(&container.config.security, true), Ok(()), "with a filter");
     container.config.security.privileged = true;
     assert!(bounding(&build(&container).unwrap()).contains(&json!("CAP_MKNOD")));
-    for (privileged, unified, expected) in [
-        (false, true, nix::mount::MsFlags::MS_NODEV),
-        (true, true, nix::mount::MsFlags::empty()),
-        (false, false, nix::mount::MsFlags::empty()),
+    assert!(!build(&container).unwrap()["linux"]["namespaces"].as_array().unwrap().contains(&json!({ "type": "cgroup" })));
+    for (privileged, filters_devices, expected) in [
+        (false, false, nix::mount::MsFlags::MS_NODEV),
+        (true, false, nix::mount::MsFlags::empty()),
+        (false, true, nix::mount::MsFlags::empty()),
     ] {
-        assert_eq!(root_flags(privileged, unified), expected);
+        assert_eq!(root_flags(privileged, filters_devices), expected);
     }
 }

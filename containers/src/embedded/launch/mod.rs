@@ -1,0 +1,151 @@
+//! The built-in way to start a container or a command from its OCI configuration: a child of the shim enters the cgroup and the
+//! namespaces, builds the root, gives up its rights and executes the command.
+//!
+//! **Invariant:** nothing of the image runs or is loaded before the command is executed. So no function of the C library that reads
+//! `/etc/nsswitch.conf` may be called here.
+
+mod command;
+pub mod config;
+mod devices;
+mod rights;
+mod root;
+mod streams;
+
+use std::{
+    fs::{self, File},
+    path::Path,
+};
+
+use nix::{
+    sched::{CloneFlags, setns, unshare},
+    sys::prctl,
+    unistd::{Pid, fchdir, setsid},
+};
+
+pub use self::streams::InnerStreams;
+use self::{
+    command::Command,
+    config::{Configuration, NamespaceKind},
+};
+use super::{
+    cgroup,
+    child::{self, Report},
+    failure::{Failure, Step},
+    file_owner::creating_files_as,
+    in_root::{Kind, Root},
+    kernel,
+};
+
+/// Starts the first process of a container. Its root is mounted at `root`, and its cgroup exists.
+pub fn start(configuration: &Configuration, root: &Path, streams: InnerStreams) -> Result<Pid, Failure> {
+    let command = Command::new(configuration)?;
+    let namespaces = &configuration.linux.namespaces;
+    let existing = |kind: NamespaceKind| {
+        let path = namespaces.iter().find(|namespace| namespace.kind == kind).and_then(|namespace| namespace.path.as_deref());
+        path.map(open_namespace).transpose()
+    };
+    let processes = match existing(NamespaceKind::Pid)? {
+        Some(namespace) => Processes::Of(namespace),
+        None if configuration.has_namespace(NamespaceKind::Pid) => Processes::New,
+        None => Processes::OfMachine,
+    };
+    let users = existing(NamespaceKind::User)?;
+    fork_among(&processes, |report| {
+        cgroup::enter(&configuration.linux.cgroups_path).step("enter the container's cgroup")?;
+        prepare_process(configuration)?;
+        // The shim is in the pod's other namespaces already.
+        let mut own = CloneFlags::CLONE_NEWNS;
+        own.set(CloneFlags::CLONE_NEWCGROUP, configuration.has_namespace(NamespaceKind::Cgroup));
+        unshare(own).step("create the container's namespaces")?;
+        creating_files_as(configuration.id_on_machine(0), || {
+            let root = root::build(configuration, root)?;
+            let directory = &configuration.process.cwd;
+            root.create(directory, Kind::Folder).step(format_args!("create the working directory {directory:?}"))?;
+            streams.connect(configuration, &root, streams::Console::Mount)?;
+            root::seal_and_enter(configuration, root)
+        })?;
+        enter_working_directory(configuration)?;
+        if let Some(users) = &users {
+            setns(users, CloneFlags::CLONE_NEWUSER).step("enter the pod's user namespace")?;
+            // A copy that the pod's root owns. The kernel locks the mounts in it, so they cannot be made writable or be removed.
+            unshare(CloneFlags::CLONE_NEWNS).step("create the container's mount namespace")?;
+        }
+        command.execute(report)
+    })
+}
+
+/// Starts another process in the container whose first process is `first`.
+pub fn exec(configuration: &Configuration, first: i32, streams: InnerStreams) -> Result<Pid, Failure> {
+    let command = Command::new(configuration)?;
+    let of_container = |name: &str| open_namespace(Path::new(&format!("/proc/{first}/ns/{name}")));
+    let if_own = |kind, name| configuration.has_namespace(kind).then(|| of_container(name)).transpose();
+    let mounts = of_container("mnt")?;
+    let cgroups = if_own(NamespaceKind::Cgroup, "cgroup")?;
+    let users = if_own(NamespaceKind::User, "user")?;
+    fork_among(&Processes::Of(of_container("pid")?), |report| {
+        cgroup::enter_beside(&configuration.linux.cgroups_path, first).step("enter the container's cgroup")?;
+        prepare_process(configuration)?;
+        if let Some(cgroups) = &cgroups {
+            setns(cgroups, CloneFlags::CLONE_NEWCGROUP).step("enter the container's cgroup namespace")?;
+        }
+        setns(&mounts, CloneFlags::CLONE_NEWNS).step("enter the container's mount namespace")?;
+        streams.connect(configuration, &own_root()?, streams::Console::Keep)?;
+        enter_working_directory(configuration)?;
+        if let Some(users) = &users {
+            setns(users, CloneFlags::CLONE_NEWUSER).step("enter the pod's user namespace")?;
+        }
+        command.execute(report)
+    })
+}
+
+/// The process namespace of a child.
+enum Processes {
+    New,
+    Of(File),
+    OfMachine,
+}
+
+fn fork_among(processes: &Processes, work: impl FnOnce(&mut Report) -> Result<(), Failure>) -> Result<Pid, Failure> {
+    let own = open_namespace(Path::new("/proc/self/ns/pid"))?;
+    // The container's processes see the child from its first moment. They must not reach its files through `/proc`.
+    prctl::set_dumpable(false).step("hide the process")?;
+    let chosen = match processes {
+        Processes::New => unshare(CloneFlags::CLONE_NEWPID),
+        Processes::Of(namespace) => setns(namespace, CloneFlags::CLONE_NEWPID),
+        Processes::OfMachine => Ok(()),
+    };
+    let child = chosen.step("enter the container's process namespace").and_then(|()| child::fork(work));
+    setns(&own, CloneFlags::CLONE_NEWPID).step("return to the shim's process namespace")?;
+    prctl::set_dumpable(true).step("show the shim again")?;
+    child?.succeeded()
+}
+
+fn open_namespace(path: &Path) -> Result<File, Failure> {
+    File::open(path).step(format_args!("open the namespace {}", path.display()))
+}
+
+/// The steps that write to `/proc`. They come first, as a container can mount anything over its own `/proc`.
+fn prepare_process(configuration: &Configuration) -> Result<(), Failure> {
+    let process = &configuration.process;
+    fs::write("/proc/self/oom_score_adj", process.oom_score_adj.to_string()).step("set the out-of-memory score")?;
+    if let Some(profile) = &process.apparmor_profile {
+        // Linux has the first file since 5.8.
+        let file = ["/proc/self/attr/apparmor/exec", "/proc/self/attr/exec"].into_iter().find(|file| Path::new(file).exists());
+        let applied = fs::write(file.unwrap_or_default(), format!("exec {profile}"));
+        applied.step(format_args!("apply the AppArmor profile {profile}"))?;
+    }
+    setsid().step("start a session")?;
+    // A kernel may have no keyrings.
+    drop(kernel::join_new_session_keyring());
+    Ok(())
+}
+
+fn own_root() -> Result<Root, Failure> {
+    Root::new(Path::new("/")).step("open the container's root")
+}
+
+/// Does not follow the links of `/proc`, which may lead out of the container (CVE-2024-21626).
+fn enter_working_directory(configuration: &Configuration) -> Result<(), Failure> {
+    let directory = &configuration.process.cwd;
+    own_root()?.find(directory).and_then(fchdir).step(format_args!("enter the working directory {directory:?}"))
+}

@@ -1,0 +1,73 @@
+//! Gathers what a container's OCI configuration depends on: the image's users, the machine, and the seccomp profile.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use oci_spec::runtime::LinuxSeccomp;
+use rustix::thread::capabilities;
+use serde_json::{Value, json};
+
+use super::{
+    super::{
+        cgroup,
+        failure::{Failure, Step},
+        in_root::Root,
+        seccomp,
+        spec::{self, HostInfo, SandboxFiles},
+        state::{ContainerRecord, ShimRecord},
+        users::Accounts,
+    },
+    devices,
+    pod::Pod,
+};
+use crate::{machine, protected_paths, runtime::SeccompProfile};
+
+/// `shim` names the process namespace that the container joins.
+pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, root: &Root) -> Result<Value, Failure> {
+    let accounts = Accounts::read(root).step("read the image's users")?;
+    let credentials = accounts.resolve(&record.config.security, record.defaults.user.as_deref().unwrap_or_default())?;
+    if let Some(ids) = pod.sandbox.config.user_namespace
+        && let Some(id) = credentials.additional_groups.iter().chain([&credentials.user]).find(|id| **id >= ids.length)
+    {
+        return Err(Failure(format!("with hostUsers: false, users and groups must be below {}, and {id} is not", ids.length)));
+    }
+    let existing = |path: PathBuf| path.exists().then_some(path);
+    let files = SandboxFiles {
+        resolv_conf: existing(pod.folder.resolv_conf()),
+        hostname: existing(pod.folder.hostname()),
+        shared_memory: if pod.sandbox.config.host_ipc { PathBuf::from("/dev/shm") } else { pod.folder.shared_memory() },
+    };
+    // In a user namespace, "privileged" does not reach the machine.
+    let gets_all_devices = record.config.security.privileged && pod.users.is_none();
+    let host = HostInfo {
+        unified_cgroups: cgroup::is_unified(),
+        filters_devices: cgroup::filters_devices(),
+        limits_swap: machine::has_v1_swap_limit(),
+        devices: if gets_all_devices { devices::of_machine(Path::new("/dev")) } else { Vec::new() },
+        capabilities: capabilities(None).step("read the capabilities")?.permitted.bits(),
+        masked_paths: protected_paths::masked(),
+    };
+    let mut configuration = spec::configuration(&pod.sandbox, shim, record, &credentials, &files, &host)?;
+    for device in &record.config.devices {
+        devices::add_block_device(&mut configuration, device, &host)?;
+    }
+    if let Some(profile) = seccomp_profile(pod, record, &configuration)? {
+        configuration["linux"]["seccomp"] = json!(profile);
+    }
+    Ok(configuration)
+}
+
+fn seccomp_profile(pod: &Pod, record: &ContainerRecord, configuration: &Value) -> Result<Option<LinuxSeccomp>, Failure> {
+    Ok(match record.config.security.effective_seccomp() {
+        SeccompProfile::Unconfined => None,
+        SeccompProfile::RuntimeDefault => {
+            let capabilities = configuration["process"]["capabilities"]["bounding"].as_array();
+            Some(seccomp::default_profile(&capabilities.into_iter().flatten().filter_map(Value::as_str).collect())?)
+        }
+        SeccompProfile::Localhost(_) => {
+            Some(seccomp::parse(&fs::read(pod.folder.container(&record.id).seccomp()).step("read the seccomp profile")?)?)
+        }
+    })
+}

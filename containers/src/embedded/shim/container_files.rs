@@ -1,0 +1,175 @@
+//! Prepares the files of a container before any OCI runtime sees them: its root, and the volumes that need more than a bind mount.
+//! So they work the same with every handler.
+
+use std::{
+    fs::{self, File},
+    io,
+    os::{
+        fd::{AsFd, OwnedFd},
+        unix::fs::chown,
+    },
+    path::{Path, PathBuf},
+};
+
+use nix::{
+    errno::Errno,
+    mount::{MntFlags, MsFlags, umount2},
+    sched::{CloneFlags, setns},
+    unistd::chdir,
+};
+
+use super::{
+    super::{
+        cgroup,
+        failure::{Failure, Step},
+        file_owner::creating_files_as,
+        in_root::{Kind, Root},
+        kernel, mount, spec,
+        state::{ContainerFolder, ContainerRecord},
+    },
+    pod::Pod,
+};
+use crate::{
+    overlay::{mount_layers, path_option},
+    runtime::{Mount, MountPropagation},
+};
+
+/// Holds prepared mounts in the shim's namespace until the container has copied them.
+pub struct ContainerFiles<'a> {
+    pod: &'a Pod,
+    bundle: ContainerFolder,
+    /// How many mounts are in [`ContainerFiles::folder`]. It is a tmpfs from the first one on.
+    staged: usize,
+}
+
+impl<'a> ContainerFiles<'a> {
+    pub fn new(pod: &'a Pod, container: &str) -> ContainerFiles<'a> {
+        ContainerFiles { pod, bundle: pod.folder.container(container), staged: 0 }
+    }
+
+    /// Mounts the image's layers with a writable layer on top.
+    pub fn mount_root(&mut self, record: &ContainerRecord) -> io::Result<Root> {
+        let root = self.bundle.root();
+        let [upper, work, empty] = [self.bundle.writable_layer(), self.bundle.0.join("work"), self.bundle.0.join("empty")];
+        for folder in [&root, &upper, &work, &empty] {
+            fs::create_dir_all(folder)?;
+        }
+        let owner = Some(self.pod.id_on_machine(0));
+        chown(&upper, owner, owner)?;
+        let mut layers_folder = record.layers_folder.clone();
+        if let Some(users) = &self.pod.users {
+            let tree = mount::copy_tree(&mount::open_path(&layers_folder)?)?;
+            kernel::map_owners(tree.as_fd(), users.as_fd())?;
+            layers_folder = self.stage(&tree)?;
+        }
+        let mut layers: Vec<PathBuf> = record.layers.iter().map(|layer| layers_folder.join(layer)).collect();
+        if layers.is_empty() {
+            layers.push(empty);
+        }
+        let flags = spec::root_flags(record.config.security.privileged, cgroup::filters_devices());
+        // Without `volatile`, the end of each container writes out everything that any process has written to the node's disk. The
+        // writable layer is never mounted again, so it need not survive a crash. Linux knows the option since 5.10.
+        let options = [path_option("upperdir", &upper), path_option("workdir", &work), "volatile".to_owned()];
+        match mount_layers(&layers, &options, &root, flags) {
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => mount_layers(&layers, &options[..2], &root, flags),
+            mounted => mounted,
+        }?;
+        Ok(Root::new(&root)?)
+    }
+
+    /// The pod's mounts and the image's volumes, with sources that a plain bind mount can take.
+    pub fn mounts(&mut self, record: &ContainerRecord, root: &Root) -> Result<Vec<Mount>, Failure> {
+        let mut mounts = Vec::new();
+        for wanted in &record.config.mounts {
+            let container_path = Path::new("/").join(&wanted.container_path);
+            let host_path = self.source(wanted).step(format_args!("mount {:?} at {container_path:?}", wanted.host_path))?;
+            mounts.push(Mount { host_path, container_path, ..wanted.clone() });
+        }
+        for path in record.defaults.volumes.iter().flat_map(|volumes| volumes.keys()) {
+            let container_path = Path::new("/").join(path);
+            if container_path.parent().is_some() && !mounts.iter().any(|mount| mount.container_path == container_path) {
+                let host_path = self.image_volume(root, &container_path)?;
+                mounts.push(Mount { host_path, container_path, ..Mount::default() });
+            }
+        }
+        Ok(mounts)
+    }
+
+    /// A `VOLUME` of the image is a second mount of the root's own folder. So it has the image's files without a copy, and stays
+    /// writable when the root is not.
+    fn image_volume(&mut self, root: &Root, path: &Path) -> Result<PathBuf, Failure> {
+        let action = format!("create the image's volume {path:?}");
+        let folder = creating_files_as(self.pod.id_on_machine(0), || root.create(path, Kind::Folder).step(&action))?;
+        mount::copy_tree(&folder).and_then(|tree| self.stage(&tree)).step(action)
+    }
+
+    fn source(&mut self, wanted: &Mount) -> io::Result<PathBuf> {
+        let path = &wanted.host_path;
+        // As in containerd, for a hostPath without a type.
+        if !path.try_exists()? {
+            fs::create_dir_all(path)?;
+        }
+        let is_private = wanted.propagation == MountPropagation::Private;
+        if is_private && !wanted.recursive_read_only && self.pod.users.is_none() {
+            return Ok(path.clone());
+        }
+        let tree = if is_private { mount::copy_tree(&mount::open_path(path)?)? } else { self.copy_from_node(path)? };
+        if wanted.recursive_read_only {
+            kernel::make_tree_read_only(tree.as_fd())?;
+        }
+        if let Some(users) = &self.pod.users {
+            kernel::map_owners(tree.as_fd(), users.as_fd()).map_err(|error| {
+                io::Error::other(format!("its file system cannot map owners, as hostUsers: false needs: {error}"))
+            })?;
+        }
+        self.stage(&tree)
+    }
+
+    /// A copy that shares its later mounts with the node, in both directions.
+    fn copy_from_node(&self, path: &Path) -> io::Result<OwnedFd> {
+        let own = File::open("/proc/self/ns/mnt")?;
+        setns(&self.pod.node_mounts, CloneFlags::CLONE_NEWNS)?;
+        let tree = share(path).and_then(|()| mount::copy_tree(&mount::open_path(path)?));
+        setns(&own, CloneFlags::CLONE_NEWNS)?;
+        chdir(&self.pod.folder.0)?;
+        tree
+    }
+
+    fn folder(&self) -> PathBuf {
+        self.bundle.0.join("mounts")
+    }
+
+    /// Gives a detached tree a path.
+    fn stage(&mut self, tree: &OwnedFd) -> io::Result<PathBuf> {
+        let folder = self.folder();
+        if self.staged == 0 {
+            fs::create_dir_all(&folder)?;
+            mount::new_file_system("tmpfs", &mount::open_path(&folder)?, MsFlags::empty(), "mode=711")?;
+        }
+        self.staged += 1;
+        let name = self.staged.to_string();
+        mount::attach(tree, &Root::new(&folder)?.create(Path::new(&name), Kind::of(tree)?)?)?;
+        Ok(folder.join(name))
+    }
+}
+
+impl Drop for ContainerFiles<'_> {
+    fn drop(&mut self) {
+        // Unmounting a shared tree would unmount on the node too. What stays here goes when the shim exits.
+        if self.staged > 0 && mount::change(&self.folder(), MsFlags::MS_REC | MsFlags::MS_PRIVATE).is_ok() {
+            let _ = umount2(&self.folder(), MntFlags::MNT_DETACH);
+        }
+    }
+}
+
+/// Makes the mount that holds the path shared. systemd does that for all mounts at boot, but other machines leave them private.
+fn share(path: &Path) -> io::Result<()> {
+    for folder in path.canonicalize()?.ancestors() {
+        match mount::change(folder, MsFlags::MS_SHARED) {
+            // Not a mount point.
+            Err(error) if error.raw_os_error() == Some(libc::EINVAL) => {}
+            shared => return shared,
+        }
+    }
+    Err(Errno::EINVAL.into())
+}

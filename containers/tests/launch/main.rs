@@ -1,0 +1,8 @@
+//! What a container gets from the embedded runtime when it starts: its files, its rights, and the reason if it cannot start. Needs
+//! root and the packages busybox-static, runc and crun.
+
+mod confinement;
+mod handlers;
+mod images;
+mod mounts;
+mod pod;
