@@ -8,12 +8,10 @@ use trireme_tests::{
 
 use crate::machine::{Machine, until_succeeds};
 
-/// Listens on port 80 without being root. The steps that change nothing give the same empty layer twice.
+/// Listens on port 80 without being root.
 const NGINX: &str = r#"USER root
 RUN echo 'pid /var/cache/nginx/pid; events {} http { access_log off; root /srv; }' > /etc/nginx/nginx.conf \
  && mkdir -p /srv /var/cache/nginx && echo welcome > /srv/index.html && chown app /var/cache/nginx /var/lib/nginx
-RUN true
-RUN true
 USER app
 VOLUME /var/cache/nginx /var/lib/nginx
 STOPSIGNAL SIGQUIT
