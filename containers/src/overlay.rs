@@ -1,7 +1,6 @@
 //! Mounts the layers of an image with overlayfs.
 
 use std::{
-    collections::HashSet,
     fs::File,
     io,
     os::fd::AsRawFd,
@@ -16,12 +15,9 @@ use nix::{
 /// `OVL_MAX_STACK` in the kernel.
 const MAX_LAYERS: usize = 500;
 
-/// Mounts the layers, of which the first is the topmost. `options` go to overlayfs. Changes the current folder for a moment, so the
+/// Mounts the layers, of which the first is the topmost and none is repeated. `options` go to overlayfs. Changes the current folder for a moment, so the
 /// thread must not share that with others.
 pub fn mount_layers(layers: &[PathBuf], options: &[String], target: &Path, flags: MsFlags) -> io::Result<()> {
-    // overlayfs refuses a repeated layer. Only its topmost use has an effect.
-    let mut seen = HashSet::new();
-    let layers: Vec<&PathBuf> = layers.iter().filter(|layer| seen.insert(*layer)).collect();
     if layers.len() > MAX_LAYERS {
         return Err(io::Error::other(format!(
             "the image has {} layers, and the kernel mounts at most {MAX_LAYERS}",

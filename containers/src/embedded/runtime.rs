@@ -35,7 +35,7 @@ use crate::{
     machine,
     runtime::{
         Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, HandlerFeatures, Image,
-        PodIdentity, PodResources, Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures,
+        PodIdentity, PodResources, Process, PullProgress, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures,
         RuntimeVersion, SandboxConfig, SandboxState, SandboxStatus, SeccompProfile, StorageFolders, StreamOptions,
     },
     usage::{TreeUsage, tree_usage},
@@ -339,6 +339,10 @@ impl Runtime for EmbeddedRuntime {
 
     async fn pull_image(&self, reference: &str, credentials: &[RegistryCredentials]) -> Result<Image, RuntimeError> {
         Ok(self.images.pull(&self.config.registries, reference, credentials).await?.into())
+    }
+
+    fn pull_progress(&self, reference: &str) -> Option<PullProgress> {
+        self.images.pull_progress(reference)
     }
 
     async fn load_image(&self, file: &Path, reference: &str) -> Result<Image, RuntimeError> {
