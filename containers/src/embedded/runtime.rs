@@ -35,8 +35,9 @@ use crate::{
     machine,
     runtime::{
         Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, HandlerFeatures, Image,
-        PodIdentity, PodResources, Process, PullProgress, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures,
-        RuntimeVersion, SandboxConfig, SandboxState, SandboxStatus, SeccompProfile, StorageFolders, StreamOptions,
+        PodIdentity, PodResources, Process, PullProgress, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent,
+        RuntimeFeatures, RuntimeVersion, SandboxConfig, SandboxState, SandboxStatus, SeccompProfile, StorageFolders,
+        StreamOptions,
     },
     usage::{TreeUsage, tree_usage},
 };

@@ -25,7 +25,8 @@ fn api_with_pod(token_seconds: i64) -> FakeApi {
         { "name": "api", "projected": { "sources": [token, { "configMap": { "name": "kube-root-ca.crt" } }] } },
     ]);
     let mounts = json!([{ "name": "settings", "mountPath": "/settings" }, { "name": "api", "mountPath": "/api" }]);
-    let spec = json!({ "nodeName": "n1", "containers": [{ "name": "c", "image": "i", "volumeMounts": mounts }], "volumes": volumes });
+    let spec =
+        json!({ "nodeName": "n1", "containers": [{ "name": "c", "image": "i", "volumeMounts": mounts }], "volumes": volumes });
     api.add(json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "p", "namespace": "default" }, "spec": spec }));
     api
 }
