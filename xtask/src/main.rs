@@ -12,8 +12,10 @@ mod clients;
 mod demo_image;
 #[cfg(test)]
 mod floors;
+mod guest;
 mod image_archive;
 mod images;
+mod kubelet;
 mod packages;
 mod pgo;
 mod process;
@@ -44,6 +46,10 @@ enum Task {
     DemoImage(demo_image::DemoImageArgs),
     /// Build images of real applications from packages, and print the paths of their archives.
     Images(images::ImagesArgs),
+    /// Install a kubelet with containerd and runc into the cache, to compare our node agent with.
+    Kubelet,
+    /// Run a command in a guest with cgroup v2, systemd, swap and AppArmor.
+    Guest(guest::GuestArgs),
     /// Build the release binary twice: to profile its benchmarks, and to optimize it with that profile.
     Pgo(pgo::PgoArgs),
 }
@@ -54,6 +60,8 @@ fn main() -> ExitCode {
         Task::Packages(args) => packages::run(&args),
         Task::DemoImage(args) => demo_image::run(&args),
         Task::Images(args) => images::run(&args),
+        Task::Kubelet => kubelet::run(),
+        Task::Guest(args) => guest::run(&args),
         Task::Pgo(args) => pgo::run(&args),
     };
     match result {

@@ -167,6 +167,11 @@ pub fn provide_program(program: &str, package: &str) -> Result<PathBuf> {
     process::find_program(program).with_context(|| format!("apt has no package {package} that contains it"))
 }
 
+/// Installs a package unless its file exists.
+pub fn provide_file(path: &str, package: &str) -> Result<()> {
+    if Path::new(path).exists() { Ok(()) } else { apt_install(&[package]) }
+}
+
 /// Ubuntu has no package for kubectl, but a snap.
 fn install_without_apt(package: &Package) -> Result<()> {
     if package.name == OLD_KUBECTL && process::find_program("snap").is_some() {
@@ -197,7 +202,7 @@ pub fn can_download(name: &str) -> Result<bool> {
 }
 
 /// A command that runs as root: with sudo, unless we are root.
-fn as_root(program: &str, arguments: &[&str]) -> Result<Command> {
+pub fn as_root(program: &str, arguments: &[&str]) -> Result<Command> {
     let user = process::output(Command::new("id").arg("-u"))?;
     let mut command = Command::new("env");
     if user.trim() != "0" {

@@ -1,0 +1,13 @@
+# A kubelet, runc and crun from conda-forge, and containerd 2 from Debian unstable: no release of Debian has it yet.
+# apt gets package lists of its own here, so the machine's stay as they are.
+micromamba create --quiet --yes --channel conda-forge --prefix "$PWD/conda" kubernetes-node=1.34.3 runc=1.4.1 crun=1.27
+mkdir -p apt/lists/partial apt/cache bin
+echo 'deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian sid main' > apt/sources.list
+options=(-qq -o "Dir::Etc::sourcelist=$PWD/apt/sources.list" -o Dir::Etc::sourceparts=/dev/null -o "Dir::State::lists=$PWD/apt/lists"
+  -o "Dir::Cache=$PWD/apt/cache" -o Dir::State::status=/dev/null -o Acquire::Languages=none)
+apt-get "${options[@]}" update
+(cd apt && apt-get "${options[@]}" download containerd)
+dpkg-deb --extract apt/containerd_*.deb apt/root
+mv apt/root/usr/bin/{containerd,containerd-shim-runc-v2} bin/
+ln -s ../conda/bin/{kubelet,runc,crun} bin/
+rm -rf apt
