@@ -28,6 +28,8 @@ ifneq ($(shell id -u),0)
   AS_ROOT := --config 'target."cfg(unix)".runner = ["sudo", "-E", "env", "PATH=$(PATH)"]'
 endif
 
+IN_GUEST := --config 'target."cfg(unix)".runner = ["$(CARGO_TARGET_DIR)/debug/xtask", "guest"]'
+
 .PHONY: help
 help: ## Show this
 	@echo "Targets:"; sed -nE 's/^([a-z-]+):.*## (.*)/  make \1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
@@ -93,7 +95,7 @@ test: packages-test ## Install what tests need and run them, except the long one
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) if [ -x $(KUBECTL_OLD) ]; then export TRIREME_KUBECTL_OLD=$(KUBECTL_OLD); fi; \
 	if command -v cargo-nextest >/dev/null; then cargo nextest run $(AS_ROOT) --locked --workspace --run-ignored all; \
-	else cargo test $(AS_ROOT) --locked --workspace -- --include-ignored --skip applications::; fi
+	else cargo test $(AS_ROOT) --locked --workspace -- --include-ignored --skip applications:: --skip long::; fi
 
 .PHONY: jepsen
 jepsen: packages-test build ## Build bin/trireme-jepsen, which breaks clusters on purpose
@@ -106,8 +108,16 @@ test-apps: packages-test build ## Run Spark, Prometheus, RabbitMQ, a web shop, p
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test workloads --test machines applications::
 
+.PHONY: test-kubelet
+test-kubelet: packages-test build ## Compare nodes with a real kubelet: both runtimes, and cgroup v2 in a guest; needs micromamba
+	cargo xtask kubelet
+	cargo xtask guest
+	@$(if $(AS_ROOT),sudo -v)
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test kubelet -- --ignored --nocapture --test-threads=1 long::
+	$(WITH_ROCKSDB) cargo test $(IN_GUEST) --locked --workspace --test kubelet -- --ignored --nocapture long::embedded
+
 .PHONY: test-long
-test-long: test-apps jepsen ## Run test-apps, then break a cluster for half an hour and check that it keeps its promises
+test-long: test-apps test-kubelet jepsen ## Run test-apps and test-kubelet, then break a cluster for half an hour and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 

@@ -5,7 +5,7 @@
 
 #![forbid(unsafe_code)]
 
-mod cache;
+pub mod cache;
 pub mod cluster;
 pub mod config_maps;
 pub mod connection;
