@@ -248,8 +248,10 @@ impl Generator<'_> {
         match init.iter().position(|other| other.name() == slot.name()) {
             Some(position) => position == 0 || init[position..].iter().any(|other| self.has_run(other)),
             None => {
+                // An init container may exit with 0 because of its stop signal, so the status from before the stop decides.
+                let mut conditions = self.view.pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
                 init.is_empty()
-                    || is_initialized(self.view)
+                    || conditions.any(|condition| condition.type_ == "Initialized" && condition.status == "True")
                     || regular_slots(self.view.pod).iter().any(|other| self.has_run(other))
             }
         }

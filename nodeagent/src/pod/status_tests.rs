@@ -141,6 +141,15 @@ fn containers_after_a_failed_init_container_stay_waiting() {
 }
 
 #[test]
+fn containers_stay_waiting_if_their_pod_is_stopped_during_an_init_container() {
+    let spec = json!({ "initContainers": [{ "name": "i" }], "containers": [{ "name": "a" }] });
+    let ended = TrackedPod { termination: Some(Termination::Stopped), ..TrackedPod::default() };
+    let status = generated(spec, "sandbox 0 dead\n i 0 0 exited 0", &ended, None);
+    assert_eq!(status["phase"], "Failed");
+    assert_eq!(status["containerStatuses"][0]["state"], json!({ "waiting": { "reason": "PodInitializing" } }));
+}
+
+#[test]
 fn a_restarted_init_container_is_incomplete() {
     let spec = json!({ "containers": [{ "name": "a" }],
         "initContainers": [{ "name": "s", "restartPolicy": "Always" }, { "name": "i" }] });
