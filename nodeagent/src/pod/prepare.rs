@@ -263,7 +263,12 @@ fn mounts(agent: &AgentContext, from: &ContainerInputs<'_>, variables: &BTreeMap
                 Some(sub_path) => {
                     let uid = from.pod.metadata.uid.as_deref().unwrap_or_default();
                     let bind_path = subpath::bind_path(data_dir, uid, &container.name, number);
-                    subpath::bind(volume, &sub_path, &bind_path)?;
+                    subpath::bind(volume, &sub_path, &bind_path).map_err(|cause| {
+                        format!(
+                            "failed to prepare subPath for volumeMount {:?} of container {:?}: {cause}",
+                            wanted.name, container.name
+                        )
+                    })?;
                     bind_path
                 }
             },

@@ -49,14 +49,14 @@ pub fn verify(subpath: &str) -> Result<(), String> {
 /// A message, if the path leads out of the volume or cannot be created.
 pub fn bind(volume: &Path, subpath: &str, target: &Path) -> Result<(), String> {
     let source = open_in_volume(volume, subpath)?;
-    bind_to(&source, target).map_err(|error| format!("failed to prepare subPath {subpath:?}: {error}"))
+    bind_to(&source, target).map_err(|error| format!("subPath {subpath:?}: {error}"))
 }
 
 /// Opens a path in the volume and creates missing folders. Never leaves the volume, whatever symlinks exist or are created
 /// meanwhile.
 fn open_in_volume(volume: &Path, subpath: &str) -> Result<OwnedFd, String> {
     verify(subpath)?;
-    let failed = |error: io::Error| format!("failed to prepare subPath {subpath:?}: {error}");
+    let failed = |error: io::Error| format!("subPath {subpath:?}: {error}");
     let errno = |error: Errno| match error {
         Errno::EXDEV | Errno::ELOOP => format!("subPath {subpath:?} leads out of the volume"),
         error => failed(error.into()),

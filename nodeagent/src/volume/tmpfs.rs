@@ -52,3 +52,25 @@ fn access_options(access: Access) -> String {
 fn mount_with(file_system: &str, target: &Path, options: &str) -> nix::Result<()> {
     mount(Some(file_system), target, Some(file_system), MsFlags::MS_NOSUID | MsFlags::MS_NODEV, Some(options))
 }
+
+#[cfg(test)]
+mod tests {
+    use nix::sys::statfs::{HUGETLBFS_MAGIC, statfs};
+
+    use super::*;
+    use crate::volume::mount::unmount;
+
+    #[test]
+    #[ignore = "needs root to mount"]
+    fn a_folder_in_huge_pages_has_their_size() {
+        let folder = tempfile::tempdir().unwrap();
+        let access = Access { mode: 0o2777, group: Some(7) };
+        let refusal = ensure_huge_pages(folder.path(), access, 3 << 20).unwrap_err();
+        assert!(refusal.to_string().starts_with("failed to mount hugetlbfs with pages of 3145728 bytes"), "{refusal}");
+        ensure_huge_pages(folder.path(), access, 2 << 20).unwrap();
+        let (file_system, metadata) = (statfs(folder.path()).unwrap(), fs::metadata(folder.path()).unwrap());
+        unmount(folder.path()).unwrap();
+        assert_eq!((file_system.filesystem_type(), file_system.block_size()), (HUGETLBFS_MAGIC, 2 << 20));
+        assert_eq!(metadata.permissions().mode() & 0o7777, 0o2777);
+    }
+}
