@@ -17,6 +17,15 @@ image-empty-entrypoint:
 image-without-command:
   image: { config: { Cmd: null } }
   mentions: [no command]
+  differs:
+    because: the runtime reads the user and the command when it starts the container, not when it creates it
+    only: embedded
+    kubelet:
+      - "pod: Pending"
+      - "main: waiting, CreateContainerError: mentions [no command]"
+    trireme:
+      - "pod: Failed"
+      - "main: exited with 128, StartError: mentions [no command]"
 image-cmd-is-not-expanded:
   image: { config: { Cmd: [echo, $(A), $$] } }
   container: { env: [{ name: A, value: a }] }
@@ -95,6 +104,15 @@ image-user-and-group-numbers:
 image-user-unknown-name:
   image: { config: { User: nobody } }
   mentions: []
+  differs:
+    because: the runtime reads the user and the command when it starts the container, not when it creates it
+    only: embedded
+    kubelet:
+      - "pod: Pending"
+      - "main: waiting, CreateContainerError: mentions []"
+    trireme:
+      - "pod: Failed"
+      - "main: exited with 128, StartError: mentions []"
 image-user-unknown-group:
   image: { config: { User: "worker:absent" } }
   run: *who

@@ -23,6 +23,12 @@ pull-without-tag:
   run: "true"
   container: { image: "127.0.0.1:5000/$CASE" }
   show: [events, status.containerStatuses.0.image]
+  differs:
+    because: the status has the image as the pod names it; the kubelet's has the runtime's name for it
+    kubelet:
+      - "status.containerStatuses.0.image: \"127.0.0.1:5000/pull-without-tag:latest\""
+    trireme:
+      - "status.containerStatuses.0.image: \"127.0.0.1:5000/pull-without-tag\""
 pull-by-digest:
   image: {}
   run: "true"

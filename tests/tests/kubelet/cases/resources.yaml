@@ -110,6 +110,12 @@ admission-no-huge-pages:
   container: { resources: { limits: { memory: 64Mi, hugepages-2Mi: 4Mi } } }
   show: *refusal
   mentions: [enough resource, hugepages-2Mi]
+  differs:
+    because: events have a fixed set of reasons; the pod's status has the kubelet's
+    kubelet:
+      - "Warning, OutOfhugepages-2Mi: mentions [enough resource, hugepages-2Mi]"
+    trireme:
+      - "Warning, OutOfResource: mentions [enough resource, hugepages-2Mi]"
 admission-unknown-extended-resource:
   run: echo runs
   container: { resources: { limits: { example.test/widget: "1" } } }

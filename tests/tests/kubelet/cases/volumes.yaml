@@ -544,3 +544,10 @@ volume-of-a-missing-image:
   pod: { volumes: [{ name: data, image: { reference: "127.0.0.1:5000/absent:5", pullPolicy: Never } }] }
   container: { volumeMounts: *data }
   mentions: [absent:5]
+  ignore: ["Failed: mentions []"]
+  differs:
+    because: the event also names the container that mounts the volume
+    kubelet:
+      - "Warning, ErrImageNeverPull: mentions [absent:5]"
+    trireme:
+      - "Warning of spec.containers{main}, ErrImageNeverPull: mentions [absent:5]"
