@@ -8,10 +8,11 @@ use std::{
     path::Path,
 };
 
-use nix::fcntl::OFlag;
-
 use super::in_root::Root;
-use crate::{files::descriptor, runtime::ContainerSecurity};
+use crate::{
+    files::descriptor,
+    runtime::{ContainerSecurity, Mount},
+};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Credentials {
@@ -35,7 +36,20 @@ const MAX_FILE_BYTES: u64 = 4 << 20;
 impl Accounts {
     /// Reads the files from an image's root. Links cannot lead out of it.
     pub fn read(root: &Root) -> io::Result<Accounts> {
-        Ok(Accounts { passwd: read_inside(root, "etc/passwd")?, group: read_inside(root, "etc/group")? })
+        Ok(Accounts { passwd: read_inside(root, Path::new("etc/passwd"))?, group: read_inside(root, Path::new("etc/group"))? })
+    }
+
+    /// The user's home folder by the `/etc/passwd` that one of these volumes puts over the image's, if one does. Pods with an
+    /// arbitrary user bring such a file.
+    pub fn home_in_volumes(mounts: &[Mount], user: u32) -> Option<String> {
+        let covering =
+            mounts.iter().filter_map(|mount| Some((mount, Path::new("/etc/passwd").strip_prefix(&mount.container_path).ok()?)));
+        let (mount, rest) = covering.min_by_key(|(_, rest)| rest.components().count())?;
+        let passwd = match rest.as_os_str().is_empty() {
+            true => read_inside(&Root::new(Path::new("/")).ok()?, &mount.host_path),
+            false => read_inside(&Root::new(&mount.host_path).ok()?, rest),
+        };
+        Some(Accounts { passwd: passwd.ok()?, group: String::new() }.user(&user.to_string()).ok()?.home)
     }
 
     /// Resolves as the CRI runtimes do: the pod's numbers override the image's names, and the image's group only counts together
@@ -116,9 +130,9 @@ fn parse_id(number: i64) -> Result<u32, String> {
     u32::try_from(number).map_err(|_| format!("{number} is not a user or group number"))
 }
 
-fn read_inside(root: &Root, name: &str) -> io::Result<String> {
+fn read_inside(root: &Root, path: &Path) -> io::Result<String> {
     // It is opened for reading only if it is a plain file: opening a device can have effects.
-    let file = match root.open(Path::new(name), OFlag::O_PATH) {
+    let file = match root.find(path) {
         Ok(file) => File::from(file),
         Err(nix::errno::Errno::ENOENT | nix::errno::Errno::ENOTDIR) => return Ok(String::new()),
         Err(error) => return Err(error.into()),

@@ -27,7 +27,10 @@ use crate::{machine, protected_paths, runtime::SeccompProfile};
 /// `shim` names the process namespace that the container joins.
 pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, root: &Root) -> Result<Value, Failure> {
     let accounts = Accounts::read(root).step("read the image's users")?;
-    let credentials = accounts.resolve(&record.config.security, record.defaults.user.as_deref().unwrap_or_default())?;
+    let mut credentials = accounts.resolve(&record.config.security, record.defaults.user.as_deref().unwrap_or_default())?;
+    if let Some(home) = Accounts::home_in_volumes(&record.config.mounts, credentials.user) {
+        credentials.home = home;
+    }
     if let Some(ids) = pod.sandbox.config.user_namespace
         && let Some(id) = credentials.additional_groups.iter().chain([&credentials.user]).find(|id| **id >= ids.length)
     {

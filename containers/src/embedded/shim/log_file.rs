@@ -45,6 +45,8 @@ impl LineFormatter {
                 self.pending = rest;
             }
             if is_whole {
+                // A terminal ends its lines so, and containerd drops it too.
+                self.pending.pop_if(|last| *last == b'\r');
                 self.write(&mut out, now, "F");
                 self.pending.clear();
             }
@@ -120,6 +122,7 @@ mod tests {
             "2026-01-02T03:04:05.000000006Z stdout F one\n2026-01-02T03:04:05.000000006Z stdout F \n"
         );
         assert_eq!(text(lines.push(b"o\n", now)), "2026-01-02T03:04:05.000000006Z stdout F two\n");
+        assert_eq!(text(lines.push(b"a\rb\r\n", now)), "2026-01-02T03:04:05.000000006Z stdout F a\rb\n");
         assert_eq!(text(lines.finish(now)), "");
         lines.push(b"rest", now);
         assert_eq!(text(lines.finish(now)), "2026-01-02T03:04:05.000000006Z stdout P rest\n");

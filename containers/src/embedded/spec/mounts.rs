@@ -27,14 +27,15 @@ pub(super) fn mounts(container: &ContainerRecord, files: &SandboxFiles, host: &H
         mount("/sys/fs/cgroup", "cgroup", &["nosuid", "noexec", "nodev", "relatime", access]),
         bind("/dev/shm", &files.shared_memory, &["rbind", "rprivate", "rw"]),
     ];
-    let root_access = if container.config.security.read_only_root_filesystem { "ro" } else { "rw" };
-    if let Some(file) = &files.resolv_conf {
-        mounts.push(bind("/etc/resolv.conf", file, &["rbind", "rprivate", root_access]));
+    let mut requested = container.config.mounts.clone();
+    let read_only = container.config.security.read_only_root_filesystem;
+    for (file, path) in [(&files.resolv_conf, "/etc/resolv.conf"), (&files.hostname, "/etc/hostname")] {
+        if let Some(host_path) = file.clone()
+            && !requested.iter().any(|mount| mount.container_path == Path::new(path))
+        {
+            requested.push(Mount { host_path, container_path: path.into(), read_only, ..Mount::default() });
+        }
     }
-    if let Some(file) = &files.hostname {
-        mounts.push(bind("/etc/hostname", file, &["rbind", "rprivate", root_access]));
-    }
-    let mut requested: Vec<&Mount> = container.config.mounts.iter().collect();
     requested.sort_by_key(|mount| mount.container_path.components().count());
     let is_replaced = |path: &Path| {
         let covers = |own: &Path| own == path || (own == Path::new("/dev") && path.starts_with(own));

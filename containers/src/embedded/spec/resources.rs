@@ -31,7 +31,8 @@ pub(super) fn resources(limits: &ContainerResources, security: &ContainerSecurit
     resources
 }
 
-/// A container may create any device node but only use the usual harmless devices.
+/// A container may create any device node but only use the usual harmless devices. These include `/dev/net/tun`, as
+/// in runc: it needs `NET_ADMIN` anyway.
 fn device_rules(privileged: bool) -> Value {
     if privileged {
         return json!([{ "allow": true, "access": "rwm" }]);
@@ -41,9 +42,17 @@ fn device_rules(privileged: bool) -> Value {
         json!({ "allow": true, "type": "c", "access": "m" }),
         json!({ "allow": true, "type": "b", "access": "m" }),
     ];
-    for (major, minor) in
-        [(1, Some(3)), (1, Some(5)), (1, Some(7)), (1, Some(8)), (1, Some(9)), (5, Some(0)), (5, Some(2)), (136, None)]
-    {
+    for (major, minor) in [
+        (1, Some(3)),
+        (1, Some(5)),
+        (1, Some(7)),
+        (1, Some(8)),
+        (1, Some(9)),
+        (5, Some(0)),
+        (5, Some(2)),
+        (10, Some(200)),
+        (136, None),
+    ] {
         let mut rule = json!({ "allow": true, "type": "c", "major": major, "access": "rwm" });
         if let Some(minor) = minor {
             rule["minor"] = json!(minor);
