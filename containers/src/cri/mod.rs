@@ -378,7 +378,8 @@ impl Runtime for CriRuntime {
                 ..api::AuthConfig::default()
             })
         });
-        let mut last = None;
+        // The attempt without a login comes last, and its error would hide a wrong password.
+        let mut first_failure = None;
         for auth in logins.chain([None]) {
             let request = api::PullImageRequest { image: Some(image_spec(reference)), auth, sandbox_config: None };
             match self.images().pull_image(with_timeout(request, PULL_TIMEOUT)).await {
@@ -387,10 +388,10 @@ impl Runtime for CriRuntime {
                     let found = self.find_image(&id).await?;
                     return found.ok_or(RuntimeError::NotFound { what: "image", id });
                 }
-                Err(status) => last = Some(status),
+                Err(status) => first_failure = first_failure.or(Some(status)),
             }
         }
-        let status = last.unwrap_or_else(|| Status::unknown("no pull was attempted"));
+        let status = first_failure.unwrap_or_else(|| Status::unknown("no pull was attempted"));
         let reason = if status.code() == Code::Unavailable { "RegistryUnavailable" } else { "ErrImagePull" };
         Err(RuntimeError::Image { reason, message: status.message().to_owned() })
     }

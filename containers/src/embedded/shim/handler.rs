@@ -96,8 +96,8 @@ impl<'a> Handler<'a> {
             return Ok(());
         }
         let log = fs::read_to_string(self.log()).unwrap_or_default();
-        let entries = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        let last_error = entries.filter(|entry| entry["level"] == "error").next_back();
+        let mut entries = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let last_error = entries.rfind(|entry| entry["level"] == "error");
         let cause = last_error.and_then(|entry| entry["msg"].as_str().map(str::to_owned)).unwrap_or_else(|| status.to_string());
         Err(Failure(format!("{}: {cause}", self.program.display())))
     }
