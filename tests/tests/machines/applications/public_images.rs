@@ -10,7 +10,7 @@ use crate::machine::{Machine, until_succeeds};
 
 /// Listens on port 80 without being root.
 const NGINX: &str = r#"USER root
-RUN echo 'pid /var/cache/nginx/pid; events {} http { access_log off; root /srv; }' > /etc/nginx/nginx.conf \
+RUN echo 'pid /var/cache/nginx/pid; events {} http { access_log off; server { listen 80; root /srv; } }' > /etc/nginx/nginx.conf \
  && mkdir -p /srv /var/cache/nginx && echo welcome > /srv/index.html && chown app /var/cache/nginx /var/lib/nginx
 USER app
 VOLUME /var/cache/nginx /var/lib/nginx
@@ -53,6 +53,6 @@ async fn the_readmes_line_for_a_public_image_runs() {
 
     kubectl.ok(&["create", "deployment", "web", "--image=nginx:alpine", "--replicas=6"]);
     kubectl.ok(&["expose", "deployment", "web", "--port=80"]);
-    assert_eq!(until_succeeds(&cluster, "redis", "wget -qO- -T 2 http://web").await, "welcome");
+    assert_eq!(until_succeeds(&cluster, "redis", "timeout 5 wget -qO- http://web").await, "welcome");
     kubectl.ok(&["rollout", "status", "deployment", "web", "--timeout=120s"]);
 }
