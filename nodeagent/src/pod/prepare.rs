@@ -253,13 +253,12 @@ fn mounts(agent: &AgentContext, from: &ContainerInputs<'_>, variables: &BTreeMap
             return Err(format!("volume {} has volumeMode Block, but is specified in volumeMounts", wanted.name));
         }
         let volume = &record.location.path;
+        let sub_path = sub_path(wanted, variables)?;
+        sub_path.as_deref().map(subpath::verify).transpose()?;
         mounts.push(Mount {
-            host_path: match sub_path(wanted, variables)? {
+            host_path: match sub_path {
                 None => volume.clone(),
-                Some(sub_path) if agent.runtime.kind() == RuntimeKind::Simulated => {
-                    subpath::verify(&sub_path)?;
-                    volume.join(sub_path)
-                }
+                Some(sub_path) if agent.runtime.kind() == RuntimeKind::Simulated => volume.join(sub_path),
                 Some(sub_path) => {
                     let uid = from.pod.metadata.uid.as_deref().unwrap_or_default();
                     let bind_path = subpath::bind_path(data_dir, uid, &container.name, number);

@@ -88,5 +88,5 @@ fn create_file(path: &Path) -> io::Result<()> {
         fs::remove_dir(path)?;
     }
     path.parent().map_or(Ok(()), create_folder)?;
-    fs::File::options().write(true).create_new(true).mode(0).open(path).map(drop)
+    fs::File::options().write(true).create_new(true).mode(0o000).open(path).map(drop)
 }
