@@ -43,8 +43,8 @@ image:
       - { path: etc/ }
       - { path: tmp/, mode: "1777" }
       - { path: root/, mode: "700" }
-      - { path: home/ }
-      - { path: home/worker/, owner: [1000, 1000] }
+      - { path: users/ }
+      - { path: users/worker/, owner: [1000, 1000] }
       - { path: bin/busybox, copy: /bin/busybox, mode: "755" }
       # The shell has all commands of busybox built in. These links are for commands without a shell.
       - { path: bin/sh, link: busybox }
@@ -59,7 +59,7 @@ image:
       - path: etc/passwd
         text: |
           root:x:0:0:root:/root:/bin/sh
-          worker:x:1000:1000:worker:/home/worker:/bin/sh
+          worker:x:1000:1000:worker:/users/worker:/bin/sh
       - path: etc/group
         text: |
           root:x:0:

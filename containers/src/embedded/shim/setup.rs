@@ -1,5 +1,5 @@
 //! The start of a shim: it leaves the agent's session, cgroup and namespaces, and creates the pod's. Containers inherit from the
-//! shim, so it also drops what it has inherited from whoever started the agent.
+//! shim, so it also drops what it has inherited from the agent and its shell.
 
 use std::{
     fs::{self, File, Permissions},

@@ -126,7 +126,7 @@ fn the_pods_variables_override_the_images() {
 #[test]
 fn home_is_never_missing_or_empty() {
     for (of_pod, of_account, expected) in
-        [(None, "", "HOME=/"), (Some(""), "/home/a", "HOME=/home/a"), (Some("/x"), "/y", "HOME=/x")]
+        [(None, "", "HOME=/"), (Some(""), "/users/a", "HOME=/users/a"), (Some("/x"), "/y", "HOME=/x")]
     {
         let (sandbox, _, mut container) = records();
         container.config.environment = of_pod.iter().map(|home| ("HOME".to_owned(), (*home).to_owned())).collect();

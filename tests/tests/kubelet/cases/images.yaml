@@ -61,7 +61,7 @@ image-working-dir-missing:
   run: pwd; modes /new /new/folder
 image-working-dir-of-the-pod:
   image: { config: { WorkingDir: /tmp } }
-  container: { command: [pwd], workingDir: /home/new }
+  container: { command: [pwd], workingDir: /users/new }
 image-working-dir-is-a-file:
   container: { command: [pwd], workingDir: /etc/passwd }
   mentions: [/etc/passwd, not a directory]
@@ -124,7 +124,7 @@ image-user-unknown-group:
       - "pod: Succeeded"
       - "main: exited with 0, Completed"
       - "main logs: uid=1000(worker) gid=1000(worker) groups=1000(worker),2000(extra)"
-      - "main logs: /home/worker"
+      - "main logs: /users/worker"
     trireme:
       - "pod: Failed"
       - "main: exited with 128, StartError: mentions [absent]"
@@ -200,8 +200,8 @@ image-file-replaces-folder:
   image: { layers: [[{ path: a/ }, { path: a/inner }, { path: b }], [{ path: a }, { path: b/ }]] }
   run: stat -c '%n %F' /a /b
 image-folders-without-entries:
-  image: { layers: [[{ path: tmp/seed }, { path: home/worker/conf }, { path: new/deep/file }]] }
-  run: modes /tmp /home/worker /new /new/deep
+  image: { layers: [[{ path: tmp/seed }, { path: users/worker/conf }, { path: new/deep/file }]] }
+  run: modes /tmp /users/worker /new /new/deep
 image-file-below-a-linked-folder:
   image: { layers: [[{ path: usr/ }, { path: usr/lib/ }, { path: usr/lib/old }, { path: lib, link: usr/lib }], [{ path: lib/new }]] }
   run: stat -c %F /lib; ls /lib

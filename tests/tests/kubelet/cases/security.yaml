@@ -230,7 +230,7 @@ selinux-on-a-machine-without-it:
       - "Warning, SELinuxNotEnabled: seLinuxOptions have no effect: SELinux is not enabled on the node"
 user-namespace:
   needs: [linux-6.3]
-  run: id; awk '{ print $1, ($2 > 0), $3 }' /proc/self/uid_map /proc/self/gid_map; modes / /bin/busybox /home/worker; can touch /file; status CapEff
+  run: id; awk '{ print $1, ($2 > 0), $3 }' /proc/self/uid_map /proc/self/gid_map; modes / /bin/busybox /users/worker; can touch /file; status CapEff
   pod: { hostUsers: false }
 user-namespace-with-volumes:
   needs: [linux-6.3]

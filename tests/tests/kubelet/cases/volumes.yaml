@@ -356,8 +356,8 @@ mount-path-folder-on-a-file:
 mount-path-file-on-a-folder:
   objects: [*settings]
   pod: { volumes: *config }
-  container: { volumeMounts: [{ name: data, mountPath: /home, subPath: a }] }
-  mentions: [/home, not a directory]
+  container: { volumeMounts: [{ name: data, mountPath: /users, subPath: a }] }
+  mentions: [/users, not a directory]
 mount-path-with-read-only-root:
   pod: { volumes: *empty }
   container: { volumeMounts: [{ name: data, mountPath: /new/data }], securityContext: { readOnlyRootFilesystem: true } }
