@@ -50,6 +50,14 @@ async fn a_container_may_create_device_nodes_but_use_only_the_harmless_ones() {
 }
 
 #[tokio::test]
+async fn a_container_sees_only_the_version_of_cgroups_that_has_its_limits() {
+    let pod = Pod::new().await;
+    let version = if trireme_containers::machine::has_unified_cgroups() { "cgroup2\n" } else { "cgroup\n" };
+    assert_eq!(pod.run(&container("main", "cut -d ' ' -f 3 /proc/mounts | grep cgroup | sort -u")).await, version);
+    pod.end().await;
+}
+
+#[tokio::test]
 async fn the_capability_that_installs_a_filter_is_gone_in_the_command() {
     let pod = Pod::new().await;
     for user in [0, 1000] {

@@ -34,10 +34,10 @@ pub fn create(path: &Path) -> io::Result<()> {
     hierarchies()?.iter().try_for_each(|hierarchy| hierarchy.create(path))
 }
 
-/// The name of each hierarchy's mount point, with the cgroup's folder in it.
-pub fn folders_by_hierarchy(path: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+/// The name of each v1 hierarchy's mount point, with the cgroup's folder in it.
+pub fn v1_folders(path: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let named = |hierarchy: &Hierarchy| Some((hierarchy.mount_point.file_name()?.to_str()?.to_owned(), hierarchy.folder(path)));
-    Ok(hierarchies()?.iter().filter_map(named).collect())
+    Ok(hierarchies()?.iter().filter(|hierarchy| hierarchy.version != Version::V2).filter_map(named).collect())
 }
 
 /// Moves this process, which must have one thread, into a cgroup that exists.

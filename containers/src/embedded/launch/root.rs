@@ -133,7 +133,8 @@ fn mount_cgroups(configuration: &Configuration, root: &Root, destination: &Path,
     }
     mount::new_file_system("tmpfs", &target, flags - MsFlags::MS_RDONLY, "mode=755")?;
     let hierarchies = root.find(destination)?;
-    for (name, own) in cgroup::folders_by_hierarchy(&configuration.linux.cgroups_path)? {
+    // A program that found the v2 hierarchy of a hybrid machine would look for its limits there.
+    for (name, own) in cgroup::v1_folders(&configuration.linux.cgroups_path)? {
         mount::bind(&mount::open_path(&own)?, &root.create(&destination.join(&name), Kind::Folder)?, flags)?;
         // A hierarchy `cpu,cpuacct` is also found as `cpu`.
         for controller in name.split(',').filter(|controller| *controller != name) {
