@@ -17,8 +17,6 @@ use super::{
     subject::Subject,
 };
 
-/// How long before its creation the certificate for a request is valid at most, as in kube-controller-manager.
-const MAX_REQUEST_BACKDATE_SECONDS: i64 = 300;
 /// The lifetime of the authority's own certificate.
 const AUTHORITY_LIFETIME: Lifetime = Lifetime::days(3650);
 /// The position of the subject among the signed fields of a certificate (RFC 5280, 4.1).
@@ -114,8 +112,6 @@ impl Authority {
         let latest = Certificate::parse(&self.certificate)?.not_after;
         ensure!(now < latest, "the authority's certificate expired at {latest}");
         set_validity(&mut params, now, lifetime, Some(latest))?;
-        let earliest = time::OffsetDateTime::from_unix_timestamp(now.as_second() - MAX_REQUEST_BACKDATE_SECONDS)?;
-        params.not_before = params.not_before.max(earliest);
         let der = self.replace_subject(params.signed_by(&request.key, &self.issuer)?.der(), request.encoded_subject())?;
         let format = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
         Ok(pem::encode_config(&pem::Pem::new("CERTIFICATE", der), format))
@@ -166,18 +162,6 @@ mod tests {
         assert_eq!(certificate.issuer(), ca.subject());
         assert_eq!(certificate.subject().to_string(), "CN=system:node:node-1, O=system:nodes");
         assert!(certificate.validity().is_valid_at(x509_parser::time::ASN1Time::from_timestamp(now.as_second()).unwrap()));
-    }
-
-    #[test]
-    fn the_certificate_for_a_request_is_backdated_by_five_minutes() {
-        let folder = tempfile::tempdir().unwrap();
-        let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
-        let authority = Authority::open(folder.path(), now).unwrap();
-        let request = CertificateParams::default().serialize_request(&KeyPair::generate().unwrap()).unwrap();
-        let request = VerifiedRequest::from_der(request.der()).unwrap();
-        let signed = authority.sign(&request, &["client auth"], Lifetime::seconds(3600), now).unwrap();
-        let signed = Certificate::parse(&signed).unwrap();
-        assert_eq!(signed.not_after.duration_since(signed.not_before).as_mins(), 65);
     }
 
     #[test]
