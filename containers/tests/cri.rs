@@ -23,6 +23,18 @@ async fn status(runtime: &CriRuntime, id: &str) -> ContainerStatus {
     runtime.list_containers().await.unwrap().into_iter().find(|status| status.id == id).expect("the container is listed")
 }
 
+/// containerd writes the log beside the attached streams, and may be behind them.
+async fn log_up_to(container: &ContainerStatus, last_line: &str) -> String {
+    for _ in 0..400 {
+        let log = std::fs::read_to_string(&container.log_path).unwrap();
+        if log.contains(&format!(" stdout F {last_line}\n")) {
+            return log;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    panic!("{} has no line {last_line:?}", container.log_path.display())
+}
+
 async fn read(stream: Option<Reader>) -> String {
     let mut text = String::new();
     let read = tokio::time::timeout(Duration::from_secs(30), stream.unwrap().read_to_string(&mut text)).await;
@@ -47,8 +59,10 @@ async fn check_streams(runtime: &CriRuntime, sandbox: &str, config: &SandboxConf
     let missing = runtime.exec(target, &words(&["no-such-command"]), all).await.unwrap().exit.await.unwrap_err().to_string();
     assert!(missing.contains("\"no-such-command\": executable file not found in $PATH"), "{missing}");
 
-    // A debugging container, with the processes of the other one.
-    let script = "while echo waiting; do sleep 0.05; done & read go; kill $!; wait; ps | grep -c 'hello $WH[O]'; cat; echo end";
+    // A debugging container, with the processes of the other one. Only process 1 is looked at: the children of that shell have its
+    // command line too, until they have started their own program.
+    let script =
+        "while echo waiting; do sleep 0.05; done & read go; kill $!; wait; grep -c 'hello $WH[O]' /proc/1/cmdline; cat; echo end";
     let mut wanted = container("debug", script);
     (wanted.stdin, wanted.stdin_once, wanted.target_container) = (true, true, Some(target.to_owned()));
     let id = runtime.create_container(sandbox, config, &wanted).await.unwrap();
@@ -62,7 +76,7 @@ async fn check_streams(runtime: &CriRuntime, sandbox: &str, config: &SandboxConf
     let output = read(user.stdout).await;
     assert!(output.ends_with("typed\nend\n"), "{output}");
     user.exit.await.unwrap();
-    let log = std::fs::read_to_string(status(runtime, &id).await.log_path).unwrap();
+    let log = log_up_to(&status(runtime, &id).await, "end").await;
     assert!(log.contains(" stdout F 1\n") && log.contains(" stdout F typed\n"), "{log}");
 
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
