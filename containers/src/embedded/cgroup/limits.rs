@@ -24,6 +24,19 @@ pub enum Limit {
     KillTogether,
 }
 
+impl Limit {
+    /// The controller without which a container with this limit must not start. `None` for what every container gets.
+    fn required_controller(self) -> Option<&'static str> {
+        match self {
+            Limit::CpuQuotaUs(_) => Some("cpu"),
+            Limit::MemoryBytes(_) => Some("memory"),
+            Limit::Processes(_) => Some("pids"),
+            Limit::HugePages { limit_bytes: 1.., .. } => Some("hugetlb"),
+            Limit::HugePages { .. } | Limit::CpuShares(_) | Limit::NoSwap | Limit::KillTogether => None,
+        }
+    }
+}
+
 /// Sets a limit of the cgroup, and creates the cgroup if needed. Does nothing on a machine without the controller.
 pub fn set_limit(path: &Path, limit: Limit) -> io::Result<()> {
     for hierarchy in hierarchies()? {
@@ -40,24 +53,22 @@ pub fn set_limit(path: &Path, limit: Limit) -> io::Result<()> {
 /// Sets all limits of a new container. Like the kubelet's by default, it gets no swap, and is killed as a whole.
 pub fn set_container_limits(path: &Path, resources: &ContainerResources) -> io::Result<()> {
     let positive = |amount: Option<i64>| amount.filter(|amount| *amount > 0);
-    let required = [
-        ("cpu", positive(resources.cpu_quota_us).map(Limit::CpuQuotaUs)),
-        ("memory", positive(resources.memory_limit_bytes).map(Limit::MemoryBytes)),
-        ("pids", positive(resources.pids_limit).map(Limit::Processes)),
+    let limits = [
+        positive(resources.cpu_quota_us).map(Limit::CpuQuotaUs),
+        positive(resources.memory_limit_bytes).map(Limit::MemoryBytes),
+        positive(resources.pids_limit).map(Limit::Processes),
+        resources.cpu_shares.filter(|shares| *shares > 0).map(Limit::CpuShares),
+        Some(Limit::NoSwap),
+        Some(Limit::KillTogether),
     ];
-    for (controller, limit) in required {
-        if let Some(limit) = limit
-            && !change_container_limit(path, limit)?
-        {
+    let huge_pages = resources.huge_pages.iter().map(|(&size_bytes, &limit_bytes)| Limit::HugePages { size_bytes, limit_bytes });
+    for limit in limits.into_iter().flatten().chain(huge_pages) {
+        let is_set = change_container_limit(path, limit)?;
+        if !is_set && let Some(controller) = limit.required_controller() {
             return Err(io::Error::other(format!(
                 "the kernel has no cgroup controller for the {controller} limit; boot with cgroup_enable={controller}"
             )));
         }
-    }
-    let shares = resources.cpu_shares.filter(|shares| *shares > 0).map(Limit::CpuShares);
-    let huge_pages = resources.huge_pages.iter().map(|(&size_bytes, &limit_bytes)| Limit::HugePages { size_bytes, limit_bytes });
-    for limit in [Limit::NoSwap, Limit::KillTogether].into_iter().chain(shares).chain(huge_pages) {
-        change_container_limit(path, limit)?;
     }
     Ok(())
 }
@@ -154,6 +165,16 @@ mod tests {
         ] {
             assert_eq!(limit_file(&version, limit), expected.map(|(file, text)| (file.to_owned(), text.to_owned())));
         }
+    }
+
+    #[test]
+    fn a_limit_of_huge_pages_that_cannot_be_set_is_an_error() {
+        let set = |limit_bytes| {
+            let resources = ContainerResources { huge_pages: [(2 << 20, limit_bytes)].into(), ..Default::default() };
+            set_container_limits(Path::new("/trireme-test/no-such-cgroup"), &resources)
+        };
+        assert!(set(4 << 20).unwrap_err().to_string().contains("no cgroup controller for the hugetlb limit"));
+        set(0).unwrap();
     }
 
     #[test]
