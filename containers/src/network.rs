@@ -58,11 +58,11 @@ pub enum NetworkError {
     NotConfigured,
     #[error("no address is left in {0}")]
     Exhausted(String),
-    #[error("{context}: {source}")]
-    Io { context: String, source: io::Error },
+    #[error("{context}: {cause}")]
+    Io { context: String, cause: io::Error },
     /// The kernel refused a change of its links or routes.
-    #[error("{context}: {source}")]
-    Netlink { context: String, source: Box<dyn std::error::Error + Send + Sync> },
+    #[error("{context}: {cause}")]
+    Netlink { context: String, cause: Box<dyn std::error::Error + Send + Sync> },
     #[error("{0}")]
     Plugin(String),
     #[error("{0}")]
@@ -72,7 +72,7 @@ pub enum NetworkError {
 impl NetworkError {
     pub fn io(context: impl Into<String>) -> impl FnOnce(io::Error) -> NetworkError {
         let context = context.into();
-        move |source| NetworkError::Io { context, source }
+        move |cause| NetworkError::Io { context, cause }
     }
 }
 

@@ -365,6 +365,21 @@ fn a_new_image_takes_over_a_name() {
 }
 
 #[test]
+fn a_store_in_format_1_opens_and_its_first_change_raises_the_format() {
+    let test = TestStore::new();
+    let id = format!("sha256:{}", "a".repeat(64));
+    let old = json!({ "id": id, "references": ["docker.io/library/old:1"], "layers": [], "size_bytes": 7, "user": 0 });
+    let index = test.file("store/index.json");
+    std::fs::write(&index, json!({ "format": 1, "images": { &id: old } }).to_string()).unwrap();
+    let format = || serde_json::from_slice::<serde_json::Value>(&std::fs::read(&index).unwrap()).unwrap()["format"].clone();
+    let store = ImageStore::open(&test.file("store"), "node-1").unwrap();
+    assert_eq!(format(), 1);
+    test.load_layers(vec![file("a", "x")]).unwrap();
+    assert_eq!(format(), 2);
+    assert_eq!(store.find("old:1").unwrap().unwrap().id, id);
+}
+
+#[test]
 fn a_store_in_a_newer_format_is_refused_and_not_changed() {
     let test = TestStore::new();
     let index = test.file("store/index.json");

@@ -28,7 +28,7 @@ impl Drop for Netlink {
 /// The error of a refused netlink request. `context` says what failed.
 pub fn netlink(context: impl Into<String>) -> impl FnOnce(Error) -> NetworkError {
     let context = context.into();
-    move |source| NetworkError::Netlink { context, source: Box::new(source) }
+    move |cause| NetworkError::Netlink { context, cause: Box::new(cause) }
 }
 
 /// Turns the errors in `harmless` into success, for requests that may be repeated.

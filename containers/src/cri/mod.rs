@@ -410,7 +410,7 @@ impl Runtime for CriRuntime {
             .arg(file)
             .output()
             .await
-            .map_err(|source| RuntimeError::Io { context: "failed to run ctr to load an image".to_owned(), source })?;
+            .map_err(RuntimeError::io("run ctr to load an image"))?;
         if !output.status.success() {
             let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
             return Err(RuntimeError::Image { reason: "ErrImagePull", message });

@@ -51,7 +51,7 @@ impl ImageStore {
         let (_folder, root) = self.empty_layer()?;
         let mut reader = HashingReader::new(decompress(layer).map_err(ImageError::io(format!("read layer {diff_id}")))?);
         let unpacked =
-            unpack_layer(&mut reader, &root).map_err(|source| ImageError::Layer { layer: diff_id.to_owned(), source })?;
+            unpack_layer(&mut reader, &root).map_err(|cause| ImageError::Layer { layer: diff_id.to_owned(), cause })?;
         io::copy(&mut reader, &mut io::sink()).map_err(ImageError::io(format!("read layer {diff_id}")))?;
         let found = reader.digest();
         if found != diff_id {

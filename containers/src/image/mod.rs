@@ -32,13 +32,13 @@ use crate::runtime::RuntimeError;
 pub enum ImageError {
     #[error(transparent)]
     Reference(#[from] ReferenceError),
-    #[error("{context}: {source}")]
-    Io { context: String, source: io::Error },
+    #[error("{context}: {cause}")]
+    Io { context: String, cause: io::Error },
     /// The archive or registry has no valid image, or its digest is wrong.
     #[error("{0}")]
     Invalid(String),
-    #[error("layer {layer}: {source}")]
-    Layer { layer: String, source: UnpackError },
+    #[error("layer {layer}: {cause}")]
+    Layer { layer: String, cause: UnpackError },
     /// The registry does not have the image or denies access to it.
     #[error("{0}")]
     Refused(String),
@@ -54,7 +54,7 @@ impl ImageError {
     /// Adds what failed to an I/O error. `action` follows "failed to".
     fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> ImageError {
         let context = format!("failed to {}", action.into());
-        move |source| ImageError::Io { context, source }
+        move |cause| ImageError::Io { context, cause }
     }
 
     /// Like [`ImageError::io`], for an action on a path.

@@ -38,7 +38,9 @@ use crate::{
     runtime::Image,
 };
 
-const FORMAT: u32 = 1;
+/// Format 1 has no `layers/t<hex>` and no `.implicit` files. It opens as it is, and the first change of the index raises it: an
+/// agent that knows only format 1 would delete those layers while containers use them.
+const FORMAT: u32 = 2;
 
 /// An image: its configuration and its layers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -289,7 +291,7 @@ impl ImageStore {
         let store = self.clone();
         match tokio::task::spawn_blocking(move || work(&store)).await {
             Ok(result) => result,
-            Err(error) => Err(ImageError::Io { context: "image store".to_owned(), source: io::Error::other(error) }),
+            Err(error) => Err(ImageError::Io { context: "image store".to_owned(), cause: io::Error::other(error) }),
         }
     }
 
@@ -328,6 +330,7 @@ impl ImageStore {
         lock.lock().map_err(ImageError::io_at("lock", &lock_path))?;
         let mut index = self.read_index()?;
         let result = change(&mut index)?;
+        index.format = FORMAT;
         index.images.retain(|_, record| !record.references.is_empty());
         let bytes = serde_json::to_vec_pretty(&index).map_err(|error| ImageError::Invalid(format!("image index: {error}")))?;
         let path = self.root.join("index.json");

@@ -37,11 +37,11 @@ use crate::files::{descriptor, remove_tree};
 #[derive(Debug, thiserror::Error)]
 pub enum UnpackError {
     #[error("failed to read the archive: {0}")]
-    Archive(#[source] io::Error),
+    Archive(io::Error),
     #[error("entry {path:?} is refused: {problem}")]
     Refused { path: PathBuf, problem: &'static str },
-    #[error("failed to {action} {path:?}: {source}")]
-    Entry { action: &'static str, path: PathBuf, source: io::Error },
+    #[error("failed to {action} {path:?}: {cause}")]
+    Entry { action: &'static str, path: PathBuf, cause: io::Error },
 }
 
 const WHITEOUT_PREFIX: &[u8] = b".wh.";
@@ -302,8 +302,8 @@ impl Unpacker {
         for (path, time) in &self.folder_times {
             match self.reopen_folder(path) {
                 Ok(folder) => futimens(&folder, time, time).map_err(entry_error("set the time of", path))?,
-                Err(UnpackError::Entry { source, .. })
-                    if matches!(source.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {}
+                Err(UnpackError::Entry { cause, .. })
+                    if matches!(cause.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -349,10 +349,10 @@ fn non_empty(link_target: OsString, path: &Path) -> Result<OsString, UnpackError
 
 fn entry_error(action: &'static str, path: &Path) -> impl FnOnce(Errno) -> UnpackError {
     let path = path.to_owned();
-    move |errno| UnpackError::Entry { action, path, source: errno.into() }
+    move |errno| UnpackError::Entry { action, path, cause: errno.into() }
 }
 
 fn io_entry_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> UnpackError {
     let path = path.to_owned();
-    move |source| UnpackError::Entry { action, path, source }
+    move |cause| UnpackError::Entry { action, path, cause }
 }

@@ -2,6 +2,7 @@
 
 use std::{io, path::Path, time::Duration};
 
+/// Each message is complete, as events show it alone. So no error has a `source`, which a chain would print a second time.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
     #[error("{what} not found: {id}")]
@@ -20,19 +21,38 @@ pub enum RuntimeError {
     Timeout(&'static str, Duration),
     #[error("the runtime is unavailable: {0}")]
     Unavailable(String),
-    #[error("{context}: {source}")]
-    Io { context: String, source: io::Error },
+    #[error("{context}: {cause}")]
+    Io { context: String, cause: io::Error },
 }
 
 impl RuntimeError {
     /// Adds what failed to an I/O error. `action` follows "failed to".
     pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> RuntimeError {
         let context = format!("failed to {}", action.into());
-        move |source| RuntimeError::Io { context, source }
+        move |cause| RuntimeError::Io { context, cause }
     }
 
     /// Like [`RuntimeError::io`], for an action on a path.
     pub(crate) fn io_at(action: &str, path: &Path) -> impl FnOnce(io::Error) -> RuntimeError {
         RuntimeError::io(format!("{action} {}", path.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::error::Error;
+
+    use super::*;
+    use crate::network::NetworkError;
+
+    #[test]
+    fn a_chain_of_errors_has_the_cause_once() {
+        let cause = || io::Error::other("the disk is full");
+        let errors: [Box<dyn Error>; 2] =
+            [RuntimeError::io("write")(cause()).into(), NetworkError::io("failed to write")(cause()).into()];
+        for error in errors {
+            assert_eq!(error.to_string(), "failed to write: the disk is full");
+            assert!(error.source().is_none());
+        }
     }
 }

@@ -251,7 +251,7 @@ impl ImageRequest<'_> {
     ) -> Result<(), RuntimeError> {
         let Some(folder) = self.agent.config.pull_records.clone() else { return Ok(()) };
         let changed = blocking(move || change(PullRecords(&folder))).await;
-        changed.map_err(|source| RuntimeError::Io { context: "failed to record the pull".to_owned(), source })
+        changed.map_err(|cause| RuntimeError::Io { context: "failed to record the pull".to_owned(), cause })
     }
 
     fn record(&self, kind: EventKind, reason: &'static str, message: String) {
