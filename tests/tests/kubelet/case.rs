@@ -80,6 +80,8 @@ pub struct Difference {
     pub kubelet: Vec<String>,
     #[serde(default)]
     pub trireme: Vec<String>,
+    /// In place of `trireme`, where containerd answers in another way than the embedded runtime.
+    pub cri: Option<Vec<String>>,
 }
 
 /// An answer that cannot be recorded, because the installed kubelet or containerd lacks the feature.
@@ -180,7 +182,8 @@ impl Case {
             lines.remove(found);
             place = place.min(found);
         }
-        lines.splice(place..place, difference.trireme.iter().cloned());
+        let ours = difference.cri.as_ref().filter(|_| node == NodeKind::Cri).unwrap_or(&difference.trireme);
+        lines.splice(place..place, ours.iter().cloned());
         Ok(lines)
     }
 }

@@ -22,8 +22,8 @@ use crate::{
 };
 
 const CASES_AT_ONCE: u64 = 24;
-/// A kubelet writes statuses and events one after the other. With more pods, they come too late.
-const CASES_AT_ONCE_ON_A_KUBELET: u64 = 10;
+/// containerd needs more processor time and more syncs for a pod. With more pods, statuses and events come too late.
+const CASES_AT_ONCE_WITH_CONTAINERD: u64 = 10;
 const STEP_TIMEOUT_SECONDS: u64 = 60;
 /// A slow case prints its time, so that it can be made faster or marked.
 const REPORTED_DURATION: Duration = Duration::from_secs(20);
@@ -63,7 +63,7 @@ pub async fn run(kind: NodeKind, selection: Selection) {
         let expected = if is_recording { None } else { Some(case.expected(kind, recorded.get(&case.name))) };
         answer_or_failure(&context, case, expected)
     });
-    let at_once = if kind == NodeKind::Kubelet { CASES_AT_ONCE_ON_A_KUBELET } else { CASES_AT_ONCE };
+    let at_once = if kind == NodeKind::Embedded { CASES_AT_ONCE } else { CASES_AT_ONCE_WITH_CONTAINERD };
     let at_once = usize::try_from(setting("TRIREME_CASES_AT_ONCE", at_once)).unwrap();
     let results: Vec<(&Case, Option<Vec<String>>)> = stream::iter(runs).buffer_unordered(at_once).collect().await;
 

@@ -86,7 +86,6 @@ image-user-and-group-names:
   run: *who
   differs:
     because: the image's group counts, as in Docker; the kubelet passes only the user to containerd
-    only: embedded
     kubelet:
       - "main logs: uid=1000(worker) gid=1000(worker) groups=1000(worker),2000(extra)"
     trireme:
@@ -96,7 +95,6 @@ image-user-and-group-numbers:
   run: *who
   differs:
     because: the image's group counts, as in Docker; the kubelet passes only the user to containerd
-    only: embedded
     kubelet:
       - "main logs: uid=1000(worker) gid=1000(worker) groups=1000(worker),2000(extra)"
     trireme:
@@ -119,7 +117,6 @@ image-user-unknown-group:
   mentions: [absent]
   differs:
     because: the image's group counts, as in Docker; the kubelet passes only the user to containerd
-    only: embedded
     kubelet:
       - "pod: Succeeded"
       - "main: exited with 0, Completed"
@@ -129,6 +126,10 @@ image-user-unknown-group:
       - "pod: Failed"
       - "main: exited with 128, StartError: mentions [absent]"
       - "Warning of spec.containers{main}, Failed: mentions [absent]"
+    cri:
+      - "pod: Pending"
+      - "main: waiting, CreateContainerError: mentions []"
+      - "Warning of spec.containers{main}, Failed: mentions []"
 image-user-and-run-as-user:
   image: { config: { User: "worker:extra" } }
   container: { securityContext: { runAsUser: 0 } }
