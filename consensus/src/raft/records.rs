@@ -1,11 +1,13 @@
 //! The records that consensus writes to disk: log entries, votes, the applied state. They are our own structs in the versioned
 //! envelope of [`trireme_storage::codec`], so that a change of openraft's types does not change the format.
+//!
+//! Format 1 has two layouts, which differ in the members of a membership. Both are read, and the second one is written.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::vote::RaftVote;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use trireme_api::member::MemberId;
 use trireme_storage::codec::{self, CodecError};
 
@@ -31,26 +33,41 @@ impl From<RecordError> for std::io::Error {
 
 /// One log entry as it is stored and sent. Its index is the key in the log.
 #[derive(Debug, Serialize, Deserialize)]
-struct LogRecordBody {
+struct LogRecordBody<M = Member> {
     term: u64,
-    payload: PayloadRecord,
+    payload: PayloadRecord<M>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-enum PayloadRecord {
+enum PayloadRecord<M = Member> {
     /// The first entry of a leader's term.
     Blank,
     /// Encoded commands.
     Commands(Vec<Bytes>),
-    Membership(MembershipRecord),
+    Membership(MembershipRecord<M>),
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct MembershipRecord {
+#[derive(Debug, Serialize, Deserialize)]
+struct MembershipRecord<M = Member> {
     /// One set of voters, or two during a change (joint consensus).
     configs: Vec<BTreeSet<u64>>,
     /// All members, including learners.
-    members: BTreeMap<u64, Member>,
+    members: BTreeMap<u64, M>,
+}
+
+/// A member in the first layout of format 1.
+#[derive(Deserialize)]
+struct FirstLayoutMember {
+    name: String,
+    zone: String,
+    address: String,
+    folder: Option<u64>,
+}
+
+impl From<FirstLayoutMember> for Member {
+    fn from(member: FirstLayoutMember) -> Self {
+        Self { folder: member.folder, ..Self::new(member.name, member.zone, member.address) }
+    }
 }
 
 impl From<&Membership> for MembershipRecord {
@@ -62,13 +79,14 @@ impl From<&Membership> for MembershipRecord {
     }
 }
 
-impl MembershipRecord {
+impl<M: Into<Member>> MembershipRecord<M> {
     fn into_membership(self) -> Result<Membership, RecordError> {
         if self.configs.is_empty() && self.members.is_empty() {
             return Ok(Membership::default());
         }
         let configs = self.configs.into_iter().map(|config| config.into_iter().map(MemberId).collect()).collect();
-        let members: BTreeMap<MemberId, Member> = self.members.into_iter().map(|(id, member)| (MemberId(id), member)).collect();
+        let members: BTreeMap<MemberId, Member> =
+            self.members.into_iter().map(|(id, member)| (MemberId(id), member.into())).collect();
         Membership::new(configs, members).map_err(|error| RecordError::Membership(error.to_string()))
     }
 }
@@ -98,11 +116,11 @@ impl From<LogIdRecord> for LogId {
     }
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
-struct AppliedRecord {
+#[derive(Debug, Serialize, Deserialize)]
+struct AppliedRecord<M = Member> {
     last: Option<LogIdRecord>,
     membership_at: Option<LogIdRecord>,
-    membership: MembershipRecord,
+    membership: MembershipRecord<M>,
 }
 
 /// The last applied entry and the newest applied membership. Stored in one batch with the data.
@@ -134,13 +152,13 @@ fn encode<T: Serialize>(what: &'static str, value: &T) -> Result<Bytes, RecordEr
     codec::encode(value).map(Bytes::from).map_err(|source| RecordError::Codec { what, source })
 }
 
-fn decode<T: serde::de::DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, RecordError> {
+fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, RecordError> {
     codec::decode(bytes).map_err(|source| RecordError::Codec { what, source })
 }
 
 /// The bytes of an entry.
 pub fn encode_entry(entry: &Entry) -> Result<Bytes, RecordError> {
-    let payload = match &entry.payload {
+    let payload: PayloadRecord = match &entry.payload {
         Payload::Blank => PayloadRecord::Blank,
         Payload::Normal(proposal) => PayloadRecord::Commands(proposal.commands.clone()),
         Payload::Membership(membership) => PayloadRecord::Membership(membership.into()),
@@ -150,7 +168,11 @@ pub fn encode_entry(entry: &Entry) -> Result<Bytes, RecordError> {
 
 /// The entry at `index`.
 pub fn decode_entry(index: u64, bytes: &[u8]) -> Result<Entry, RecordError> {
-    let body: LogRecordBody = decode("log record", bytes)?;
+    decode_entry_with::<Member>(index, bytes).or_else(|error| decode_entry_with::<FirstLayoutMember>(index, bytes).or(Err(error)))
+}
+
+fn decode_entry_with<M: DeserializeOwned + Into<Member>>(index: u64, bytes: &[u8]) -> Result<Entry, RecordError> {
+    let body: LogRecordBody<M> = decode("log record", bytes)?;
     let payload = match body.payload {
         PayloadRecord::Blank => Payload::Blank,
         PayloadRecord::Commands(commands) => Payload::Normal(Proposal { commands }),
@@ -179,7 +201,7 @@ pub fn decode_log_id(bytes: &[u8]) -> Result<LogId, RecordError> {
 }
 
 pub fn encode_applied(applied: &AppliedState) -> Result<Bytes, RecordError> {
-    let record = AppliedRecord {
+    let record: AppliedRecord = AppliedRecord {
         last: applied.last.as_ref().map(LogIdRecord::from),
         membership_at: applied.membership.log_id().as_ref().map(LogIdRecord::from),
         membership: applied.membership.membership().into(),
@@ -188,7 +210,11 @@ pub fn encode_applied(applied: &AppliedState) -> Result<Bytes, RecordError> {
 }
 
 pub fn decode_applied(bytes: &[u8]) -> Result<AppliedState, RecordError> {
-    let record: AppliedRecord = decode("applied record", bytes)?;
+    decode_applied_with::<Member>(bytes).or_else(|error| decode_applied_with::<FirstLayoutMember>(bytes).or(Err(error)))
+}
+
+fn decode_applied_with<M: DeserializeOwned + Into<Member>>(bytes: &[u8]) -> Result<AppliedState, RecordError> {
+    let record: AppliedRecord<M> = decode("applied record", bytes)?;
     let membership = record.membership.into_membership()?;
     Ok(AppliedState {
         last: record.last.map(LogId::from),
@@ -259,5 +285,15 @@ mod tests {
                 assert!(is_refused(&flipped), "bit {bit} of byte {position} was flipped without an error");
             }
         }
+    }
+
+    #[test]
+    fn a_membership_of_several_members_is_read_in_the_first_layout() {
+        let member = |name: &'static str| (name, "zone-a", format!("{name}:2380"), Some(7_u64));
+        let members = BTreeMap::from([(1, member("a")), (2, member("b")), (3, member("c"))]);
+        let configs = vec![BTreeSet::from([1, 2]), BTreeSet::from([1])];
+        let body = LogRecordBody { term: 7, payload: PayloadRecord::Membership(MembershipRecord { configs, members }) };
+        let expected = Entry { log_id: log_id(7, 42), payload: Payload::Membership(membership()) };
+        assert_eq!(decode_entry(42, &codec::encode(&body).unwrap()).unwrap(), expected);
     }
 }

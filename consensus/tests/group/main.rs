@@ -15,6 +15,7 @@ mod network;
 mod normal;
 mod overload;
 mod power_cut;
+mod released;
 mod restart;
 mod restore;
 mod stale_reads;
