@@ -8,6 +8,7 @@ mod log;
 mod model;
 mod snapshot;
 mod state;
+mod torn_log;
 mod verify;
 mod watch;
 

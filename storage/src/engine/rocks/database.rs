@@ -22,10 +22,12 @@ use super::{
     options::{self, RocksOptions, Shared},
     reserve::Reserve,
     view::{RocksView, engine_error, family},
+    wal,
 };
 use crate::{
     engine::{Durability, EngineError, Space, View, WriteBatch, WriteOperation},
     fail_point,
+    format::Purpose,
 };
 
 /// The free space that is needed to reopen a database after its disk was full, besides what RocksDB may write when it opens.
@@ -72,6 +74,21 @@ fn close(mut database: Arc<DB>) {
 }
 
 fn open_database(path: &Path, options: &RocksOptions, shared: &Shared) -> Result<DB, EngineError> {
+    let torn = match options.purpose {
+        Purpose::Log => wal::check(path)?,
+        Purpose::State => None,
+    };
+    match (open_files(path, options, shared), torn) {
+        // RocksDB got as far as reading its log, so no other process has the database open.
+        (Err(EngineError::Corruption(_)), Some(torn)) => {
+            torn.discard()?;
+            open_files(path, options, shared)
+        }
+        (opened, _) => opened,
+    }
+}
+
+fn open_files(path: &Path, options: &RocksOptions, shared: &Shared) -> Result<DB, EngineError> {
     let database = DB::open_cf_descriptors(&options::database(options), path, options::families(options, shared));
     database.map_err(|error| match engine_error(error) {
         EngineError::Io { message, .. } if message.contains("lock") && message.contains("LOCK") => EngineError::Io {

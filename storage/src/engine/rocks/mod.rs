@@ -10,6 +10,7 @@ mod options;
 pub mod reader;
 mod reserve;
 mod view;
+mod wal;
 
 use std::{path::Path, sync::Arc};
 

@@ -19,7 +19,7 @@ use crate::{
 /// The options of an engine.
 #[derive(Clone, Debug)]
 pub struct RocksOptions {
-    purpose: Purpose,
+    pub(super) purpose: Purpose,
     /// The size of the cache for blocks, indexes and filters of tables.
     pub block_cache_bytes: usize,
     /// The size of one memtable of a key space with values. Each key space has at most three.
@@ -65,8 +65,8 @@ pub(super) fn database(options: &RocksOptions) -> Options {
     let mut database = Options::default();
     database.create_if_missing(true);
     database.create_missing_column_families(true);
-    // After a power loss, the Raft log must have every synced record: damage before the last, incomplete write is an error. The
-    // state may lose its newest writes, because the Raft log restores them.
+    // After a power loss, the Raft log must have every synced record: damage before the last, incomplete write is an error (see
+    // `wal`). The state may lose its newest writes, because the Raft log restores them.
     database.set_wal_recovery_mode(match options.purpose {
         Purpose::Log => DBRecoveryMode::TolerateCorruptedTailRecords,
         Purpose::State => DBRecoveryMode::PointInTime,
