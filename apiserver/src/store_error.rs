@@ -14,9 +14,10 @@ pub fn status_of(error: &StoreError) -> Status {
         StoreError::Diverged(_) => retryable(Status::unavailable(error.to_string())),
         // Only the leader's control loops are fenced, and the one that sent this is about to stop.
         StoreError::Fenced { .. } => Status::unavailable(error.to_string()),
-        StoreError::Unknown(_) => retryable(Status::timeout(format!(
-            "The request did not complete in time; it may or may not have been carried out: {error}"
-        ))),
+        // Not retryable: client-go repeats any request whose answer has `Retry-After`, so the write could happen twice.
+        StoreError::Unknown(_) => {
+            Status::timeout(format!("The request did not complete in time; it may or may not have been carried out: {error}"))
+        }
         StoreError::Busy => Status::too_many_requests(error.to_string(), 1),
         StoreError::NoSpace => Status::no_space(error.to_string()),
         StoreError::InvalidTransaction(_)
@@ -44,4 +45,20 @@ pub fn too_large_resource_version(requested: Revision, current: Revision) -> Sta
 fn retryable(mut status: Status) -> Status {
     status.details = Some(Details { retry_after_seconds: Some(1), ..Details::default() });
     status
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_write_that_did_not_happen_invites_a_retry() {
+        let answer = |error: StoreError| {
+            let status = status_of(&error);
+            (status.code, status.details.and_then(|details| details.retry_after_seconds))
+        };
+        assert_eq!(answer(StoreError::Unknown("the leader changed".into())), (504, None));
+        assert_eq!(answer(StoreError::Unavailable("no leader".into())), (503, Some(1)));
+        assert_eq!(answer(StoreError::Busy), (429, Some(1)));
+    }
 }
