@@ -6,7 +6,7 @@ use trireme_api::member::MemberId;
 use trireme_consensus::{ConsensusError, Limits};
 use trireme_storage::{
     engine::{
-        Engine,
+        Engine, EngineError,
         memory::MemoryEngine,
         rocks::{RocksEngine, RocksOptions},
     },
@@ -16,10 +16,12 @@ use trireme_storage::{
 use crate::cluster::{Cluster, Disk, converge, eventually, id, read, test_timing, write};
 
 fn on_disk(folder: &Path, member_id: MemberId) -> Disk {
-    let engine = |name: &str, options: RocksOptions| -> Arc<dyn Engine> {
-        Arc::new(RocksEngine::open(folder.join(format!("{member_id}-{name}")), options).unwrap())
-    };
-    Disk { log: engine("log", RocksOptions::for_log()), state: engine("state", RocksOptions::for_state()) }
+    open_disk(folder, member_id).unwrap()
+}
+
+fn open_disk(folder: &Path, member_id: MemberId) -> Result<Disk, EngineError> {
+    let engine = |name: &str, options| RocksEngine::open(folder.join(format!("{member_id}-{name}")), options).map(Arc::new);
+    Ok(Disk { log: engine("log", RocksOptions::for_log())?, state: engine("state", RocksOptions::for_state())? })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -39,7 +41,9 @@ async fn all_members_restart_from_rocksdb_with_everything_acknowledged() {
         }
         cluster.disks.clear();
         for one in &ids {
-            cluster.disks.insert(*one, on_disk(folder.path(), *one));
+            // Tasks of a stopped member can hold its engines for a moment.
+            let disk = eventually("the engines are closed", || async { open_disk(folder.path(), *one).ok() }).await;
+            cluster.disks.insert(*one, disk);
             cluster.restart(*one).await.unwrap();
         }
         cluster.leader().await;
