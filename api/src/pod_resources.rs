@@ -70,11 +70,9 @@ fn raise(total: &mut Amounts, floor: &Amounts) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use serde_json::json;
 
-    fn spec(text: &str) -> PodSpec {
-        serde_saphyr::from_str(text).unwrap()
-    }
+    use super::*;
 
     fn shown(amounts: &Amounts) -> String {
         amounts.iter().map(|(name, amount)| format!("{name}={amount}")).collect::<Vec<_>>().join(" ")
@@ -82,24 +80,20 @@ mod tests {
 
     #[test]
     fn requests_of_a_pod() {
+        let asks = |cpu: &str| json!({ "name": "c", "resources": { "requests": { "cpu": cpu } } });
+        let with_memory = json!({ "name": "b", "resources": { "requests": { "cpu": "1", "memory": "1Gi" } } });
+        let sidecar = json!({ "name": "s", "restartPolicy": "Always", "resources": { "requests": { "cpu": "500m" } } });
         let cases = [
+            (json!({ "containers": [asks("100m"), with_memory] }), "cpu=1100m memory=1Gi"),
+            (json!({ "containers": [asks("100m")], "initContainers": [asks("2")] }), "cpu=2"),
             (
-                "containers: [{name: a, resources: {requests: {cpu: 100m}}}, {name: b, resources: {requests: {cpu: 1, memory: 1Gi}}}]",
-                "cpu=1100m memory=1Gi",
-            ),
-            (
-                "containers: [{name: a, resources: {requests: {cpu: 100m}}}]\ninitContainers: [{name: i, resources: {requests: {cpu: 2}}}]",
-                "cpu=2",
-            ),
-            (
-                "containers: [{name: a, resources: {requests: {cpu: 1}}}]\ninitContainers: [{name: s, restartPolicy: Always, \
-              resources: {requests: {cpu: 500m}}}, {name: i, resources: {requests: {cpu: 2}}}]\noverhead: {cpu: 250m}",
+                json!({ "containers": [asks("1")], "initContainers": [sidecar, asks("2")], "overhead": { "cpu": "250m" } }),
                 "cpu=2750m",
             ),
-            ("containers: [{name: a, resources: {requests: {cpu: 1}}}]\nresources: {requests: {cpu: 3}}", "cpu=3"),
+            (json!({ "containers": [asks("1")], "resources": { "requests": { "cpu": "3" } } }), "cpu=3"),
         ];
-        for (text, expected) in cases {
-            assert_eq!(shown(&pod_requests(&spec(text))), expected, "{text}");
+        for (spec, expected) in cases {
+            assert_eq!(shown(&pod_requests(&serde_json::from_value(spec.clone()).unwrap())), expected, "{spec}");
         }
     }
 }

@@ -29,7 +29,7 @@ pub fn parse(request: &ApiRequest, expected: (&str, &str)) -> Result<Parsed, Sta
         "application/yaml" | "application/x-yaml" | "text/yaml" => parse::parse_yaml(body),
         protobuf::MEDIA_TYPE => {
             return match protobuf::decode(body, expected) {
-                Ok(value) => Ok(Parsed { value, duplicates: Vec::new() }),
+                Ok(value) => Ok(Parsed { value, ..Parsed::default() }),
                 Err(error @ ProtobufError::Unsupported { .. }) => Err(Status::unsupported_media_type(error.to_string())),
                 Err(error) => Err(Status::bad_request(error.to_string())),
             };
@@ -68,10 +68,17 @@ pub fn check_size(object: &Value) -> Result<(), Status> {
 pub fn object(request: &mut ApiRequest) -> Result<Value, Status> {
     let validation = request.field_validation()?;
     let resource = &request.resource;
-    let Parsed { mut value, duplicates } = parse(request, (&resource.api_version, &resource.kind))?;
+    let mut parsed = parse(request, (&resource.api_version, &resource.kind))?;
+    let mut value = parsed.value.take();
     let unknown = decode(resource, &mut value)?;
     request.context.audit.note_object(&value);
-    warn_or_refuse(field_errors(&unknown, &duplicates), validation, &mut request.warnings)
+    request.warnings.extend(parsed.documents_warning());
+    let mut errors = match validation {
+        FieldValidation::Strict => Vec::from_iter(parsed.repeated_keys_error()),
+        FieldValidation::Warn | FieldValidation::Ignore => parsed.repeated_keys,
+    };
+    errors.extend(field_errors(&unknown, &parsed.duplicates));
+    warn_or_refuse(errors, validation, &mut request.warnings)
         .map_err(|errors| Status::bad_request(format!("{}: {errors}", cannot_be_handled(resource))))?;
     Ok(value)
 }

@@ -197,7 +197,7 @@ fn to_pretty_json(json: &[u8]) -> Option<String> {
 
 fn to_yaml(json: &[u8]) -> Option<String> {
     let value: Value = serde_json::from_slice(json).ok()?;
-    serde_saphyr::to_string(&value).ok()
+    trireme_text::yaml::to_string(&value).ok()
 }
 
 /// The length of the body, as an extension of the response. Streams do not have it, and are never compressed.

@@ -1,8 +1,6 @@
 //! Files with policies and keys, which can change while the server runs. After a change with an error, the old content stays in force.
 
 use std::{
-    fs::File,
-    io::Read,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -14,12 +12,11 @@ use prometheus_client::{
     registry::Registry,
 };
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use trireme_text::yaml;
 
 use crate::work_pool::run_blocking;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const FILE_LIMIT_BYTES: u64 = 16 << 20;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {why}", path.display())]
@@ -55,7 +52,9 @@ struct Entry {
     path: PathBuf,
     last_read: Result<String, String>,
     replace: Replace,
-    is_invalid: Gauge,
+    is_invalid: bool,
+    /// Shared by the entries of one file.
+    gauge: Gauge,
 }
 
 /// All watched files of a server. Clones share them.
@@ -75,6 +74,7 @@ impl WatchedFiles {
         path: &Path,
         mut parse: impl FnMut(&str) -> Result<T, String> + Send + 'static,
     ) -> Result<WatchedFile<T>, FileError> {
+        let mut parse = move |text: &str| parse(text).map_err(|why| yaml::with_line(text, why));
         let failed = |why| FileError { path: path.to_owned(), why };
         let text = read(path).map_err(failed)?;
         let file = WatchedFile::fixed(parse(&text).map_err(failed)?);
@@ -83,26 +83,31 @@ impl WatchedFiles {
             path: path.to_owned(),
             last_read: Ok(text),
             replace: Box::new(move |text| parse(text).map(|content| *shared.write() = Arc::new(content))),
-            is_invalid: self.invalid.get_or_create(&[("file", path.display().to_string())]).clone(),
+            is_invalid: false,
+            gauge: self.invalid.get_or_create(&[("file", path.display().to_string())]).clone(),
         });
         Ok(file)
     }
 
     /// Puts the files that have changed into force. This blocks.
     pub fn reload(&self) {
-        for entry in self.entries.lock().iter_mut() {
+        let mut entries = self.entries.lock();
+        for entry in entries.iter_mut() {
             let text = read(&entry.path);
             if text == entry.last_read {
                 continue;
             }
             let replaced = text.as_deref().map_err(String::clone).and_then(&mut entry.replace);
             entry.last_read = text;
-            entry.is_invalid.set(replaced.is_err().into());
+            entry.is_invalid = replaced.is_err();
             let file = entry.path.display();
             match replaced {
                 Ok(()) => tracing::info!(%file, "reloaded a file"),
                 Err(error) => tracing::error!(%file, error, "failed to reload a file; its old content stays in force"),
             }
+        }
+        for entry in entries.iter() {
+            entry.gauge.set(entries.iter().any(|other| other.path == entry.path && other.is_invalid).into());
         }
     }
 
@@ -121,19 +126,13 @@ impl WatchedFiles {
 }
 
 pub fn read(path: &Path) -> Result<String, String> {
-    let mut text = String::new();
-    match File::open(path).and_then(|file| file.take(FILE_LIMIT_BYTES).read_to_string(&mut text)) {
-        Ok(length) if length as u64 == FILE_LIMIT_BYTES => Err(format!("the file must be under {} MiB", FILE_LIMIT_BYTES >> 20)),
-        Ok(_) => Ok(text),
-        Err(error) => Err(format!("cannot read the file: {error}; check its path and permissions")),
-    }
+    trireme_text::read_file(path).map_err(|error| match error.raw_os_error() {
+        Some(_) => format!("cannot read the file: {error}; check its path and permissions"),
+        None => error.to_string(),
+    })
 }
 
-/// Parses YAML or JSON. Unlike the parser's own errors, those of this function quote no lines of the file.
+/// Parses YAML or JSON. The errors quote no values.
 pub fn parse_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
-    let value: Value = serde_saphyr::from_str(text).map_err(|error| match error.location() {
-        Some(place) => format!("invalid YAML in line {}, column {}", place.line(), place.column()),
-        None => "invalid YAML".to_owned(),
-    })?;
-    serde_json::from_value(value).map_err(|error| error.to_string())
+    yaml::from_str(text).map_err(|error| error.to_string())
 }

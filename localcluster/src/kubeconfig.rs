@@ -29,7 +29,7 @@ pub fn servers(spec: &ClusterSpec) -> Vec<Server> {
 
 /// Reads a kubeconfig. Empty if the file does not exist.
 pub fn read(path: &Path) -> Result<String> {
-    match std::fs::read_to_string(path) {
+    match trireme_text::read_file(path) {
         Ok(text) => Ok(text),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
         Err(error) => Err(error).with_context(|| format!("cannot read {}", path.display())),
@@ -49,7 +49,7 @@ pub fn merge(existing: &str, servers: &[Server], authority: &str, admin: &Creden
     put(&mut document, "users", USER, "user", credentials(admin));
     let first = servers.first().map(|server| json!(server.context)).unwrap_or_default();
     document.entry("current-context").or_insert(first);
-    Ok(serde_saphyr::to_string(&document)?)
+    Ok(trireme_text::yaml::to_string(&document)?)
 }
 
 /// Removes the context of the server `removed`. `None` if nothing changes.
@@ -72,7 +72,7 @@ pub fn remove_server(existing: &str, removed: &str, servers: &[Server]) -> Resul
     if document.get("current-context").is_some_and(|current| current == removed) {
         document.insert("current-context".to_owned(), first);
     }
-    Ok(if document == before { None } else { Some(serde_saphyr::to_string(&document)?) })
+    Ok(if document == before { None } else { Some(trireme_text::yaml::to_string(&document)?) })
 }
 
 /// Which users of a kubeconfig are the administrator.
@@ -98,7 +98,7 @@ pub fn renew(existing: &str, user: AdminUser<'_>, admin: &Credentials) -> Result
             changed = true;
         }
     }
-    Ok(if changed { Some(serde_saphyr::to_string(&document)?) } else { None })
+    Ok(if changed { Some(trireme_text::yaml::to_string(&document)?) } else { None })
 }
 
 fn credentials(admin: &Credentials) -> Value {
@@ -113,7 +113,7 @@ fn parse(text: &str) -> Result<Map<String, Value>> {
         let empty = json!({ "apiVersion": "v1", "kind": "Config" });
         return Ok(empty.as_object().cloned().unwrap_or_default());
     }
-    serde_saphyr::from_str(text).context("it is not a YAML document of fields")
+    trireme_text::yaml::from_str(text).context("it is not a YAML document of fields")
 }
 
 /// Sets `field` of the entry `name` in a list. Adds the entry if it is missing.
@@ -142,7 +142,7 @@ mod tests {
     }
 
     fn document(text: &str) -> Value {
-        serde_saphyr::from_str(text).unwrap()
+        trireme_text::yaml::from_str(text).unwrap()
     }
 
     #[test]
@@ -152,7 +152,7 @@ mod tests {
         own["contexts"].as_array_mut().unwrap().push(json!({ "name": "mine", "context": { "cluster": "far", "user": "me" } }));
         own["users"].as_array_mut().unwrap().push(json!({ "name": "me", "user": { "token": "t" } }));
         own["current-context"] = json!("mine");
-        let text = serde_saphyr::to_string(&own).unwrap();
+        let text = trireme_text::yaml::to_string(&own).unwrap();
 
         let merged = merge(&text, &[server()], "authority", &identity("2")).unwrap();
         let renewed = renew(&text, AdminUser::WithCertificate("certificate 1"), &identity("2")).unwrap().unwrap();
@@ -171,7 +171,7 @@ mod tests {
             |cluster: &str| json!({ "name": "mine", "context": { "cluster": cluster, "user": "admin", "namespace": "n" } });
         own["contexts"].as_array_mut().unwrap().push(mine("master-2"));
         own["current-context"] = json!("master-2");
-        let with_own = serde_saphyr::to_string(&own).unwrap();
+        let with_own = trireme_text::yaml::to_string(&own).unwrap();
 
         let mut left = document(&merge("", &[server()], "authority", &identity("1")).unwrap());
         assert_eq!(document(&remove_server(&text, "master-2", &[server()]).unwrap().unwrap()), left);

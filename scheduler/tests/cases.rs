@@ -127,7 +127,7 @@ fn all_cases() {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let text = std::fs::read_to_string(&path).unwrap();
-        let cases: Vec<Case> = serde_saphyr::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        let cases: Vec<Case> = trireme_text::yaml::from_str(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         for case in &cases {
             // The expected results must not depend on the tie-breaking.
             (0..5).for_each(|seed| run_case(case, seed));

@@ -35,12 +35,12 @@ impl Scheduler {
     }
 
     fn add_node(&mut self, text: &str) {
-        let node = serde_saphyr::from_str::<NodeCase>(text).unwrap().object();
+        let node = trireme_text::yaml::from_str::<NodeCase>(text).unwrap().object();
         self.core.apply(ObjectUpdate::Node(Update::Present(node)), self.now);
     }
 
     fn add_pods(&mut self, text: &str) {
-        for pod in serde_saphyr::from_str::<PodCase>(text).unwrap().objects() {
+        for pod in trireme_text::yaml::from_str::<PodCase>(text).unwrap().objects() {
             self.core.apply(ObjectUpdate::Pod(Update::Present(pod)), self.now);
         }
     }

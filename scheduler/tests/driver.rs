@@ -29,11 +29,11 @@ async fn with_scheduler(api: &FakeApi, scenario: impl Future<Output = ()>) {
 }
 
 fn node(text: &str) -> Value {
-    serde_json::to_value(serde_saphyr::from_str::<NodeCase>(text).unwrap().object()).unwrap()
+    serde_json::to_value(trireme_text::yaml::from_str::<NodeCase>(text).unwrap().object()).unwrap()
 }
 
 fn pods(text: &str) -> Vec<Value> {
-    let pods = serde_saphyr::from_str::<PodCase>(text).unwrap().objects();
+    let pods = trireme_text::yaml::from_str::<PodCase>(text).unwrap().objects();
     pods.iter().map(|pod| serde_json::to_value(pod).unwrap()).collect()
 }
 

@@ -145,7 +145,7 @@ fn run_case(name: &str, steps: &[Step], seed: u64) {
 
 #[test]
 fn all_cases() {
-    let cases: BTreeMap<String, Vec<Step>> = serde_saphyr::from_str(include_str!("volumes.yaml")).unwrap();
+    let cases: BTreeMap<String, Vec<Step>> = trireme_text::yaml::from_str(include_str!("volumes.yaml")).unwrap();
     for (name, steps) in &cases {
         // The results must not depend on the tie-breaking.
         (0..5).for_each(|seed| run_case(name, steps, seed));

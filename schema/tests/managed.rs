@@ -7,7 +7,8 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use trireme_schema::{
     json::Json,
-    managed::{ApplyError, Configuration, FieldManager, MANAGED_FIELDS, OnConflict, OtherVersions, restore_times_if_unchanged},
+    managed::{ApplyError, FieldManager, MANAGED_FIELDS, OnConflict, OtherVersions, restore_times_if_unchanged},
+    parse::parse_applied,
     types::{self, Field, MapType, Struct, StructRef, Type},
 };
 
@@ -107,8 +108,8 @@ fn the_owner_of_an_entry_owns_the_map_once_it_is_atomic() {
 
 #[test]
 fn duplicate_keys_are_reported_with_their_lines() {
-    let parsed = Configuration::parse(b"\na: [b, b]\nb:\n  a: a # comment\n  a: 2\na:\n  c: 1\n").unwrap();
-    assert_eq!(parsed.duplicates, ["line 5: key \"a\" already set in map", "line 7: key \"a\" already set in map"]);
+    let parsed = parse_applied(b"\na: [b, b]\nb:\n  a: a # comment\n  a: 2\na:\n  c: 1\n").unwrap();
+    assert_eq!(parsed.repeated_keys, ["line 5: key \"a\" already set in map", "line 7: key \"a\" already set in map"]);
 }
 
 /// Anything quadratic would run into the time limit of the test.
@@ -176,6 +177,6 @@ proptest! {
         kind.manager("b", 1).update(None, &mut live);
         let live = update(kind.manager("c", 2), Some(&live), specs[1].clone());
         let _ = apply(kind.manager("a", 3), Some(&live), specs[2].clone());
-        let _ = Configuration::parse(body.as_bytes());
+        let _ = parse_applied(body.as_bytes());
     }
 }

@@ -1,17 +1,18 @@
-//! The settings of masters and node agents: from flags, `TRIREME_*` variables, or a YAML file with the names of the flags.
+//! The settings of masters and node agents: from flags, `TRIREME_*` variables, or a file (see [`crate::settings_file`]).
 
 use std::{
-    collections::BTreeMap,
-    ffi::OsString,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, Error, Result, bail};
-use clap::{ArgAction, Args, Command};
+use anyhow::{Context, Error, Result};
+use clap::Args;
 use jiff::SignedDuration;
 use serde::Serialize;
-use trireme_api::member::{InitialMember, MemberId, cluster_id};
+use trireme_api::{
+    ip_cidr::IpCidr,
+    member::{InitialMember, MemberId, cluster_id},
+};
 use trireme_containers::choice::{CONTAINERD_SOCKET, RuntimeChoice};
 use trireme_containers::image::CONFIG_FOLDERS;
 use trireme_controllers::load_balancer::pool::AddressRange;
@@ -121,11 +122,15 @@ pub fn parse_api_switches(switches: &ApiSwitches) -> Result<(RuntimeConfig, Feat
 }
 
 pub fn read_scheduler_config(path: &Path) -> Result<SchedulerConfig> {
-    let read = || SchedulerConfig::parse(&std::fs::read_to_string(path)?).map_err(Error::msg);
+    let read = || SchedulerConfig::parse(&trireme_text::read_file(path)?).map_err(Error::msg);
     read().with_context(|| format!("--scheduler-config {}", path.display()))
 }
 
 impl MasterSettings {
+    pub fn pod_cidrs(&self) -> Result<Vec<IpCidr>> {
+        self.pod_cidr.split(',').map(|range| IpCidr::from_first(range.trim())).collect::<Result<_, _>>().context("--pod-cidr")
+    }
+
     /// The address at which clients reach the etcd API: the one that it listens on or, if it listens on all, the host of the
     /// Kubernetes API. `port` is the bound port.
     pub fn advertised_client(&self, port: u16) -> SocketAddr {
@@ -272,192 +277,5 @@ impl std::fmt::Display for NodeLabel {
 impl Serialize for NodeLabel {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
-    }
-}
-
-/// Adds the settings of the `--config` file to the command line, except those that a flag or an environment variable sets.
-///
-/// `command` is the clap definition of the sub-command, which lists the valid settings. `depth` is the number of words before its
-/// flags.
-pub fn with_config_file(arguments: Vec<OsString>, command: &Command, depth: usize) -> Result<Vec<OsString>> {
-    let Some(path) = config_path(&arguments) else { return Ok(arguments) };
-    let settings = read_config_file(&path)?;
-    let mut from_file = Vec::new();
-    for (name, value) in settings {
-        let known = command.get_arguments().find(|argument| argument.get_long() == Some(name.as_str()) && name != "config");
-        let Some(argument) = known else { bail!("{} has an unknown setting `{name}`", path.display()) };
-        // Given twice, a list would have the values of both.
-        let (flag, prefix) = (format!("--{name}"), format!("--{name}="));
-        let is_given = arguments.iter().any(|given| given == flag.as_str() || given.to_string_lossy().starts_with(&prefix));
-        if is_given || argument.get_env().is_some_and(|variable| std::env::var_os(variable).is_some()) || is_empty(&value) {
-            continue;
-        }
-        if let (ArgAction::SetTrue, Some(is_on)) = (argument.get_action(), value.as_bool()) {
-            from_file.extend(is_on.then(|| flag.into()));
-            continue;
-        }
-        let text = flag_value(&value)
-            .with_context(|| format!("{}: the setting `{name}` has a value of the wrong type", path.display()))?;
-        from_file.push(OsString::from(format!("--{name}={text}")));
-    }
-    let (head, tail) = arguments.split_at(depth.min(arguments.len()));
-    Ok(head.iter().cloned().chain(from_file).chain(tail.iter().cloned()).collect())
-}
-
-fn read_config_file(path: &Path) -> Result<BTreeMap<String, serde_json::Value>> {
-    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read the settings file {}", path.display()))?;
-    serde_saphyr::from_str(&text).with_context(|| format!("{} is not a YAML file of settings", path.display()))
-}
-
-/// The text of a settings file after adding those of `given` that have a value. `None` if they change nothing.
-pub fn changed_config_file(path: &Path, given: &impl Serialize) -> Result<Option<String>> {
-    let mut settings = if path.exists() { read_config_file(path)? } else { BTreeMap::new() };
-    let mut changes: BTreeMap<String, serde_json::Value> = serde_json::from_value(serde_json::to_value(given)?)?;
-    changes.retain(|name, value| !is_empty(value) && settings.get(name) != Some(value));
-    if changes.is_empty() {
-        return Ok(None);
-    }
-    settings.extend(changes);
-    Ok(Some(serde_saphyr::to_string(&settings)?))
-}
-
-fn config_path(arguments: &[OsString]) -> Option<PathBuf> {
-    let mut arguments = arguments.iter();
-    while let Some(argument) = arguments.next() {
-        let text = argument.to_string_lossy();
-        if text == "--config" {
-            return arguments.next().map(PathBuf::from);
-        }
-        if let Some(path) = text.strip_prefix("--config=") {
-            return Some(PathBuf::from(path));
-        }
-    }
-    std::env::var_os("TRIREME_CONFIG").map(PathBuf::from)
-}
-
-/// Whether a setting has no value, so that its default applies.
-fn is_empty(value: &serde_json::Value) -> bool {
-    match value {
-        serde_json::Value::Null => true,
-        serde_json::Value::Array(items) => items.is_empty(),
-        serde_json::Value::Object(entries) => entries.is_empty(),
-        _ => false,
-    }
-}
-
-fn flag_value(value: &serde_json::Value) -> Option<String> {
-    match value {
-        serde_json::Value::String(text) => Some(text.clone()),
-        serde_json::Value::Number(number) => Some(number.to_string()),
-        serde_json::Value::Bool(flag) => Some(flag.to_string()),
-        serde_json::Value::Array(items) => items.iter().map(flag_value).collect::<Option<Vec<_>>>().map(|items| items.join(",")),
-        serde_json::Value::Object(entries) => {
-            let pairs = entries.iter().map(|(key, value)| flag_value(value).map(|value| format!("{key}={value}")));
-            pairs.collect::<Option<Vec<_>>>().map(|pairs| pairs.join(","))
-        }
-        serde_json::Value::Null => None,
-    }
-}
-
-/// Prints the settings as a YAML file for `--config`.
-pub fn to_yaml(settings: &impl Serialize, log: &impl Serialize) -> Result<String> {
-    let mut all = serde_json::to_value(settings)?;
-    if let (Some(all), serde_json::Value::Object(log)) = (all.as_object_mut(), serde_json::to_value(log)?) {
-        all.extend(log);
-    }
-    Ok(serde_saphyr::to_string(&all)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::{CommandFactory, FromArgMatches, Parser};
-
-    use super::*;
-
-    /// A command line with only the master's settings.
-    #[derive(Debug, Parser)]
-    struct MasterCommand {
-        #[arg(long)]
-        config: Option<PathBuf>,
-        #[command(flatten)]
-        settings: MasterSettings,
-    }
-
-    const FILE: &str = "name: a\nzone: from-file\ndata-dir: /d\ncluster-id: c\npki-dir: /p\nadvertise-api: 10.0.0.1:6443\n\
-                        initial-members: [a=10.0.0.1:2380, b=10.0.0.2:2380]\nhistory-seconds: 60\n";
-
-    fn parse(file: &str, flags: &[&str]) -> Result<MasterSettings> {
-        let folder = tempfile::tempdir()?;
-        let path = folder.path().join("master.yaml");
-        std::fs::write(&path, file)?;
-        let mut arguments: Vec<OsString> = vec!["probe".into(), "--config".into(), path.into()];
-        arguments.extend(flags.iter().map(OsString::from));
-        let command = MasterCommand::command().args_override_self(true);
-        let arguments = with_config_file(arguments, &command, 1)?;
-        Ok(MasterCommand::from_arg_matches(&command.try_get_matches_from(arguments)?)?.settings)
-    }
-
-    #[test]
-    fn flags_override_the_file() {
-        let settings = parse(FILE, &["--zone", "from-flag"]).unwrap();
-        assert_eq!(settings.zone, "from-flag");
-        assert_eq!(settings.history_seconds, 60);
-        assert_eq!(settings.initial_members.len(), 2);
-        assert_eq!(settings.initial_members[1].peer_address, "10.0.0.2:2380");
-        assert_eq!(settings.service_cidr, "10.96.0.0/12");
-    }
-
-    #[test]
-    fn a_file_can_set_a_switch() {
-        for is_on in [false, true] {
-            assert_eq!(parse(&format!("{FILE}default-storage-class: {is_on}\n"), &[]).unwrap().default_storage_class, is_on);
-        }
-    }
-
-    #[test]
-    fn the_advertised_etcd_address_is_reachable() {
-        let everywhere = parse(FILE, &[]).unwrap();
-        assert_eq!(everywhere.advertised_client(2379), "10.0.0.1:2379".parse().unwrap());
-        let loopback = parse(FILE, &["--listen-client", "127.0.0.1:6744"]).unwrap();
-        assert_eq!(loopback.advertised_client(6744), "127.0.0.1:6744".parse().unwrap());
-    }
-
-    #[test]
-    fn a_list_in_a_flag_replaces_the_list_of_the_file() {
-        let file = format!("{FILE}listen-api: [0.0.0.0:6443]\n");
-        for flag in [&["--listen-api", "10.0.1.10:6443"][..], &["--listen-api=10.0.1.10:6443"]] {
-            let settings = parse(&file, flag).unwrap();
-            assert_eq!(settings.listen_api, ["10.0.1.10:6443".parse().unwrap()]);
-        }
-    }
-
-    #[test]
-    fn labels_that_masters_would_refuse_are_refused() {
-        let label = |text: &str| text.parse::<NodeLabel>().map(|label| label.to_string());
-        assert_eq!(label("disk=ssd"), Ok("disk=ssd".to_owned()));
-        assert!(label("node-role.kubernetes.io/worker=").unwrap_err().contains("kubectl label node"));
-    }
-
-    #[test]
-    fn printed_settings_can_be_read_back() {
-        let settings = parse(FILE, &[]).unwrap();
-        let printed = to_yaml(&settings, &serde_json::json!({})).unwrap();
-        let again = parse(&printed, &[]).unwrap();
-        assert_eq!(to_yaml(&again, &serde_json::json!({})).unwrap(), printed);
-    }
-
-    #[test]
-    fn errors_name_the_wrong_setting() {
-        let cases = [
-            ("zoen: x\n", "unknown setting `zoen`"),
-            ("zone: {a: {b: [null]}}\n", "`zone` has a value of the wrong type"),
-            ("- a\n", "not a YAML file of settings"),
-        ];
-        for (line, expected) in cases {
-            let error = parse(line, &[]).unwrap_err();
-            assert!(format!("{error:#}").contains(expected), "{line}: {error:#}");
-        }
-        let error = parse(&FILE.replace("b=10.0.0.2:2380", "b"), &[]).unwrap_err();
-        assert!(error.to_string().contains("not of the form name=host:port"), "{error}");
     }
 }

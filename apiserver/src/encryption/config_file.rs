@@ -6,14 +6,14 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
 use trireme_api::names::is_dns1123_subdomain;
 use trireme_schema::json::Json;
+use trireme_text::yaml;
 
 use super::providers::{IDENTITY, KEY_NAME_LIMIT_BYTES, Key, Provider, Providers};
-use crate::watched_file::parse_yaml;
 
 const API_VERSION: &str = "apiserver.config.k8s.io/v1";
 
 pub fn parse(text: &str) -> Result<Providers, String> {
-    let file: Value = parse_yaml(text)?;
+    let file: Value = yaml::from_str(text).map_err(|error| format!("invalid YAML in line {}", error.line.unwrap_or(1)))?;
     if file["apiVersion"] != API_VERSION || file["kind"] != "EncryptionConfiguration" {
         return Err(format!("the file must have `apiVersion: {API_VERSION}` and `kind: EncryptionConfiguration`"));
     }

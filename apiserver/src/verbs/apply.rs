@@ -8,9 +8,9 @@ use trireme_kinds::{
     status::{Cause, Details, Status},
 };
 use trireme_schema::{
-    managed::{ApplyError, Configuration, Conflict, FieldManager, OnConflict},
+    managed::{ApplyError, Conflict, FieldManager, OnConflict},
     normalize::TypeError,
-    parse::DecodeError,
+    parse::{DecodeError, Parsed, parse_applied},
 };
 
 use super::{
@@ -25,7 +25,7 @@ use crate::{
 };
 
 pub struct Apply {
-    configuration: Configuration,
+    configuration: Parsed,
     on_conflict: OnConflict,
     validation: FieldValidation,
     part: Part,
@@ -44,7 +44,7 @@ impl Apply {
             ));
         }
         let validation = request.field_validation()?;
-        let configuration = Configuration::parse(&request.body).map_err(|error| match error {
+        let configuration = parse_applied(&request.body).map_err(|error| match error {
             DecodeError::Yaml(_) => Status::bad_request(format!("error decoding YAML: {error}")),
             _ => decode_body::decode_error(&error),
         })?;
@@ -63,7 +63,7 @@ impl Apply {
         live: Option<&Value>,
         decode: impl Fn(&mut Value) -> Result<Vec<String>, TypeError>,
     ) -> Result<(Value, Vec<String>), Status> {
-        let Configuration { value, duplicates } = &self.configuration;
+        let value = &self.configuration.value;
         let mut object = manager.apply(live, value, self.on_conflict).map_err(status_of)?;
         decode_body::check_size(&object)?;
         decode(&mut object).map_err(|why| {
@@ -73,14 +73,14 @@ impl Apply {
                 format!("failed to convert new object ({}) to proper version: {why}", FieldManager::describe(value)),
             )
         })?;
-        let warnings = match self.validation {
-            FieldValidation::Strict if !duplicates.is_empty() => {
-                let why = DecodeError::Yaml(format!("yaml: unmarshal errors:\n  {}", duplicates.join("\n  ")));
-                return Err(Status::bad_request(format!("error strict decoding YAML: {why}")));
+        let mut warnings = Vec::from_iter(self.configuration.documents_warning());
+        match (self.validation, self.configuration.repeated_keys_error()) {
+            (FieldValidation::Strict, Some(why)) => {
+                return Err(Status::bad_request(format!("error strict decoding YAML: {}", DecodeError::Yaml(why))));
             }
-            FieldValidation::Warn => duplicates.clone(),
-            _ => Vec::new(),
-        };
+            (FieldValidation::Warn, _) => warnings.extend_from_slice(&self.configuration.repeated_keys),
+            _ => {}
+        }
         Ok((object, warnings))
     }
 }

@@ -119,7 +119,7 @@ async fn large_lists_are_complete_in_every_form() {
                 text = String::from_utf8(reply.body.to_vec()).expect("text");
             }
             let list: Value = match accept {
-                "application/yaml" => serde_saphyr::from_str(&text).expect("YAML"),
+                "application/yaml" => trireme_text::yaml::from_str(&text).expect("YAML"),
                 _ => serde_json::from_str(&text).expect("JSON"),
             };
             assert_eq!(list["kind"], kind);

@@ -53,7 +53,7 @@ fn signing_requests() -> Vec<(String, String)> {
 #[tokio::test]
 async fn a_node_reaches_only_what_belongs_to_it() {
     let server = TestServer::with_all_kinds().await;
-    let cases: Cases = serde_saphyr::from_str(include_str!("data/stolen_node.yaml")).unwrap();
+    let cases: Cases = trireme_text::yaml::from_str(include_str!("data/stolen_node.yaml")).unwrap();
     let mut placeholders = signing_requests();
     for (path, object) in &cases.objects {
         let created = server.post(&cases.path(path), object).await;

@@ -21,7 +21,7 @@ pub struct Workload {
 
 impl Workload {
     pub fn all() -> Result<Vec<Self>> {
-        Ok(serde_saphyr::from_str(include_str!("workloads.yaml"))?)
+        Ok(trireme_text::yaml::from_str(include_str!("workloads.yaml"))?)
     }
 }
 

@@ -82,7 +82,7 @@ fn tracked_pods(api: &FakeApi) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn all_cases() {
-    for case in serde_saphyr::from_str::<Vec<Value>>(include_str!("cases.yaml")).unwrap() {
+    for case in trireme_text::yaml::from_str::<Vec<Value>>(include_str!("cases.yaml")).unwrap() {
         let clock = PausedClock::start();
         let api = &FakeApi::with_clock(clock.clone());
         add_job(api, case["spec"].clone());

@@ -50,7 +50,7 @@ fn repeated_keys() {
         assert!(duplicates.iter().all(|path| path.len() <= 1024));
     }
     let yaml: String = (0..120_000).map(|number| format!("{:x}: 0\n", number / 2)).collect();
-    assert_eq!(in_time("repeated keys in YAML", move || parse_yaml(yaml.as_bytes()).unwrap().duplicates).len(), 100);
+    assert_eq!(in_time("repeated keys in YAML", move || parse_yaml(yaml.as_bytes()).unwrap().repeated_keys).len(), 100);
 }
 
 #[test]

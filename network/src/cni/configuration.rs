@@ -179,7 +179,9 @@ pub fn select(folder: &Path) -> Result<NetworkList, NetworkError> {
     files.retain(|path| known(path));
     files.sort();
     for path in files {
-        let list = fs::read(&path).map_err(|error| error.to_string()).and_then(|bytes| NetworkList::parse(&bytes));
+        let list = trireme_text::read_file(&path)
+            .map_err(|error| error.to_string())
+            .and_then(|text| NetworkList::parse(text.as_bytes()));
         match list {
             Ok(list) => return Ok(list),
             Err(reason) => tracing::warn!(file = %path.display(), reason, "ignoring an invalid network configuration"),

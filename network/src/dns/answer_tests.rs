@@ -30,7 +30,7 @@ pub fn zone() -> Zone {
     let mut zone = Zone::default();
     zone.serial = 1_700_000_000;
     for document in OBJECTS.split("\n---\n") {
-        let object: Value = serde_saphyr::from_str(document).unwrap();
+        let object: Value = trireme_text::yaml::from_str(document).unwrap();
         let effect = match object["kind"].as_str().unwrap() {
             "Namespace" => change_namespace(&mut zone, &added(&object)),
             "Service" => change_service(&mut zone, &added(&object)),

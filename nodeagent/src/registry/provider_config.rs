@@ -96,8 +96,8 @@ pub fn load(path: &Path, programs: &Path) -> Result<Vec<ProviderConfig>, String>
 }
 
 fn read(file: &Path) -> Result<Vec<ProviderConfig>, String> {
-    let text = fs::read_to_string(file).map_err(|error| error.to_string())?;
-    let config: ConfigFile = serde_saphyr::from_str(&text).map_err(|error| error.to_string())?;
+    let text = trireme_text::read_file(file).map_err(|error| error.to_string())?;
+    let config: ConfigFile = trireme_text::yaml::from_str(&text).map_err(|error| error.to_string())?;
     if config.kind != "CredentialProviderConfig" || !is_version_of(&config.api_version, "kubelet.config.k8s.io/") {
         return Err("this is not a CredentialProviderConfig of kubelet.config.k8s.io/v1".to_owned());
     }

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Map, Value};
+use trireme_text::yaml;
 
 use super::{
     arguments,
@@ -62,13 +63,16 @@ impl SchedulerConfig {
     /// # Errors
     /// One line that names the wrong field.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let first_line = |error: serde_saphyr::Error| error.to_string().lines().next().unwrap_or_default().to_owned();
-        let mut file: File = serde_saphyr::from_str(text).map_err(first_line)?;
+        let file = yaml::from_str(text).map_err(|error| error.to_string())?;
+        Self::from_file(file).map_err(|why| yaml::with_line(text, why))
+    }
+
+    fn from_file(mut file: File) -> Result<Self, String> {
         if (file.api_version.as_str(), file.kind.as_str()) != (API_VERSION, KIND) {
             return Err(format!("expected apiVersion {API_VERSION} and kind {KIND}"));
         }
         if let Some(unknown) = file.others.keys().find(|name| !PROCESS_SETTINGS.contains(&name.as_str())) {
-            return Err(format!("unknown field `{unknown}`"));
+            return Err(format!("{unknown}: unknown field"));
         }
         if !file.extenders.is_empty() {
             return Err("extenders are not supported; run kube-scheduler under another schedulerName for their pods".to_owned());
@@ -153,7 +157,7 @@ mod tests {
     fn errors_name_the_field() {
         let with_args = |plugin: &str, args: &str| format!("profiles: [{{pluginConfig: [{{name: {plugin}, args: {args}}}]}}]");
         for (fields, expected) in [
-            ("profile: []".to_owned(), "unknown field `profile`"),
+            ("profile: []".to_owned(), "profile: unknown field"),
             ("extenders: [{urlPrefix: x}]".to_owned(), "extenders are not supported"),
             ("podInitialBackoffSeconds: 11".to_owned(), "podInitialBackoffSeconds must be"),
             ("profiles: [{}, {}]".to_owned(), "profiles[1].schedulerName: each profile needs a name"),

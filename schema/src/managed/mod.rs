@@ -5,7 +5,6 @@
 
 mod apply;
 mod check;
-mod configuration;
 mod conflict;
 mod diff;
 mod element;
@@ -20,7 +19,6 @@ mod shape;
 pub use self::{
     apply::{ApplyError, OnConflict},
     check::{go_text, go_type},
-    configuration::Configuration,
     conflict::{Conflict, Conflicts},
     entry::{MANAGED_FIELDS, restore_times_if_unchanged},
     manager::{FieldManager, OtherVersions},

@@ -9,9 +9,9 @@ use crate::parse::{DEPTH_LIMIT, NESTED_LIMIT, SIZE_LIMIT_BYTES, count_nested};
 /// The maximum number of operations in a patch, as in kube-apiserver.
 pub const OPERATIONS_LIMIT: usize = 10_000;
 
-/// The limit for the data that all `copy` operations of a patch add: three times the largest body. Without this limit, a few
+/// The limit for the data that all `copy` operations of a patch add, as in kube-apiserver. Without this limit, a few
 /// copies of copies would fill the memory.
-const COPIED_LIMIT_BYTES: usize = 3 * SIZE_LIMIT_BYTES;
+const COPIED_LIMIT_BYTES: usize = SIZE_LIMIT_BYTES;
 
 /// How many values a patch may shift or visit. A new first item shifts the whole list, and the depth check visits all parts of a
 /// moved value. Without this limit, ten thousand short operations on a long list would take minutes.
@@ -218,7 +218,7 @@ mod tests {
         assert!(matches!(json_patch(&json!({}), &json!([{ "op": "remove", "path": "a" }])), Err(PatchError::Decode(_))));
         let doubling: Vec<Value> = (0..60).map(|_| json!({ "op": "copy", "from": "/a", "path": "/a/-" })).collect();
         let error = json_patch(&json!({ "a": ["x".repeat(1000)] }), &json!(doubling)).unwrap_err();
-        assert!(error.to_string().contains("exceeding the limit 9437184"), "{error}");
+        assert!(error.to_string().contains("exceeding the limit 3145728"), "{error}");
         let many = vec![json!({ "op": "test", "path": "" }); OPERATIONS_LIMIT + 1];
         assert_eq!(json_patch(&json!({}), &json!(many)), Err(PatchError::TooManyOperations(OPERATIONS_LIMIT + 1)));
     }

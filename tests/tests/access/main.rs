@@ -62,8 +62,8 @@ impl Matrix {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_caller_gets_the_answers_of_the_matrix() {
-    let matrix: Matrix = serde_saphyr::from_str(include_str!("matrix.yaml")).unwrap();
-    let specs: BTreeMap<String, CallerSpec> = serde_saphyr::from_str(include_str!("callers.yaml")).unwrap();
+    let matrix: Matrix = trireme_text::yaml::from_str(include_str!("matrix.yaml")).unwrap();
+    let specs: BTreeMap<String, CallerSpec> = trireme_text::yaml::from_str(include_str!("callers.yaml")).unwrap();
     let tokens = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&tokens, "static-token-of-carol,carol,1\n").unwrap();
     let flags = ["--enable-bootstrap-token-auth=true", "--token-auth-file", tokens.path().to_str().unwrap()];

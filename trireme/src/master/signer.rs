@@ -1,6 +1,6 @@
 //! What a master with the authority's key needs to sign CertificateSigningRequests.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
 use trireme_apiserver::SignerConfig;
@@ -21,7 +21,7 @@ pub fn config(settings: &MasterSettings, consensus: Arc<Consensus>) -> Option<Si
 
 fn load(authority_dir: &Path, pki_dir: &Path, consensus: &Consensus) -> Result<(Authority, Subject)> {
     let (authority, path) = (Authority::load(authority_dir)?, TlsPaths::in_folder(pki_dir, "api").certificate);
-    let api = Certificate::parse(&fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?)?;
+    let api = Certificate::parse(&trireme_text::read_file(&path).with_context(|| format!("cannot read {}", path.display()))?)?;
     ensure!(api.is_signed_by(&Certificate::parse(authority.certificate())?), "--authority-dir belongs to another cluster");
     let mut masters = api.subject;
     for member in consensus.status().members.into_iter().map(|listed| listed.member) {

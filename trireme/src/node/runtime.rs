@@ -73,7 +73,8 @@ pub async fn open(settings: &NodeSettings, choice: RuntimeChoice) -> Result<Open
 /// Who owns this node's containers on a socket that nodes share. The cluster is identified by its authority's certificate.
 pub fn owner(settings: &NodeSettings) -> Result<Owner> {
     let ca = TlsPaths::in_folder(&settings.pki_dir, "node").ca;
-    let certificate = std::fs::read(&ca).with_context(|| format!("cannot read {}", ca.display()))?;
+    let certificate =
+        trireme_text::read_file(&ca).map(String::into_bytes).with_context(|| format!("cannot read {}", ca.display()))?;
     Ok(Owner { cluster: short_digest(&certificate), node: settings.name.clone() })
 }
 

@@ -92,7 +92,7 @@ impl Provider {
         let item = json!({ "issuer": self.issuer, "claimMappings": {
             "username": { "claim": "sub", "prefix": "o:" }, "groups": { "claim": "groups", "prefix": "o:" },
         } });
-        let item = changed(item, &serde_saphyr::from_str(changes).unwrap());
+        let item = changed(item, &trireme_text::yaml::from_str(changes).unwrap());
         json!({ "apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration", "jwt": [item] }).to_string()
     }
 }

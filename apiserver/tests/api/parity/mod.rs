@@ -27,7 +27,7 @@ macro_rules! case_files {
 case_files! {
     admission_registration alpha_groups alpha_pods apply auth authorization autoscaling cluster_settings core_kinds custom_objects
     definitions devices evictions jobs networking plugins pod_security pod_spec pods quotas requests resize service_accounts
-    storage workloads
+    storage workloads yaml_bodies
 }
 
 async fn check_file(name: &str) {

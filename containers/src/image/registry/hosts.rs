@@ -62,7 +62,7 @@ fn find_folder(options: &RegistryOptions, registry: &str) -> Option<PathBuf> {
 
 fn read_folder(folder: &Path) -> Result<Vec<Host>, ImageError> {
     let path = folder.join("hosts.toml");
-    let text = match fs::read_to_string(&path) {
+    let text = match trireme_text::read_file(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
         text => text.map_err(ImageError::io_at("read", &path))?,
     };

@@ -43,7 +43,8 @@ fn read_authorities(files: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, S
 }
 
 fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    match CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+    let text = trireme_text::read_file(file).map_err(|error| format!("failed to read {}: {error}", file.display()))?;
+    match CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>() {
         Ok(certificates) if certificates.is_empty() => Err(format!("{} has no certificate in PEM format", file.display())),
         Ok(certificates) => Ok(certificates),
         Err(error) => Err(format!("failed to read {}: {error}", file.display())),
@@ -53,7 +54,8 @@ fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String
 fn read_client_certificate(files: &ClientCertificate, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, String> {
     let unusable = |error: String| format!("failed to use the key {}: {error}", files.key.display());
     let chain = read_certificates(&files.certificate)?;
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| unusable(error.to_string()))?;
+    let key = trireme_text::read_file(&files.key).map_err(|error| unusable(error.to_string()))?;
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|error| unusable(error.to_string()))?;
     let key = provider.key_provider.load_private_key(key).map_err(|error| unusable(error.to_string()))?;
     Ok(Arc::new(CertifiedKey::new(chain, key)))
 }
