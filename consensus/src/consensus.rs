@@ -205,6 +205,11 @@ impl Consensus {
         Ok(())
     }
 
+    /// The error that has stopped this member, such as a failed sync or a wrong checksum.
+    pub fn failure(&self) -> Option<String> {
+        self.context.failure()
+    }
+
     /// Why the group no longer counts on this member, if that is so. The member has ended then.
     pub fn removal(&self) -> Option<ConsensusError> {
         self.removal.reason().map(ConsensusError::from)

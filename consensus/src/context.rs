@@ -42,6 +42,11 @@ impl MemberContext {
         self.raft.server_metrics().borrow_watched().membership_config.clone()
     }
 
+    /// The error that has stopped openraft.
+    pub fn failure(&self) -> Option<String> {
+        self.raft.metrics().borrow_watched().running_state.as_ref().err().map(ToString::to_string)
+    }
+
     /// The newest membership in this member's log.
     pub fn membership(&self) -> Membership {
         self.stored_membership().membership().clone()

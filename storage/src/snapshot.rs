@@ -70,6 +70,15 @@ impl SnapshotSource {
         &self.manifest.files
     }
 
+    /// Looks for damage on this member's disk. The manifest cannot show it, because its checksums are those of the files as they
+    /// are now.
+    ///
+    /// # Errors
+    /// [`EngineError::Corruption`]
+    pub fn verify(&self) -> Result<(), EngineError> {
+        self.checkpoint.verify()
+    }
+
     /// The number of keys.
     pub fn keys(&self) -> u64 {
         self.keys

@@ -4,13 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use futures::StreamExt;
 use openraft::{
+    ErrorSubject, ErrorVerb, StorageError,
     errors::{NetworkError, StreamingError, Unreachable},
     raft::SnapshotResponse,
     type_config::alias::SnapshotOf,
 };
 use tonic::{Code, Status};
 use trireme_api::member::MemberId;
-use trireme_storage::{codec, fail_point, snapshot::SnapshotSource};
+use trireme_storage::{codec, engine::EngineError, fail_point, snapshot::SnapshotSource};
 
 use super::{answer_deadline::Unanswered, channel::Client};
 use crate::raft::{
@@ -48,6 +49,7 @@ pub async fn send(
         return Err(NetworkError::from_string("the snapshot is of a later term than its sender").into());
     }
     let source = Arc::new(source);
+    verify(source.clone()).await?;
     let manifest = codec::encode(source.manifest()).map_err(|error| NetworkError::new(&error))?;
     let id = format!("{}-{}-{}", vote.leader_id.voted_for, vote.leader_id.term, source.manifest().revision);
     let begin = BeginSnapshotRequest { vote: Some((&vote).into()), id: id.clone(), manifest: manifest.into() };
@@ -69,6 +71,17 @@ pub async fn send(
             });
         }
         tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Keeps damage from spreading to the receiver. A storage error stops this member, and a sound one then sends its snapshot.
+async fn verify(source: Arc<SnapshotSource>) -> Result<(), StreamingError<TypeConfig>> {
+    match tokio::task::spawn_blocking(move || source.verify()).await.map_err(|error| NetworkError::new(&error))? {
+        Ok(()) => Ok(()),
+        Err(error @ EngineError::Corruption(_)) => {
+            Err(StorageError::from_io_error(ErrorSubject::Snapshot(None), ErrorVerb::Read, std::io::Error::other(error)).into())
+        }
+        Err(error) => Err(NetworkError::new(&error).into()),
     }
 }
 

@@ -53,7 +53,8 @@ async fn a_new_command_waits_until_every_member_knows_it() {
     cluster.commands.insert(last, next_version());
     cluster.restart(last).await.unwrap();
     eventually("the new command is used", || async { cluster.members[&last].compact(Revision(1)).await.ok() }).await;
-    assert_eq!(revisions_used(&cluster.members[&last]).await, 2);
+    // A follower reads the versions from openraft's metrics, which can be behind the entries that it has applied.
+    eventually("a follower uses it too", || async { (revisions_used(&cluster.members[&last]).await == 2).then_some(()) }).await;
     converge(&cluster).await;
 
     cluster.kill(last).await;

@@ -285,6 +285,10 @@ struct MemoryCheckpoint {
 }
 
 impl Checkpoint for MemoryCheckpoint {
+    fn verify(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     fn files(&self) -> &[CheckpointFile] {
         &self.files
     }

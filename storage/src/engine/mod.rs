@@ -209,6 +209,9 @@ pub struct CheckpointFile {
 
 /// A consistent snapshot of an engine's data, as files that do not change. Dropping it deletes the files.
 pub trait Checkpoint: Send + Sync {
+    /// Checks the files against the checksums that the engine wrote with them. This reads all of them.
+    fn verify(&self) -> Result<(), EngineError>;
+
     fn files(&self) -> &[CheckpointFile];
 
     /// Reads `length` bytes from `offset`, or fewer at the end of the file.

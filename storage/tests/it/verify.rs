@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    ops::ControlFlow,
     path::{Path, PathBuf},
     sync::Arc,
     time::SystemTime,
@@ -14,7 +15,7 @@ use trireme_storage::{
     command::Command,
     content::{Content, ContentCheck},
     engine::{
-        Durability, Engine, EngineError, Keyspace, WriteBatch,
+        Durability, Engine, EngineError, Keyspace, Span, WriteBatch,
         rocks::{RocksEngine, RocksOptions},
     },
     log::{LogRecord, RaftLog},
@@ -184,6 +185,26 @@ fn inconsistent_rows_are_found() {
     for (expected, report) in cases {
         assert!(!report.is_sound() && report.findings.iter().any(|finding| finding.contains(expected)), "{expected}: {report:?}");
     }
+}
+
+#[test]
+fn a_damaged_table_is_not_passed_on_and_ends_all_writes() {
+    let folder = TempDir::new().unwrap();
+    create_state(folder.path());
+    let engine = RocksEngine::open(folder.path(), RocksOptions::for_state()).unwrap();
+    engine.checkpoint().unwrap().verify().unwrap();
+    let files = all_files(folder.path()).into_iter().map(|(path, ..)| path);
+    for table in files.filter(|path| path.extension().is_some_and(|extension| extension == "sst")) {
+        let mut bytes = fs::read(&table).unwrap();
+        bytes[10] ^= 0x10;
+        fs::write(&table, bytes).unwrap();
+    }
+    assert!(matches!(engine.checkpoint().unwrap().verify(), Err(EngineError::Corruption(_))));
+    let mut scanned = Ok(());
+    let everything = Span { start: &[], end: &[] };
+    engine.view(&mut |view| scanned = view.scan(Keyspace::Current, everything, &mut |_, _| ControlFlow::Continue(()))).unwrap();
+    assert!(matches!(scanned, Err(EngineError::Corruption(_))));
+    assert_eq!(engine.write(&WriteBatch::default(), Durability::Sync), scanned);
 }
 
 #[test]

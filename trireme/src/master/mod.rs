@@ -74,7 +74,8 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
         return Err(reason.into());
     }
     if has_failed {
-        bail!("the store of this master has failed; see the log");
+        let cause = consensus.failure().unwrap_or_else(|| "see the log".to_owned());
+        bail!("the store of this master has failed: {cause}; check its disk, and replace the master if its data are damaged");
     }
     Ok(())
 }

@@ -49,8 +49,13 @@ impl SnapshotService {
         let receiver = self.receiver.clone();
         let received = run_blocking(move || receiver.finish(&request.id)).await?;
         let meta = check_snapshot_term(&received.manifest, &vote)?.snapshot_meta();
+        let last_index = meta.last_log_id.map(|id| id.index);
         let snapshot = SnapshotOf::<TypeConfig, SnapshotData> { meta, snapshot: SnapshotData::Received(Box::new(received)) };
         let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
+        // openraft before 0.10.2 answers a second copy at once, while the first one may still be on its way to the disk.
+        if answer.vote == vote {
+            self.raft.wait(None).applied_index_at_least(last_index, "a snapshot is installed").await.map_err(stopped)?;
+        }
         Ok(proto::InstallSnapshotResponse { vote: Some((&answer.vote).into()) })
     }
 }

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{database::Database, folder};
+use super::{RocksOptions, database::Database, folder, reader};
 use crate::engine::{Checkpoint, CheckpointFile, EngineError, Stage, View, check_file_name};
 
 fn read_piece(file: &File, path: &Path, offset: u64, length: usize) -> Result<Bytes, EngineError> {
@@ -44,11 +44,12 @@ impl Drop for TemporaryFolder {
 pub(super) struct RocksCheckpoint {
     folder: TemporaryFolder,
     files: Vec<CheckpointFile>,
+    options: RocksOptions,
 }
 
 impl RocksCheckpoint {
     /// Takes ownership of a checkpoint folder that RocksDB created.
-    pub fn new(path: PathBuf) -> Result<Self, EngineError> {
+    pub fn new(path: PathBuf, options: RocksOptions) -> Result<Self, EngineError> {
         let folder = TemporaryFolder(path);
         let mut files = Vec::new();
         for entry in fs::read_dir(&folder.0).map_err(folder::io_error("cannot list", &folder.0))? {
@@ -59,11 +60,15 @@ impl RocksCheckpoint {
             files.push(CheckpointFile { name, size_bytes });
         }
         files.sort_by(|left, right| left.name.cmp(&right.name));
-        Ok(Self { folder, files })
+        Ok(Self { folder, files, options })
     }
 }
 
 impl Checkpoint for RocksCheckpoint {
+    fn verify(&self) -> Result<(), EngineError> {
+        reader::read_all_rows(&self.folder.0, &self.options)
+    }
+
     fn files(&self) -> &[CheckpointFile] {
         &self.files
     }

@@ -21,7 +21,7 @@ use super::{
     folder,
     options::{self, RocksOptions, Shared},
     reserve::Reserve,
-    view::{RocksView, engine_error, family},
+    view::{FoundDamage, RocksView, engine_error, family},
     wal,
 };
 use crate::{
@@ -55,6 +55,7 @@ pub(super) struct Database {
     /// The sequence number of the last successful write.
     last_sequence: AtomicU64,
     reserve: Reserve,
+    pub damage: FoundDamage,
     next_temporary_folder: AtomicU64,
 }
 
@@ -143,6 +144,7 @@ impl Database {
             is_full: AtomicBool::new(false),
             last_sequence: AtomicU64::default(),
             reserve,
+            damage: FoundDamage::default(),
             next_temporary_folder: AtomicU64::new(1),
         })
     }
@@ -177,6 +179,7 @@ impl Database {
 
     /// Writes a batch. If the disk is full, tries again after reopening the database, and then with the disk reserve.
     pub fn write(&self, batch: &WriteBatch, durability: Durability) -> Result<(), EngineError> {
+        self.damage.check()?;
         let mut result = self.write_once(batch, durability);
         if self.is_disk_full(&result) {
             // RocksDB stays in its error state even if there is space again.
@@ -250,7 +253,7 @@ impl Database {
     fn is_disk_full(&self, result: &Result<(), EngineError>) -> bool {
         match result {
             Err(EngineError::NoSpace) => true,
-            Err(EngineError::Io { .. }) => self.is_full.load(Ordering::SeqCst) || !folder::has_space(&self.root, MIN_FREE_BYTES),
+            Err(EngineError::Io { .. }) => self.is_full.load(Ordering::SeqCst) || folder::is_full(&self.root, MIN_FREE_BYTES),
             _ => false,
         }
     }

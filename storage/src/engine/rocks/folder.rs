@@ -138,6 +138,16 @@ fn size_of_files(data: &Path, is_included: impl Fn(&Path) -> bool) -> u64 {
 
 /// Checks whether there is space for a file of this size, by writing one.
 pub(super) fn has_space(root: &Path, size_bytes: u64) -> bool {
+    write_probe(root, size_bytes).is_ok()
+}
+
+/// Whether a file of this size is refused for lack of space, and not because the disk fails.
+pub(super) fn is_full(root: &Path, size_bytes: u64) -> bool {
+    let is_about_space = |error: io::Error| matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+    write_probe(root, size_bytes).is_err_and(is_about_space)
+}
+
+fn write_probe(root: &Path, size_bytes: u64) -> io::Result<()> {
     let path = root.join("probe.new");
     let write = || {
         let mut file = File::create(&path)?;
@@ -146,5 +156,5 @@ pub(super) fn has_space(root: &Path, size_bytes: u64) -> bool {
     };
     let written: io::Result<()> = write();
     let removed = fs::remove_file(&path);
-    written.and(removed).is_ok()
+    written.and(removed)
 }

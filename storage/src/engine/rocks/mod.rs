@@ -48,14 +48,15 @@ impl Engine for RocksEngine {
 
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.database.with(|database| {
-            let found = database.get_pinned_cf(family(database, keyspace)?, key).map_err(engine_error)?;
+            let found = database.get_pinned_cf(family(database, keyspace)?, key);
+            let found = found.map_err(|error| self.database.damage.note(error))?;
             Ok(found.map(|value| Bytes::copy_from_slice(&value)))
         })
     }
 
     fn view(&self, reader: &mut Reader<'_>) -> Result<(), EngineError> {
         self.database.with(|database| {
-            reader(&RocksView::new(database));
+            reader(&RocksView::new(database).reporting_to(&self.database.damage));
             Ok(())
         })
     }
@@ -88,7 +89,7 @@ impl Engine for RocksEngine {
             let checkpoint = rocksdb::checkpoint::Checkpoint::new(database).map_err(engine_error)?;
             checkpoint.create_checkpoint(&path).map_err(engine_error)
         })?;
-        Ok(Box::new(RocksCheckpoint::new(path)?))
+        Ok(Box::new(RocksCheckpoint::new(path, self.database.options().clone())?))
     }
 
     fn stage(&self) -> Result<Box<dyn Stage>, EngineError> {

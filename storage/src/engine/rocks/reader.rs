@@ -13,7 +13,7 @@ use super::{
     options::{self, RocksOptions, Shared},
     view::{RocksView, engine_error, family},
 };
-use crate::engine::{EngineError, Keyspace, View};
+use crate::engine::{EngineError, Keyspace, Span, View};
 
 /// An engine's database, opened for reading.
 pub struct RocksReader {
@@ -107,6 +107,16 @@ impl RocksReader {
 fn open(path: &Path, options: &RocksOptions, recovery: DBRecoveryMode) -> Result<DB, EngineError> {
     let families = options::families(options, &Shared::new(options));
     DB::open_cf_descriptors_read_only(&options::read_only(recovery), path, families, false).map_err(engine_error)
+}
+
+/// Reads every row of the database in `path`, which makes RocksDB check the checksums of all blocks.
+pub(super) fn read_all_rows(path: &Path, options: &RocksOptions) -> Result<(), EngineError> {
+    let database = open(path, options, DBRecoveryMode::PointInTime)?;
+    let view = RocksView::new(&database);
+    for keyspace in options.keyspaces() {
+        view.scan(*keyspace, Span { start: &[], end: &[] }, &mut |_, _| std::ops::ControlFlow::Continue(()))?;
+    }
+    Ok(())
 }
 
 /// The table file that an error message of RocksDB names.

@@ -1,26 +1,56 @@
 //! Reads of a RocksDB database through a snapshot.
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, sync::OnceLock};
 
 use bytes::Bytes;
 use rocksdb::{ColumnFamily, DB, ErrorKind, ReadOptions, Snapshot};
 
 use crate::engine::{EngineError, Keyspace, Span, View, Visit};
 
+/// The first wrong checksum that a read has met. From then on writes fail, and that stops the member.
+#[derive(Default)]
+pub(super) struct FoundDamage(OnceLock<EngineError>);
+
+impl FoundDamage {
+    pub fn note(&self, error: rocksdb::Error) -> EngineError {
+        let error = engine_error(error);
+        if matches!(error, EngineError::Corruption(_)) {
+            self.0.get_or_init(|| error.clone());
+        }
+        error
+    }
+
+    pub fn check(&self) -> Result<(), EngineError> {
+        self.0.get().cloned().map_or(Ok(()), Err)
+    }
+}
+
 pub(super) struct RocksView<'d> {
     database: &'d DB,
     snapshot: Snapshot<'d>,
+    damage: Option<&'d FoundDamage>,
 }
 
 impl<'d> RocksView<'d> {
     pub fn new(database: &'d DB) -> Self {
-        Self { database, snapshot: database.snapshot() }
+        Self { database, snapshot: database.snapshot(), damage: None }
+    }
+
+    pub fn reporting_to(self, damage: &'d FoundDamage) -> Self {
+        Self { damage: Some(damage), ..self }
+    }
+
+    fn failed(&self, error: rocksdb::Error) -> EngineError {
+        match self.damage {
+            Some(damage) => damage.note(error),
+            None => engine_error(error),
+        }
     }
 }
 
 impl View for RocksView<'_> {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let found = self.snapshot.get_pinned_cf(family(self.database, keyspace)?, key).map_err(engine_error)?;
+        let found = self.snapshot.get_pinned_cf(family(self.database, keyspace)?, key).map_err(|error| self.failed(error))?;
         Ok(found.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -43,7 +73,7 @@ impl View for RocksView<'_> {
             }
             rows.next();
         }
-        rows.status().map_err(engine_error)
+        rows.status().map_err(|error| self.failed(error))
     }
 }
 
