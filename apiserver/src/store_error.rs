@@ -1,7 +1,7 @@
 //! Converts errors of the store to a `Status`. All of them are converted here.
 
 use trireme_kinds::status::{Cause, Details, Status};
-use trireme_storage::{model::Revision, store::StoreError};
+use trireme_storage::{model::Revision, planted_bug, store::StoreError};
 
 pub fn status_of(error: &StoreError) -> Status {
     match error {
@@ -14,6 +14,7 @@ pub fn status_of(error: &StoreError) -> Status {
         StoreError::Diverged(_) => retryable(Status::unavailable(error.to_string())),
         // Only the leader's control loops are fenced, and the one that sent this is about to stop.
         StoreError::Fenced { .. } => Status::unavailable(error.to_string()),
+        StoreError::Unknown(_) if planted_bug!("unknown/retry-after") => retryable(Status::timeout(error.to_string())),
         // Not retryable: client-go repeats any request whose answer has `Retry-After`, so the write could happen twice.
         StoreError::Unknown(_) => {
             Status::timeout(format!("The request did not complete in time; it may or may not have been carried out: {error}"))

@@ -22,6 +22,7 @@ pub struct Capabilities {
     pub is_root: bool,
     /// Whether libfaketime is installed, so that members can have their own clocks.
     pub has_clocks: bool,
+    pub has_strace: bool,
     pub store: Store,
     /// Whether this program starts the members.
     pub is_ours: bool,
@@ -35,6 +36,12 @@ impl Capabilities {
             Requirement::Api => None,
             _ if !self.is_ours => Some("the members were not started by this program"),
             Requirement::Processes => None,
+            Requirement::DataFolders | Requirement::Tracing if self.store == Store::Etcd => {
+                Some("it is made for Trireme's files")
+            }
+            Requirement::DataFolders => None,
+            Requirement::Tracing if self.is_root && self.has_strace => None,
+            Requirement::Tracing => Some("it needs root and the package strace"),
             Requirement::Disks if self.store == Store::Etcd => Some("members of etcd exit when their disk is full"),
             Requirement::Machines | Requirement::Disks if self.is_root => None,
             Requirement::Machines | Requirement::Disks | Requirement::Nodes if !self.is_root => Some("it needs root"),
@@ -74,7 +81,8 @@ mod tests {
 
     #[test]
     fn an_impossible_fault_is_refused_with_a_reason() {
-        let capabilities = Capabilities { is_root: false, has_clocks: false, store: Store::Trireme, is_ours: true };
+        let capabilities =
+            Capabilities { has_strace: true, is_root: false, has_clocks: false, store: Store::Trireme, is_ours: true };
         let possible = capabilities.choose_faults(&[]).unwrap();
         assert!(possible.contains(&Fault::Kill) && !possible.contains(&Fault::Partition));
         let refusal = |capabilities: Capabilities, fault| capabilities.choose_faults(&[fault]).unwrap_err().to_string();
@@ -82,7 +90,7 @@ mod tests {
         assert!(refusal(capabilities, Fault::ClockJump).contains("libfaketime"));
         let elsewhere = Capabilities { is_ours: false, ..capabilities };
         assert_eq!(elsewhere.choose_faults(&[]).unwrap(), [Fault::MoveLeader, Fault::Compact]);
-        let etcd = Capabilities { is_root: true, has_clocks: true, store: Store::Etcd, is_ours: true };
+        let etcd = Capabilities { has_strace: true, is_root: true, has_clocks: true, store: Store::Etcd, is_ours: true };
         assert!(refusal(etcd, Fault::CutOffNodes).contains("etcd does not support it"));
         assert_eq!(
             Capabilities { store: Store::Trireme, ..etcd }.choose_faults(&[]).unwrap().len(),

@@ -229,10 +229,15 @@ impl RunArgs {
         let capabilities = Capabilities {
             is_root: nix::unistd::geteuid().is_root(),
             has_clocks: fake_time_library().is_some(),
+            has_strace: trireme_localcluster::harness::run("strace", &["--version"]).is_ok(),
             store: self.store,
             is_ours: self.endpoints.is_empty(),
         };
-        let faults = if self.no_faults { Vec::new() } else { capabilities.choose_faults(&self.faults)? };
+        let mut faults = if self.no_faults { Vec::new() } else { capabilities.choose_faults(&self.faults)? };
+        if self.faults.is_empty() && self.profile == Profile::Smoke {
+            // They would take half of its time.
+            faults.retain(|fault| !fault.damages_data());
+        }
         let has_kubernetes = capabilities.is_ours && self.store == Store::Trireme;
         if let Some(workload) = self.workloads.iter().find(|workload| workload.needs_kubernetes() && !has_kubernetes) {
             bail!("the workload `{}` needs the Kubernetes API of masters that this program has started", name(*workload));

@@ -146,9 +146,15 @@ async fn round(
         stop: stop.clone(),
     };
     let mut clients = start(&config.workloads, &shared);
-    let context = FaultContext { cluster: cluster.clone(), changes: changes.clone(), history: history.clone() };
+    let context = FaultContext {
+        cluster: cluster.clone(),
+        changes: changes.clone(),
+        history: history.clone(),
+        turns: Arc::default(),
+        findings: Arc::default(),
+    };
     inject_faults(&context, steps, config.round).await;
-    let mut findings = Vec::new();
+    let mut findings = std::mem::take(&mut *context.findings.lock());
     match nemeses::exited_members(cluster).await {
         Ok(dead) => findings.extend(dead.into_iter().map(|what| Finding::new("processes", what))),
         Err(error) => findings.push(Finding::new("recovery", format!("{error:#}"))),

@@ -53,6 +53,21 @@ fn every_promise_is_kept_while_everything_breaks() {
 }
 
 #[test]
+#[ignore = "needs root to trace a master"]
+fn damaged_masters_stop_and_spread_nothing() {
+    let faults = "torn-write,flip-log,flip-state,flip-snapshot,failing-sync";
+    let (folder, output) = run("damage", &format!("--faults {faults} --workloads sets,objects --time 16s --seed 1"));
+    assert!(output.status.success(), "see {}:\n{}", folder.display(), output_text(&output));
+    let history = std::fs::read_to_string(folder.join("history.jsonl")).expect("there is a history");
+    let records = history.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("JSON"));
+    let done: Vec<_> = records.filter(|record| record["type"] == "fault" && record["failure"].is_null()).collect();
+    for fault in faults.split(',') {
+        assert!(done.iter().any(|record| record["fault"] == fault), "{fault} was not carried out; see {}", folder.display());
+    }
+    std::fs::remove_dir_all(folder).expect("it was made by the run");
+}
+
+#[test]
 fn a_broken_promise_is_found_and_the_run_fails() {
     // Every hundredth write shows the bug, however fast the machine is.
     let (folder, output) = run("planted", "--plant forward/twice --no-faults --workloads sets --time 8s --seed 1");

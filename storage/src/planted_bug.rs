@@ -19,6 +19,8 @@ pub const NAMES: &[&str] = &[
     "forward/twice",
     // A proposal whose answer was lost is reported as not applied.
     "forward/lost-as-refused",
+    // The answer to a write with an unknown outcome invites clients to send it again.
+    "unknown/retry-after",
     // Leases expire by the wall clock.
     "lease/wall-clock",
     // A client that waited for a lock gets it even if its lease has ended.

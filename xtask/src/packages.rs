@@ -69,6 +69,7 @@ const PACKAGES: &[Package] = &[
     package("git", Content::Program("git"), Purpose::Test, "lists the project's files"),
     package("etcd-client", Content::Program("etcdctl"), Purpose::Test, "etcdctl, to use the store"),
     package("e2fsprogs", Content::Program("mkfs.ext4"), Purpose::Test, "masters get small disks, which are filled"),
+    package("strace", Content::Program("strace"), Purpose::Test, "the syncs of masters are made to fail"),
     package("libfaketime", Content::Library("faketime/libfaketimeMT.so.1"), Purpose::Test, "masters are shown another time"),
     package("containerd", Content::Program("containerd"), Purpose::Test, "the CRI runtime's tests run against it"),
     package("docker-registry", Content::Program("docker-registry"), Purpose::Test, "pods pull private images from it"),

@@ -1,5 +1,5 @@
-//! Checks operations on ConfigMaps: no increment is lost, a name has one creator, and no object is deleted before its finalizers
-//! are removed.
+//! Checks operations on ConfigMaps: no increment is lost, a name has one creator, one call creates one object, and no object is
+//! deleted before its finalizers are removed.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
         OperationOutcome, Record,
         objects::{Action, Answer, Operation},
     },
-    workloads::objects::VALUE,
+    workloads::objects::{GENERATED_PREFIX, VALUE},
 };
 
 const CHECKER: &str = "objects";
@@ -33,7 +33,7 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     let changes = changes(records, "core/configmaps");
     let by_revision: BTreeMap<u64, &Change<'_>> = changes.iter().map(|change| (change.revision(), change)).collect();
     let contradicted = operations.into_iter().filter_map(|operation| contradiction(operation, &by_revision));
-    contradicted.chain(changes.iter().filter_map(lost_increment)).collect()
+    contradicted.chain(changes.iter().filter_map(lost_increment)).chain(created_twice(&changes)).collect()
 }
 
 fn value(object: Option<&Value>) -> Option<&str> {
@@ -52,16 +52,33 @@ fn contradiction(operation: &Operation, by_revision: &BTreeMap<u64, &Change<'_>>
     let Answer::Stored(revision) = answer else { return None };
     let (expected, creates) = match &call.action {
         Action::CountTo(number) => (number.to_string(), *number == 1),
-        Action::Claim(owner) => (owner.clone(), true),
+        Action::Claim(owner) | Action::Generate(owner) => (owner.clone(), true),
         Action::Hold => ("held".to_owned(), true),
         Action::Delete | Action::Read | Action::Release => return None,
     };
-    let change = by_revision.get(revision).filter(|change| change.name == call.name);
+    let change = by_revision.get(revision).filter(|change| match call.action {
+        Action::Generate(_) => change.name.starts_with(&call.name),
+        _ => change.name == call.name,
+    });
     let happened = change
         .is_some_and(|change| value(change.object.as_ref()) == Some(&expected) && (change.event.now.version == 1) == creates);
     let found = change.map(|change| change.event);
     let what = || format!("{}: {call:?} was acknowledged at revision {revision}, which contains {found:?}", operation.client);
     (!happened).then(|| Finding::at(CHECKER, what(), operation.ended_us, evidence()))
+}
+
+/// Finds objects with generated names that come from the same call.
+fn created_twice(changes: &[Change<'_>]) -> Vec<Finding> {
+    let mut names = BTreeMap::new();
+    let mut findings = Vec::new();
+    for change in changes.iter().filter(|change| change.name.starts_with(GENERATED_PREFIX)) {
+        let Some(call) = value(change.object.as_ref()) else { continue };
+        if let Some(first) = names.insert(call, change.name) {
+            let what = format!("one call created two objects, {first} and {}: it was applied more than once", change.name);
+            findings.push(Finding { evidence: vec![Record::Change(change.event.clone())], ..Finding::new(CHECKER, what) });
+        }
+    }
+    findings
 }
 
 /// Finds a counter that did not grow by one.

@@ -12,7 +12,8 @@ use trireme_localcluster::{harness::TestAuthority, layout::Layout};
 
 use super::{command_line::CLUSTER_ID, member::Member};
 
-const KUBERNETES_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longer than that of the store, so that clients get its answer about an unknown outcome.
+const KUBERNETES_TIMEOUT: Duration = Duration::from_secs(7);
 /// How long a response may take to begin. The timeouts of the connection do not end a request on a connection that other requests use, and an
 /// HTTP/2 client can lose a request when its connection breaks (<https://github.com/seanmonstar/reqwest/issues/1323>).
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,6 +45,8 @@ impl Pki {
         let kubeconfig = Kubeconfig::read_from(&self.kubeconfig)?;
         let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
         config.cluster_url = format!("https://{api}").parse()?;
+        // kube would repeat any request after a 503 or a 504, which hides what the first one did.
+        config.default_retry = false;
         config.connect_timeout = Some(KUBERNETES_TIMEOUT);
         config.read_timeout = Some(KUBERNETES_TIMEOUT);
         config.write_timeout = Some(KUBERNETES_TIMEOUT);

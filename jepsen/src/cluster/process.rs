@@ -94,6 +94,10 @@ impl Process {
         self.running.lock().is_some()
     }
 
+    pub fn id(&self) -> Option<u32> {
+        self.running.lock().as_ref().map(|running| running.child.id())
+    }
+
     /// Starts the process unless it is running.
     ///
     /// # Errors
@@ -210,7 +214,7 @@ impl Process {
     }
 
     /// What the running process has logged since its start.
-    fn current_log(&self) -> String {
+    pub fn current_log(&self) -> String {
         let start = self.running.lock().as_ref().map_or(0, |running| running.log_start);
         self.log_text().get(start..).unwrap_or_default().to_owned()
     }

@@ -20,6 +20,8 @@ pub enum Action {
     CountTo(u64),
     /// Creates an object with this value. Other clients try to create one with the same name.
     Claim(String),
+    /// Creates an object with this value and a generated name, and repeats the request as client-go does.
+    Generate(String),
     /// Creates an object with a finalizer.
     Hold,
     Delete,

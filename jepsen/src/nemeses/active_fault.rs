@@ -3,10 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
+use tokio::sync::RwLock;
 
 use crate::{
     changes::Changes,
+    checkers::Finding,
     cluster::{Cluster, Machine, Member},
     history::HistoryWriter,
 };
@@ -17,6 +20,10 @@ pub struct FaultContext {
     pub cluster: Arc<Cluster>,
     pub changes: Arc<Changes>,
     pub history: HistoryWriter,
+    /// Faults share it, and one that damages data holds it alone.
+    pub turns: Arc<RwLock<()>>,
+    /// Broken promises that faults have seen themselves.
+    pub findings: Arc<Mutex<Vec<Finding>>>,
 }
 
 /// The positions of the affected members and nodes.

@@ -26,6 +26,16 @@ pub enum Fault {
     ClockJump,
     /// Fill the disks of members.
     FullDisk,
+    /// Kill members, and leave a last record in their logs that is cut short or has sectors of zeros.
+    TornWrite,
+    /// Flip a bit in the log of a member, start it, and replace it later.
+    FlipLog,
+    /// Flip a bit in the state of a member, start it, and replace it later.
+    FlipState,
+    /// Flip a bit in the state of the leader before it sends a snapshot, and replace it later.
+    FlipSnapshot,
+    /// Make the syncs of a member fail.
+    FailingSync,
     /// Remove a member, and add it again with an empty disk and a new id.
     ReplaceMember,
     /// Add a fourth member, make it a voter, and remove it again.
@@ -64,6 +74,10 @@ pub enum Requirement {
     Clocks,
     /// Disks that can be filled, which needs root.
     Disks,
+    /// Trireme's data folders.
+    DataFolders,
+    /// System calls that can be made to fail, which needs root and the package strace.
+    Tracing,
     /// Node agents in their own network namespaces.
     Nodes,
     /// Only the API of the store.
@@ -86,9 +100,16 @@ impl Fault {
             }
             Self::ClockJump => Requirement::Clocks,
             Self::FullDisk => Requirement::Disks,
+            Self::TornWrite | Self::FlipLog | Self::FlipState | Self::FlipSnapshot => Requirement::DataFolders,
+            Self::FailingSync => Requirement::Tracing,
             Self::CutOffNodes => Requirement::Nodes,
             Self::MoveLeader | Self::Compact => Requirement::Api,
         }
+    }
+
+    /// Such a fault runs alone, in a sound cluster. Beside another one, it could cost a majority its data.
+    pub fn damages_data(self) -> bool {
+        matches!(self.requirement(), Requirement::DataFolders | Requirement::Tracing)
     }
 
     /// The possible choices of victims. One that is listed twice is twice as likely.
@@ -99,7 +120,9 @@ impl Fault {
             Self::CutOff => &[Leader, Leader, Minority, Majority, Zone],
             Self::Partition | Self::OneWayPartition | Self::PartialPartition => &[Leader, Leader, Minority],
             Self::Delay | Self::PacketLoss | Self::ClockJump | Self::FullDisk => &[Leader, Minority, Majority, All],
-            Self::ReplaceMember => &[Leader, Minority],
+            Self::TornWrite => &[Leader, Minority, Majority, All],
+            Self::ReplaceMember | Self::FlipLog | Self::FlipState | Self::FailingSync => &[Leader, Minority],
+            Self::FlipSnapshot => &[Leader],
             Self::Snapshot => &[Minority],
             Self::AddMember | Self::MoveLeader | Self::Compact => &[All],
             Self::CutOffNodes => &[Nodes],

@@ -93,6 +93,14 @@ pub async fn replace(fault: &ActiveFault<'_>) -> Result<()> {
     Ok(())
 }
 
+/// Replaces a member whose data are damaged, without letting it take part.
+pub async fn replace_damaged(cluster: &Cluster, position: usize) -> Result<()> {
+    let member = &cluster.members[position];
+    member.process.kill().await?;
+    within(CHANGE_TIMEOUT, "a damaged member is removed", || remove(cluster, member, Some(position))).await?;
+    restore(cluster).await
+}
+
 pub async fn add(fault: &ActiveFault<'_>) -> Result<()> {
     let cluster = &fault.context.cluster;
     join(cluster, &cluster.spare, None).await?;

@@ -5,6 +5,7 @@
 
 mod active_fault;
 mod clocks;
+mod damage;
 mod disks;
 pub mod fault;
 mod members;
@@ -38,6 +39,19 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Runs one step of the schedule and records it.
 pub async fn inject(context: &FaultContext, step: &Step) {
+    if !step.fault.damages_data() {
+        let _shared = context.turns.read().await;
+        return run_step(context, step, step.duration + MAX_OVERTIME).await;
+    }
+    let _alone = context.turns.write().await;
+    // Healing would hide a member that has exited. The end of the round reports it.
+    let is_sound = exited_members(&context.cluster).await.is_ok_and(|exited| exited.is_empty());
+    if is_sound && heal(&context.cluster).await.is_ok() {
+        run_step(context, step, step.duration + RECOVERY_TIMEOUT).await;
+    }
+}
+
+async fn run_step(context: &FaultContext, step: &Step, time_limit: Duration) {
     let mut random = StdRng::seed_from_u64(step.seed);
     let victims = choose_victims(&context.cluster, step.target, &mut random).await;
     let names = victims.members.iter().map(|position| context.cluster.members[*position].name.clone());
@@ -57,6 +71,11 @@ pub async fn inject(context: &FaultContext, step: &Step) {
             Fault::PacketLoss => network::lose_packets(fault).await,
             Fault::ClockJump => clocks::jump(fault).await,
             Fault::FullDisk => disks::fill(&fault).await,
+            Fault::TornWrite => damage::tear_last_write(fault).await,
+            Fault::FlipLog => damage::flip_stored_bit(fault, "log").await,
+            Fault::FlipState => damage::flip_stored_bit(fault, "state").await,
+            Fault::FlipSnapshot => damage::flip_snapshot(fault).await,
+            Fault::FailingSync => damage::fail_syncs(&fault).await,
             Fault::ReplaceMember => members::replace(&fault).await,
             Fault::AddMember => members::add(&fault).await,
             Fault::MoveLeader => storms::move_leader(fault).await,
@@ -65,9 +84,9 @@ pub async fn inject(context: &FaultContext, step: &Step) {
             Fault::CutOffNodes => network::cut_off(&fault).await,
         }
     };
-    let done = match tokio::time::timeout(step.duration + MAX_OVERTIME, at_work).await {
+    let done = match tokio::time::timeout(time_limit, at_work).await {
         Ok(done) => done,
-        Err(_) => Err(anyhow!("it took longer than {:?}", step.duration + MAX_OVERTIME)),
+        Err(_) => Err(anyhow!("it took longer than {time_limit:?}")),
     };
     let (ended_us, failure) = (context.history.now_us(), done.err().map(|error| format!("{error:#}")));
     context.history.write(Record::Fault(FaultPeriod { fault: step.fault, victims: names, began_us, ended_us, failure }));

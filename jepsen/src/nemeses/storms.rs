@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 use trireme_etcd::proto::etcdserverpb::PutRequest;
 
 use super::active_fault::ActiveFault;
-use crate::cluster::FailPoints;
+use crate::{client::Client, cluster::FailPoints};
 
 const LEADER_PERIOD: Duration = Duration::from_millis(700);
 const COMPACTION_PERIOD: Duration = Duration::from_millis(400);
@@ -66,14 +66,20 @@ pub async fn snapshot(fault: &ActiveFault<'_>) -> Result<()> {
     while !is_over() {
         cluster.members[victim].process.check_alive()?;
         cluster.members[victim].process.kill().await?;
-        let mut missed = 0;
-        while missed < MISSED_WRITES && !is_over() {
-            let put = PutRequest { key: "missed".into(), ..PutRequest::default() };
-            missed += usize::from(cluster.client(other).put(put).await.is_ok());
-        }
+        let missed = write_past_log(cluster.client(other), &is_over).await;
         cluster.members[victim].process.start(FailPoints::None)?;
         ensure!(missed > 0, "no write went through while {} was dead", cluster.members[victim].name);
         sleep(SNAPSHOT_PERIOD).await;
     }
     Ok(())
+}
+
+/// Writes until a member that is away needs a snapshot, or until `is_over`. Returns the number of writes.
+pub async fn write_past_log(client: &Client, is_over: impl Fn() -> bool) -> usize {
+    let mut missed = 0;
+    while missed < MISSED_WRITES && !is_over() {
+        let put = PutRequest { key: "missed".into(), ..PutRequest::default() };
+        missed += usize::from(client.put(put).await.is_ok());
+    }
+    missed
 }

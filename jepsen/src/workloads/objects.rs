@@ -1,8 +1,11 @@
-//! Uses ConfigMaps as Kubernetes clients do: counters with optimistic concurrency, contested names, and finalizers.
+//! Uses ConfigMaps as Kubernetes clients do: counters with optimistic concurrency, contested and generated names, and finalizers.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
 };
 
 use anyhow::Result;
@@ -25,6 +28,10 @@ use crate::history::{
 const COUNTERS: u32 = 3;
 /// How often a client tries to remove a finalizer, with a pause after each failure.
 const MAX_RELEASE_ATTEMPTS: usize = 300;
+/// How often client-go repeats a request.
+const CLIENT_GO_RETRIES: usize = 10;
+const GENERATOR_PAUSE: Duration = Duration::from_millis(100);
+pub const GENERATED_PREFIX: &str = "generated-";
 /// The only field in the data of these ConfigMaps.
 pub const VALUE: &str = "value";
 pub const FINALIZER: &str = "jepsen.example/hold";
@@ -47,6 +54,25 @@ fn config_map(name: &str, value: &str, finalizers: Option<Vec<String>>) -> Confi
         data: Some([(VALUE.to_owned(), value.to_owned())].into()),
         ..ConfigMap::default()
     }
+}
+
+/// client-go repeats any request after a 429 or a 5xx with `Retry-After`, and its caller never sees that answer (`rest/with_retry.go`).
+/// The server sets the header from the field `retryAfterSeconds`.
+async fn create_like_client_go(api: &Api<ConfigMap>, object: &ConfigMap) -> Result<ConfigMap, kube::Error> {
+    for _ in 0..CLIENT_GO_RETRIES {
+        let created = api.create(&PostParams::default(), object).await;
+        let seconds = match &created {
+            Err(kube::Error::Api(status)) if status.code == 429 || status.code >= 500 => {
+                status.details.as_ref().map_or(0, |details| details.retry_after_seconds)
+            }
+            _ => 0,
+        };
+        if seconds == 0 {
+            return created;
+        }
+        sleep(Duration::from_secs(seconds.into())).await;
+    }
+    api.create(&PostParams::default(), object).await
 }
 
 /// Removes the finalizer from all objects. Objects can exist although the request that created them has timed out.
@@ -91,7 +117,21 @@ pub async fn run(round: Round) -> Result<()> {
             }
         }
     });
-    run_all(clients).await
+    // Clients of their own, so that a fault always meets one of these requests.
+    let generators = round.workers("generators")?.into_iter().map(|worker| {
+        let api = Api::namespaced(round.kubernetes[worker.position].clone(), &round.namespace);
+        let mut client = Client { worker, api };
+        async move {
+            for number in 0_u64.. {
+                if client.worker.is_over() {
+                    break;
+                }
+                client.generate(number).await;
+                sleep(GENERATOR_PAUSE).await;
+            }
+        }
+    });
+    tokio::try_join!(run_all(clients), run_all(generators)).map(drop)
 }
 
 impl Client {
@@ -132,6 +172,14 @@ impl Client {
         let object = config_map(&name, &owner, None);
         let created = async { answer(api.create(&PostParams::default(), &object).await) };
         self.perform(&name, Action::Claim(owner), created).await;
+    }
+
+    async fn generate(&mut self, number: u64) {
+        let (value, api) = (format!("{}-{number}", self.worker.name), self.api.clone());
+        let mut object = config_map("", &value, None);
+        object.metadata = ObjectMeta { generate_name: Some(GENERATED_PREFIX.to_owned()), ..ObjectMeta::default() };
+        let created = async { answer(create_like_client_go(&api, &object).await) };
+        self.perform(GENERATED_PREFIX, Action::Generate(value), created).await;
     }
 
     async fn hold(&mut self, number: u64) {
