@@ -75,6 +75,7 @@ impl Provisioner {
                 folder.display()
             ));
         }
+        check_last_claim(&folder, &claim_file, [created.map(String::as_str), Some(claim_uid)]).map_err(|why| why.to_string())?;
         let (all, own) = (directory(&self.data_dir), folder.clone());
         blocking(move || create_folder(&all, &own)).await.map_err(failed)?;
         if created.is_none_or(|uid| uid != claim_uid) {
@@ -146,12 +147,8 @@ impl Provisioner {
         }
         let (folder, claim_file) = self.paths(volume);
         if folder.try_exists()? {
-            // A store that was restored from a backup does not know the claims that have used the volume since.
             let known = [volume.annotations().get(CREATED).map(String::as_str), discarded_claim(volume)];
-            if claim_file.try_exists()? && !known.contains(&Some(&fs::read_to_string(&claim_file)?)) {
-                let (folder, node) = (folder.display(), &self.node);
-                return Err(io::Error::other(format!("{folder} on {node} has the data of another claim; move or delete it")));
-            }
+            check_last_claim(&folder, &claim_file, known).map_err(|why| io::Error::other(format!("{}: {why}", self.node)))?;
             remove_tree(&folder)?;
             // After a power failure, the next claim of a recycled volume must not find the old data.
             File::open(directory(&self.data_dir))?.sync_all()?;
@@ -180,6 +177,15 @@ impl Provisioner {
 fn provisioned_on(volume: &PersistentVolume) -> Option<&str> {
     let folder = Path::new(&volume.spec.as_ref()?.local.as_ref()?.path).file_name()?.to_str()?;
     volume.labels().get(NODE_LABEL).map(String::as_str).filter(|_| folder == volume.name_any() && folder != CLAIMS)
+}
+
+/// Refuses a folder whose data belong to none of the `known` claims. A store that was restored from a backup does not know the
+/// claims that have used the volume since.
+fn check_last_claim(folder: &Path, claim_file: &Path, known: [Option<&str>; 2]) -> io::Result<()> {
+    if folder.try_exists()? && claim_file.try_exists()? && !known.contains(&Some(&fs::read_to_string(claim_file)?)) {
+        return Err(io::Error::other(format!("{} has the data of another claim; move or delete it", folder.display())));
+    }
+    Ok(())
 }
 
 /// Every user of a pod can write to the folder. The other users of the machine cannot reach it.

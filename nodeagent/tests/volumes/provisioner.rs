@@ -80,3 +80,17 @@ async fn only_a_released_volume_that_no_pod_uses_is_emptied() {
     );
     node.finish().await;
 }
+
+#[tokio::test]
+async fn a_restored_claim_does_not_get_the_data_of_a_later_one() {
+    let mut node = Node::new().await;
+    provision(&node, "restored", "Delete");
+    let folder = node.path("agent/volumes");
+    fs::create_dir_all(folder.join("restored")).unwrap();
+    fs::create_dir_all(folder.join(".claims")).unwrap();
+    fs::write(folder.join(".claims/restored"), "a later claim").unwrap();
+    let refusal = node.run("user", script(claim("restored"), "true")).await;
+    assert!(refusal.contains("has the data of another claim"), "{refusal}");
+    assert_eq!(fs::read_to_string(folder.join(".claims/restored")).unwrap(), "a later claim");
+    node.finish().await;
+}
