@@ -99,10 +99,16 @@ impl KubeconfigWebhook {
     pub(crate) async fn post(&self, body: Bytes) -> Result<Bytes, BoxError> {
         let tries = async {
             for pause in RETRY_PAUSES {
-                match self.post_once(body.clone()).await {
-                    Err(error) if error.downcast_ref().is_none_or(Refused::is_temporary) => sleep(pause).await,
-                    answer => return answer,
+                let error = match self.post_once(body.clone()).await {
+                    Ok(answer) => return Ok(answer),
+                    Err(error) => error,
+                };
+                let refused: Option<&Refused> = error.downcast_ref();
+                let pause = pause.max(refused.and_then(|refused| refused.retry_after).unwrap_or_default());
+                if !refused.is_none_or(Refused::is_temporary) || pause >= CALL_TIMEOUT {
+                    return Err(error);
                 }
+                sleep(pause).await;
             }
             self.post_once(body.clone()).await
         };

@@ -5,14 +5,19 @@ use std::{
     io,
     net::{IpAddr, SocketAddr, ToSocketAddrs},
     sync::{Arc, Weak},
+    time::Duration,
 };
 
 use bytes::Bytes;
+use futures::{StreamExt, stream::FuturesUnordered};
 use http_body_util::Full;
 use hyper::client::conn::http1;
 use parking_lot::Mutex;
 use serde_json::Value;
-use tokio::sync::{OnceCell, Semaphore, SemaphorePermit};
+use tokio::{
+    sync::{OnceCell, Semaphore, SemaphorePermit},
+    time::timeout,
+};
 use tokio_rustls::TlsConnector;
 use trireme_transport::tcp::TcpConnection;
 
@@ -25,6 +30,7 @@ const CALL_MINIMUM_BYTES: usize = 128 * 1024;
 const IDLE_CONNECTIONS_LIMIT: usize = 32;
 /// Each lookup of a name blocks one of the runtime's few threads for blocking work.
 const CONCURRENT_LOOKUPS: usize = 2;
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
 pub type Sender = http1::SendRequest<Full<Bytes>>;
 
@@ -70,8 +76,26 @@ impl WebhookClients {
             let _permit = permit;
             name.to_socket_addrs()
         });
-        let addresses: Vec<SocketAddr> = lookup.await?.collect();
-        TcpConnection::connect(addresses.as_slice()).await
+        first_to_connect(lookup.await?, TcpConnection::connect).await
+    }
+}
+
+/// Tries the addresses in their order. An attempt that takes long goes on beside the next one, so that an address that drops packets
+/// does not use up the time of the call (RFC 8305).
+async fn first_to_connect<T, F: Future<Output = io::Result<T>>>(
+    mut addresses: impl Iterator<Item = SocketAddr>,
+    connect: impl Fn(SocketAddr) -> F,
+) -> io::Result<T> {
+    let mut attempts = FuturesUnordered::new();
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    loop {
+        attempts.extend(addresses.next().map(&connect));
+        match timeout(NEXT_ADDRESS_DELAY, attempts.next()).await {
+            Ok(Some(Ok(connection))) => return Ok(connection),
+            Ok(Some(Err(error))) => failure = error,
+            Ok(None) => return Err(failure),
+            Err(_still_waiting) => {}
+        }
     }
 }
 
@@ -100,5 +124,24 @@ impl Client {
             idle.pop_front();
         }
         idle.push_back((pod, sender));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_address_that_drops_packets_is_passed_over() {
+        let addresses = |ports: &'static [u16]| ports.iter().map(|port| SocketAddr::from(([127, 0, 0, 1], *port)));
+        let connect = |address: SocketAddr| async move {
+            match address.port() {
+                1 => std::future::pending().await,
+                2 => Err(io::ErrorKind::ConnectionRefused.into()),
+                port => Ok(port),
+            }
+        };
+        assert_eq!(first_to_connect(addresses(&[1, 2, 3, 4]), connect).await.unwrap(), 3);
+        assert_eq!(first_to_connect(addresses(&[2, 2]), connect).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
     }
 }

@@ -3,6 +3,7 @@
 use std::{
     net::SocketAddr,
     sync::{Arc, LazyLock},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use rustls::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
-use trireme_transport::tcp::TcpConnection;
+use trireme_transport::{tcp::TcpConnection, trusted_tls};
 
 use crate::{
     body::{BoxError, REQUEST_LIMIT_BYTES, read_start},
@@ -33,6 +34,8 @@ pub static CONFIGURED_SERVERS: LazyLock<WebhookClients> = LazyLock::new(WebhookC
 #[error("the webhook answered {status}: {body}")]
 pub struct Refused {
     pub status: StatusCode,
+    /// How long the webhook asks callers to wait.
+    pub retry_after: Option<Duration>,
     body: String,
 }
 
@@ -47,6 +50,8 @@ pub fn request(method: Method, url: &Uri, body: Bytes) -> http::Result<Request<B
         .method(method)
         .uri(url.query().map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path())))
         .header(header::HOST, url.authority().map_or("", |authority| authority.as_str()))
+        // Some firewalls refuse requests without one.
+        .header(header::USER_AGENT, concat!("trireme/", env!("CARGO_PKG_VERSION")))
         .header(header::CONTENT_TYPE, "application/json")
         .header(header::ACCEPT, "application/json, */*")
         .body(body)
@@ -68,9 +73,11 @@ pub async fn exchange(
     } else {
         send(connect.await?, request).await?
     };
+    let retry_after = answer.headers().get(header::RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
     let (status, body) = (answer.status(), answer.into_body());
     if !status.is_success() {
-        return Err(Refused { status, body: String::from_utf8_lossy(&read_start(body).await).trim().to_owned() }.into());
+        let body = String::from_utf8_lossy(&read_start(body).await).trim().to_owned();
+        return Err(Refused { status, retry_after: retry_after.map(Duration::from_secs), body }.into());
     }
     let (mut body, mut bytes) = (Limited::new(body, limit), Vec::new());
     while let Some(frame) = body.frame().await {
@@ -113,18 +120,17 @@ pub async fn start_tls(
 
 /// Trusts the authorities in PEM, or those of the machine if `bundle` is empty.
 pub fn trusting(bundle: &[u8]) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, BoxError> {
-    static SYSTEM: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| roots(rustls_native_certs::load_native_certs().certs));
-    let roots =
-        if bundle.is_empty() { SYSTEM.clone() } else { roots(CertificateDer::pem_slice_iter(bundle).map_while(Result::ok)) };
-    if roots.is_empty() && !bundle.is_empty() {
-        return Err("the certificate authority must be one or more certificates in PEM".into());
-    }
+    static SYSTEM: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        Arc::new(roots)
+    });
     let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    Ok(builder.with_safe_default_protocol_versions()?.with_root_certificates(roots))
-}
-
-fn roots(certificates: impl IntoIterator<Item = CertificateDer<'static>>) -> Arc<RootCertStore> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates);
-    Arc::new(roots)
+    let builder = builder.with_safe_default_protocol_versions()?;
+    if bundle.is_empty() {
+        return Ok(builder.with_root_certificates(SYSTEM.clone()));
+    }
+    let verifier = trusted_tls::verifier(CertificateDer::pem_slice_iter(bundle).map_while(Result::ok).collect());
+    let verifier = verifier.ok_or("the certificate authority must be one or more certificates in PEM")?;
+    Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
 }

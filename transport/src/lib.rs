@@ -16,4 +16,5 @@ pub mod splice;
 pub mod streams;
 pub mod tcp;
 pub mod tls;
+pub mod trusted_tls;
 pub mod unverified_tls;

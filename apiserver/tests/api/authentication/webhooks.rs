@@ -24,11 +24,17 @@ async fn webhook(version: &str, decide: fn(&Value) -> Value) -> (ReviewSettings,
         let reviews = shared.clone();
         async move {
             assert_eq!((request.uri().path(), request.headers()["authorization"].to_str().unwrap()), ("/review", "Bearer own"));
+            assert!(request.headers()["user-agent"].to_str().unwrap().starts_with("trireme/"));
             let body = request.into_body().collect().await.unwrap().to_bytes();
             let review: Value = serde_json::from_slice(&body).unwrap();
             reviews.lock().push(review.clone());
             match decide(&review["spec"]) {
                 _ if review.at("spec.token").text().starts_with("slow") => std::future::pending().await,
+                _ if review.at("spec.token") == "busy" => {
+                    let mut busy = answer(429, "");
+                    busy.headers_mut().insert("retry-after", "60".parse().unwrap());
+                    busy
+                }
                 Value::Null => answer(500, body),
                 status => answer(201, json!({ "status": status }).to_string()),
             }
@@ -65,8 +71,10 @@ async fn the_webhook_is_asked_once_for_each_token_and_audience() {
     assert_eq!(join_all((0..50).map(|_| user(&server, "good"))).await, vec![ann; 50]);
     let spec = json!({ "token": "good", "audiences": ["api"] });
     assert_eq!(*reviews.lock(), [json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec })]);
-    // A failure is retried twice, and not cached.
-    for (token, calls) in [("s3cret", 1), ("for-vault", 1), ("nameless", 1), ("crash", 6), (&"long".repeat(20_000), 0)] {
+    // A failure is not cached. It is retried twice, unless the webhook asks for a longer pause than a call may take.
+    for (token, calls) in
+        [("s3cret", 1), ("for-vault", 1), ("nameless", 1), ("crash", 6), ("busy", 2), (&"long".repeat(20_000), 0)]
+    {
         reviews.lock().clear();
         assert!(user(&server, token).await.is_null(), "{token:.9}");
         assert!(!token_review(&server, token, &[]).await.to_string().contains(token), "{token:.9}");
