@@ -7,6 +7,7 @@ mod cluster;
 mod compare_etcd;
 mod curl;
 mod dns;
+mod growth;
 mod local_api;
 mod pods;
 mod pull;
@@ -36,6 +37,8 @@ enum Benchmark {
     CompareEtcd(compare_etcd::CompareEtcdArgs),
     /// Measure the cluster's DNS server side by side with dnsmasq.
     Dns(dns::DnsArgs),
+    /// Measure how the masters' processor time grows with definitions, namespaces and endpoints.
+    Growth(growth::GrowthArgs),
     /// Measure how soon real pods run, how soon they are gone, and what idle ones cost. Needs root.
     Pods(pods::PodsArgs),
     /// Measure the pull of a large image side by side with containerd. Needs root.
@@ -57,6 +60,7 @@ fn main() -> ExitCode {
         Benchmark::Cluster(args) => cluster::run(&args),
         Benchmark::CompareEtcd(args) => compare_etcd::run(&args),
         Benchmark::Dns(args) => dns::run(&args),
+        Benchmark::Growth(args) => growth::run(&args),
         Benchmark::Pods(args) => pods::run(&args),
         Benchmark::Pull(args) => pull::run(&args),
         Benchmark::PullOnce(args) => pull::pull_once(&args),

@@ -270,19 +270,40 @@ impl Resource {
 /// The served resources.
 #[derive(Clone, Default)]
 pub struct Registry {
-    by_group: BTreeMap<String, Vec<Arc<Resource>>>,
+    by_group: BTreeMap<Arc<str>, Arc<Vec<Arc<Resource>>>>,
 }
 
 impl Registry {
     pub fn new<'a>(kinds: impl IntoIterator<Item = &'a Versions>) -> Self {
         let mut registry = Self::default();
-        for resource in kinds.into_iter().flat_map(|versions| &versions.served) {
-            registry.by_group.entry(resource.group.clone()).or_default().push(resource.clone());
-        }
-        for resources in registry.by_group.values_mut() {
-            resources.sort_by(|left, right| (&left.version, &left.plural).cmp(&(&right.version, &right.plural)));
+        for versions in kinds {
+            registry.add(versions);
         }
         registry
+    }
+
+    /// Serves a kind. Copies of the registry share all groups but this one.
+    pub fn add(&mut self, versions: &Versions) {
+        for resource in &versions.served {
+            let resources = Arc::make_mut(self.by_group.entry(resource.group.as_str().into()).or_default());
+            let position = resources.partition_point(|it| (&it.version, &it.plural) <= (&resource.version, &resource.plural));
+            resources.insert(position, resource.clone());
+        }
+    }
+
+    /// Undoes [`Registry::add`].
+    pub fn remove(&mut self, versions: &Versions) {
+        let group = versions.stored.group.as_str();
+        let Some(resources) = self.by_group.get_mut(group).map(Arc::make_mut) else { return };
+        resources.retain(|resource| !versions.served.iter().any(|removed| Arc::ptr_eq(removed, resource)));
+        if resources.is_empty() {
+            self.by_group.remove(group);
+        }
+    }
+
+    /// The resources of one group, sorted by version and plural.
+    pub fn of_group(&self, group: &str) -> &[Arc<Resource>] {
+        self.by_group.get(group).map_or(&[], |resources| resources.as_slice())
     }
 
     pub fn get(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<Resource>> {
@@ -293,7 +314,7 @@ impl Registry {
 
     /// In order of group, version and plural.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Resource>> {
-        self.by_group.values().flatten()
+        self.by_group.values().flat_map(|resources| resources.iter())
     }
 }
 

@@ -3,11 +3,9 @@
 //!
 //! Invariant: every master serves a custom kind from the same revision on.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::{Arc, LazyLock},
-};
+use std::sync::{Arc, LazyLock};
 
+use imbl::{HashMap, OrdMap};
 use serde_json::{Value, json};
 use trireme_kinds::{
     custom,
@@ -29,7 +27,7 @@ pub struct Catalogue {
     pub(super) caches: HashMap<String, Arc<ResourceCache>>,
     builtin: Arc<[Versions]>,
     /// By name: `crontabs.example.com`.
-    pub(super) definitions: BTreeMap<String, Arc<Definition>>,
+    pub(super) definitions: OrdMap<String, Arc<Definition>>,
     ring_capacity: usize,
 }
 
@@ -47,7 +45,7 @@ impl Catalogue {
     pub fn new(builtin: Vec<Versions>, ring_capacity: usize) -> Self {
         let caches = builtin.iter().filter_map(|versions| ResourceCache::new(versions.stored.clone(), ring_capacity));
         let caches = caches.map(|cache| (cache.segment().to_owned(), Arc::new(cache))).collect();
-        Self { registry: Registry::new(&builtin), caches, builtin: builtin.into(), definitions: BTreeMap::new(), ring_capacity }
+        Self { registry: Registry::new(&builtin), caches, builtin: builtin.into(), definitions: OrdMap::new(), ring_capacity }
     }
 
     pub fn cache(&self, resource: &Resource) -> Option<&Arc<ResourceCache>> {
@@ -72,22 +70,24 @@ impl Catalogue {
         self.definitions.get(name).map(Arc::as_ref)
     }
 
-    /// The caches that another catalogue does not have.
-    pub(super) fn caches_not_in<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a Arc<ResourceCache>> {
-        self.caches().filter(|cache| other.caches.get(cache.segment()).is_none_or(|known| !Arc::ptr_eq(known, cache)))
+    /// The cache of a definition's kind, unless another catalogue has the same one.
+    pub(super) fn cache_not_in(&self, other: &Self, definition: &str) -> Option<&Arc<ResourceCache>> {
+        let cache = self.cache(&self.definition(definition)?.versions.stored)?;
+        other.caches.get(cache.segment()).is_none_or(|known| !Arc::ptr_eq(known, cache)).then_some(cache)
     }
 
     /// The catalogue after changes of definitions. A kind that is new or has changed gets an empty cache.
     pub(super) fn changed<'a>(&self, changes: impl Iterator<Item = (&'a str, Option<&'a CachedObject>)>) -> Self {
         let mut next = self.clone();
         changes.for_each(|(name, object)| next.define(name, object));
-        next.registry =
-            Registry::new(next.builtin.iter().chain(next.definitions.values().map(|definition| &definition.versions)));
         next
     }
 
     fn define(&mut self, name: &str, object: Option<&CachedObject>) {
         let before = self.definitions.remove(name);
+        if let Some(before) = &before {
+            self.registry.remove(&before.versions);
+        }
         let cache = before.as_ref().and_then(|before| self.caches.remove(&before.versions.stored.storage.as_ref()?.segment));
         let Some(definition) = object.and_then(|object| Definition::read(object, before.as_deref())) else { return };
         let stored = &definition.versions.stored;
@@ -97,6 +97,7 @@ impl Catalogue {
             return tracing::warn!(name, "ignoring a CustomResourceDefinition that has the name of a built-in resource");
         }
         self.caches.insert(cache.segment().to_owned(), cache);
+        self.registry.add(&definition.versions);
         self.definitions.insert(name.to_owned(), Arc::new(definition));
     }
 }

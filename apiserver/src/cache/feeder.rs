@@ -1,7 +1,7 @@
 //! The task that feeds the caches from one watch of the whole store.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     sync::Arc,
     time::Duration,
@@ -136,19 +136,22 @@ impl Caches {
     /// Replaces the catalogue after changes of CustomResourceDefinitions at a revision.
     async fn define(&self, store: &Arc<dyn Store>, changes: Vec<PathChange>, at: Revision) -> Result<(), StoreError> {
         let (before, base) = (self.catalogue(), self.catalogue());
+        let names: BTreeSet<String> = changes.iter().map(|(name, _)| name.clone()).collect();
         let change = move || base.changed(changes.iter().map(|(name, object)| (name.as_str(), object.as_deref())));
         let after = Arc::new(run_blocking(change).await);
-        for cache in after.caches_not_in(&before) {
+        for cache in names.iter().filter_map(|name| after.cache_not_in(&before, name)).collect::<Vec<_>>() {
             cache.replace(cache.read(store, at).await?.0, at);
         }
         self.catalogue.send_replace(after.clone());
-        before.caches_not_in(&after).for_each(|cache| cache.retire(self.applied()));
+        for cache in names.iter().filter_map(|name| before.cache_not_in(&after, name)) {
+            cache.retire(self.applied());
+        }
         Ok(())
     }
 }
 
 /// The paths and new objects of a batch, by resource.
-fn changes(caches: &HashMap<String, Arc<ResourceCache>>, batch: &EventBatch) -> BTreeMap<String, Vec<PathChange>> {
+fn changes(caches: &imbl::HashMap<String, Arc<ResourceCache>>, batch: &EventBatch) -> BTreeMap<String, Vec<PathChange>> {
     let mut changes: BTreeMap<String, Vec<PathChange>> = BTreeMap::new();
     for event in batch.events.iter() {
         if let Some((segment, change)) = change(caches, event, batch.revision) {
@@ -160,7 +163,7 @@ fn changes(caches: &HashMap<String, Arc<ResourceCache>>, batch: &EventBatch) -> 
 
 /// The resource of an event and the change in it; `None` for a key outside of the cached resources.
 fn change<'a>(
-    caches: &HashMap<String, Arc<ResourceCache>>,
+    caches: &imbl::HashMap<String, Arc<ResourceCache>>,
     event: &'a Event,
     revision: Revision,
 ) -> Option<(&'a str, PathChange)> {

@@ -24,6 +24,16 @@ pub fn of<'a>(registry: &'a Registry, custom_metrics: &'a [Resource]) -> Vec<Gro
     groups.into_iter().map(|group| Group { name: &group[0].group, versions: versions(group) }).collect()
 }
 
+/// One group, without the work for all others.
+pub fn named<'a>(registry: &'a Registry, custom_metrics: &'a [Resource], name: &str) -> Option<Group<'a>> {
+    let resources: Vec<&Resource> = if custom_metrics.first().is_some_and(|metric| metric.group == name) {
+        custom_metrics.iter().collect()
+    } else {
+        registry.of_group(name).iter().map(AsRef::as_ref).collect()
+    };
+    Some(Group { name: &resources.first().copied()?.group, versions: versions(&resources) })
+}
+
 fn versions<'a>(group: &[&'a Resource]) -> Vec<Version<'a>> {
     let mut versions: Vec<_> = group.chunk_by(|left, right| left.version == right.version).collect();
     versions.sort_by_cached_key(|version| (Reverse(version[0].priority.1), version_rank(&version[0].version)));

@@ -41,7 +41,7 @@ pub fn answer(server: &ApiServer, route: &Route, parts: &Parts, query: &Query) -
         return entity_tag::unless_known(parts, &hash, || Ok(respond::bytes(document, content_type))).map(Answer::Response);
     }
     let groups = || groups::of(&catalogue.registry, custom_metrics);
-    let find = |name: &str| groups().into_iter().find(|group| group.name == name).ok_or_else(Status::unknown_path);
+    let find = |name: &str| groups::named(&catalogue.registry, custom_metrics, name).ok_or_else(Status::unknown_path);
     let value = match route {
         Route::Root => json!({ "paths": paths(&groups()) }),
         Route::Version => version(server),

@@ -34,7 +34,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const CONCURRENT_DELETIONS: usize = 64;
 
 /// The definitions without their schemas, by name.
-type Summaries = BTreeMap<Arc<str>, (Revision, Arc<Value>)>;
+type Summaries = Vec<Summary>;
+
+struct Summary {
+    name: Arc<str>,
+    revision: Revision,
+    value: Arc<Value>,
+    group: String,
+    is_settled: bool,
+    is_cleaning_up: bool,
+}
 
 #[derive(Clone)]
 struct Definitions {
@@ -57,10 +66,22 @@ pub async fn run(server: &Arc<ApiServer>, context: &RequestContext) {
     }
 }
 
-fn summarize(objects: &ObjectMap, mut known: Summaries) -> Summaries {
+fn summarize(objects: &ObjectMap, known: Summaries) -> Summaries {
+    // Both are sorted by name.
+    let mut known = known.into_iter().peekable();
     let summaries = objects.iter().map(|(name, object)| {
-        let current = known.remove(name).filter(|(revision, _)| *revision == object.revision);
-        (name.clone(), current.unwrap_or_else(|| (object.revision, status::summary(&object.json).into())))
+        while known.next_if(|summary| summary.name < *name).is_some() {}
+        known.next_if(|summary| summary.name == *name && summary.revision == object.revision).unwrap_or_else(|| {
+            let value = status::summary(&object.json);
+            Summary {
+                name: name.clone(),
+                revision: object.revision,
+                group: value.at("spec.group").text().to_owned(),
+                is_settled: status::is_settled(&value),
+                is_cleaning_up: status::is_cleaning_up(&value),
+                value: value.into(),
+            }
+        })
     });
     summaries.collect()
 }
@@ -78,13 +99,17 @@ impl Definitions {
         let (objects, known) = (changes.objects(), std::mem::take(summaries));
         *summaries = run_blocking(move || summarize(&objects, known)).await;
 
-        let (mut groups, mut running) = (BTreeMap::<_, Vec<_>>::new(), HashMap::new());
-        for (_, summary) in summaries.values() {
-            groups.entry(summary.at("spec.group").text()).or_default().push(summary.clone());
-            if status::is_cleaning_up(summary) {
-                let uid = metadata::text(summary, "uid");
-                running
-                    .insert(uid.to_owned(), cleanups.remove(uid).unwrap_or_else(|| self.clone().start_cleanup(summary.clone())));
+        let unsettled = summaries.iter().filter(|summary| !summary.is_settled);
+        let mut groups: BTreeMap<&str, Vec<&Summary>> = unsettled.map(|summary| (summary.group.as_str(), Vec::new())).collect();
+        let mut running = HashMap::new();
+        for summary in summaries.iter() {
+            if let Some(group) = groups.get_mut(summary.group.as_str()) {
+                group.push(summary);
+            }
+            if summary.is_cleaning_up {
+                let uid = metadata::text(&summary.value, "uid");
+                let cleanup = cleanups.remove(uid).unwrap_or_else(|| self.clone().start_cleanup(summary.value.clone()));
+                running.insert(uid.to_owned(), cleanup);
             }
         }
         *cleanups = running;
@@ -92,13 +117,14 @@ impl Definitions {
     }
 
     /// Writes the first status in a group that is out of date. That change wakes the loop for the next one.
-    async fn update_first(&self, group: &[Arc<Value>]) -> Result<(), Status> {
+    async fn update_first(&self, summaries: &[&Summary]) -> Result<(), Status> {
         let (now, mut outcome) = (self.server.clock.now(), Ok(()));
-        for summary in group {
+        let group: &Vec<Arc<Value>> = &summaries.iter().map(|summary| summary.value.clone()).collect();
+        for Summary { value: summary, .. } in summaries.iter().filter(|summary| !summary.is_settled) {
             let mut updated = Value::clone(summary);
             status::update(&mut updated, group, now);
             if updated != **summary {
-                let group = group.to_vec();
+                let group = group.clone();
                 match self.edit(summary, move |definition| status::update(definition, &group, now)).await {
                     // A definition that is refused, for example as too large, must not block the others.
                     Err(error) if error.code < 500 => outcome = Err(error),

@@ -20,6 +20,14 @@ use crate::node_lifecycle::node_of;
 
 /// The shortest time between two writes for a Service when its pods change. A rollout changes many pods in a row.
 pub const BATCH_INTERVAL: Duration = Duration::from_millis(250);
+/// A reconcile visits every pod of its Service. So a Service with more than 1,000 pods gets fewer reconciles, and the same share of the
+/// processor.
+const BATCH_INTERVAL_PER_POD: Duration = Duration::from_micros(250);
+const MAX_BATCH_INTERVAL: Duration = Duration::from_secs(2);
+
+fn batch_interval(pods: usize) -> Duration {
+    BATCH_INTERVAL_PER_POD.saturating_mul(u32::try_from(pods).unwrap_or(u32::MAX)).clamp(BATCH_INTERVAL, MAX_BATCH_INTERVAL)
+}
 
 /// What one Service selects.
 struct Selection {
@@ -172,9 +180,10 @@ impl SelectedPods {
             };
             // A new pod is often ready soon after it has an address. Then one write is enough, and it need not wait for the first.
             let has_traffic = is_ready(pod) || before.is_some_and(|before| is_ready(&before));
+            let interval = batch_interval(selection.pods.len());
             let delay = match selection.last_write {
-                _ if !has_traffic => BATCH_INTERVAL,
-                Some(write) => BATCH_INTERVAL.saturating_sub(write.elapsed()),
+                _ if !has_traffic => interval,
+                Some(write) => interval.saturating_sub(write.elapsed()),
                 None => Duration::ZERO,
             };
             is_changed.then_some((service, delay))

@@ -39,6 +39,9 @@ const UNSEEN_OWNER_RECHECK_DELAY: Duration = Duration::from_secs(60);
 const DISCOVERY_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Definitions often come by the dozen.
 const DISCOVERY_MIN_INTERVAL: Duration = Duration::from_millis(200);
+/// A discovery takes longer with each definition. While they keep coming, it gets a tenth of the time, but runs at least this often.
+const DISCOVERY_SHARE_DIVISOR: u32 = 10;
+const DISCOVERY_BUSY_INTERVAL: Duration = Duration::from_secs(5);
 /// The size of the cache of deleted owners. UIDs are never reused, so the limit is only for memory.
 const MAX_ABSENT_OWNERS: usize = 4096;
 
@@ -118,8 +121,9 @@ async fn watch_resources(controller: Arc<Controller>, informers: Informers, inte
                     DISCOVERY_RETRY_DELAY
                 }
             };
+            let interval = (began.elapsed() * DISCOVERY_SHARE_DIVISOR).clamp(DISCOVERY_MIN_INTERVAL, DISCOVERY_BUSY_INTERVAL);
             let _ = tokio::time::timeout(delay, controller.sync_status.definitions_changed()).await;
-            tokio::time::sleep_until(began + DISCOVERY_MIN_INTERVAL).await;
+            tokio::time::sleep_until(began + interval).await;
         }
     };
     tokio::select! {

@@ -1,6 +1,6 @@
 //! Live reads and writes of objects of any kind.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 
 use k8s_openapi::{
     apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition,
@@ -42,7 +42,8 @@ impl LiveObjects {
     /// Stores the result of a discovery. Keeps the resources of API groups that could not be read.
     pub fn update_discovery(&self, mut found: Discovery) {
         let (mut known, mut former) = (self.discovery.lock(), self.former.lock());
-        known.resources.retain(|old| found.of_kind(&old.resource.api_version, &old.resource.kind).is_none());
+        let served: HashSet<(&str, &str)> = found.resources.iter().map(|it| (&*it.resource.group, &*it.resource.kind)).collect();
+        known.resources.retain(|old| !served.contains(&(&*old.resource.group, &*old.resource.kind)));
         for missing in known.resources.drain(..) {
             if found.failures.iter().any(|(version, _)| group_of(version) == missing.resource.group) {
                 found.resources.push(missing);

@@ -92,6 +92,13 @@ pub fn update(definition: &mut Value, group: &[Arc<Value>], now: Timestamp) {
 }
 
 /// A name, or a list of them.
+/// Whether [`update`] would change nothing, whatever else the group has.
+pub fn is_settled(summary: &Value) -> bool {
+    let mut updated = summary.clone();
+    update(&mut updated, &[], Timestamp::UNIX_EPOCH);
+    updated == *summary && summary.at("spec.names") == summary.at("status.acceptedNames")
+}
+
 fn each_name(names: &Value) -> impl Iterator<Item = &str> {
     names.texts().chain(names.as_str())
 }
