@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{runtime::Handle, task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
-use trireme_api::clock::Clock;
+use trireme_api::{clock::Clock, ip_cidr::IpCidr};
 use trireme_kinds::{
     builtin,
     features::FeatureGates,
@@ -37,7 +37,7 @@ use crate::{
     service_account::{key_ring::KeyRing, verified::VerifiedToken},
     service_cidr::ServiceCidrs,
     store_error::status_of,
-    stream_limit::OpenStreams,
+    stream_limit::{OpenStreams, STREAMS, WATCHES},
     webhook_connections::WebhookClients,
     work_pool::WorkPool,
     write::queues::WriteQueues,
@@ -66,6 +66,7 @@ pub struct ApiServer {
     pub(crate) key_ring: KeyRing,
     pub(crate) verified_tokens: ExpiringCache<Arc<VerifiedToken>>,
     pub(crate) service_cidrs: ServiceCidrs,
+    pub(crate) pod_cidrs: Vec<IpCidr>,
     pub(crate) bookmark_period: Duration,
     pub(crate) connection_age: Duration,
     pub(crate) components: Vec<&'static str>,
@@ -78,6 +79,7 @@ pub struct ApiServer {
     pub(crate) openapi: Mutex<Documents>,
     pub(crate) flow_control: FlowControl,
     pub(crate) streams: Arc<OpenStreams>,
+    pub(crate) watches: Arc<OpenStreams>,
     pub(crate) work_pool: Arc<WorkPool>,
     /// Ends the watches. Cancelled when the server stops.
     pub(crate) shutdown: CancellationToken,
@@ -111,6 +113,7 @@ impl ApiServer {
             key_ring: KeyRing::default(),
             verified_tokens: ExpiringCache::default(),
             service_cidrs: config.service_cidrs,
+            pod_cidrs: config.pod_cidrs,
             bookmark_period: config.bookmark_period,
             connection_age: config.connection_age,
             components: config.components,
@@ -122,7 +125,8 @@ impl ApiServer {
             discovery: Mutex::default(),
             openapi: Mutex::default(),
             flow_control: FlowControl::default(),
-            streams: Arc::default(),
+            streams: OpenStreams::new(STREAMS),
+            watches: OpenStreams::new(WATCHES),
             work_pool: Arc::default(),
             shutdown: CancellationToken::new(),
         })

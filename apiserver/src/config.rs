@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use trireme_api::clock::Clock;
+use trireme_api::{clock::Clock, ip_cidr::IpCidr};
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_storage::store::Store;
 
@@ -15,6 +15,8 @@ pub struct ApiServerConfig {
     pub clock: Arc<dyn Clock>,
     /// The ranges of the Services' addresses.
     pub service_cidrs: ServiceCidrs,
+    /// The ranges of the pods' addresses.
+    pub pod_cidrs: Vec<IpCidr>,
     /// How to connect to node agents. Without it, `pods/log` fails, and the metrics APIs are not served.
     pub node_client: Option<NodeClientConfig>,
     pub security: SecurityConfig,

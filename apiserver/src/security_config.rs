@@ -4,6 +4,7 @@ use crate::{
     audit::Auditor,
     authentication::config::AuthenticationConfig,
     encryption::Encryption,
+    limited_resources::LimitedResources,
     pod_security::PodSecurityConfig,
     review_status::AccessStatus,
     review_webhook::ReviewWebhook,
@@ -24,4 +25,5 @@ pub struct SecurityConfig {
     pub api_audiences: Vec<String>,
     pub service_accounts: ServiceAccountConfig,
     pub pod_security: WatchedFile<PodSecurityConfig>,
+    pub limited_resources: WatchedFile<LimitedResources>,
 }

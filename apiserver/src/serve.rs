@@ -39,7 +39,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// All watches of a client share one connection.
 const MAX_STREAMS: u32 = 1000;
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
-/// The limit for the headers of a request, including the path and its selectors (`DefaultMaxHeaderBytes` in Go's `net/http`).
+/// The limit for the headers of a request (`DefaultMaxHeaderBytes` in Go's `net/http`). The path with its query has a lower one: the
+/// crate `http` holds at most 65,534 bytes, and hyper answers a longer one with 414.
 const MAX_HEADER_BYTES: u32 = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]

@@ -41,7 +41,7 @@ impl ApiServer {
         Err(Status::unavailable(format!("no endpoints available for service \"{name}\"")))
     }
 
-    fn slices_of(&self, namespace: &str, service: &str) -> Result<Vec<Arc<CachedObject>>, Status> {
+    pub(crate) fn slices_of(&self, namespace: &str, service: &str) -> Result<Vec<Arc<CachedObject>>, Status> {
         let resource = self.builtin.get("discovery.k8s.io", "v1", "endpointslices").ok_or_else(Status::unknown_path)?;
         let snapshot = self.cache(resource)?.snapshot(self.caches.applied());
         let belongs = |slice: &&Arc<CachedObject>| slice.label(SERVICE_LABEL) == Some(service);

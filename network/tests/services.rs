@@ -277,6 +277,19 @@ fn rules_outlast_the_agent_and_come_back_when_somebody_deletes_them() {
 }
 
 #[test]
+fn no_service_can_take_over_the_address_of_a_pod() {
+    let cluster = Cluster::start(false);
+    let client = cluster.nodes[0].add_pod("client");
+    let (victim, thief) = (server(&cluster, 1, "victim"), server(&cluster, 1, "thief"));
+    let target = format!("{}:{PORT}", victim.address());
+    let spec = json!({ "clusterIP": "10.96.0.7", "externalIPs": [victim.address()], "ports": [{ "port": PORT }] });
+    cluster.set_service("thief", &spec, &[&thief]);
+    eventually("while no node has the range, the attack works", answered_by(&thief), || ask(&client.namespace, &target));
+    cluster.api.edit("nodes", "second", |node| node["spec"] = json!({ "podCIDRs": ["10.244.2.0/24"] }));
+    eventually("the pod has its traffic", answered_by(&victim), || ask(&client.namespace, &target));
+}
+
+#[test]
 fn no_service_can_take_over_the_address_of_the_clusters_dns() {
     let cluster = Cluster::start(false);
     let node = &cluster.nodes[0].machine;

@@ -5,8 +5,10 @@ mod certificate_subject;
 mod claim_resize;
 mod default_class;
 mod definition;
+mod definition_limit;
 mod device_admin;
 mod escalation;
+mod external_ips;
 mod limit_ranger;
 mod limits_fence;
 mod namespace;
@@ -39,6 +41,7 @@ static PLUGINS: &[&dyn Plugin] = &[
     // Where an object may be created.
     &namespace::NamespaceLifecycle,
     &definition::DefinitionLifecycle,
+    &definition_limit::DefinitionLimit,
     &limits_fence::LimitsFence,
     // The rules of single kinds.
     &limit_ranger::LimitRanger,
@@ -52,6 +55,7 @@ static PLUGINS: &[&dyn Plugin] = &[
     &device_admin::DeviceAdminAccess,
     &priority_class::SingleDefault,
     &service::ServiceAllocator,
+    &external_ips::ExternalIps,
     &default_class::OF_CLAIMS,
     &default_class::OF_INGRESSES,
     &storage_protection::StorageProtection,

@@ -39,15 +39,20 @@ impl Plugin for ResourceQuota {
             return Ok(extras);
         }
         let quotas = server.all_cached("", "resourcequotas", target.namespace.as_deref());
-        let Some(quota_resource) = quotas.first().and_then(|_| server.builtin.get("", "v1", "resourcequotas")) else {
+        let (resource, limited) = (target.resource.qualified_plural(), server.security.limited_resources.get());
+        if quotas.is_empty() && !limited.concern(&resource) {
             return Ok(extras);
-        };
-        let resource = target.resource.qualified_plural();
+        }
+        let Some(quota_resource) = server.builtin.get("", "v1", "resourcequotas") else { return Ok(extras) };
         let (new, old) = (usage_of(write, &draft.object)?, draft.old.map(|old| usage_of(write, old)).transpose()?);
         if old.as_ref() == Some(&new) {
             return Ok(extras);
         }
         let charge = Charge { resource: &resource, object: &draft.object, new, old };
+        if limited.concern(&resource) && charge.raises_usage() {
+            let quotas: Vec<Value> = quotas.iter().map(|cached| cached.value()).collect();
+            limited.check_covered(&charge, &quotas).map_err(|why| target.forbidden(&why))?;
+        }
         // The caches may still have a deleted quota whose name is now used again.
         for cached in quotas.iter().filter(|cached| resource != "resourcequotas" || cached.name() != target.name) {
             let mut quota = cached.value();

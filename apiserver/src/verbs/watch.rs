@@ -20,6 +20,7 @@ use crate::{
     conversion::UnconvertedEvents,
     request::ApiRequest,
     store_error::{status_of, too_large_resource_version},
+    stream_limit::StreamPermit,
     table::IncludeObject,
     watch_frames::WatchFrames,
 };
@@ -35,13 +36,17 @@ const BATCH_BYTES: usize = 32 * 1024;
 /// Clients list again when they get this error in the stream, as from `k8s.io/apiserver/pkg/storage/cacher`.
 ///
 /// # Errors
-/// 400 or 422 for invalid parameters, 504 for a resourceVersion that this server does not reach in time.
+/// 400 or 422 for invalid parameters, 429 when too many watches are open, 504 for a resourceVersion that this server does not
+/// reach in time.
 pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answer, Status> {
     let options = ListOptions::parse(&request.query, true)?;
     let filter = Filter::parse(&request.resource, request.namespace.as_deref(), request.name.as_deref(), &request.query)?;
     let include = IncludeObject::parse(request.query.get("includeObject"))?;
     let mut frames = WatchFrames::new(request.resource.clone(), request.accepted, include, server.clock.clone());
     let content_type = frames.content_type();
+    // The leader's own loops must work however many watches others have.
+    let is_limited = request.context.origin != Origin::ControlLoop;
+    let permit = is_limited.then(|| server.watches.open(&request.context.user.name)).transpose()?;
     let send_state = options.initial_events == Some(InitialEvents::Sent);
     let start = choose_start(server, &options, send_state).await?;
     let cache = server.cache(&request.resource)?;
@@ -85,6 +90,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         next_bookmark: Box::pin(sleep(first_bookmark)),
         end: timeout(duration, server.shutdown.clone().cancelled_owned()).map(drop).boxed(),
         is_finished: false,
+        _permit: permit,
     };
     let pieces = stream::unfold(session, |mut session| async move { session.next().await.map(|piece| (piece, session)) });
     Ok(Answer::Stream { content_type, body: body::stream(pieces) })
@@ -160,6 +166,7 @@ struct Session {
     /// The timeout, or the shutdown of the server.
     end: BoxFuture<'static, ()>,
     is_finished: bool,
+    _permit: Option<Arc<StreamPermit>>,
 }
 
 impl Session {

@@ -10,11 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde_json::Value;
 use trireme_kinds::{registry::Resource, status::Status};
-use trireme_schema::{
-    json::Json,
-    managed::MANAGED_FIELDS,
-    parse::{NESTED_LIMIT, has_too_many_nested},
-};
+use trireme_schema::{json::Json, managed::MANAGED_FIELDS, parse::is_nested_within_limits};
 use trireme_storage::{
     model::{Compare, KeyRange, KeyValue, Operation, OperationResult, RangeRequest, Revision, Transaction},
     planted_bug,
@@ -294,17 +290,14 @@ impl EncodedPlan {
     }
 }
 
-/// As in Kubernetes, an object that is too large with its managed fields is stored without them.
+/// As in Kubernetes, an object that is too large with its managed fields is stored without them. So is one that they make too
+/// deep: a client could not send it back.
 fn without_excess_owners(stored: Bytes) -> Result<Bytes, Status> {
-    if stored.len() <= OBJECT_LIMIT_BYTES
-        && (stored.len() <= NESTED_LIMIT || stored.iter().filter(|byte| matches!(byte, b'{' | b'[')).count() <= NESTED_LIMIT)
-    {
+    if stored.len() <= OBJECT_LIMIT_BYTES && is_nested_within_limits(&stored) {
         return Ok(stored);
     }
     let mut object = form::parse(&stored)?;
-    if stored.len() > OBJECT_LIMIT_BYTES || has_too_many_nested(&object) {
-        object.remove_at(MANAGED_FIELDS);
-    }
+    object.remove_at(MANAGED_FIELDS);
     Ok(form::to_json(&object).into())
 }
 

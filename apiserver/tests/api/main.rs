@@ -38,4 +38,5 @@ mod signing_requests;
 mod stolen_node;
 mod storage_protection;
 mod support;
+mod tenants;
 mod watch_sockets;

@@ -41,7 +41,7 @@ async fn a_log_comes_from_the_agent_of_the_pods_node() {
     let elsewhere = log("container=a").await;
     let why = "is \"system:node:n2\", not the agent of node \"n1\"";
     assert!(elsewhere.code == 500 && elsewhere.message().ends_with(why), "{}", elsewhere.message());
-    for address in ["169.254.169.254:80", "192.0.2.1:6443", "[::ffff:192.0.2.1]:6443"] {
+    for address in ["169.254.169.254:80", "192.0.2.101:6443", "[::ffff:192.0.2.101]:6443"] {
         server.set_agent_address(address.parse().expect("an address")).await;
         let elsewhere = log("container=a").await;
         assert!(elsewhere.code == 500 && elsewhere.message().ends_with("address not allowed"), "{}", elsewhere.message());

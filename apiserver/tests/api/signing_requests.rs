@@ -118,7 +118,7 @@ async fn signers_follow_their_rules_and_certify_no_master() {
         (SERVING, &named("DNS:n1,DNS:Kubernetes.default.svc.other"), Err("reserved")),
         (SERVING, &named("DNS:api.lb.example"), Err("reserved")),
         (SERVING, &named("IP:10.96.0.1"), Err("reserved")),
-        (SERVING, &named("IP:192.0.2.1"), Err("reserved")),
+        (SERVING, &named("IP:192.0.2.101"), Err("reserved")),
         (SERVING, &named("IP:::ffff:10.0.0.1"), Err("reserved")),
     ];
     let test = Signing::start().await;

@@ -18,16 +18,17 @@ mod node_health;
 mod objects;
 #[cfg(test)]
 mod plan_tests;
+mod protected;
 mod ruleset;
 mod script;
 mod service_plan;
 mod this_node;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
-use trireme_api::clock::Clock;
+use trireme_api::{clock::Clock, ip_cidr::IpCidr};
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{EventKind, Informers, ObjectKey, Recorder};
 
@@ -64,6 +65,8 @@ pub struct ServicesConfig {
     pub answered_here: Vec<ObjectKey>,
     /// How the names of pods' interfaces start; `None` if another program connects the pods.
     pub pod_interface_prefix: Option<String>,
+    /// Where this node reaches the masters. No Service may take these addresses.
+    pub masters: Vec<IpAddr>,
 }
 
 /// Keeps the rules up to date until `shutdown`. They stay after that.
@@ -82,6 +85,7 @@ pub async fn run(
             pod_interface_prefix: config.pod_interface_prefix,
             ..ThisNode::default()
         },
+        masters: config.masters,
         ruleset: Ruleset::default(),
         kernel: Kernel::default(),
         health_checks: HealthChecks::new(),
@@ -103,6 +107,7 @@ pub async fn run(
 
 struct Services {
     node: ThisNode,
+    masters: Vec<IpAddr>,
     ruleset: Ruleset,
     kernel: Kernel,
     health_checks: HealthChecks,
@@ -143,7 +148,12 @@ impl Services {
 
     /// Brings the kernel up to date. Returns whether that succeeded.
     async fn update(&mut self, objects: &Objects) -> bool {
-        let Changed { mut services, node } = objects.take_changed();
+        let Changed { mut services, node, has_other_ranges } = objects.take_changed();
+        if has_other_ranges {
+            let masters = self.masters.iter().copied().map(IpCidr::single);
+            self.node.protected = objects.ranges_of_pods_and_masters().into_iter().chain(masters).collect();
+            services.extend(objects.services_with_external_ips());
+        }
         if let Some(node) = &node {
             self.node_health.note_node(node);
         }

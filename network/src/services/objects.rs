@@ -11,6 +11,7 @@ use k8s_openapi::api::{
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use trireme_api::ip_cidr::IpCidr;
 use trireme_controlloop::{Change, Informer, Informers, ObjectKey};
 
 use super::{
@@ -27,6 +28,8 @@ const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 pub struct Changed {
     pub services: BTreeSet<ObjectKey>,
     pub node: Option<Arc<Node>>,
+    /// Whether [`Objects::ranges_of_pods_and_masters`] may differ.
+    pub has_other_ranges: bool,
 }
 
 pub struct Objects {
@@ -61,6 +64,13 @@ impl Objects {
             }
             _ => {}
         });
+        let own = objects.clone();
+        objects.nodes.on_change(move |change| {
+            if !matches!(change, Change::Updated { old, new } if pod_ranges(old).eq(pod_ranges(new))) {
+                own.changed.lock().has_other_ranges = true;
+                own.has_changed.notify_one();
+            }
+        });
         objects
     }
 
@@ -92,8 +102,24 @@ impl Objects {
         self.services.list().iter().map(|service| ObjectKey::of(&**service)).collect()
     }
 
+    pub fn services_with_external_ips(&self) -> Vec<ObjectKey> {
+        let has_some =
+            |service: &&Arc<Service>| service.spec.iter().flat_map(|spec| &spec.external_ips).any(|all| !all.is_empty());
+        self.services.list().iter().filter(has_some).map(|service| ObjectKey::of(&**service)).collect()
+    }
+
+    /// The pod ranges of all nodes, and the endpoints of the Service `kubernetes`.
+    pub fn ranges_of_pods_and_masters(&self) -> Vec<IpCidr> {
+        let slices = self.by_service.lock().get(&api_service()).cloned().unwrap_or_default();
+        let endpoints = slices.values().flat_map(|slice| slice.endpoints.iter().flatten());
+        let masters = endpoints.flat_map(|endpoint| &endpoint.addresses).filter_map(|address| address.parse().ok());
+        self.nodes.list().iter().flat_map(|node| pod_ranges(node)).chain(masters.map(IpCidr::single)).collect()
+    }
+
     fn note_service(&self, service: ObjectKey) {
-        self.changed.lock().services.insert(service);
+        let mut changed = self.changed.lock();
+        changed.has_other_ranges |= service == api_service();
+        changed.services.insert(service);
         self.has_changed.notify_one();
     }
 
@@ -123,6 +149,15 @@ impl Objects {
             self.note_service(service);
         }
     }
+}
+
+fn api_service() -> ObjectKey {
+    ObjectKey::new("default", "kubernetes")
+}
+
+fn pod_ranges(node: &Node) -> impl Iterator<Item = IpCidr> {
+    let texts = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr));
+    texts.filter_map(|range| range.parse().ok())
 }
 
 /// The Service of an EndpointSlice, and the slice's name. `None` if its traffic is not forwarded here.

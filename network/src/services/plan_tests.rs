@@ -25,6 +25,8 @@ struct Case {
     name: String,
     #[serde(default)]
     labels: BTreeMap<String, String>,
+    #[serde(default)]
+    annotations: BTreeMap<String, String>,
     spec: Value,
     #[serde(default)]
     balancer: Vec<Value>,
@@ -35,7 +37,8 @@ struct Case {
 
 impl Case {
     fn service(&self) -> Service {
-        let metadata = json!({ "namespace": "default", "name": self.name, "labels": self.labels });
+        let metadata =
+            json!({ "namespace": "default", "name": self.name, "labels": self.labels, "annotations": self.annotations });
         let status = json!({ "loadBalancer": { "ingress": self.balancer } });
         serde_json::from_value(json!({ "metadata": metadata, "spec": self.spec, "status": status })).unwrap()
     }
@@ -48,6 +51,10 @@ pub fn node() -> ThisNode {
         addresses: ["172.30.0.1", "fd00::1"].map(|address| address.parse().unwrap()).into(),
         answered_here: [ObjectKey::new("default", "kube-dns")].into(),
         pod_interface_prefix: Some("trv".to_owned()),
+        protected: ["10.1.0.0/24", "10.1.1.0/24", "172.30.0.100/32", "fd00:1::/64"]
+            .iter()
+            .map(|it| it.parse().unwrap())
+            .collect(),
     }
 }
 
@@ -116,7 +123,7 @@ fn describe_frontend(port: &PortPlan, frontend: &Frontend) -> String {
 
 #[test]
 fn each_service_has_its_plan() {
-    let cases: Vec<Case> = serde_saphyr::from_str(CASES).unwrap();
+    let cases: Vec<Case> = trireme_text::yaml::from_str(CASES).unwrap();
     for case in &cases {
         let service = case.service();
         let slices = slices(&service, &case.endpoints);
@@ -144,7 +151,7 @@ fn a_service_with_too_many_external_addresses_and_ports_is_reached_inside_the_cl
 
 #[test]
 fn ports_addresses_and_endpoints_do_not_multiply_without_a_limit() {
-    let address = |number: usize| format!("10.1.{}.{}", number / 250, number % 250 + 1);
+    let address = |number: usize| format!("10.2.{}.{}", number / 250, number % 250 + 1);
     let endpoints: Vec<Value> = (0..1000).map(|number| json!({ "addresses": [address(number)] })).collect();
     // Ports, external IPs, the endpoints that each port gets, and its affinity.
     for (ports, external, used, affinity) in

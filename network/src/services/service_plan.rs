@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
 use k8s_openapi::api::{
@@ -21,6 +21,8 @@ use crate::{protocol::Protocol, ranges::without_nested};
 
 /// Another program forwards the traffic of Services and EndpointSlices with this label.
 pub const OTHER_PROXY_LABEL: &str = "service.kubernetes.io/service-proxy-name";
+/// Counts if the field `loadBalancerSourceRanges` is empty.
+const SOURCE_RANGES_ANNOTATION: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 const DEFAULT_AFFINITY_SECONDS: u32 = 10_800;
 /// How many combinations of addresses, ports and allowed clients from outside the cluster a Service may have. Its object has room for
 /// billions.
@@ -121,7 +123,7 @@ pub fn plan<'a>(service: &Service, slices: impl Iterator<Item = &'a EndpointSlic
     let mut plan = ServicePlan::default();
     let mut local_endpoints = 0;
     for cluster_ip in cluster_ips(spec) {
-        let external = ExternalAccess::of(service, spec, cluster_ip.is_ipv4());
+        let external = ExternalAccess::of(service, spec, cluster_ip.is_ipv4(), node);
         let ports = spec.ports.as_deref().unwrap_or_default();
         let limit = endpoint_limit(ports, &external, node);
         let by_port = endpoints::by_port(ports.iter().filter_map(port_key), slices.clone(), cluster_ip.is_ipv4(), limit, node);
@@ -234,17 +236,22 @@ struct ExternalAccess {
 }
 
 impl ExternalAccess {
-    fn of(service: &Service, spec: &ServiceSpec, is_ipv4: bool) -> ExternalAccess {
+    fn of(service: &Service, spec: &ServiceSpec, is_ipv4: bool, node: &ThisNode) -> ExternalAccess {
         let of_version = |text: &String| text.parse::<IpAddr>().ok().filter(|address| address.is_ipv4() == is_ipv4);
         let balancer = service.status.iter().flat_map(|status| status.load_balancer.iter());
         let ingress = balancer.flat_map(|balancer| balancer.ingress.iter().flatten());
         // With the mode `Proxy`, the load balancer wants to see all traffic itself.
         let kept = ingress.filter(|ingress| ingress.ip_mode.as_deref().is_none_or(|mode| mode == "VIP"));
+        let external_ips = spec.external_ips.iter().flatten().filter_map(of_version);
+        let (taken, external_ips): (Vec<_>, Vec<_>) = external_ips.partition(|address| node.protected.contains(*address));
+        if let Some(address) = taken.first() {
+            tracing::warn!(service = %ObjectKey::of(service), %address, "an external IP belongs to a pod or a master; ignoring it");
+        }
         let mut access = ExternalAccess {
             policy: TrafficPolicy::parse(spec.external_traffic_policy.as_deref()),
-            external_ips: spec.external_ips.iter().flatten().filter_map(of_version).collect(),
+            external_ips,
             load_balancer_ips: kept.filter_map(|ingress| ingress.ip.as_ref().and_then(of_version)).collect(),
-            allowed_clients: allowed_clients(spec, is_ipv4),
+            allowed_clients: allowed_clients(service, spec, is_ipv4),
         };
         let balanced = access.load_balancer_ips.len().saturating_mul(access.allowed_clients.len().max(1));
         let entries = (access.external_ips.len() + balanced).saturating_mul(spec.ports.iter().flatten().count());
@@ -256,11 +263,20 @@ impl ExternalAccess {
     }
 }
 
-/// `loadBalancerSourceRanges`, without those that are inside of others; empty if everybody may connect.
-fn allowed_clients(spec: &ServiceSpec, is_ipv4: bool) -> Vec<IpCidr> {
+/// The source ranges of one IP version, without those that are inside of others; empty if everybody may connect.
+fn allowed_clients(service: &Service, spec: &ServiceSpec, is_ipv4: bool) -> Vec<IpCidr> {
+    let mut texts: Vec<&str> = spec.load_balancer_source_ranges.iter().flatten().map(String::as_str).collect();
+    if texts.is_empty() {
+        let annotation = service.metadata.annotations.as_ref().and_then(|all| all.get(SOURCE_RANGES_ANNOTATION));
+        texts.extend(annotation.iter().flat_map(|list| list.split(',')).filter(|range| !range.trim().is_empty()));
+    }
     // The API accepts spaces around them.
-    let ranges = spec.load_balancer_source_ranges.iter().flatten().filter_map(|range| range.trim().parse::<IpCidr>().ok());
+    let ranges = texts.iter().filter_map(|range| range.trim().parse::<IpCidr>().ok());
     let ranges: BTreeSet<IpCidr> = ranges.filter(|range| range.is_ipv4() == is_ipv4).collect();
+    if ranges.is_empty() && !texts.is_empty() {
+        // All ranges are of the other version. No client has the unspecified address.
+        return vec![IpCidr::single(if is_ipv4 { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() })];
+    }
     if ranges.iter().any(|range| range.prefix_length() == 0) {
         return Vec::new();
     }

@@ -5,6 +5,8 @@ use std::{collections::BTreeSet, net::IpAddr};
 use k8s_openapi::api::core::v1::Node;
 use trireme_controlloop::ObjectKey;
 
+use super::protected::ProtectedAddresses;
+
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// The node on which this process runs.
@@ -19,6 +21,7 @@ pub struct ThisNode {
     pub answered_here: BTreeSet<ObjectKey>,
     /// How the names of pods' interfaces start. `None` if nothing is known about them, because another program connects the pods.
     pub pod_interface_prefix: Option<String>,
+    pub protected: ProtectedAddresses,
 }
 
 impl ThisNode {

@@ -113,6 +113,7 @@ impl Agent {
     fn start(node: &Node, name: &str, api: &FakeApi) -> Agent {
         let (namespace, api, stop) = (node.machine.path(), api.clone(), CancellationToken::new());
         let config = ServicesConfig {
+            masters: Vec::new(),
             node_name: name.to_owned(),
             answered_here: vec![ObjectKey::new("default", "kube-dns")],
             pod_interface_prefix: Some(VETH_PREFIX.to_owned()),

@@ -105,6 +105,29 @@
     - "tcp 100.64.0.200:80: 10.1.1.2:80, as node, only for 10.0.0.0/8 192.0.2.0/24"
     - "tcp 100.64.0.202:80: 10.1.1.2:80, as node, only for 10.0.0.0/8 192.0.2.0/24"
 
+- case: the annotation names the allowed clients, and holds for the other IP version too
+  annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: "192.0.2.0/24, 10.0.0.0/8"}
+  spec: {type: LoadBalancer, clusterIPs: [10.96.0.7, "fd00:96::7"], ports: [{port: 80}]}
+  balancer: [{ip: 100.64.0.200}, {ip: "2001:db8::200"}]
+  then:
+    - "tcp 10.96.0.7:80: refused"
+    - "tcp 100.64.0.200:80: refused, as node, only for 10.0.0.0/8 192.0.2.0/24"
+    - "tcp [fd00:96::7]:80: refused"
+    - "tcp [2001:db8::200]:80: refused, as node, only for ::/128"
+
+- case: the field wins over the annotation
+  annotations: {service.beta.kubernetes.io/load-balancer-source-ranges: 0.0.0.0/0}
+  spec: {type: LoadBalancer, clusterIP: 10.96.0.7, loadBalancerSourceRanges: ["::/0"], ports: [{port: 80}]}
+  balancer: [{ip: 100.64.0.200}]
+  then: ["tcp 10.96.0.7:80: refused", "tcp 100.64.0.200:80: refused, as node, only for 0.0.0.0/32"]
+
+- case: an external IP takes no address of a pod or a master
+  spec:
+    clusterIPs: [10.96.0.7, "fd00:96::7"]
+    externalIPs: [10.1.0.0, 10.1.1.255, 172.30.0.100, 172.30.0.101, "fd00:1::5"]
+    ports: [{port: 80}]
+  then: ["tcp 10.96.0.7:80: refused", "tcp 172.30.0.101:80: refused, as node", "tcp [fd00:96::7]:80: refused"]
+
 - case: a range of all addresses allows everybody
   spec: {type: LoadBalancer, clusterIP: 10.96.0.7, loadBalancerSourceRanges: [0.0.0.0/0, 10.0.0.0/8], ports: [{port: 80}]}
   balancer: [{ip: 100.64.0.200}]

@@ -71,8 +71,7 @@ impl AddressRanges {
     /// # Errors
     /// When a range is invalid, has the wrong size, or overlaps another one.
     pub fn new(settings: &MasterSettings) -> Result<Self> {
-        let pods: Result<Vec<IpCidr>, _> = settings.pod_cidr.split(',').map(|range| IpCidr::from_first(range.trim())).collect();
-        let pods = pods.context("--pod-cidr")?;
+        let pods = settings.pod_cidrs()?;
         let is_pair = |pods: &[IpCidr]| matches!(pods, [one, other] if one.is_ipv4() != other.is_ipv4());
         ensure!(pods.len() == 1 || is_pair(&pods), "--pod-cidr must be one range, or one of IPv4 and one of IPv6");
         pods.iter().try_for_each(|range| check_size(*range))?;

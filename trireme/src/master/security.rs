@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::Args;
 use serde::Serialize;
-use trireme_apiserver::{Encryption, PodSecurityConfig, SecurityConfig};
+use trireme_apiserver::{Encryption, LimitedResources, PodSecurityConfig, SecurityConfig};
 
 use super::{
     audit_settings::AuditSettings, authentication_settings::AuthenticationSettings, path_flag::absolute,
@@ -22,7 +22,7 @@ pub struct SecuritySettings {
     #[command(flatten)]
     #[serde(flatten)]
     authentication: AuthenticationSettings,
-    /// An AdmissionConfiguration with the default levels and the exemptions of PodSecurity.
+    /// An AdmissionConfiguration with the default levels and the exemptions of PodSecurity, and the limited resources of ResourceQuota.
     #[arg(long, env = "TRIREME_ADMISSION_CONTROL_CONFIG_FILE", value_name = "FILE", value_parser = absolute)]
     admission_control_config_file: Option<PathBuf>,
     /// The longest lifetime of a certificate for a CertificateSigningRequest [default: 8760h].
@@ -44,6 +44,7 @@ impl SecuritySettings {
         self.authentication.load(&mut config)?;
         if let Some(path) = &self.admission_control_config_file {
             config.pod_security = PodSecurityConfig::load(&config.files, path)?;
+            config.limited_resources = LimitedResources::load(&config.files, path)?;
         }
         if let Some(path) = &self.encryption_provider_config {
             config.encryption = Encryption::load(&config.files, path).context("--encryption-provider-config")?;

@@ -9,7 +9,7 @@ use serde::Serialize;
 use tokio::{net::TcpListener, runtime::Handle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
-use trireme_api::clock::SystemClock;
+use trireme_api::{clock::SystemClock, ip_cidr::IpCidr};
 use trireme_apiserver::{ApiServer, ApiServerConfig, NodeClientConfig, NodeReach, SecurityConfig, ServiceCidrs, VersionInfo};
 use trireme_consensus::{Consensus, MemberStatus};
 use trireme_etcd::{EtcdServer, EtcdServerConfig};
@@ -41,6 +41,7 @@ pub struct ServersConfig {
     advertise_api: SocketAddr,
     cluster_id: String,
     service_cidrs: ServiceCidrs,
+    pod_cidrs: Vec<IpCidr>,
     served: (RuntimeConfig, FeatureGates),
     components: Vec<&'static str>,
     node_client: NodeClientConfig,
@@ -67,6 +68,7 @@ impl ServersConfig {
             service_cidrs,
             served: parse_api_switches(&settings.api_switches)?,
             components: ["controller-manager", "etcd-0"].into_iter().chain(scheduler).collect(),
+            pod_cidrs: settings.pod_cidrs()?,
             node_client: NodeClientConfig { tls: certificates.node_client_tls()?, reach },
             security,
             api_tls: certificates.server_tls(ClientCertificates::Optional)?,
@@ -95,6 +97,7 @@ impl Servers {
             advertise_api,
             cluster_id,
             service_cidrs,
+            pod_cidrs,
             served,
             components,
             node_client,
@@ -102,7 +105,8 @@ impl Servers {
             api_tls,
             etcd_tls,
         } = config;
-        let api_server = create_api_server(consensus, advertise_api, service_cidrs, served, components, node_client, security);
+        let api_server =
+            create_api_server(consensus, advertise_api, (service_cidrs, pod_cidrs), served, components, node_client, security);
         let servers = Self { api_server, tasks: TaskTracker::new(), shutdown: CancellationToken::new() };
         servers.tasks.spawn(servers.api_server.start_caches(cache_thread, servers.shutdown.clone()));
         servers.serve_kubernetes_api(api, &api_tls);
@@ -164,7 +168,7 @@ impl Servers {
 fn create_api_server(
     consensus: &Arc<Consensus>,
     advertise_api: SocketAddr,
-    service_cidrs: ServiceCidrs,
+    (service_cidrs, pod_cidrs): (ServiceCidrs, Vec<IpCidr>),
     (runtime_config, feature_gates): (RuntimeConfig, FeatureGates),
     components: Vec<&'static str>,
     node_client: NodeClientConfig,
@@ -176,6 +180,7 @@ fn create_api_server(
         feature_gates,
         clock: Arc::new(SystemClock),
         service_cidrs,
+        pod_cidrs,
         node_client: Some(node_client),
         security,
         components,

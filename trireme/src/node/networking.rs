@@ -1,6 +1,6 @@
 //! The parts of a node that carry traffic to pods: routes, the rules for Services, load balancer addresses and the cluster's DNS.
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use kube::Client;
 use tokio_util::sync::CancellationToken;
@@ -49,7 +49,9 @@ pub async fn run(
         if enabled(SERVICES) {
             let dns = enabled(DNS).then(|| ObjectKey::new(SERVICE_NAMESPACE, SERVICE_NAME));
             let answered_here = dns.into_iter().collect();
-            let config = ServicesConfig { node_name: settings.name.clone(), answered_here, pod_interface_prefix };
+            let masters =
+                settings.masters.iter().filter_map(|master| master.parse().ok()).map(|it: SocketAddr| it.ip()).collect();
+            let config = ServicesConfig { node_name: settings.name.clone(), answered_here, pod_interface_prefix, masters };
             let events = RecorderSink::new(Arc::new(SystemClock));
             let recorder = events.recorder("kube-proxy").on_host(&settings.name);
             let rules = services::run(informers, config, recorder, Arc::new(SystemClock), shutdown.clone());

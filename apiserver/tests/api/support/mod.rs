@@ -156,6 +156,7 @@ impl TestServer {
             feature_gates: Default::default(),
             clock: clock.clone(),
             service_cidrs: ServiceCidrs::default(),
+            pod_cidrs: vec![trireme_api::ip_cidr::IpCidr::PODS],
             node_client: None,
             security: Default::default(),
             components: vec!["etcd-0", "scheduler"],
@@ -176,7 +177,7 @@ impl TestServer {
         let shutdown = CancellationToken::new();
         api.start_caches(thread, shutdown.clone());
         let server = Self { api, store, clock, shutdown };
-        let masters = [SocketAddr::from(([192, 0, 2, 1], 6443))];
+        let masters = [SocketAddr::from(([192, 0, 2, 101], 6443))];
         server.api.bootstrap(&RequestContext::master("bootstrap"), &masters).await.expect("the first objects");
         server
     }

@@ -31,6 +31,12 @@ pub struct Charge<'a> {
 }
 
 impl Charge<'_> {
+    /// Whether the write uses more of anything than the object did before.
+    pub fn raises_usage(&self) -> bool {
+        let before = |name: &str| self.old.as_ref().map_or(Quantity::ZERO, |old| amount(&old.amounts, name));
+        self.new.amounts.iter().any(|(name, after)| *after > before(name))
+    }
+
     /// Adds the increase to `status.used`, and returns whether there is any. An error is the reason for a 403.
     pub fn add_to(&self, quota: &mut Value) -> Result<bool, String> {
         let mut hard = parse(quota.at("status.hard"));

@@ -43,7 +43,7 @@ impl Scopes {
             && expressions.all(|it| self.satisfy(it["scopeName"].text(), it["operator"].text(), it["values"].items()))
     }
 
-    fn satisfy(&self, scope: &str, operator: &str, values: &[Value]) -> bool {
+    pub fn satisfy(&self, scope: &str, operator: &str, values: &[Value]) -> bool {
         let is_listed = |class: &String| values.iter().any(|value| value == class);
         match operator {
             _ if scope != self.class_scope => self.flags.contains(&scope),

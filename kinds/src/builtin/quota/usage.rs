@@ -47,8 +47,8 @@ pub fn depends_on_content(resource: &str) -> bool {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    pub(super) amounts: Amounts,
-    pub(super) scopes: Scopes,
+    pub amounts: Amounts,
+    pub scopes: Scopes,
 }
 
 impl Usage {

@@ -1,0 +1,27 @@
+//! Limits the number of CustomResourceDefinitions. Each one costs every master a cache, and every client a part of discovery.
+
+use async_trait::async_trait;
+use trireme_kinds::{registry::Resource, status::Status};
+
+use super::plugin::{Draft, Plugin};
+use crate::write::{TransactionExtras, Write};
+
+/// The largest real clusters, with Crossplane's providers, have about 3,000.
+const DEFINITIONS_LIMIT: usize = 10_000;
+
+pub struct DefinitionLimit;
+
+#[async_trait]
+impl Plugin for DefinitionLimit {
+    fn handles(&self, resource: &Resource) -> bool {
+        resource.is("apiextensions.k8s.io", "customresourcedefinitions")
+    }
+
+    async fn validate(&self, Write { server, target, .. }: &Write<'_>, draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
+        if draft.old.is_none() && server.cache(&target.resource)?.object_count() >= DEFINITIONS_LIMIT {
+            let why = format!("a cluster may have {DEFINITIONS_LIMIT} CustomResourceDefinitions; delete unused ones first");
+            return Err(target.forbidden(&why));
+        }
+        Ok(TransactionExtras::default())
+    }
+}
