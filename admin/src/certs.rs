@@ -145,7 +145,7 @@ fn status(args: &StatusArgs, now: Timestamp) -> Result<()> {
     for (_, folder) in folders_by_owner(&args.location)? {
         let files = KeyFolder::new(&folder);
         let ca = files.certificate("ca");
-        let authority = std::fs::read_to_string(&ca).with_context(|| format!("cannot read {}", ca.display()))?;
+        let authority = trireme_text::read_file(&ca).with_context(|| format!("cannot read {}", ca.display()))?;
         let authority = Certificate::parse(&authority).with_context(|| format!("{} is no certificate", ca.display()))?;
         let names = std::iter::once("ca".to_owned()).chain(files.names()?);
         for name in names {
@@ -161,7 +161,7 @@ fn status(args: &StatusArgs, now: Timestamp) -> Result<()> {
 
 fn describe(files: &KeyFolder, name: &str, authority: &Certificate, now: Timestamp) -> Result<Row> {
     let (file, key_file) = (files.certificate(name), files.key(name));
-    let text = std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+    let text = trireme_text::read_file(&file).with_context(|| format!("cannot read {}", file.display()))?;
     let certificate = Certificate::parse(&text).with_context(|| format!("{} is no certificate", file.display()))?;
     let key = match read_credentials(&file, &key_file) {
         Ok(_) => KeyState::Fits,
@@ -175,6 +175,8 @@ fn describe(files: &KeyFolder, name: &str, authority: &Certificate, now: Timesta
         Some("it is not signed by the ca.crt in the same folder".to_owned())
     } else if key == KeyState::DoesNotFit || (key == KeyState::Absent && !is_authority) {
         Some("its key is missing or belongs to another certificate".to_owned())
+    } else if let Some(why) = certificate.not_valid_yet(now) {
+        Some(why)
     } else if seconds_left <= 0 {
         Some("it has expired".to_owned())
     } else if is_authority && seconds_left < AUTHORITY_WARNING_DAYS * DAY_SECONDS {

@@ -9,6 +9,7 @@ use trireme_localcluster::{
     layout::Layout,
     spec::{ClusterSpec, MasterSpec},
 };
+use trireme_terminal::shell_word;
 use trireme_transport::certificates::{self, TlsPaths};
 
 use crate::etcd_client::{Endpoint, EtcdClient};
@@ -48,6 +49,21 @@ pub struct LocalCluster {
 }
 
 impl ClusterArgs {
+    /// Another command for the same cluster, such as `member list`, as a user can paste it into a shell.
+    pub fn command(&self, words: &str) -> Result<String> {
+        if self.endpoints.is_empty() {
+            return Ok(Layout::find(self.folder.data_dir.as_deref())?.command(words));
+        }
+        let mut command = format!("trireme {words} --endpoints {}", shell_word(&self.endpoints.join(",")));
+        let paths = [("data-dir", &self.folder.data_dir), ("cacert", &self.cacert), ("cert", &self.cert), ("key", &self.key)];
+        for (flag, path) in paths {
+            if let Some(path) = path {
+                command.push_str(&format!(" --{flag} {}", shell_word(&path.to_string_lossy())));
+            }
+        }
+        Ok(command)
+    }
+
     pub fn select(&self) -> Result<SelectedCluster> {
         let layout = Layout::find(self.folder.data_dir.as_deref())?;
         let credentials = match (&self.cacert, &self.cert, &self.key) {
@@ -58,8 +74,8 @@ impl ClusterArgs {
         };
         if self.endpoints.is_empty() {
             let spec = ClusterSpec::load(&layout)?.with_context(|| {
-                let folder = layout.root().display();
-                format!("{folder} holds no cluster; start one with `trireme up`, or name masters elsewhere with --endpoints")
+                let (folder, up) = (layout.root().display(), layout.command("up"));
+                format!("{folder} holds no cluster; start one with `{up}`, or name masters elsewhere with --endpoints")
             })?;
             let endpoints = spec.masters.iter().map(|master| endpoint(&spec, master)).collect();
             return Ok(SelectedCluster::Local(Box::new(LocalCluster {

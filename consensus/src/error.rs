@@ -15,12 +15,12 @@ pub enum ConsensusError {
     OtherMember { stored: MemberId, configured: MemberId },
     #[error(
         "member {0} has another data folder than the one that the cluster knows; add it again as a new member under a new id \
-         (`trireme member remove {0}`, then `trireme member add`)"
+         (`trireme member remove {0}`, then `trireme member add`, with this cluster's --data-dir or --endpoints)"
     )]
     LostData(MemberId),
     #[error(
         "this master, member {0}, was removed from the cluster; to use it again, empty its data folder and add it as a new \
-         member (`trireme member add`)"
+         member (`trireme member add` with this cluster's --data-dir or --endpoints)"
     )]
     Removed(MemberId),
     #[error(
@@ -36,7 +36,7 @@ pub enum ConsensusError {
     #[error(
         "this master, member {0}, has lost entries of the log that it had acknowledged, as when its disk is reset to an earlier \
          state; it must no longer vote; add it again as a new member under a new id (`trireme member remove {0}`, then \
-         `trireme member add`)"
+         `trireme member add`, with this cluster's --data-dir or --endpoints)"
     )]
     RolledBack(MemberId),
     #[error(

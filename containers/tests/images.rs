@@ -305,7 +305,8 @@ fn content_with_a_wrong_digest_is_refused() {
     }
     assert!(test.store.list().unwrap().is_empty());
     std::fs::write(test.file("text"), "no archive at all").unwrap();
-    assert!(test.store.load(&test.file("text"), "app").is_err());
+    let refused = test.store.load(&test.file("text"), "app").unwrap_err().to_string();
+    assert!(refused.starts_with("it is no image archive"), "{refused}");
     std::fs::write(test.file("empty"), "").unwrap();
     assert!(test.store.load(&test.file("empty"), "app").is_err());
     test.store.load(&test.file("layout"), "app").unwrap();
@@ -450,4 +451,15 @@ async fn an_image_on_disk_still_needs_access_to_its_registry() {
     assert_eq!(test.store.removable().unwrap(), [pulled]);
     test.store.load(&test.file("layout"), "private").unwrap();
     assert_eq!(test.store.removable().unwrap(), [], "the image was also loaded from a file");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn an_archive_gives_its_images_their_names() {
+    let test = TestStore::new();
+    let image = ImageBuilder::default().layer(LayerBuilder::default().file("a", b"a", 0o644).unwrap().finish().unwrap());
+    image.write_docker_archive(&test.file("image.tar"), "shop/app:1").unwrap();
+    let loaded = test.store.load_all(&test.file("image.tar")).unwrap();
+    assert_eq!(Vec::from_iter(test.store.find("shop/app:1").unwrap()), loaded);
+    assert_eq!(loaded.len(), 1);
 }

@@ -1,7 +1,8 @@
 //! The TCP balancer in front of the masters. The kubeconfig's default context uses it.
 //!
 //! It forwards bytes, so TLS is between the client and the master. A master that stops answering `/readyz` gets no new
-//! connections, and its open ones are closed, so that clients reconnect and reach another master.
+//! connections, and its open ones are closed, so that clients reconnect and reach another master. While no master answers, there
+//! is no better one, so connections stay open and new ones are still forwarded.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -46,6 +47,12 @@ struct Target {
     live: watch::Receiver<bool>,
 }
 
+impl Target {
+    fn is_live(&self) -> bool {
+        *self.live.borrow()
+    }
+}
+
 /// Forwards connections until `shutdown`. Follows the changes of `masters`.
 pub async fn serve(
     listener: TcpListener,
@@ -56,6 +63,7 @@ pub async fn serve(
     let address = listener.local_addr().context("the balancer's listener has no address")?;
     let tasks = TaskTracker::new();
     let mut backends: Vec<Backend> = Vec::new();
+    let targets = watch::Sender::new(Vec::new());
     let mut next = 0;
     masters.mark_changed();
     loop {
@@ -70,6 +78,7 @@ pub async fn serve(
                     tasks.spawn(probe(address, tls.clone(), sender, probing.clone()));
                     Backend { target: Target { address, live }, _probing: Arc::new(probing.drop_guard()) }
                 });
+                targets.send_replace(backends.iter().map(|backend| backend.target.clone()).collect());
                 continue;
             }
             () = shutdown.cancelled() => break,
@@ -77,8 +86,7 @@ pub async fn serve(
         match accepted {
             Ok((client, _)) => {
                 next = (next + 1) % backends.len().max(1);
-                let targets = backends.iter().map(|backend| backend.target.clone()).collect();
-                tasks.spawn(forward(client, targets, next, shutdown.clone()));
+                tasks.spawn(forward(client, targets.subscribe(), next, shutdown.clone()));
             }
             Err(error) => {
                 debug!(%error, "failed to accept a connection; retrying");
@@ -117,32 +125,44 @@ async fn probe(address: SocketAddr, tls: Arc<ClientConfig>, live: watch::Sender<
     }
 }
 
-/// Connects a client to the first live master that accepts the connection, starting at `first`.
-async fn forward(client: TcpStream, backends: Vec<Target>, first: usize, shutdown: CancellationToken) {
-    if backends.is_empty() {
-        return;
+/// Connects a client to the first master that accepts the connection: the live ones first, starting at `first`.
+async fn forward(client: TcpStream, targets: watch::Receiver<Vec<Target>>, first: usize, shutdown: CancellationToken) {
+    let mut candidates = targets.borrow().clone();
+    if candidates.len() > 1 {
+        let any_is_live = futures::future::select_all(candidates.iter().map(|target| {
+            let mut live = target.live.clone();
+            Box::pin(async move { live.wait_for(|live| *live).await.is_ok() })
+        }));
+        tokio::select! {
+            _ = timeout(LIVE_MASTER_TIMEOUT, any_is_live) => {}
+            () = shutdown.cancelled() => return,
+        }
+        let start = first % candidates.len();
+        candidates.rotate_left(start);
+        candidates.sort_by_cached_key(|target| !target.is_live());
     }
-    let any_is_live = futures::future::select_all(backends.iter().map(|backend| {
-        let mut live = backend.live.clone();
-        Box::pin(async move { live.wait_for(|live| *live).await.is_ok() })
-    }));
-    tokio::select! {
-        _ = timeout(LIVE_MASTER_TIMEOUT, any_is_live) => {}
-        () = shutdown.cancelled() => return,
-    }
-    let candidates = (0..backends.len()).map(|step| &backends[(first + step) % backends.len()]);
-    for backend in candidates.filter(|backend| *backend.live.borrow()) {
-        let Ok(Ok(mut master)) = timeout(CONNECT_TIMEOUT, TcpConnection::connect(backend.address)).await else { continue };
+    for target in candidates {
+        let Ok(Ok(mut master)) = timeout(CONNECT_TIMEOUT, TcpConnection::connect(target.address)).await else { continue };
         let mut client = TcpConnection::new(client);
-        let mut live = backend.live.clone();
         tokio::select! {
             ended = copy_bidirectional(&mut client, &mut master) => debug!(?ended, "connection ended"),
-            _ = live.wait_for(|live| !live) => debug!(master = %backend.address, "closed a connection to a dead master"),
+            () = wait_for_better(target.live, &targets) => debug!(master = %target.address, "closed a connection to a dead master"),
             () = shutdown.cancelled() => {}
         }
         return;
     }
-    debug!("closed a connection because no master is live");
+    debug!("closed a connection because no master accepts it");
+}
+
+/// Returns when a master is removed, or when it is dead and another one is live.
+async fn wait_for_better(mut live: watch::Receiver<bool>, targets: &watch::Receiver<Vec<Target>>) {
+    while live.wait_for(|live| !live).await.is_ok() && live.has_changed().is_ok() {
+        let is_any_live = targets.borrow().iter().any(Target::is_live);
+        if is_any_live && !*live.borrow() {
+            return;
+        }
+        sleep(PROBE_INTERVAL).await;
+    }
 }
 
 #[cfg(test)]
@@ -181,15 +201,29 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_skips_dead_masters_and_closes_when_its_master_dies() {
-        let (dead, _dead_sender) = backend(echo_server(1).await, false);
+    async fn a_connection_skips_dead_masters_and_closes_only_when_another_is_better() {
+        let (dead, dead_sender) = backend(echo_server(1).await, false);
         let (live, live_sender) = backend(echo_server(2).await, true);
         let (mut near, far) = pair().await;
-        let forwarding = tokio::spawn(forward(far, vec![dead, live], 0, CancellationToken::new()));
+        let (_masters, targets) = watch::channel(vec![dead, live]);
+        let forwarding = tokio::spawn(forward(far, targets, 0, CancellationToken::new()));
         assert_eq!(near.read_u8().await.unwrap(), 2);
         live_sender.send(false).unwrap();
+        assert!(timeout(PROBE_INTERVAL, near.read(&mut [0])).await.is_err(), "the connection was closed");
+        dead_sender.send(true).unwrap();
         assert_eq!(near.read(&mut [0]).await.unwrap(), 0);
         forwarding.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_only_master_gets_connections_until_it_is_removed() {
+        let (slow, sender) = backend(echo_server(1).await, false);
+        let (mut near, far) = pair().await;
+        let (_masters, targets) = watch::channel(vec![slow]);
+        tokio::spawn(forward(far, targets, 0, CancellationToken::new()));
+        assert_eq!(near.read_u8().await.unwrap(), 1);
+        drop(sender);
+        assert_eq!(near.read(&mut [0]).await.unwrap(), 0);
     }
 
     #[tokio::test]

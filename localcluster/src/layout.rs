@@ -35,6 +35,16 @@ impl Layout {
         Ok(Self::at(root))
     }
 
+    /// A command for this cluster, such as `down --purge`, as a user can paste it into a shell.
+    pub fn command(&self, words: &str) -> String {
+        format!("trireme {words} --data-dir {}", trireme_terminal::shell_word(&self.root.to_string_lossy()))
+    }
+
+    /// The error for a command that needs a running cluster.
+    pub fn not_running(&self) -> anyhow::Error {
+        anyhow::anyhow!("the cluster in {} is not running; start it with `{}`", self.root.display(), self.command("up"))
+    }
+
     /// Refuses a folder with other files in it, because `trireme down --purge` would delete them.
     pub fn check_ours(&self) -> Result<()> {
         let entries = match std::fs::read_dir(&self.root) {

@@ -1,9 +1,6 @@
 //! What a local cluster consists of. `trireme up` decides it once and saves it in the cluster's folder for later starts.
 
-use std::{
-    fs,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
@@ -153,7 +150,7 @@ impl ClusterSpec {
     /// Reads the cluster in a folder. `None` when there is none.
     pub fn load(layout: &Layout) -> Result<Option<Self>> {
         let path = layout.spec();
-        let text = match fs::read_to_string(&path) {
+        let text = match trireme_text::read_file(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
@@ -163,7 +160,7 @@ impl ClusterSpec {
             format: u32,
         }
         let versioned: Versioned =
-            serde_saphyr::from_str(&text).with_context(|| format!("{} does not describe a cluster", path.display()))?;
+            trireme_text::yaml::from_str(&text).with_context(|| format!("{} does not describe a cluster", path.display()))?;
         if versioned.format > FORMAT {
             bail!(
                 "{} was written by a newer trireme (format {}; this one reads up to {FORMAT}); use that version",
@@ -172,7 +169,7 @@ impl ClusterSpec {
             );
         }
         let spec: Self =
-            serde_saphyr::from_str(&text).with_context(|| format!("{} does not describe a cluster", path.display()))?;
+            trireme_text::yaml::from_str(&text).with_context(|| format!("{} does not describe a cluster", path.display()))?;
         if let Some(reason) = spec.find_mistake() {
             bail!("{} does not describe a cluster: {reason}", path.display());
         }
@@ -194,11 +191,12 @@ impl ClusterSpec {
 
     /// Reads the cluster in a folder, which must contain one.
     pub fn load_existing(layout: &Layout) -> Result<Self> {
-        Self::load(layout)?.with_context(|| format!("{} holds no cluster; start one with `trireme up`", layout.root().display()))
+        Self::load(layout)?
+            .with_context(|| format!("{} holds no cluster; start one with `{}`", layout.root().display(), layout.command("up")))
     }
 
     pub fn save(&self, layout: &Layout) -> Result<()> {
-        write_private(&layout.spec(), serde_saphyr::to_string(self)?.as_bytes())
+        write_private(&layout.spec(), trireme_text::yaml::to_string(self)?.as_bytes())
     }
 
     /// The address of the balancer over all masters.
@@ -267,14 +265,14 @@ impl ClusterSpec {
         let slots = (self.masters.len()..MAX_MASTERS).chain(0..self.masters.len());
         let mut sockets = slots.map(|slot| master_sockets(self.network, self.subnet, self.port_base, slot));
         let free = |peer: SocketAddr| !self.masters.iter().any(|master| master.peer == peer);
-        let (api, peer) = sockets.find(|(_, peer)| free(*peer)).with_context(|| {
-            format!("a local cluster has at most {MAX_MASTERS} masters; remove one first (`trireme member remove`)")
-        })?;
+        let (api, peer) = sockets
+            .find(|(_, peer)| free(*peer))
+            .with_context(|| format!("a local cluster has at most {MAX_MASTERS} masters; remove one first"))?;
         Ok(MasterSpec { name, zone, api, peer, member_id: None })
     }
 
     /// The zones that have masters or nodes, in the order in which the user named them.
-    fn zones(&self) -> Vec<&str> {
+    pub fn zones(&self) -> Vec<&str> {
         let mut zones = Vec::new();
         let all = self.masters.iter().map(|master| &master.zone).chain(self.nodes.iter().map(|node| &node.zone));
         for zone in all {

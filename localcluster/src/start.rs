@@ -5,7 +5,7 @@ use std::{
     path::PathBuf,
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use trireme_containers::choice::RuntimeChoice;
@@ -19,6 +19,8 @@ use crate::{
     process::ProcessId,
     spec::{ClusterOptions, ClusterSpec, MAX_MASTERS, MAX_NODES, NetworkMode},
 };
+
+const DAY_SECONDS: u64 = 24 * 3600;
 
 #[derive(Clone, Debug, Args)]
 pub struct UpArgs {
@@ -65,7 +67,7 @@ pub struct UpArgs {
     #[command(flatten)]
     pub certificates: LifetimeArgs,
     /// Return when the cluster is ready, and leave it running.
-    #[arg(long)]
+    #[arg(short, long)]
     pub detach: bool,
 }
 
@@ -180,35 +182,45 @@ async fn new_cluster(options: &ClusterOptions) -> Result<ClusterSpec> {
 
 /// Refuses flags that differ from those that the cluster was created with. They would have no effect.
 pub fn check_unchanged(layout: &Layout, spec: &ClusterSpec, args: &UpArgs) -> Result<()> {
-    let differs = [
-        ("--masters", args.masters.is_some_and(|masters| masters != spec.masters.len())),
-        ("--nodes", args.nodes.is_some_and(|nodes| nodes != spec.nodes.len())),
-        ("--runtime", args.runtime.is_some_and(|runtime| runtime != spec.runtime)),
-        ("--port-base", args.port_base.is_some_and(|port| port != spec.port_base)),
-        ("--node-grace-seconds", args.node_grace_seconds.is_some_and(|grace| Some(grace) != spec.node_grace_seconds)),
-        ("--disable", args.disable.as_ref().is_some_and(|parts| *parts != spec.disabled)),
-        (
-            "--feature-gates",
-            args.api_switches.feature_gates.is_some() && args.api_switches.feature_gates != spec.api_switches.feature_gates,
-        ),
-        (
-            "--runtime-config",
-            args.api_switches.runtime_config.is_some() && args.api_switches.runtime_config != spec.api_switches.runtime_config,
-        ),
-        ("--encrypt-pods", args.encrypt_pods && !spec.encrypt_pods),
-        ("--certificate-days", args.certificates.lifetime().is_some_and(|lifetime| Some(lifetime) != spec.certificate_lifetime)),
-        ("--netns", args.netns.is_some_and(|netns| netns.mode() != spec.network)),
-        ("--zones", args.zones.as_ref().is_some_and(|zones| zones_differ(spec, zones))),
-    ];
-    for (flag, differs) in differs {
-        if differs {
-            bail!(
-                "{} holds a cluster that was made with another {flag}; leave the flag out to resume it, or delete it with `trireme down --purge`",
-                layout.root().display()
-            );
-        }
-    }
-    Ok(())
+    let (given, stored) = (&args.api_switches, &spec.api_switches);
+    let netns = match spec.network {
+        NetworkMode::Shared => "none",
+        NetworkMode::Nodes => "nodes",
+        NetworkMode::Masters => "masters",
+    };
+    let check = |flag: &str, differs: bool, stored: Option<String>| {
+        let made = match stored {
+            Some(value) => format!("with {flag} {value}"),
+            None => format!("without {flag}"),
+        };
+        let (folder, purge) = (layout.root().display(), layout.command("down --purge"));
+        ensure!(
+            !differs,
+            "{folder} holds a cluster that was made {made}; leave the flag out to resume it, or delete it with `{purge}`"
+        );
+        Ok(())
+    };
+    let (masters, nodes) = (spec.masters.len(), spec.nodes.len());
+    check("--masters", args.masters.is_some_and(|count| count != masters), Some(masters.to_string()))?;
+    check("--nodes", args.nodes.is_some_and(|count| count != nodes), Some(nodes.to_string()))?;
+    let runtime = spec.runtime.to_possible_value().map(|value| value.get_name().to_owned());
+    check("--runtime", args.runtime.is_some_and(|runtime| runtime != spec.runtime), runtime)?;
+    check("--port-base", args.port_base.is_some_and(|port| port != spec.port_base), Some(spec.port_base.to_string()))?;
+    let grace = spec.node_grace_seconds;
+    check("--node-grace-seconds", is_other(&args.node_grace_seconds, &grace), grace.map(|seconds| seconds.to_string()))?;
+    let disabled = Some(spec.disabled.join(",")).filter(|parts| !parts.is_empty());
+    check("--disable", args.disable.as_ref().is_some_and(|parts| *parts != spec.disabled), disabled)?;
+    check("--feature-gates", is_other(&given.feature_gates, &stored.feature_gates), stored.feature_gates.clone())?;
+    check("--runtime-config", is_other(&given.runtime_config, &stored.runtime_config), stored.runtime_config.clone())?;
+    check("--encrypt-pods", args.encrypt_pods && !spec.encrypt_pods, None)?;
+    let days = spec.certificate_lifetime.map(|lifetime| (lifetime.as_duration().as_secs() / DAY_SECONDS).to_string());
+    check("--certificate-days", is_other(&args.certificates.lifetime(), &spec.certificate_lifetime), days)?;
+    check("--netns", args.netns.is_some_and(|netns| netns.mode() != spec.network), Some(netns.to_owned()))?;
+    check("--zones", args.zones.as_ref().is_some_and(|zones| zones_differ(spec, zones)), Some(spec.zones().join(",")))
+}
+
+fn is_other<T: PartialEq>(given: &Option<T>, stored: &Option<T>) -> bool {
+    given.is_some() && given != stored
 }
 
 fn zones_differ(spec: &ClusterSpec, zones: &[String]) -> bool {

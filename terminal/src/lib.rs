@@ -41,6 +41,17 @@ pub enum OutputFormat {
     Json,
 }
 
+/// Quotes a word for the shell, if it needs quotes.
+pub fn shell_word(word: &str) -> String {
+    let is_plain = |character: char| character.is_ascii_alphanumeric() || "-_./:,".contains(character);
+    if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
+}
+
+/// `1 master` or `3 masters`.
+pub fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// The first failure of the standard output.
 static FAILURE: Mutex<Option<io::Error>> = Mutex::new(None);
 

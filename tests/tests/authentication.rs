@@ -12,7 +12,7 @@ fn security_settings_reach_the_masters_and_outlast_a_restart() {
     let flags = ["--masters=1", "--anonymous-auth=false", "--token-auth-file", tokens.path().to_str().unwrap()];
     let cluster = Cluster::start_with(Pods::Hollow, 1, &flags);
     let refused = cluster.try_trireme(&["up", "--detach", "--anonymous-auth=true"]);
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("stop it with `trireme down` first"), "{refused:?}");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("stop it with `trireme down --data-dir "), "{refused:?}");
     cluster.trireme(&["down"]);
     cluster.trireme(&["up", "--detach", "--enable-bootstrap-token-auth"]);
 

@@ -95,6 +95,36 @@ fn commands_report_that_a_folder_has_no_cluster() {
 }
 
 #[test]
+fn a_suggested_purge_names_its_folder_and_asks_on_a_terminal() {
+    let cluster = Cluster::start_with(Pods::Hollow, 1, &["--masters", "1"]);
+    let advice = format!("trireme down --purge --data-dir {}", cluster.folder().display());
+    let refused = cluster.try_trireme(&["up", "-d", "--nodes", "3"]);
+    assert_one_line(&refused, &format!("made with --nodes 1; leave the flag out to resume it, or delete it with `{advice}`"));
+    let purge = |answer: &str| {
+        let terminal = nix::pty::openpty(None, None).unwrap();
+        nix::unistd::write(&terminal.master, answer.as_bytes()).unwrap();
+        let mut command = cluster.command(&["down", "--purge"]);
+        let status = command.stdin(terminal.slave.try_clone().unwrap()).stderr(terminal.slave.try_clone().unwrap()).status();
+        let mut shown = [0; 1000];
+        let length = nix::unistd::read(&terminal.master, &mut shown).unwrap();
+        (status.unwrap().success(), String::from_utf8_lossy(&shown[..length]).into_owned())
+    };
+    let (is_done, shown) = purge("\n");
+    assert!(!is_done && shown.contains("a cluster of 1 master and 1 node, with all its objects"), "{shown}");
+    assert_eq!(cluster.trireme(&["start", "master-1", "node-1"]).lines().count(), 2);
+    assert!(purge("y\n").0 && !cluster.folder().exists());
+}
+
+#[test]
+fn a_wrong_value_in_a_settings_file_is_an_error_of_usage() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "# A node\nruntime: docker\n").unwrap();
+    let refused = Command::new(binary()).args(["node", "--config"]).arg(file.path()).output().unwrap();
+    assert_one_line(&refused, &format!("{}: line 2: runtime: invalid value 'docker': use one of auto, ", file.path().display()));
+    assert_eq!(refused.status.code(), Some(2));
+}
+
+#[test]
 fn all_commands_check_endpoints_alike() {
     let folder = tempfile::tempdir().expect("a folder");
     let copy = folder.path().join("copy").display().to_string();

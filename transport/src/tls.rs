@@ -22,7 +22,8 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
+use trireme_api::clock::{Clock, SystemClock};
 
 use crate::certificates::{Certificate, Credentials, TlsPaths, certified, read_credentials};
 
@@ -67,9 +68,14 @@ impl LiveCertificate {
     }
 
     pub fn load(paths: &TlsPaths) -> Result<Arc<Self>> {
-        let read = || std::fs::read_to_string(&paths.ca).map_err(anyhow::Error::from).and_then(|text| roots(&text));
+        let read = || trireme_text::read_file(&paths.ca).map_err(anyhow::Error::from).and_then(|text| roots(&text));
         let authorities = read().with_context(|| format!("cannot use {}", paths.ca.display()))?;
         let credentials = read_credentials(&paths.certificate, &paths.key)?;
+        // No reason to stop: the clock of a machine that has just booted may still be corrected.
+        let certificate = Certificate::parse(&credentials.certificate).ok();
+        if let Some(why) = certificate.and_then(|certificate| certificate.not_valid_yet(SystemClock.now())) {
+            error!(path = %paths.certificate.display(), "a certificate is not valid yet: {why}");
+        }
         Ok(Arc::new(Self { authorities: Arc::new(authorities), current: RwLock::new(pair(&credentials)?) }))
     }
 

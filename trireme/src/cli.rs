@@ -55,7 +55,7 @@ pub enum Command {
     Member(MemberArgs),
     /// Move the leadership to another master.
     Leader(LeaderArgs),
-    /// Load container images onto the local nodes.
+    /// Load, list or remove the container images of the local nodes.
     Image(ImageArgs),
     /// Save the whole store to a file, check the file, or create a new cluster from it.
     Snapshot(SnapshotArgs),
@@ -93,9 +93,12 @@ pub enum Command {
 pub struct DownArgs {
     #[command(flatten)]
     pub folder: DataDirArgs,
-    /// Also delete the cluster's folder with all its data.
+    /// Also delete the cluster's folder with all its data. On a terminal, this asks first.
     #[arg(long)]
     pub purge: bool,
+    /// Do not ask.
+    #[arg(short, long, requires = "purge")]
+    pub yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -111,8 +114,9 @@ pub struct StatusArgs {
 
 #[derive(Debug, Args)]
 pub struct ProcessArgs {
-    /// A master (`master-1`), a node (`node-1`) or a zone (`zone-a`).
-    pub name: String,
+    /// Masters (`master-1`), nodes (`node-1`) or zones (`zone-a`).
+    #[arg(required = true, value_name = "NAME")]
+    pub names: Vec<String>,
     #[command(flatten)]
     pub folder: DataDirArgs,
 }
@@ -127,15 +131,36 @@ pub struct ImageArgs {
 pub enum ImageCommand {
     /// Load an image onto every local node, from a Docker or OCI archive or an OCI layout folder.
     Load(ImageLoadArgs),
+    /// List the images that the local nodes have.
+    List(ImageListArgs),
+    /// Remove images from the local nodes. Containers that use them keep running.
+    Remove(ImageRemoveArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct ImageListArgs {
+    #[command(flatten)]
+    pub folder: DataDirArgs,
+    #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
+    pub output: OutputFormat,
+}
+
+#[derive(Debug, Args)]
+pub struct ImageRemoveArgs {
+    /// The names or ids of the images.
+    #[arg(required = true, value_name = "REF")]
+    pub names: Vec<String>,
+    #[command(flatten)]
+    pub folder: DataDirArgs,
 }
 
 #[derive(Debug, Args)]
 pub struct ImageLoadArgs {
     /// The archive or folder.
     pub file: PathBuf,
-    /// The image's name in pods.
+    /// The image's name in pods [default: all images of the archive, with the names that they have there].
     #[arg(long, value_name = "REF")]
-    pub name: String,
+    pub name: Option<String>,
     #[command(flatten)]
     pub folder: DataDirArgs,
 }

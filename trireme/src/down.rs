@@ -1,18 +1,23 @@
 //! `trireme down`: stops the local cluster and, with `--purge`, deletes it.
 
-use anyhow::{Context, Result};
+use std::io::{self, IsTerminal};
+
+use anyhow::{Context, Result, ensure};
 use trireme_localcluster::{
     layout::Layout,
     spec::ClusterSpec,
     stop::{clear, purge, stop_everything},
 };
-use trireme_terminal::say;
+use trireme_terminal::{counted, remark, say};
 
 use crate::cli::DownArgs;
 
 pub async fn run(args: DownArgs) -> Result<()> {
     let layout = Layout::find(args.folder.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
+    if args.purge && !args.yes && io::stdin().is_terminal() && io::stderr().is_terminal() {
+        confirm_purge(&layout, &spec)?;
+    }
     let _lock = stop_everything(&layout, &spec).await?;
     clear(&layout, &spec).await?;
     say!("Stopped.");
@@ -20,5 +25,18 @@ pub async fn run(args: DownArgs) -> Result<()> {
         purge(&layout).with_context(|| format!("cannot delete {}", layout.root().display()))?;
         say!("Deleted {}.", layout.root().display());
     }
+    Ok(())
+}
+
+fn confirm_purge(layout: &Layout, spec: &ClusterSpec) -> Result<()> {
+    let (masters, nodes) = (counted(spec.masters.len(), "master"), counted(spec.nodes.len(), "node"));
+    remark!(
+        "This deletes {}: a cluster of {masters} and {nodes}, with all its objects, volumes, images and keys.",
+        layout.root().display()
+    );
+    remark!("Delete it? [y/N]");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
+    ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was stopped or deleted");
     Ok(())
 }

@@ -1,11 +1,16 @@
-//! `trireme image load`: puts an image on every local node, without a registry.
+//! `trireme image`: the images of the local nodes, which share one store. `load` needs no registry.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
+use comfy_table::{Table, presets};
+use serde_json::json;
 use trireme_containers::{choice::RuntimeChoice, image::ImageStore};
-use trireme_localcluster::{layout::Layout, spec::ClusterSpec};
-use trireme_terminal::say;
+use trireme_localcluster::{args::DataDirArgs, layout::Layout, spec::ClusterSpec};
+use trireme_terminal::{OutputFormat, say};
 
-use crate::{cli::ImageLoadArgs, node::node_folder};
+use crate::{
+    cli::{ImageListArgs, ImageLoadArgs, ImageRemoveArgs},
+    node::node_folder,
+};
 
 /// The name under which this command uses the shared image store.
 const OWNER: &str = "image-load";
@@ -20,27 +25,71 @@ fn runtime(layout: &Layout, spec: &ClusterSpec) -> Result<RuntimeChoice> {
     Ok(spec.runtime)
 }
 
-pub async fn load(args: ImageLoadArgs) -> Result<()> {
-    let layout = Layout::find(args.folder.data_dir.as_deref())?;
+/// The store of the cluster's nodes, and their number.
+fn open_store(folder: &DataDirArgs) -> Result<(ImageStore, usize)> {
+    let layout = Layout::find(folder.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
     match runtime(&layout, &spec)? {
         RuntimeChoice::Hollow => {
             bail!("the nodes of this cluster are simulated (`hollow`): they run no containers and need no images")
         }
         RuntimeChoice::Cri => {
-            bail!("the nodes of this cluster use containerd: load the image there (`ctr -n k8s.io images import`)")
+            bail!(
+                "the nodes of this cluster use containerd, which has the images (`ctr -n k8s.io images import`, `list`, `remove`)"
+            )
         }
-        RuntimeChoice::Embedded | RuntimeChoice::Auto => {}
+        RuntimeChoice::Embedded | RuntimeChoice::Auto => Ok((ImageStore::open(&layout.images(), OWNER)?, spec.nodes.len())),
     }
-    if !args.file.exists() {
-        bail!("{} does not exist", args.file.display());
-    }
-    let nodes = spec.nodes.len();
+}
+
+pub async fn load(args: ImageLoadArgs) -> Result<()> {
+    let (store, nodes) = open_store(&args.folder)?;
+    ensure!(args.file.exists(), "{} does not exist", args.file.display());
     let loading = tokio::task::spawn_blocking(move || {
-        let store = ImageStore::open(&layout.images(), OWNER)?;
-        store.load(&args.file, &args.name).with_context(|| format!("cannot load {}", args.file.display()))
+        let loaded = match args.name {
+            Some(name) => store.load(&args.file, &name).map(|image| vec![image]),
+            None => store.load_all(&args.file),
+        };
+        loaded.with_context(|| format!("cannot load {}", args.file.display()))
     });
-    let image = loading.await??;
-    say!("{} is on all {nodes} nodes ({})", image.references.iter().next().map_or("the image", String::as_str), image.id);
+    for image in loading.await?? {
+        say!("{} is on all {nodes} nodes ({})", image.references.iter().next().map_or("the image", String::as_str), image.id);
+    }
+    Ok(())
+}
+
+pub fn list(args: &ImageListArgs) -> Result<()> {
+    let images = open_store(&args.folder)?.0.list()?;
+    if args.output == OutputFormat::Json {
+        let rows = images
+            .iter()
+            .map(|it| json!({ "id": it.id, "names": it.references, "sizeBytes": it.size_bytes, "loaded": it.pinned }));
+        say!("{}", serde_json::to_string_pretty(&rows.collect::<Vec<_>>())?);
+        return Ok(());
+    }
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING);
+    table.set_header(["NAME", "ID", "SIZE", "SOURCE"]);
+    for image in &images {
+        let size = format!("{:.1} MB", image.size_bytes as f64 / 1e6);
+        let source = if image.pinned { "loaded" } else { "pulled" };
+        let has_tag = image.references.iter().any(|name| !name.contains('@'));
+        for name in image.references.iter().filter(|name| !has_tag || !name.contains('@')) {
+            table.add_row([name.as_str(), &image.id, &size, source]);
+        }
+    }
+    say!("{table}");
+    Ok(())
+}
+
+pub fn remove(args: &ImageRemoveArgs) -> Result<()> {
+    let (store, _) = open_store(&args.folder)?;
+    for name in &args.names {
+        ensure!(store.find(name)?.is_some(), "the nodes have no image {name}");
+    }
+    for name in &args.names {
+        store.remove(name).with_context(|| format!("cannot remove {name}"))?;
+        say!("Removed {name}.");
+    }
     Ok(())
 }

@@ -26,6 +26,7 @@ mod processor;
 mod progress;
 mod random_seed;
 mod settings;
+mod settings_file;
 mod shutdown;
 mod status;
 mod threads;
@@ -35,7 +36,7 @@ mod version;
 use std::{ffi::OsString, process::ExitCode};
 
 use anyhow::{Context, Result};
-use clap::{CommandFactory, FromArgMatches, Parser};
+use clap::{CommandFactory, FromArgMatches, Parser, error::ErrorKind};
 use trireme_admin::{certs, members, pki, snapshot, store};
 use trireme_api::clock::{Clock, SystemClock};
 use trireme_containers::embedded::{SHIM, shim_main};
@@ -87,6 +88,10 @@ fn parse(arguments: Vec<OsString>) -> Result<Command> {
     let depth = match path.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["master" | "node", ..] => 1,
         ["config", "master" | "node"] => 2,
+        ["--version" | "-V"] => return Ok(Cli::parse_from(["trireme", "version"]).command),
+        // The names that k3s uses.
+        ["server", ..] => Cli::command().error(ErrorKind::InvalidSubcommand, "use `trireme master` to run a server").exit(),
+        ["agent", ..] => Cli::command().error(ErrorKind::InvalidSubcommand, "use `trireme node` to run an agent").exit(),
         _ => return Ok(Cli::parse_from(arguments).command),
     };
     let mut commands = Cli::command();
@@ -94,7 +99,10 @@ fn parse(arguments: Vec<OsString>) -> Result<Command> {
     for name in &path[..depth] {
         command = command.find_subcommand_mut(name).with_context(|| format!("there is no command `{name}`"))?;
     }
-    let arguments = settings::with_config_file(arguments, command, depth + 1)?;
+    let arguments = match settings_file::with_config_file(arguments, command, depth + 1) {
+        Ok(arguments) => arguments,
+        Err(error) => error.downcast::<clap::Error>()?.exit(),
+    };
     let matches = Cli::command().get_matches_from(arguments);
     Ok(Cli::from_arg_matches(&matches)?.command)
 }
@@ -114,6 +122,8 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::Leader(args) => members::run_leader(args).await,
         Command::Image(args) => match args.command {
             ImageCommand::Load(args) => image::load(args).await,
+            ImageCommand::List(args) => image::list(&args),
+            ImageCommand::Remove(args) => image::remove(&args),
         },
         Command::Snapshot(args) => snapshot::run(args).await,
         Command::Store(args) => store::run(args).await,
@@ -132,8 +142,8 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::EncryptInterface { name } => Ok(encrypt(&name).await?),
         Command::Config(args) => {
             let text = match args.command {
-                ConfigCommand::Master(args) => settings::to_yaml(&args.settings, &args.log)?,
-                ConfigCommand::Node(args) => settings::to_yaml(&args.settings, &args.log)?,
+                ConfigCommand::Master(args) => settings_file::to_yaml(&args.settings, &args.log)?,
+                ConfigCommand::Node(args) => settings_file::to_yaml(&args.settings, &args.log)?,
             };
             trireme_terminal::print(format_args!("{text}"));
             Ok(())

@@ -1,6 +1,6 @@
-//! `trireme stop`, `start`, `kill`, `pause` and `resume`: acts on one process of the local cluster, or on all of a zone.
+//! `trireme stop`, `start`, `kill`, `pause` and `resume`: acts on processes of the local cluster, or on whole zones.
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use trireme_localcluster::{
     control::{Action, Request, ask},
     layout::Layout,
@@ -13,13 +13,16 @@ use crate::cli::ProcessArgs;
 /// Has the supervisor act on the processes, and prints what it did.
 pub async fn run(args: ProcessArgs, action: Action) -> Result<()> {
     let layout = Layout::find(args.folder.data_dir.as_deref())?;
-    ClusterSpec::load_existing(&layout)?;
-    let request = Request::Act { name: args.name, action };
-    let Some(processes) = ask(&layout, &request).await? else {
-        bail!("the cluster in {} is not running; start it with `trireme up`", layout.root().display());
-    };
-    for process in processes {
-        say!("{} {}", process.name, action.done());
+    let spec = ClusterSpec::load_existing(&layout)?;
+    // A misspelt name must change nothing.
+    for name in &args.names {
+        spec.processes_named(name)?;
+    }
+    for name in args.names {
+        let processes = ask(&layout, &Request::Act { name, action }).await?;
+        for process in processes.ok_or_else(|| layout.not_running())? {
+            say!("{} {}", process.name, action.done());
+        }
     }
     Ok(())
 }

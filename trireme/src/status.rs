@@ -99,14 +99,8 @@ fn etcdctl_env(spec: &ClusterSpec, admin: &TlsPaths) -> String {
         ("CERT", path(&admin.certificate)),
         ("KEY", path(&admin.key)),
     ];
-    let lines = variables.iter().map(|(name, value)| format!("export ETCDCTL_{name}={}\n", quoted(value)));
+    let lines = variables.iter().map(|(name, value)| format!("export ETCDCTL_{name}={}\n", trireme_terminal::shell_word(value)));
     lines.collect()
-}
-
-/// Quotes a word for the shell, if it needs quotes.
-fn quoted(word: &str) -> String {
-    let is_plain = |character: char| character.is_ascii_alphanumeric() || "-_./:,".contains(character);
-    if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
 async fn collect(layout: &Layout, spec: &ClusterSpec) -> Result<Status> {

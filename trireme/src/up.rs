@@ -27,8 +27,11 @@ use trireme_localcluster::{
     supervisor::{Lock, Supervisor},
 };
 use trireme_nodeagent::config::ResourceAmounts;
-use trireme_terminal::say;
-use trireme_transport::{certificates, tls};
+use trireme_terminal::{counted, say, shell_word};
+use trireme_transport::{
+    certificates::{self, Certificate, KeyFolder},
+    tls,
+};
 
 use crate::{
     logging::{self, LogArgs},
@@ -36,7 +39,8 @@ use crate::{
     parts::Part,
     process_limits,
     progress::Progress,
-    settings::{changed_config_file, parse_api_switches, read_scheduler_config},
+    settings::{parse_api_switches, read_scheduler_config},
+    settings_file::changed_config_file,
     shutdown,
 };
 
@@ -66,11 +70,13 @@ pub async fn run(args: UpArgs, security: &SecuritySettings, now: Timestamp) -> R
     }
     let started = Instant::now();
     let Some(lock) = Lock::take(&layout)? else {
-        ensure!(new_security.is_none(), "the cluster runs with other security settings; stop it with `trireme down` first");
-        ensure!(
-            new_scheduler_config.is_none(),
-            "the cluster runs with another --scheduler-config; stop it with `trireme down` first"
-        );
+        let down = layout.command("down");
+        ensure!(new_security.is_none(), "the cluster runs with other security settings; stop it with `{down}` first");
+        ensure!(new_scheduler_config.is_none(), "the cluster runs with another --scheduler-config; stop it with `{down}` first");
+        let admin = Certificate::parse(&KeyFolder::new(&layout.pki()).read("admin")?.certificate)?;
+        if let Some(why) = admin.not_valid_yet(now) {
+            bail!("a certificate of the cluster cannot be used: {why}; after `{down}`, the next start replaces the certificates");
+        }
         return start_missing_processes(&layout, &args, started).await;
     };
     let spec = open_cluster(&layout, &args, &options, now).await?;
@@ -102,7 +108,7 @@ async fn start_missing_processes(layout: &Layout, args: &UpArgs, started: Instan
     let spec = ClusterSpec::load_existing(layout)?;
     check_unchanged(layout, &spec, args)?;
     let has_same_size = args.node_capacity.is_none() || args.node_capacity == spec.node_capacity;
-    ensure!(has_same_size, "the cluster runs with another --node-capacity; stop it with `trireme down` first");
+    ensure!(has_same_size, "the cluster runs with another --node-capacity; stop it with `{}` first", layout.command("down"));
     for name in spec.process_names() {
         let request = Request::Act { name: name.to_owned(), action: Action::Start };
         if control::ask(layout, &request).await?.is_none() {
@@ -180,7 +186,8 @@ async fn wait_ready(layout: &Layout, spec: &ClusterSpec, started: Instant) -> Re
     firewall::check_nodes_reach_masters(spec).await?;
     wait_nodes_ready(layout, spec, deadline, &progress).await?;
     progress.finish();
-    say!("Ready in {:.1} s: {} masters and {} nodes.", started.elapsed().as_secs_f64(), spec.masters.len(), spec.nodes.len());
+    let (masters, nodes) = (counted(spec.masters.len(), "master"), counted(spec.nodes.len(), "node"));
+    say!("Ready in {:.1} s: {masters} and {nodes}.", started.elapsed().as_secs_f64());
     if spec.network != NetworkMode::Shared {
         for RangeInUse { range, purpose, user } in ranges_in_use().await? {
             say!("This machine cannot reach {purpose} ({range}), because it uses these addresses itself: {user}.");
@@ -189,7 +196,10 @@ async fn wait_ready(layout: &Layout, spec: &ClusterSpec, started: Instant) -> Re
     if let Some(advice) = firewall::forwarding_advice(spec).await {
         say!("{advice}");
     }
-    say!("\n  export KUBECONFIG={}\n  kubectl get nodes -L topology.kubernetes.io/zone\n", layout.kubeconfig().display());
+    say!(
+        "\n  export KUBECONFIG={}\n  kubectl get nodes -L topology.kubernetes.io/zone\n",
+        shell_word(&layout.kubeconfig().to_string_lossy())
+    );
     Ok(())
 }
 

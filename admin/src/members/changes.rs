@@ -47,7 +47,7 @@ pub async fn remove_member(client: &EtcdClient, list: &MemberList, id: u64, name
     // The member itself may stop before it answers, so it is asked last.
     let client = client.trying_last(&list.address_of(id));
     let Err(error) = client.remove_member(id).await else { return Ok(()) };
-    let is_gone = error.downcast_ref::<Refused>().is_none()
-        && MemberList::fetch(&client).await.is_ok_and(|list| list.members.iter().all(|member| member.id.0 != id));
+    // A refusal too may be the answer to a repeated request whose first copy worked.
+    let is_gone = MemberList::fetch(&client).await.is_ok_and(|list| list.members.iter().all(|member| member.id.0 != id));
     if is_gone { Ok(()) } else { Err(error).with_context(|| format!("{name} cannot be removed")) }
 }

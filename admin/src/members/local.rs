@@ -107,7 +107,10 @@ async fn add_master(
     }
     match vote {
         Vote::WhenCaughtUp => say!("{} votes.", master.name),
-        Vote::Never => say!("{} has no vote; `trireme member promote` gives it one.", master.name),
+        Vote::Never => {
+            let promote = cluster.layout.command(&format!("member promote {}", master.name));
+            say!("{} has no vote; `{promote}` gives it one.", master.name);
+        }
     }
     Ok(())
 }
@@ -166,5 +169,5 @@ async fn check_supervisor(layout: &Layout) -> Result<()> {
 
 async fn ask_supervisor(layout: &Layout, request: &Request) -> Result<Vec<Process>> {
     let answer = control::ask(layout, request).await?;
-    answer.with_context(|| format!("the cluster in {} is not running; start it with `trireme up`", layout.root().display()))
+    answer.ok_or_else(|| layout.not_running())
 }

@@ -97,7 +97,10 @@ impl MemberList {
         match by_name[..] {
             [member] => return Ok(member),
             [] => {}
-            _ => bail!("several members are called `{name_or_id}`; give the id of one (`trireme member list`)"),
+            _ => {
+                let ids: Vec<String> = by_name.iter().map(|member| member.id.to_string()).collect();
+                bail!("several members are called `{name_or_id}`; give the id of one: {}", ids.join(", "))
+            }
         }
         let id = name_or_id.parse::<MemberId>().ok();
         let by_id = self.members.iter().find(|member| Some(member.id) == id);

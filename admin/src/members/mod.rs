@@ -72,7 +72,8 @@ pub async fn run_leader(args: LeaderArgs) -> Result<()> {
         return Ok(());
     }
     if !target.voter {
-        bail!("{} has no vote, so it cannot lead; give it one with `trireme member promote {}`", target.name, target.name);
+        let promote = args.cluster.command(&format!("member promote {}", target.id))?;
+        bail!("{} has no vote, so it cannot lead; give it one with `{promote}`", target.name);
     }
     let endpoint = Endpoint { name: leader.name.clone(), address: leader.client_address()? };
     let moved = cluster.client().move_leader(endpoint, target.id.0).await;

@@ -19,15 +19,13 @@ use crate::etcd_client::EtcdClient;
 
 pub async fn add(client: &EtcdClient, args: &AddArgs) -> Result<()> {
     let list = MemberList::fetch(client).await?;
-    add_member(client, &list, args.name.as_deref(), &args.new, None, args.learner).await?;
-    say!(
-        "\n{}",
-        if args.learner {
-            "It has no vote until `trireme member promote`."
-        } else {
-            "It gets its vote automatically if it catches up within ten minutes; later, use `trireme member promote`."
-        }
-    );
+    let id = add_member(client, &list, args.name.as_deref(), &args.new, None, args.learner).await?;
+    let promote = args.cluster.command(&format!("member promote {id}"))?;
+    if args.learner {
+        say!("\nIt has no vote until `{promote}`.");
+    } else {
+        say!("\nIt gets its vote automatically if it catches up within ten minutes; later, use `{promote}`.");
+    }
     Ok(())
 }
 
@@ -46,11 +44,12 @@ pub async fn replace(client: &EtcdClient, args: ReplaceArgs) -> Result<()> {
     let new = add_member(client, &list, args.new_name.as_deref(), &args.new, zone, true).await?;
     say!("\nWaiting until it has caught up; then {} will be removed.", old.name);
     let limit = Duration::from_secs(args.new.timeout_seconds);
+    let promote = args.cluster.command(&format!("member promote {new}"))?;
+    let remove = args.cluster.command(&format!("member remove {}", old.id))?;
     promote_when_caught_up(client, new.0, limit, || async { Ok(()) }).await.with_context(|| {
         format!(
-            "member {new} has no vote yet, and {} was not removed; when the new master runs: `trireme member promote {new}`, \
-             then `trireme member remove {}`",
-            old.name, old.id
+            "member {new} has no vote yet, and {} was not removed; when the new master runs: `{promote}`, then `{remove}`",
+            old.name
         )
     })?;
     remove_member(client, &list, old.id.0, &old.name).await?;

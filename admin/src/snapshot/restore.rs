@@ -53,7 +53,7 @@ pub async fn run(args: RestoreArgs) -> Result<()> {
             let target = restoration.target.clone();
             let restored = tokio::task::spawn_blocking(move || restoration.restore_cluster(&spec)).await??;
             say_restored(&restored);
-            say!("Start the cluster: trireme up --data-dir {}", target.display());
+            say!("Start the cluster: {}", Layout::at(&target).command("up"));
         }
     }
     Ok(())

@@ -66,7 +66,7 @@ impl Registration {
                         tracing::warn!(
                             member = %self.context.id, %error,
                             "not admitted to the cluster yet; retrying. If this master was removed, add it as a new member \
-                             (`trireme member add`)"
+                             (`trireme member add` with this cluster's --data-dir or --endpoints)"
                         );
                     }
                 }

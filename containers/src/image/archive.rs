@@ -1,7 +1,7 @@
 //! Loads images from an OCI layout folder, or from an OCI or `docker save` archive (plain, gzip or zstd).
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     fs::File,
     io::{self, Read},
     path::{Component, Path, PathBuf},
@@ -24,27 +24,38 @@ impl ImageStore {
     /// Loads an image and names it. An archive with several images must have one with that name. Blocking.
     pub fn load(&self, file: &Path, reference: &str) -> Result<ImageRecord, ImageError> {
         let reference = ImageReference::parse(reference)?;
-        if file.is_dir() {
-            return self.load_from(&Folder { root: file.to_owned() }, &reference);
+        self.load_from(self.open_files(file)?.as_ref(), &reference)
+    }
+
+    /// Loads every image that has a name in the archive, under its names. Blocking.
+    pub fn load_all(&self, file: &Path) -> Result<Vec<ImageRecord>, ImageError> {
+        let source = self.open_files(file)?;
+        let mut images = BTreeMap::new();
+        for reference in names_in(source.as_ref())? {
+            let image = self.load_from(source.as_ref(), &reference)?;
+            images.insert(image.id.clone(), image);
         }
-        let files = ArchiveFiles::extract(file, self.temporary_folder()?)?;
-        self.load_from(&files, &reference)
+        if images.is_empty() {
+            return Err(ImageError::Invalid("no image in it has a name; give one with --name".to_owned()));
+        }
+        Ok(images.into_values().collect())
+    }
+
+    fn open_files(&self, file: &Path) -> Result<Box<dyn ImageFiles>, ImageError> {
+        let files: Box<dyn ImageFiles> = if file.is_dir() {
+            Box::new(Folder { root: file.to_owned() })
+        } else {
+            Box::new(ArchiveFiles::extract(file, self.temporary_folder()?)?)
+        };
+        if files.has("index.json") || files.has("manifest.json") { Ok(files) } else { Err(no_archive()) }
     }
 
     fn load_from(&self, source: &dyn ImageFiles, reference: &ImageReference) -> Result<ImageRecord, ImageError> {
-        if source.has("index.json") {
-            return self.load_layout(source, reference);
-        }
-        if source.has("manifest.json") {
-            return self.load_docker(source, reference);
-        }
-        Err(ImageError::Invalid("no OCI layout or docker archive: index.json and manifest.json are missing".to_owned()))
+        if source.has("index.json") { self.load_layout(source, reference) } else { self.load_docker(source, reference) }
     }
 
     fn load_layout(&self, source: &dyn ImageFiles, reference: &ImageReference) -> Result<ImageRecord, ImageError> {
-        let Document::Index(entries) = Document::parse(&read_document(source, "index.json")?)? else {
-            return Err(ImageError::Invalid("index.json is no image index".to_owned()));
-        };
+        let entries = read_index(source)?;
         let descriptor = choose_named(&entries, reference)?;
         let (manifest, manifest_digest) = resolve(source, descriptor, 0)?;
         let config = read_blob(source, &manifest.config.digest)?;
@@ -100,6 +111,30 @@ impl ImageStore {
     }
 }
 
+fn no_archive() -> ImageError {
+    ImageError::Invalid("it is no image archive or OCI layout; make one with `docker save` or `podman save`".to_owned())
+}
+
+fn read_index(source: &dyn ImageFiles) -> Result<Vec<Descriptor>, ImageError> {
+    match Document::parse(&read_document(source, "index.json")?)? {
+        Document::Index(entries) => Ok(entries),
+        Document::Manifest(_) => Err(ImageError::Invalid("index.json is no image index".to_owned())),
+    }
+}
+
+fn names_in(source: &dyn ImageFiles) -> Result<Vec<ImageReference>, ImageError> {
+    let names: Vec<String> = if source.has("index.json") {
+        let annotations = read_index(source)?.into_iter().filter_map(|descriptor| descriptor.annotations);
+        let names = annotations.filter_map(|all| NAME_ANNOTATIONS.iter().find_map(|key| all.get(*key).cloned()));
+        // The OCI annotation may be a tag alone, such as `latest`.
+        names.filter(|name| name.contains([':', '/'])).collect()
+    } else {
+        let manifests: Vec<DockerManifest> = parse("manifest.json", &read_document(source, "manifest.json")?)?;
+        manifests.into_iter().flat_map(|manifest| manifest.repo_tags.unwrap_or_default()).collect()
+    };
+    names.iter().map(|name| Ok(ImageReference::parse(name)?)).collect()
+}
+
 /// The files of an image.
 trait ImageFiles {
     fn has(&self, name: &str) -> bool;
@@ -134,7 +169,11 @@ impl ArchiveFiles {
         let file = File::open(archive).map_err(ImageError::io_at("open", archive))?;
         let mut tar = Archive::new(TarPadding::new(decompress(file).map_err(ImageError::io(read_archive()))?));
         let (mut files, mut links) = (HashMap::new(), HashMap::new());
-        for entry in tar.entries().map_err(ImageError::io(read_archive()))? {
+        for (position, entry) in tar.entries().map_err(ImageError::io(read_archive()))?.enumerate() {
+            // The error for the first header would quote bytes of whatever the file is.
+            if position == 0 && entry.as_ref().is_err_and(|error| error.raw_os_error().is_none()) {
+                return Err(no_archive());
+            }
             let mut entry = entry.map_err(ImageError::io(read_archive()))?;
             let name = relative_path(&entry.path().map_err(ImageError::io(read_archive()))?)?;
             match entry.header().entry_type() {

@@ -96,7 +96,7 @@ fn parse_amount(text: &str, unit: fn(Quantity) -> i64) -> Result<Amount, String>
         let percent = number.parse().ok().filter(|percent| (0.0..=100.0).contains(percent));
         return percent.map(Amount::Percent).ok_or_else(|| format!("`{text}` is not a percentage from 0% to 100%"));
     }
-    let quantity = Quantity::parse(text).map_err(|error| format!("`{text}`: {error}"))?;
+    let quantity = Quantity::parse(text).map_err(|_| format!("`{text}` is not an amount such as 4, 500m, 8Gi or 25%"))?;
     u64::try_from(unit(quantity)).map(Amount::Fixed).map_err(|_| format!("`{text}` is negative"))
 }
 

@@ -11,12 +11,13 @@ use rcgen::{
 
 use super::{
     certificate::Certificate,
-    files::{Credentials, KeyFolder},
+    files::{Credentials, KeyFolder, write_private},
     lifetime::Lifetime,
     request::{VerifiedRequest, der_sequence},
     subject::Subject,
 };
 
+const AUTHORITY_NAME: &str = "trireme-ca";
 /// The lifetime of the authority's own certificate.
 const AUTHORITY_LIFETIME: Lifetime = Lifetime::days(3650);
 /// The position of the subject among the signed fields of a certificate (RFC 5280, 4.1).
@@ -30,12 +31,20 @@ pub struct Authority {
 
 impl Authority {
     /// Loads the authority in `folder` (`ca.crt`, `ca.key`), or creates the missing files. If an earlier call was interrupted,
-    /// the key may exist without a certificate.
+    /// the key may exist without a certificate. A certificate that is not valid yet is replaced by one for the same key, which
+    /// verifies all that the old one did.
     pub fn open(folder: &Path, now: Timestamp) -> Result<Self> {
         let files = KeyFolder::new(folder);
         if !files.certificate("ca").exists() {
             let key = if files.key("ca").exists() { Self::load_key(folder)? } else { KeyPair::generate()? };
-            files.write("ca", &Credentials { certificate: Self::certify(&key, now)?, key: key.serialize_pem() })?;
+            let certificate = Self::certify(&key, now, now)?;
+            files.write("ca", &Credentials { certificate, key: key.serialize_pem() })?;
+        }
+        let path = files.certificate("ca");
+        let current = Certificate::parse(Self::load(folder)?.certificate())?;
+        if let Some(why) = current.not_valid_yet(now) {
+            ensure!(current.subject_text == format!("CN={AUTHORITY_NAME}"), "cannot use {}: {why}", path.display());
+            write_private(&path, Self::certify(&Self::load_key(folder)?, now, current.not_before)?.as_bytes())?;
         }
         Self::load(folder)
     }
@@ -51,19 +60,20 @@ impl Authority {
 
     fn load_key(folder: &Path) -> Result<KeyPair> {
         let path = KeyFolder::new(folder).key("ca");
-        let text = std::fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
+        let text = trireme_text::read_file(&path).with_context(|| format!("cannot read {}", path.display()))?;
         KeyPair::from_pem(&text).with_context(|| format!("{} contains no usable key", path.display()))
     }
 
-    /// Creates the authority's self-signed certificate, PEM.
-    fn certify(key: &KeyPair, now: Timestamp) -> Result<String> {
+    /// Creates the authority's self-signed certificate, PEM. Its lifetime counts from `latest_now`, in case `now` is the wrong one.
+    fn certify(key: &KeyPair, now: Timestamp, latest_now: Timestamp) -> Result<String> {
         let mut params = CertificateParams::default();
         let mut name = DistinguishedName::new();
-        name.push(DnType::CommonName, "trireme-ca");
+        name.push(DnType::CommonName, AUTHORITY_NAME);
         params.distinguished_name = name;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
         set_validity(&mut params, now, AUTHORITY_LIFETIME, None)?;
+        params.not_after += time::Duration::seconds(latest_now.as_second() - now.as_second());
         Ok(params.self_signed(key)?.pem())
     }
 

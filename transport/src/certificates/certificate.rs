@@ -50,6 +50,12 @@ impl Certificate {
         Lifetime::of_span(u64::try_from(self.not_after.as_second() - self.not_before.as_second()).unwrap_or(0))
     }
 
+    /// The reason to show if its validity starts after `now`.
+    pub fn not_valid_yet(&self, now: Timestamp) -> Option<String> {
+        (now < self.not_before)
+            .then(|| format!("it is valid from {}, but this machine's clock says {now:.0}; check the clock", self.not_before))
+    }
+
     /// Whether it should be renewed now.
     pub fn is_due(&self, now: Timestamp) -> bool {
         self.lifetime().is_due(self.left_seconds(now))

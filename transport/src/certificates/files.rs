@@ -131,7 +131,7 @@ pub fn read_credentials(certificate_path: &Path, key_path: &Path) -> Result<Cred
 }
 
 fn read_matching(certificate_path: &Path, key_path: &Path) -> Result<Option<Credentials>> {
-    let read = |path: &Path| fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()));
+    let read = |path: &Path| trireme_text::read_file(path).with_context(|| format!("cannot read {}", path.display()));
     let certificate = read(certificate_path)?;
     let keys = key_blocks(&read(key_path)?);
     if keys.is_empty() {

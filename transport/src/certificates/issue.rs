@@ -56,6 +56,8 @@ impl CertificateIssuer<'_> {
             Some("another authority had issued it")
         } else if certificate.subject != *subject {
             Some("its names or addresses have changed")
+        } else if certificate.not_valid_yet(self.now).is_some() {
+            Some("by this machine's clock it was not valid yet")
         } else if certificate.is_due(self.now) {
             Some("it had expired or was about to expire")
         } else {
@@ -144,5 +146,22 @@ mod tests {
         let other = Authority::open(other.path(), now()).unwrap();
         assert!(is_reissued(ensure_by(&other, &subject("10.0.0.2"), late)), "another authority");
         assert!(files.read("node").is_ok());
+    }
+
+    #[test]
+    fn certificates_from_a_clock_that_was_ahead_are_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let issue = |now: Timestamp| {
+            let authority = Authority::open(folder.path(), now).unwrap();
+            CertificateIssuer { authority: &authority, lifetime: Lifetime::days(30), now }.admin(folder.path()).unwrap();
+            ["ca", "admin"]
+                .map(|name| Certificate::parse(&KeyFolder::new(folder.path()).read(name).unwrap().certificate).unwrap())
+        };
+        let [old_authority, old_admin] = issue(now() + jiff::SignedDuration::from_hours(12));
+        assert!(old_admin.not_valid_yet(now()).unwrap().contains("check the clock"));
+        let [authority, admin] = issue(now());
+        assert_eq!((authority.not_valid_yet(now()), admin.not_valid_yet(now())), (None, None));
+        assert!(admin.is_signed_by(&old_authority) && old_admin.is_signed_by(&authority));
+        assert!(authority.not_after > old_authority.not_after - jiff::SignedDuration::from_hours(2));
     }
 }

@@ -79,7 +79,7 @@ impl Renewal<'_> {
     fn certificate(&self, files: &KeyFolder, name: &str, renewed: &mut Renewed) -> Result<()> {
         let own = Certificate::parse(self.authority.certificate())?;
         let path = files.certificate(name);
-        let text = std::fs::read_to_string(&path).context("it cannot be read")?;
+        let text = trireme_text::read_file(&path).context("it cannot be read")?;
         let certificate = Certificate::parse(&text)?;
         ensure!(certificate.is_signed_by(&own), "another authority issued it");
         // Older versions issued this certificate with the group `system:masters`.
