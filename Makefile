@@ -116,8 +116,14 @@ test-kubelet: packages-test build ## Compare nodes with a real kubelet: both run
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test kubelet -- --ignored --nocapture --test-threads=1 long::
 	$(WITH_ROCKSDB) cargo test $(IN_GUEST) --locked --workspace --test kubelet -- --ignored --nocapture long::embedded
 
+.PHONY: test-upgrade
+test-upgrade: packages-test build ## Upgrade running clusters of the releases; builds those once, in about 15 minutes
+	$(WITH_ROCKSDB) cargo xtask released
+	@$(if $(AS_ROOT),sudo -v)
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test released -- --ignored long::
+
 .PHONY: test-long
-test-long: test-apps test-kubelet jepsen ## Run test-apps and test-kubelet, then break a cluster for half an hour and check that it keeps its promises
+test-long: test-apps test-kubelet test-upgrade jepsen ## Run test-apps, test-kubelet and test-upgrade, then break a cluster for half an hour and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 
@@ -142,6 +148,10 @@ bench-api: dist bench-program ## Measure the Kubernetes API of three masters, wi
 .PHONY: bench-scale
 bench-scale: dist ## Fill and break a cluster of 1,000 hollow nodes, with the release binary; ARGS go to `trireme bench scale`
 	bin/trireme bench scale --report bin/scale $(ARGS)
+
+.PHONY: bench-growth
+bench-growth: build bench-program ## Measure what ten times as many CRDs, namespaces and endpoints cost the masters
+	bin/trireme-bench growth
 
 .PHONY: bench-pods
 bench-pods: dist bench-program packages-bench ## Measure how soon pods run and are gone, and what idle ones cost, with the release binary

@@ -72,6 +72,11 @@ impl Cluster {
     /// # Panics
     /// When the cluster does not start.
     pub fn start_with(pods: Pods, nodes: usize, more_flags: &[&str]) -> Self {
+        Self::start_binary(binary(), pods, nodes, more_flags)
+    }
+
+    /// Like [`Cluster::start_with`], with another binary.
+    pub fn start_binary(binary: PathBuf, pods: Pods, nodes: usize, more_flags: &[&str]) -> Self {
         install_provider();
         failure::remember_panics();
         let lock = lock_machine();
@@ -87,7 +92,7 @@ impl Cluster {
         };
         let mut flags: Vec<String> = kind.iter().chain(more_flags).map(|flag| (*flag).to_owned()).collect();
         flags.extend(["--nodes".to_owned(), nodes.to_string(), "--port-base".to_owned(), port_base.to_string()]);
-        let cluster = Self { local: LocalCluster::new(binary(), folder), port_base, flags, _lock: lock };
+        let cluster = Self { local: LocalCluster::new(binary, folder), port_base, flags, _lock: lock };
         cluster.up();
         cluster
     }

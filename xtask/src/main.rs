@@ -12,6 +12,8 @@ mod clients;
 mod demo_image;
 #[cfg(test)]
 mod floors;
+#[cfg(test)]
+mod formats;
 mod guest;
 mod image_archive;
 mod images;
@@ -19,6 +21,7 @@ mod kubelet;
 mod packages;
 mod pgo;
 mod process;
+mod released;
 mod rocksdb;
 #[cfg(test)]
 mod sources;
@@ -48,6 +51,8 @@ enum Task {
     Images(images::ImagesArgs),
     /// Install a kubelet with containerd and runc into the cache, to compare our node agent with.
     Kubelet,
+    /// Build the binaries of the releases into the cache, to test upgrades.
+    Released,
     /// Run a command in a guest with cgroup v2, systemd, swap and AppArmor.
     Guest(guest::GuestArgs),
     /// Build the release binary twice: to profile its benchmarks, and to optimize it with that profile.
@@ -61,6 +66,7 @@ fn main() -> ExitCode {
         Task::DemoImage(args) => demo_image::run(&args),
         Task::Images(args) => images::run(&args),
         Task::Kubelet => kubelet::run(),
+        Task::Released => released::run(),
         Task::Guest(args) => guest::run(&args),
         Task::Pgo(args) => pgo::run(&args),
     };

@@ -260,6 +260,23 @@ mod tests {
         assert!(!applied(4).is_within(&vote));
     }
 
+    /// A change needs a new format number: see `xtask/src/formats.rs`.
+    #[test]
+    fn golden_records() {
+        let entry = |payload| encode_entry(&Entry { log_id: log_id(7, 42), payload }).unwrap();
+        let applied =
+            AppliedState { last: Some(log_id(3, 9)), membership: StoredMembership::new(Some(log_id(1, 2)), membership()) };
+        let records = [
+            entry(Payload::Blank),
+            entry(Payload::Normal(Proposal { commands: vec![Bytes::from_static(b"one"), Bytes::new()] })),
+            entry(Payload::Membership(membership())),
+            encode_applied(&applied).unwrap(),
+            encode_vote(&Vote::new_committed(3, MemberId(9))).unwrap(),
+            encode_log_id(&log_id(3, 9)).unwrap(),
+        ];
+        insta::assert_snapshot!(records.map(|record| format!("{record:x}")).join("\n"));
+    }
+
     /// Whether decoding the bytes fails.
     type IsRefused = fn(&[u8]) -> bool;
 
