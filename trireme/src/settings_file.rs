@@ -10,7 +10,7 @@ use clap::{
     Arg, ArgAction, Command,
     error::{ContextKind, ErrorKind},
 };
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use trireme_api::ip_cidr::IpCidr;
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
@@ -41,10 +41,11 @@ pub fn with_config_file(arguments: Vec<OsString>, command: &Command, depth: usiz
             from_file.extend(is_on.then(|| flag.into()));
             continue;
         }
-        let mut text = flag_value(&value).with_context(|| format!("{place}: `{name}` has a value of the wrong type"))?;
-        if argument.get_value_delimiter().is_some() {
-            text = text.split(',').map(str::trim).collect::<Vec<_>>().join(",");
-        }
+        let typed = flag_text(argument, &value).with_context(|| format!("{place}: `{name}` has a value of the wrong type"))?;
+        let is_accepted = |text: &String| check_value(argument, text).is_ok() && check_later_parsed(name, text).is_ok();
+        // A flag that takes no such text gets what YAML means by it: `no` is false, and `1_000` is 1000.
+        let meant = Value::deserialize(&entry.value).ok().and_then(|value| flag_text(argument, &value));
+        let text = meant.filter(|meant| !is_accepted(&typed) && is_accepted(meant)).unwrap_or(typed);
         check_value(argument, &text).map_err(refused)?;
         check_later_parsed(name, &text).with_context(|| format!("{place}: {name}"))?;
         from_file.push(OsString::from(format!("{prefix}{text}")));
@@ -134,6 +135,13 @@ fn is_empty(value: &Value) -> bool {
         Value::Object(entries) => entries.is_empty(),
         _ => false,
     }
+}
+
+/// The value of a flag. A list has no spaces around its commas.
+fn flag_text(argument: &Arg, value: &Value) -> Option<String> {
+    let text = flag_value(value)?;
+    let is_list = argument.get_value_delimiter().is_some();
+    Some(if is_list { text.split(',').map(str::trim).collect::<Vec<_>>().join(",") } else { text })
 }
 
 fn flag_value(value: &Value) -> Option<String> {
@@ -275,6 +283,15 @@ mod tests {
             assert_eq!(labels, ["driver=1.10", "gpu=yes", "rack=010", "sn=12e45"]);
             assert_eq!((settings.encrypt_pods, settings.max_pods), (true, 50));
         }
+    }
+
+    #[test]
+    fn booleans_and_numbers_may_be_written_in_any_way_of_yaml() {
+        let file = format!("{FILE}anonymous-auth: no\nnode-grace-seconds: 1_000\nfeature-gates: {{GenericWorkload: on}}\n");
+        let printed = serde_json::to_value(parse(&file, &[]).unwrap()).unwrap();
+        assert_eq!(printed["anonymous-auth"], false);
+        assert_eq!(printed["node-grace-seconds"], 1000);
+        assert_eq!(printed["feature-gates"], "GenericWorkload=true");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use trireme_kinds::{registry::Resource, status::Status};
 use super::plugin::{Draft, Plugin};
 use crate::write::{TransactionExtras, Write};
 
-/// The largest real clusters, with Crossplane's providers, have about 3,000.
+/// Ten times the largest number that `make bench-growth` measures.
 const DEFINITIONS_LIMIT: usize = 10_000;
 
 pub struct DefinitionLimit;
