@@ -95,7 +95,7 @@ test: packages-test ## Install what tests need and run them, except the long one
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) if [ -x $(KUBECTL_OLD) ]; then export TRIREME_KUBECTL_OLD=$(KUBECTL_OLD); fi; \
 	if command -v cargo-nextest >/dev/null; then cargo nextest run $(AS_ROOT) --locked --workspace --run-ignored all; \
-	else cargo test $(AS_ROOT) --locked --workspace -- --include-ignored --skip applications:: --skip long::; fi
+	else cargo test $(AS_ROOT) --locked --workspace -- --include-ignored --test-threads=1 --skip applications:: --skip long::; fi
 
 .PHONY: jepsen
 jepsen: packages-test build ## Build bin/trireme-jepsen, which breaks clusters on purpose
@@ -106,7 +106,7 @@ jepsen: packages-test build ## Build bin/trireme-jepsen, which breaks clusters o
 test-apps: packages-test build ## Run Spark, Prometheus, RabbitMQ, a web shop, pulled images and real firewalls; downloads about 700 MB once
 	cargo xtask images
 	@$(if $(AS_ROOT),sudo -v)
-	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test workloads --test machines applications::
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e --test machines applications::
 
 .PHONY: test-kubelet
 test-kubelet: packages-test build ## Compare nodes with a real kubelet: both runtimes, and cgroup v2 in a guest; needs micromamba
@@ -120,7 +120,7 @@ test-kubelet: packages-test build ## Compare nodes with a real kubelet: both run
 test-upgrade: packages-test build ## Upgrade running clusters of the releases; builds those once, in about 15 minutes
 	$(WITH_ROCKSDB) cargo xtask released
 	@$(if $(AS_ROOT),sudo -v)
-	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test released -- --ignored long::
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored released::long::
 
 .PHONY: test-long
 test-long: test-apps test-kubelet test-upgrade jepsen ## Run test-apps, test-kubelet and test-upgrade, then break a cluster for half an hour and check that it keeps its promises
@@ -133,46 +133,44 @@ bench-program: packages-build
 	install -D --mode=755 $(CARGO_TARGET_DIR)/debug/trireme-bench bin/trireme-bench
 
 .PHONY: bench
-bench: build bench-program packages-bench ## Measure start-up, memory and fail-over of a local cluster
+bench: build packages-bench ## Measure start-up, memory and fail-over of a local cluster
 	@$(if $(AS_ROOT),sudo -v)
-	$(if $(AS_ROOT),sudo) bin/trireme-bench cluster
+	$(if $(AS_ROOT),sudo) bin/trireme bench cluster
 
 .PHONY: bench-store
-bench-store: dist bench-program packages-bench-store ## Measure the store side by side with etcd, both with three members, with the release binary
-	bin/trireme-bench compare-etcd --binary $(CARGO_TARGET_DIR)/dist/trireme
+bench-store: dist packages-bench-store ## Measure the store side by side with etcd, both with three members, with the release binary
+	bin/trireme bench compare-etcd
 
 .PHONY: bench-api
-bench-api: dist bench-program ## Measure the Kubernetes API of three masters, with the release binary; ARGS go to `trireme bench api`
-	bin/trireme-bench api --binary $(CARGO_TARGET_DIR)/dist/trireme -- $(ARGS)
+bench-api: dist ## Measure the Kubernetes API of three masters, with the release binary; ARGS go to `trireme bench api`
+	bin/trireme bench api --local $(ARGS)
 
 .PHONY: bench-scale
 bench-scale: dist ## Fill and break a cluster of 1,000 hollow nodes, with the release binary; ARGS go to `trireme bench scale`
 	bin/trireme bench scale --report bin/scale $(ARGS)
 
 .PHONY: bench-growth
-bench-growth: build bench-program ## Measure what ten times as many CRDs, namespaces and endpoints cost the masters
-	bin/trireme-bench growth
+bench-growth: build ## Measure what ten times as many CRDs, namespaces and endpoints cost the masters
+	bin/trireme bench growth
 
 .PHONY: bench-pods
-bench-pods: dist bench-program packages-bench ## Measure how soon pods run and are gone, and what idle ones cost, with the release binary
+bench-pods: dist packages-bench ## Measure how soon pods run and are gone, and what idle ones cost, with the release binary
 	@$(if $(AS_ROOT),sudo -v)
-	$(if $(AS_ROOT),sudo) bin/trireme-bench pods
+	$(if $(AS_ROOT),sudo) bin/trireme bench pods
 
 .PHONY: bench-pull
-bench-pull: packages-test ## Measure the pull of an image of 500 MB side by side with containerd, in a release build
-	$(WITH_ROCKSDB) cargo build --locked --workspace --exclude trireme-jepsen --exclude trireme-tests --bin trireme-bench --profile dist
+bench-pull: dist packages-test ## Measure the pull of an image of 500 MB side by side with containerd, with the release binary
 	@$(if $(AS_ROOT),sudo -v)
-	$(if $(AS_ROOT),sudo) $(CARGO_TARGET_DIR)/dist/trireme-bench pull
+	$(if $(AS_ROOT),sudo) bin/trireme bench pull
 
 .PHONY: bench-services
-bench-services: build bench-program packages-bench ## Measure how soon a ready pod is reachable, and what a Service costs
+bench-services: build packages-bench ## Measure how soon a ready pod is reachable, and what a Service costs
 	@$(if $(AS_ROOT),sudo -v)
-	$(if $(AS_ROOT),sudo) bin/trireme-bench services
+	$(if $(AS_ROOT),sudo) bin/trireme bench services
 
 .PHONY: bench-dns
-bench-dns: packages-bench ## Measure the DNS server side by side with dnsmasq, in a release build
-	$(WITH_ROCKSDB) cargo build --locked --workspace --exclude trireme-jepsen --exclude trireme-tests --bin trireme-bench --profile dist
-	$(CARGO_TARGET_DIR)/dist/trireme-bench dns
+bench-dns: dist packages-bench ## Measure the DNS server side by side with dnsmasq, with the release binary
+	bin/trireme bench dns
 
 .PHONY: packages-build packages-up packages-bench packages-test packages-bench-store
 packages-build packages-up packages-bench packages-test packages-bench-store: packages-%:

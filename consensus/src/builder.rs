@@ -8,26 +8,25 @@ use trireme_storage::store::StoreError;
 use crate::{
     background::BackgroundTasks,
     compaction::HistoryCompactor,
-    config::{Commands, Limits, MasterConfig, Timing, WallClock},
+    config::{Commands, Limits, MasterConfig, WallClock},
     context::MemberContext,
     data::MemberData,
     health::{
-        corruption::{
-            alarm::CorruptionRecord, content_monitor::ContentMonitor, hash_monitor::HashMonitor, hashes::StateHashes,
-            isolation::Isolation,
-        },
-        disk_space::{DiskSpace, DiskSpaceMonitor},
+        corruption::{alarm::CorruptionRecord, hashes::StateHashes},
+        disk_space::DiskSpace,
         unanswered_heartbeats::HeartbeatWatchdog,
     },
     leadership::{Leadership, LeadershipMonitor},
     lease_expiry::LeaseExpirer,
+    log_purge::LogPurger,
     member::Member,
     membership::{
         admin::GroupAdmin, changes::MembershipChanges, folder::FolderRecord, group::GroupObserver, removal::Removal,
         transfer::LeadershipTransfer,
     },
     metrics::{MemberCounters, MemberMetrics},
-    raft::{applied::Applied, log_purge::LogPurger, log_store::LogStore, snapshot::SnapshotReceiver},
+    monitors::{content::ContentMonitor, disk_space::DiskSpaceMonitor, hashes::HashMonitor, isolation::Isolation},
+    raft::{applied::Applied, log_store::LogStore, snapshot::SnapshotReceiver},
     requests::{
         admission::CommandAdmission,
         forward::Forwarder,
@@ -39,10 +38,9 @@ use crate::{
         read_index::{OwnReadIndex, ReadIndexConfirmer},
         shared_call::{SharedCall, shared_call},
     },
-    status::StatusReporter,
-    transport::{
-        ElectionService, ForwardingService, GroupService, PeerListener, PeerServices, ReplicationService, SnapshotService,
-    },
+    server::{ElectionService, ForwardingService, GroupService, PeerListener, PeerServices, ReplicationService, SnapshotService},
+    status_reporter::StatusReporter,
+    timing::Timing,
 };
 
 /// How many proposals may wait in each queue.

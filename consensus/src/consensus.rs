@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use prometheus_client::registry::Registry;
 use tokio::{net::TcpListener, sync::watch};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     command::{Command, CommandReply},
     content::Content,
@@ -28,6 +28,7 @@ use crate::{
     context::MemberContext,
     data::MemberData,
     error::ConsensusError,
+    group_rules::Refusal,
     leadership::Leadership,
     member::Member,
     membership::{
@@ -37,18 +38,16 @@ use crate::{
         joining::Registration,
         lifecycle::{MemberLifecycle, MemberState},
         removal::Removal,
-        rules::Refusal,
     },
     metrics::{GroupCollector, MemberMetrics},
     raft::{
-        build::build_raft,
         log_writer::Writer,
-        wire::{
-            self,
-            proto::{self, administer_request::Action},
-        },
+        wire,
+        wire::{proto, proto::administer_request::Action},
     },
-    status::{MemberStatus, StatusReporter, fetch_status},
+    raft_builder::build_raft,
+    status::{MemberStatus, fetch_status},
+    status_reporter::StatusReporter,
     threads::Threads,
     transport::{Channels, PeerTls, TlsError},
 };

@@ -6,7 +6,7 @@ use std::{
 };
 
 use openraft::type_config::async_runtime::watch::WatchReceiver;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::state_machine::StateMachine;
 
 use crate::{

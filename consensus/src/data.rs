@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{log::RaftLog, metrics::StorageMetrics, state_machine::StateMachine, store::StoreError};
 
 use crate::{
@@ -30,8 +30,11 @@ pub struct MemberData {
 impl MemberData {
     /// Opens the log and the state, and checks that they belong to this member and fit together.
     pub async fn open(config: &MasterConfig, initial_members: &BTreeMap<MemberId, Member>) -> Result<Self, ConsensusError> {
-        let (log_engine, state_engine) = (config.log_engine.clone(), config.state_engine.clone());
-        let (cluster_id, member_id, new_folder_id) = (config.cluster_id.clone(), config.member_id, config.new_folder_id);
+        let log_engine = config.log_engine.clone();
+        let state_engine = config.state_engine.clone();
+        let cluster_id = config.cluster_id.clone();
+        let member_id = config.member_id;
+        let new_folder_id = config.new_folder_id;
         let initial_members = initial_members.clone();
         let opening = move || -> Result<Self, ConsensusError> {
             let metrics = StorageMetrics::default();

@@ -1,8 +1,8 @@
 //! Why a member does not start, and why a change of the group is refused.
 
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 
-use crate::{membership::rules::Refusal, raft::records::RecordError, transport::TlsError};
+use crate::{group_rules::Refusal, raft::records::RecordError, transport::TlsError};
 
 /// Why the group, or this member, could not do what was requested.
 #[derive(Debug, thiserror::Error)]

@@ -8,7 +8,7 @@ use prometheus_client::metrics::counter::Counter;
 use serde::Serialize;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::model::Term;
 
 use crate::raft::{Raft, applied::Applied, types::TypeConfig};

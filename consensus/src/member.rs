@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 
 /// The folder of the state's engine, in the data folder.
 pub const STATE_FOLDER: &str = "state";

@@ -25,7 +25,8 @@ impl Threads {
     /// Starts the threads of a member.
     pub(crate) fn start() -> io::Result<Self> {
         let usual = rustix::process::getpriority_process(None)?;
-        let (workers, started) = (worker_threads(), AtomicUsize::new(0));
+        let workers = worker_threads();
+        let started = AtomicUsize::new(0);
         let all_raised = Arc::new(Barrier::new(workers + 1));
         let raised = all_raised.clone();
         // The first threads are the workers, because nobody gets the runtime before they run. Tasks cannot do this job: while

@@ -141,7 +141,8 @@ mod tests {
     #[test]
     fn a_tree_is_removed_without_following_links() {
         let temporary = tempfile::tempdir().unwrap();
-        let (kept, tree) = (temporary.path().join("kept"), temporary.path().join("tree"));
+        let kept = temporary.path().join("kept");
+        let tree = temporary.path().join("tree");
         fs::create_dir_all(kept.join("data")).unwrap();
         fs::create_dir_all(tree.join("a/b")).unwrap();
         fs::write(tree.join("a/file"), "x").unwrap();
@@ -175,7 +176,8 @@ mod tests {
     #[ignore = "needs root to mount"]
     fn mounted_data_is_not_removed() {
         let temporary = tempfile::tempdir().unwrap();
-        let (data, tree) = (temporary.path().join("data"), temporary.path().join("tree"));
+        let data = temporary.path().join("data");
+        let tree = temporary.path().join("tree");
         fs::create_dir_all(data.join("photos")).unwrap();
         fs::create_dir_all(tree.join("volumes/photos")).unwrap();
         mount(Some(&data), &tree.join("volumes/photos"), None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();

@@ -4,10 +4,10 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use kube::Client;
 use tokio_util::sync::CancellationToken;
-use trireme_api::{clock::Clock, ip_cidr::IpCidr};
 use trireme_controlloop::{Informers, Recorder};
+use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 
-use crate::load_balancer::pool::AddressPool;
+use crate::address_pool::AddressPool;
 
 /// How the controllers run.
 #[derive(Clone, Debug)]
@@ -22,6 +22,10 @@ pub struct ControllersConfig {
     pub discovery_interval: Duration,
     /// The address ranges of all pods, at most one of each IP version (`--cluster-cidr`).
     pub pod_cidrs: Vec<IpCidr>,
+    /// The ranges of the Services' addresses (`--service-cluster-ip-range`).
+    pub service_cidrs: Vec<IpCidr>,
+    /// Whether the masters accept bootstrap tokens (`--enable-bootstrap-token-auth`).
+    pub has_bootstrap_tokens: bool,
     /// The addresses of Services of type LoadBalancer.
     pub load_balancer_pool: AddressPool,
     /// Whether a cluster without a default StorageClass gets one for the built-in provisioner.
@@ -52,6 +56,8 @@ impl Default for ControllersConfig {
             seed: 0,
             discovery_interval: Duration::from_secs(30),
             pod_cidrs: vec![IpCidr::PODS],
+            service_cidrs: vec![IpCidr::SERVICES],
+            has_bootstrap_tokens: false,
             load_balancer_pool: AddressPool::default(),
             default_storage_class: false,
             node_cidr_prefix: 24,

@@ -89,7 +89,8 @@ impl Scenario<'_> {
     }
 
     async fn run(&self, order: &[usize], steps: &[Step]) -> Value {
-        let (clock, permits) = (PausedClock::start(), Arc::new(Semaphore::new(0)));
+        let clock = PausedClock::start();
+        let permits = Arc::new(Semaphore::new(0));
         let api = &FakeApi::with_clock(clock.clone()).with_write_permits(permits.clone());
         let start = || RunningController::start_all(api, "test", self.controllers, ControllersConfig::default());
         let mut events = order.iter().map(|position| self.events[*position]);

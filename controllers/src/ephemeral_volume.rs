@@ -9,10 +9,13 @@ use k8s_openapi::{
 };
 use kube::{Api, Client, Resource, api::PostParams};
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_already_exists, message},
     meta::{controller_of, is_deleting, name, namespace, uid},
+};
+use trireme_placement::{
     pod_claims::PodClaim,
+    pod_summary::PodSummary,
     volumes::{Claim, check_ephemeral_owner},
 };
 

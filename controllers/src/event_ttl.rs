@@ -13,11 +13,11 @@ use kube::{
     api::{DeleteParams, ListParams, Preconditions},
 };
 use tracing::warn;
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
     ControllerError, Lean, ObjectKey,
     error::{Doing, is_conflict, is_not_found},
 };
+use trireme_primitives::clock::Clock;
 
 use crate::context::ControllerContext;
 
@@ -79,7 +79,8 @@ impl Collector {
 
     async fn list_expiring_before(&self, end: Timestamp) -> Result<Vec<Expiring>, ControllerError> {
         let events: Api<Lean<Event>> = Api::all(self.client.clone());
-        let (mut page, mut expiring) = (ListParams::default().limit(EVENTS_PER_PAGE), Vec::new());
+        let mut page = ListParams::default().limit(EVENTS_PER_PAGE);
+        let mut expiring = Vec::new();
         loop {
             let list = events.list(&page).await.doing(|| "listing events".to_owned())?;
             expiring.extend(list.items.into_iter().filter_map(|Lean(event)| {

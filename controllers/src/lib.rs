@@ -1,10 +1,28 @@
-//! All controllers of the cluster except the scheduler, each in a module of its own. They are clients of the Kubernetes API and
+//! The controllers that need only the API, each in a module of its own. They are its clients, and
 //! never know how objects are stored or routed. Start reading at [`run`], then at `trireme_controlloop`, which has the informers
 //! and work queues of all controllers, then at any controller.
+//!
+//! Every controller observes the current state, compares it with what objects ask for, and acts. It reacts to the state, not to
+//! single events, and every action can be repeated safely. Decisions are pure functions that are tested with tables of cases, and
+//! `convergence` tests a controller with events in any order, stale caches, and a crash between any two writes. The scheduler and
+//! the controllers share one watch of each kind, and keep only a summary of each pod.
+//!
+//! Each controller acts as a service account in `kube-system`, with Kubernetes' default role of that name. Informers and events
+//! belong to `system:kube-controller-manager`. A new leader writes missing roles before it starts the loops. A denied loop logs
+//! an error, and that fails every end-to-end test.
+//!
+//! - **Invariant**: a Job counts each pod once. A finished pod is listed in the Job's status, then loses its finalizer, and is
+//!   counted when the cache shows that. A CronJob names each Job after its minute, so a retry creates no second one.
+//! - **Invariant**: a claim that is only missing from a cache never causes the release of its volume. The controllers of volumes
+//!   make one write in each pass.
+//! - **Invariant**: a volume of the built-in provisioner with the policy `Delete` exists until its node has removed the folder.
+//! - **Invariant**: an autoscaler has the condition `ScaledToZero` before it sets its workload to zero.
 
 #![forbid(unsafe_code)]
 
+pub mod address_pool;
 pub mod autoscaler;
+pub mod bootstrap_token;
 mod context;
 mod control_loop;
 pub mod cron_job;
@@ -28,11 +46,16 @@ pub mod node_ipam;
 pub mod node_lifecycle;
 mod pod_control;
 pub mod pod_gc;
+mod pod_status;
 pub mod replica_set;
 pub mod replication_controller;
 mod revision_history;
+pub mod role_aggregation;
 pub mod service_account;
+pub mod service_cidr;
+pub mod signing_request;
 pub mod stateful_set;
+pub mod storage_protection;
 mod template_hash;
 pub mod ttl_after_finished;
 pub mod volume_binding;
@@ -57,8 +80,8 @@ use replica_set::ReplicaOwner;
 use tokio::task::JoinSet;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info};
-use trireme_api::clock::Clock;
 use trireme_controlloop::{Informers, RecorderSink};
+use trireme_primitives::clock::Clock;
 
 /// One row of the table of controllers.
 struct ControllerEntry {
@@ -117,6 +140,39 @@ const CONTROLLERS: &[ControllerEntry] = &[
         start: replica_set::start::<ReplicationController>,
     },
     ControllerEntry { name: volume_binding::NAME, account: "persistent-volume-binder", start: volume_binding::start },
+    ControllerEntry {
+        name: role_aggregation::NAME,
+        account: "clusterrole-aggregation-controller",
+        start: role_aggregation::start,
+    },
+    ControllerEntry {
+        name: storage_protection::claims::NAME,
+        account: "pvc-protection-controller",
+        start: storage_protection::claims::start,
+    },
+    ControllerEntry {
+        name: storage_protection::volumes::NAME,
+        account: "pv-protection-controller",
+        start: storage_protection::volumes::start,
+    },
+    ControllerEntry {
+        name: storage_protection::attributes_classes::NAME,
+        account: "volumeattributesclass-protection-controller",
+        start: storage_protection::attributes_classes::start,
+    },
+    ControllerEntry { name: service_cidr::NAME, account: "service-cidrs-controller", start: service_cidr::start },
+    ControllerEntry {
+        name: signing_request::approver::NAME,
+        account: "certificate-controller",
+        start: signing_request::approver::start,
+    },
+    ControllerEntry {
+        name: signing_request::cleaner::NAME,
+        account: "certificate-controller",
+        start: signing_request::cleaner::start,
+    },
+    ControllerEntry { name: bootstrap_token::signer::NAME, account: "bootstrap-signer", start: bootstrap_token::signer::start },
+    ControllerEntry { name: bootstrap_token::cleaner::NAME, account: "token-cleaner", start: bootstrap_token::cleaner::start },
 ];
 
 /// The names of all controllers.

@@ -15,11 +15,12 @@ use kube::{
 use serde::Deserialize;
 use serde_json::json;
 use trireme_controlloop::{
-    ControllerError, EventKind, Informer, PodSummary, Recorder,
+    ControllerError, EventKind, Informer, Recorder,
     claim::controller_reference,
     error::{Doing, is_already_exists, is_conflict, is_not_found, message},
     meta::name,
 };
+use trireme_placement::pod_summary::PodSummary;
 
 use crate::{
     context::ControllerContext,

@@ -37,13 +37,13 @@ fn comparable(template: &PodTemplateSpec) -> Result<Value, serde_json::Error> {
     if let Some(labels) = value.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
         labels.remove(POD_TEMPLATE_HASH);
     }
-    // Earlier versions wrote zeros for unset fields into the templates of ReplicaSets.
+    // A stored template may have zeros for unset fields.
     let template_type = types::named("core.v1.PodTemplateSpec").unwrap_or_default();
     // The API server has checked the types already.
     let _ = normalize(&template_type, &mut value);
     // Normalizing adds empty fields such as `resources`, which are not part of the hash.
     template_type.for_each_struct(&mut value, &mut |definition, object| {
-        // An object of an earlier version gets these defaults at its next write, which must not start a rollout.
+        // An object that was stored without these defaults gets them at its next write, which must not start a rollout.
         for amounts in ["requests", "limits", "overhead"] {
             object
                 .at_mut(amounts)
@@ -108,7 +108,8 @@ mod tests {
             assert_eq!(same_template(&base, &other), same, "{other:?}");
         }
         let volume = |source: Value| template(json!({"spec": {"containers": [], "volumes": [source]}}));
-        let (empty, none) = (volume(json!({"name": "v", "emptyDir": {}})), volume(json!({"name": "v"})));
+        let empty = volume(json!({"name": "v", "emptyDir": {}}));
+        let none = volume(json!({"name": "v"}));
         assert!(!same_template(&empty, &none));
         let overhead = |cpu: &str| template(json!({"spec": {"containers": [], "overhead": {"cpu": cpu}}}));
         assert!(same_template(&overhead("100500u"), &overhead("101m")));

@@ -10,8 +10,8 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use trireme_api::clock::{Clock, SystemClock};
 use trireme_controlloop::{Informers, RecorderSink, testing::FakeApi};
+use trireme_primitives::clock::{Clock, SystemClock};
 
 use crate::context::{ControllerContext, ControllersConfig};
 
@@ -53,7 +53,8 @@ impl RunningController {
 
     /// Several controllers that share their informers.
     pub fn start_all(api: &FakeApi, name: &'static str, controllers: &[Start], config: ControllersConfig) -> Self {
-        let (shutdown, tasks) = (CancellationToken::new(), TaskTracker::new());
+        let shutdown = CancellationToken::new();
+        let tasks = TaskTracker::new();
         let clock = api.clock().unwrap_or_else(|| Arc::new(SystemClock));
         let sink = RecorderSink::new(clock.clone());
         let context = ControllerContext {

@@ -6,11 +6,11 @@ use http::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use trireme_api::clock::SystemClock;
 use trireme_controlloop::{
     Informers,
     testing::{FakeApi, Stall},
 };
+use trireme_primitives::clock::SystemClock;
 
 use crate::{
     ControllersConfig,
@@ -328,7 +328,8 @@ async fn foreground_deletion_takes_the_owner_last() {
     cluster
         .api
         .until("all gone", |api| {
-            let (deployments, sets) = (api.list("deployments").len(), api.list("replicasets").len());
+            let deployments = api.list("deployments").len();
+            let sets = api.list("replicasets").len();
             assert!(deployments >= sets, "the owner went before its dependents");
             deployments == 0 && api.list("pods").is_empty()
         })

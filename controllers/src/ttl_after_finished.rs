@@ -11,12 +11,12 @@ use kube::{
     Api, Client,
     api::{DeleteParams, Preconditions},
 };
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
     ControllerError, Informer, Next, ObjectKey, WorkQueue,
     error::{Doing, is_not_found},
     meta::is_deleting,
 };
+use trireme_primitives::clock::Clock;
 
 use crate::{
     context::ControllerContext,
@@ -51,7 +51,8 @@ fn expiry(job: &Job) -> Option<Timestamp> {
 impl Controller {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, ControllerError> {
         let Some(job) = self.jobs.get(key) else { return Ok(Next::Done) };
-        let (expiry, now) = (expiry(&job), self.clock.now());
+        let expiry = expiry(&job);
+        let now = self.clock.now();
         if expiry.is_none_or(|expiry| expiry > now) {
             return Ok(next_pass(expiry, now));
         }

@@ -2,10 +2,8 @@
 //! starts the next step. So every state between two writes is one that the plans handle anyway.
 
 use kube::{Client, Resource};
-use trireme_controlloop::{
-    EventKind, Recorder,
-    volumes::{Claim, Volume, VolumeWrite},
-};
+use trireme_controlloop::{EventKind, Recorder};
+use trireme_placement::volumes::{Claim, Volume, VolumeWrite};
 
 #[derive(Debug, Default)]
 pub struct VolumeStep {

@@ -3,9 +3,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::{Value, json};
-use trireme_controlloop::{
+use trireme_controlloop::testing::{FakeApi, Stall};
+use trireme_placement::{
     local_volumes::{DIRECTORY, EMPTIED, PROVISIONER, is_to_be_emptied},
-    testing::{FakeApi, Stall},
     volumes::BIND_COMPLETED,
 };
 use trireme_schema::{json::Json, parse::parse_yaml};
@@ -76,7 +76,8 @@ async fn wait_until_idle() {
 async fn all_cases() {
     let cases = parse_yaml(include_bytes!("volume_cases.yaml")).unwrap().value;
     for case in cases.as_array().unwrap() {
-        let (api, name) = (&FakeApi::default(), &case["name"]);
+        let api = &FakeApi::default();
+        let name = &case["name"];
         case["given"].entries().for_each(|(id, fields)| put(api, id, fields.clone()));
         let config = ControllersConfig { default_storage_class: case["default_class"].flag(), ..ControllersConfig::default() };
         let running = RunningController::start_all(api, "test", CONTROLLERS, config);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 use clap::ValueEnum;
 
-use crate::nemeses::fault::{Fault, Requirement};
+use crate::fault::{Fault, Requirement};
 
 /// The store to test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -15,12 +15,12 @@ use crate::{
     access::{Access, Files},
     capabilities::{Capabilities, Store},
     cluster::{Clocks, Cluster, Disks, Placement, Shape, Software, fake_time_library},
-    history::{self, FORMAT, Record, Run},
-    nemeses::{
-        fault::{Fault, Requirement},
-        relay,
-    },
-    report::{self, Report},
+    fault::{Fault, Requirement},
+    history,
+    history::{FORMAT, Record, Run},
+    nemeses::relay,
+    report,
+    report::Report,
     run::{RunConfig, run},
     workloads::Workload,
 };

@@ -132,7 +132,8 @@ impl CrashTest {
     /// Arms the fail point and triggers it. Returns the victim's position, and what to clean up after its restart.
     async fn crash_at(&self, point: &FailPoint, role: Role, leader: usize, writers: &Writers) -> Result<(usize, Cleanup)> {
         let followers = self.cluster.others(leader);
-        let (one, other) = (followers[self.run % 2], followers[(self.run + 1) % 2]);
+        let one = followers[self.run % 2];
+        let other = followers[(self.run + 1) % 2];
         let by_role = match role {
             Role::Leader => leader,
             Role::Follower => one,

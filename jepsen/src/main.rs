@@ -26,7 +26,8 @@ fn fail(error: &anyhow::Error) -> ExitCode {
 /// The first signal stops a run and cleans up. The second one exits at once, and the next run cleans up.
 fn listen(interrupt: CancellationToken) -> std::io::Result<()> {
     for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-        let (mut signals, interrupt) = (signal(kind)?, interrupt.clone());
+        let mut signals = signal(kind)?;
+        let interrupt = interrupt.clone();
         tokio::spawn(async move {
             while signals.recv().await.is_some() {
                 if interrupt.is_cancelled() {

@@ -24,15 +24,17 @@ use crate::{
     changes::Changes,
     checkers::Finding,
     cluster::{Cluster, FailPoints},
+    fault::Fault,
     history::{HistoryWriter, Record, Run},
+    nemeses,
     nemeses::{
-        self, FaultContext,
-        fault::Fault,
+        FaultContext,
         schedule::{Schedule, Step},
     },
     report::Report,
     wait::within,
-    workloads::{self, Round, Workload},
+    workloads,
+    workloads::{Round, Workload},
 };
 
 /// How long clients continue after the cluster has recovered.
@@ -280,7 +282,8 @@ async fn clean_up(round: &Round, kubernetes: &[kube::Client]) -> Option<Finding>
     let cleared = async {
         let client = crate::client::Client::new(&round.access, 0)?;
         for prefix in [round.prefix.clone(), format!("{}{}", workloads::watches::ROOT, round.prefix)] {
-            let (client, prefix) = (&client, prefix.as_str());
+            let client = &client;
+            let prefix = prefix.as_str();
             within(TIMEOUT, "keys are deleted", || async move { client.delete_all(prefix).await }).await?;
         }
         let Some(master) = kubernetes.first() else { return Ok(()) };

@@ -7,8 +7,8 @@ use rtnetlink::{
     Handle,
     packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, AddressScope, CacheInfo},
 };
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::netlink::{ignore, netlink};
 

@@ -8,8 +8,8 @@ use std::{
     path::PathBuf,
 };
 
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::{files::write_unsynced, network::NetworkError};
+use trireme_primitives::ip_cidr::IpCidr;
 
 /// The only user of its folder.
 #[derive(Debug)]
@@ -20,8 +20,8 @@ pub struct AddressAllocator {
     last: BTreeMap<IpCidr, IpAddr>,
 }
 
-/// Two addresses are never allocated. The first is the gateway of the tunnel to this node, and the second was that of the bridge
-/// of earlier versions.
+/// Two addresses are never allocated. The first is the gateway of the tunnel to this node, and the second is that of the bridge
+/// on a node that comes from release 0a5c4e4.
 const RESERVED: u128 = 2;
 
 impl AddressAllocator {

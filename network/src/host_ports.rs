@@ -80,7 +80,8 @@ impl HostPorts {
         let others = self.ports.iter().filter(|(id, _)| *id != sandbox_id).flat_map(|(_, ports)| ports);
         for other in others {
             if let Some(forwarded_port) = ports.iter().find(|forwarded_port| conflict(forwarded_port, other)) {
-                let (port, protocol) = (forwarded_port.host_port, forwarded_port.protocol.name());
+                let port = forwarded_port.host_port;
+                let protocol = forwarded_port.protocol.name();
                 return Err(NetworkError::Invalid(format!("host port {port}/{protocol} is already forwarded to another pod")));
             }
         }
@@ -164,7 +165,7 @@ fn rules<'a>(ports: impl Iterator<Item = &'a ForwardedPort>) -> String {
             format!("\t\t{host} {} dport {host_port} dnat {family} to {pod}\n", protocol.name())
         })
         .collect();
-    // The table of an earlier version was only for IPv4.
+    // A table from release 0a5c4e4 is only for IPv4.
     let remove = format!(
         "add table ip {TABLE}\n\
          delete table ip {TABLE}\n\

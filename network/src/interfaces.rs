@@ -88,7 +88,8 @@ mod tests {
 
     #[test]
     fn interface_names_are_short_and_differ() {
-        let (one, other) = (unique_name("trv", "one"), unique_name("trv", "other"));
+        let one = unique_name("trv", "one");
+        let other = unique_name("trv", "other");
         assert_ne!(one, other);
         assert_eq!(one.len(), 15);
         assert!(one.starts_with("trv"));

@@ -4,6 +4,30 @@
 //! This crate owns the network configuration in this node's kernel: links, routes and nftables rules. It has two implementations
 //! of [`trireme_containers::network::PodNetwork`]: the built-in [`NodeNetwork`], and [`CniNetwork`], which runs CNI plugins. It
 //! never starts containers. Start reading at `node_network.rs`.
+//!
+//! # Pods
+//!
+//! Each pod gets a pair of interfaces and a single address (`pod_link`). There is no bridge: the node routes every packet,
+//! between its own pods too. `topology` decides how it reaches the pods of other nodes. Everything compares what the kernel has
+//! with what it should have, and changes only the difference. CNI plugins can replace this network.
+//!
+//! - **Invariant**: traffic inside the cluster keeps its source address, except where the answer would not come back.
+//! - **Invariant**: a pod cannot send from an address that is not its own.
+//! - **Invariant**: an agent that restarts changes no interface, route or rule that is already right.
+//! - **Invariant**: packets between pods on nodes that encrypt never leave a node unencrypted, also while the interface for
+//!   encryption is missing.
+//!
+//! # Services and DNS
+//!
+//! A pure plan says what happens to the traffic of each Service, and only the difference to the nftables in the kernel is
+//! written, in one transaction (`docs/decisions/008-routes-and-maps.md`). The nodes decide without the masters which of them
+//! answers for the address of a load balancer.
+//!
+//! The zone of the DNS server is an immutable snapshot, built from Services, EndpointSlices and Namespaces, and replaced after
+//! each change. So queries never wait. The snapshot is also on disk, for a node that starts while no master answers. Each node
+//! has the address of the Service `kube-system/kube-dns` on its loopback interface.
+//!
+//! - **Invariant**: the rules for Services depend on the current objects only, and not on what happened before.
 
 #![deny(unsafe_code)]
 

@@ -15,11 +15,11 @@ use std::{
 use async_trait::async_trait;
 use rtnetlink::Handle;
 use tokio::sync::Mutex;
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::{
     firewall::{self, Hook},
     network::{Attachment, NetworkError, PodNetwork},
 };
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
     allocator::AddressAllocator,
@@ -41,7 +41,7 @@ use super::{
     uplink::Uplink,
 };
 
-/// The bridge that connected the pods in an earlier version.
+/// The bridge that connects the pods on a node that comes from release 0a5c4e4.
 const FORMER_BRIDGE: &str = "trireme0";
 
 /// What other programs' iptables rules must not drop: packets from pods, to pods, and from outside to pods of other nodes.
@@ -338,7 +338,7 @@ impl PodNetwork for NodeNetwork {
         connected
     }
 
-    /// Pods that the bridge of an earlier version connected keep their addresses and connections.
+    /// Pods that are still on the bridge keep their addresses and connections.
     async fn adopt(&self, attachment: &Attachment) -> Result<(), NetworkError> {
         let netlink = Netlink::open()?;
         let name = interface_name(&attachment.sandbox_id);

@@ -10,8 +10,8 @@ use std::{
 use k8s_openapi::api::core::v1::Node;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use trireme_api::ip_cidr::IpCidr;
 use trireme_controlloop::{Change, Informer, ObjectKey};
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{node_network::NodeNetwork, peer::Peer, public_key::PublicKey};
 

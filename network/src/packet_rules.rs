@@ -3,8 +3,8 @@
 
 use std::{collections::BTreeSet, fmt::Write, net::IpAddr};
 
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
     encryption::{ENCRYPTED_PREFIX, ENCRYPTION_PORT},

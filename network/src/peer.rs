@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use trireme_api::ip_cidr::IpCidr;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::public_key::PublicKey;
 

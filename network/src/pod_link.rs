@@ -17,8 +17,8 @@ use rtnetlink::{
         link::{InfoData, InfoVeth},
     },
 };
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
     interfaces::{self, Interface, set_parameter},
@@ -48,7 +48,7 @@ pub async fn create(handle: &Handle, name: &str, namespace: RawFd, mtu: u32) -> 
     handle.link().add(message).execute().await.map_err(netlink(format!("cannot make interface {name}")))
 }
 
-/// Configures the node's end, and takes it off the bridge of an earlier version. Returns the interface.
+/// Configures the node's end, and takes it off a bridge if it is on one. Returns the interface.
 pub async fn configure_node_end(handle: &Handle, name: &str, addresses: &[IpAddr]) -> Result<Interface, NetworkError> {
     let vanished = || NetworkError::Invalid(format!("interface {name} vanished"));
     let interface = interfaces::find(handle, name).await?.ok_or_else(vanished)?;
@@ -97,7 +97,7 @@ async fn configure_pod_interface(handle: &Handle, addresses: &[IpAddr]) -> Resul
         let route = route.map_err(|error| NetworkError::Invalid(error.to_string()))?.output_interface(index).onlink().build();
         handle.route().add(route).replace().execute().await.map_err(context("make the default route over"))?;
     }
-    // The bridge of an earlier version needed the address with the node's whole range.
+    // A pod that was on the bridge has its address with the node's whole range.
     let known: Vec<AddressMessage> =
         handle.address().get().set_link_index_filter(index).execute().try_collect().await.map_err(context("read"))?;
     for stale in known.into_iter().filter(|message| has_one_of(message, addresses) && !is_single(message)) {

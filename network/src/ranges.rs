@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use trireme_api::ip_cidr::IpCidr;
+use trireme_primitives::ip_cidr::IpCidr;
 
 /// Removes ranges that are part of another one, which nftables would refuse.
 pub fn without_nested(ranges: &BTreeSet<IpCidr>) -> BTreeSet<IpCidr> {

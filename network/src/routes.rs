@@ -9,8 +9,8 @@ use rtnetlink::{
         RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
     },
 };
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::netlink::{ignore, netlink};
 
@@ -68,7 +68,10 @@ impl Route {
 
     /// Returns `None` for a route that this module does not make.
     fn of_message(message: &RouteMessage) -> Option<Route> {
-        let (mut destination, mut gateway, mut interface, mut source) = (None, None, None, None);
+        let mut destination = None;
+        let mut gateway = None;
+        let mut interface = None;
+        let mut source = None;
         for attribute in &message.attributes {
             match attribute {
                 RouteAttribute::Destination(address) => destination = ip_address(address),

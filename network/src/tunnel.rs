@@ -16,8 +16,8 @@ use rtnetlink::{
         rule::{RuleAction, RuleAttribute, RuleMessage},
     },
 };
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
     interfaces,
@@ -127,7 +127,8 @@ fn remove_equal<K: Ord, V: PartialEq>(map: &mut BTreeMap<K, V>, key: &K, value: 
 
 /// The address and hardware address of a permanent entry.
 fn entry(message: &NeighbourMessage) -> Option<(IpAddr, [u8; 6])> {
-    let (mut address, mut hardware) = (None, None);
+    let mut address = None;
+    let mut hardware = None;
     for attribute in &message.attributes {
         match attribute {
             NeighbourAttribute::Destination(NeighbourAddress::Inet(found)) => address = Some(IpAddr::V4(*found)),

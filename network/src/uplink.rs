@@ -7,8 +7,8 @@ use rtnetlink::{
     Handle, RouteMessageBuilder,
     packet_route::route::{RouteAttribute, RouteMessage},
 };
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{addresses, interfaces, netlink::netlink};
 

@@ -14,29 +14,33 @@ use tokio::{
     sync::{Semaphore, watch},
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
-use trireme_api::clock::Clock;
 use trireme_containers::{
     machine::huge_pages,
     runtime::{Runtime, RuntimeError, RuntimeKind},
 };
-use trireme_controlloop::{RecorderSink, local_volumes};
+use trireme_controlloop::RecorderSink;
+use trireme_placement::local_volumes;
+use trireme_primitives::clock::Clock;
 
 use crate::{
-    config::{Capacity, NodeAgentConfig},
+    capacity::{allocatable::Capacity, machine},
+    config::NodeAgentConfig,
     context::AgentContext,
     events::KubeletEvents,
     eviction::manager::Manager,
     housekeeping,
-    image_collection::{collector, pulled::PulledImages},
+    housekeeping::images,
+    image_collection::pulled::PulledImages,
     log::folders::LogFolders,
-    node::{self, machine, reporter},
-    pod::{ledger::Ledger, publish, resources, service_links::Services, status::NodeFacts, workers},
+    node,
+    node::reporter,
+    pod::{ledger::Ledger, resources, status::NodeFacts},
+    references::services::Services,
     server,
     stats::{sampler::Sampler, storage::StorageMeter, terminations::Terminations},
-    volume::{
-        self,
-        provisioner::{self, Provisioner},
-    },
+    volume,
+    volume::{provisioner, provisioner::Provisioner},
+    worker::{pool, publish},
 };
 
 /// Why an agent could not start.
@@ -159,7 +163,7 @@ pub async fn run(
 }
 
 async fn run_pods(agent: &Arc<AgentContext>, shutdown: CancellationToken) {
-    let pods = workers::run(Arc::clone(agent), shutdown);
+    let pods = pool::run(Arc::clone(agent), shutdown);
     let Some(shared) = &agent.config.shared_pod_work else { return pods.await };
     if let Err(failure) = AbortOnDropHandle::new(shared.threads.spawn(pods)).await
         && let Ok(panic) = failure.try_into_panic()
@@ -186,7 +190,7 @@ async fn watch_resources(agent: &AgentContext) -> Option<impl Future<Output = ()
     }
     let eviction = Manager::start(agent).await;
     Some(Box::pin(async {
-        tokio::join!(agent.sampler.record_cpu(), eviction.run(), collector::run(agent));
+        tokio::join!(agent.sampler.record_cpu(), eviction.run(), images::run(agent));
     }))
 }
 

@@ -13,10 +13,13 @@ use tokio::{runtime::Handle, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::Informer;
 
-pub use crate::node::allocatable::{Capacity, ResourceAmounts};
+pub use crate::capacity::{
+    allocatable::{Capacity, ResourceAmounts},
+    machine::Machine,
+};
 use crate::{
+    capacity::eviction_thresholds::{EvictionPolicy, EvictionThresholds},
     image_collection::policy::ImagePolicy,
-    node::eviction::{EvictionPolicy, EvictionThresholds},
     pod::sysctl::SysctlPattern,
     registry::provider::CredentialProvider,
 };
@@ -113,14 +116,6 @@ pub struct ShutdownGrace {
     pub total: Duration,
     /// The last part of the total.
     pub critical_pods: Duration,
-}
-
-/// Whether the node has its machine to itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Machine {
-    Own,
-    /// The node reports only its own use, has its own `/var/log`, and does not evict small pods for what others use.
-    Shared,
 }
 
 impl NodeAgentConfig {

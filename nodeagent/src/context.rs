@@ -9,16 +9,17 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
 use parking_lot::RwLock;
 use tokio::sync::{Semaphore, watch};
-use trireme_api::clock::Clock;
 use trireme_containers::runtime::Runtime;
+use trireme_primitives::clock::Clock;
 
 use crate::{
-    config::{Capacity, NodeAgentConfig},
+    capacity::{allocatable::Capacity, eviction_thresholds::Pressure},
+    config::NodeAgentConfig,
     events::KubeletEvents,
     image_collection::pulled::PulledImages,
     log::folders::LogFolders,
-    node::eviction::Pressure,
-    pod::{admission::NodeView, ledger::Ledger, service_links::Services, status::NodeFacts},
+    pod::{admission::NodeView, ledger::Ledger, status::NodeFacts},
+    references::services::Services,
     stats::{sampler::Sampler, storage::StorageMeter, terminations::Terminations},
 };
 

@@ -5,12 +5,14 @@ use std::{net::IpAddr, ops::Range, sync::Arc, time::Duration};
 use kube::Client;
 use tokio::{runtime::Handle, sync::Semaphore, task::JoinSet};
 use tokio_util::sync::CancellationToken;
-use trireme_api::clock::Clock;
 use trireme_containers::runtime::hollow::{HollowConfig, HollowRuntime};
+use trireme_primitives::clock::Clock;
 
 use crate::{
-    agent::{self, NodeAgentError},
-    config::{Capacity, NodeAgentConfig, SharedPodWork},
+    agent,
+    agent::NodeAgentError,
+    capacity::allocatable::Capacity,
+    config::{NodeAgentConfig, SharedPodWork},
 };
 
 const CAPACITY: Capacity = Capacity { cpu_millis: 8000, memory_bytes: 32 << 30, ephemeral_storage_bytes: 100 << 30 };

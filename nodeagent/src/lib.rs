@@ -3,11 +3,43 @@
 //! The crate owns the Node object and its heartbeats, the pods' containers, volumes, probes, hooks and logs, and the agent's
 //! HTTPS API. It never knows the store, the masters or other nodes: it uses the Kubernetes API like any client, and runs
 //! containers through the [`trireme_containers::runtime::Runtime`] trait. Start with [`agent::run`], then read `pod/plan.rs`
-//! (decides the next steps for a pod) and `pod/worker/` (does them).
+//! (decides the next steps for a pod) and `worker/` (does them).
+//!
+//! `docs/architecture.md` has a table of the folders.
+//!
+//! # Room
+//!
+//! A worker gets room from `pod/ledger.rs` before it starts or resizes its pod, and then plans with the allocated resources
+//! instead of the desired ones. Eviction, preemption and shutdown end pods through the ledger. `stats/` reads cgroups and
+//! measures folders in the same way for every runtime: a runtime only says where a container is.
+//!
+//! - **Invariant**: a pod is admitted once. A restarted agent counts all started pods before it admits a new one.
+//! - **Invariant**: a pod keeps its room until its sandbox has stopped. If the scheduler gives the room away earlier, the new pod
+//!   waits.
+//! - **Invariant**: a resize is on disk before a cgroup changes.
+//!
+//! # What the agent removes
+//!
+//! Before a volume plug-in mounts anything, the agent writes a record into the pod's folder. Tear-down and statistics use only
+//! the records.
+//!
+//! - **Invariant**: an agent removes only the images that it has pulled, and only the folders in `/var/log/pods` that it has
+//!   created.
+//! - **Invariant**: the agent removes a provisioned folder only after it has read a released PersistentVolume that says so, never
+//!   because an object is missing.
+//!
+//! # Streams
+//!
+//! `kubectl exec`, `attach` and `port-forward` end in `server/`: the API server only copies bytes. Masters, which are not part of
+//! the pod network, reach pods through `/dial/{address}/{port}`.
+//!
+//! - **Invariant**: a buffer of a stream has a limit. When it is full, its sender waits.
+//! - **Invariant**: the streams of a client that vanishes without closing its connection are freed within 60 s.
 
 #![deny(unsafe_code)]
 
 pub mod agent;
+pub mod capacity;
 pub mod config;
 pub mod context;
 pub mod events;
@@ -21,10 +53,13 @@ pub mod node;
 pub mod pod;
 mod pod_metrics;
 pub mod probe;
+pub mod references;
 pub mod registry;
 pub mod server;
+pub mod setup;
 pub mod stats;
 pub mod volume;
+pub mod worker;
 
 pub use agent::{NodeAgentError, run};
 pub use config::NodeAgentConfig;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use k8s_openapi::api::{core::v1 as core, scheduling::v1alpha2::PodGroup, storage::v1::StorageClass};
-use trireme_controlloop::{
-    ObjectKey, Update,
+use trireme_controlloop::{ObjectKey, Update};
+use trireme_placement::{
     disruption_budget::DisruptionBudget,
     volumes::{Claim, Volume, VolumeWrite},
 };

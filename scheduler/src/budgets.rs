@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use trireme_api::selector::LabelSelector;
-use trireme_controlloop::{ObjectKey, disruption_budget::DisruptionBudget};
+use trireme_controlloop::ObjectKey;
+use trireme_placement::disruption_budget::DisruptionBudget;
+use trireme_primitives::selector::LabelSelector;
 
 use crate::{constraints::selector_with, pod::PodInfo};
 
@@ -42,7 +43,8 @@ impl Budgets {
     pub fn trial(&self) -> impl FnMut(&PodInfo) -> bool {
         let mut charged: HashMap<&ObjectKey, i32> = HashMap::new();
         move |pod| {
-            let (namespace, mut exceeds) = (&*pod.class.namespace, false);
+            let namespace = &*pod.class.namespace;
+            let mut exceeds = false;
             for (key, budget) in
                 self.budgets.range(ObjectKey::new(namespace, "")..).take_while(|(key, _)| key.namespace == namespace)
             {

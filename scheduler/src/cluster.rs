@@ -8,8 +8,8 @@ use std::{
     sync::Arc,
 };
 
-use trireme_api::selector::LabelSelector;
-use trireme_controlloop::placement::LabelMap;
+use trireme_placement::nodes::LabelMap;
+use trireme_primitives::selector::LabelSelector;
 
 use crate::{
     budgets::Budgets,

@@ -7,8 +7,8 @@ use std::{
 
 use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::apis::meta::v1::LabelSelector as LabelSelectorObject};
 use serde_json::Value;
-use trireme_api::selector::{LabelSelector, Operator, Requirement};
-use trireme_controlloop::placement::LabelMap;
+use trireme_placement::nodes::LabelMap;
+use trireme_primitives::selector::{LabelSelector, Operator, Requirement};
 
 /// The labels of all namespaces, by name.
 pub type Namespaces = HashMap<Arc<str>, LabelMap>;

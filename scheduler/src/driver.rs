@@ -9,8 +9,9 @@ use futures::{
 use kube::Client;
 use tokio::{task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
-use trireme_api::clock::Clock;
-use trireme_controlloop::{Informers, PodSummary, RecorderSink, Update, error::message, informer::Watched, volumes::VolumeWrite};
+use trireme_controlloop::{Informers, RecorderSink, Update, error::message, informer::Watched};
+use trireme_placement::{pod_summary::PodSummary, volumes::VolumeWrite};
+use trireme_primitives::clock::Clock;
 
 use crate::{
     action::{Action, ObjectUpdate},

@@ -2,6 +2,16 @@
 //! from them, and never knows how nodes run pods. [`scheduler_core`] and everything below it work without I/O and without a
 //! clock: updates of objects in, actions out. Only [`driver`] and `writer` talk to the API server. Start reading at [`schedule`],
 //! which decides for one pod, then at [`plugins`], which have the rules, and at [`ranking`], which makes them fast.
+//!
+//! The scheduler keeps a queue of pods (active, in back-off, unschedulable) and a view of the nodes, and writes as
+//! `system:kube-scheduler`. Its filters and scores are plugins with Kubernetes' names, set by a profile. Most pods get their node
+//! from a `ranking` of all nodes, which follows the assignments (`docs/decisions/013-rankings.md`). The pods of a PodGroup
+//! reserve their nodes in one step, and give them up if too few fit (`pod_groups`).
+//!
+//! For a claim that waits for its first pod, the scheduler reserves a volume, or names the node for a new one. The pod keeps its
+//! place until its claims are bound (`waiting_pods`).
+//!
+//! - **Invariant**: a ranking gives every node the same rejection or score as the plugins.
 
 #![forbid(unsafe_code)]
 

@@ -6,10 +6,10 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1 as core;
-use trireme_controlloop::{
+use trireme_controlloop::meta::annotation;
+use trireme_placement::{
     local_volumes,
-    meta::annotation,
-    placement::{HostPort, LabelMap, Taint, TaintEffect},
+    nodes::{HostPort, LabelMap, Taint, TaintEffect},
 };
 
 use crate::{

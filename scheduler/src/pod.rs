@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as core;
-use trireme_api::pod_resources::pod_requests;
-use trireme_controlloop::{
-    ObjectKey,
-    placement::{HostPort, LabelMap, NodeAffinity, NodeTerm, Toleration, host_ports},
+use trireme_controlloop::ObjectKey;
+use trireme_placement::{
+    nodes::{HostPort, LabelMap, NodeAffinity, NodeTerm, Toleration, host_ports},
     pod_claims::PodClaims,
 };
+use trireme_primitives::pod_resources::pod_requests;
 
 use crate::{
     constraints::{AffinityTerm, SpreadConstraint},

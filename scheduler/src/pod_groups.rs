@@ -100,7 +100,8 @@ fn reserve_all(
     cluster: &mut Cluster,
     mut schedule: impl FnMut(&Arc<PodInfo>, &mut Cluster) -> Decision,
 ) -> Result<Vec<Reservation>, String> {
-    let (mut reservations, mut failures) = (Vec::new(), 0);
+    let mut reservations = Vec::new();
+    let mut failures = 0;
     for pod in pods {
         match schedule(pod, cluster) {
             Decision::Node(node) => reservations.push(Reservation::make(Arc::clone(pod), node, cluster)),

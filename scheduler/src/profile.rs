@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use trireme_controlloop::placement::NodeAffinity;
+use trireme_placement::nodes::NodeAffinity;
 
 use crate::{constraints::SpreadConstraint, rejection::Plugin};
 

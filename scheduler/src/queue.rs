@@ -122,7 +122,8 @@ impl SchedulingQueue {
     }
 
     fn put(&mut self, entry: Entry) {
-        let (pod, rank) = (|| Arc::clone(&entry.pod), (Reverse(entry.pod.priority), entry.sequence));
+        let pod = || Arc::clone(&entry.pod);
+        let rank = (Reverse(entry.pod.priority), entry.sequence);
         match &entry.state {
             PodState::Gated | PodState::InFlight => {}
             PodState::Active => _ = self.active.insert(rank, pod()),
@@ -187,7 +188,8 @@ impl SchedulingQueue {
         self.wake_next(&pod.uid, now);
         let backoff = self.backoff;
         self.change(&pod.uid, |entry| {
-            let (backoff_until, until) = (now + backoff.after(entry.attempts), now + MAX_UNSCHEDULABLE_TIME);
+            let backoff_until = now + backoff.after(entry.attempts);
+            let until = now + MAX_UNSCHEDULABLE_TIME;
             entry.state = PodState::Unschedulable { line: Arc::clone(&line), backoff_until, until };
         });
         if let Some(line) = self.lines.get_mut(&line) {

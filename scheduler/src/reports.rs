@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn cleaning_up_costs_a_constant_for_each_report() {
-        let (mut reports, checks) = (UnschedulableReports::default(), std::cell::Cell::new(0));
+        let mut reports = UnschedulableReports::default();
+        let checks = std::cell::Cell::new(0);
         for number in 0..10_000 {
             reports.update(&number.to_string().into(), 1, String::new(), Timestamp::UNIX_EPOCH);
             reports.clean_up(|uid| {

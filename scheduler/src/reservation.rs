@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use trireme_controlloop::volumes::VolumeWrite;
+use trireme_placement::volumes::VolumeWrite;
 
 use crate::{cluster::Cluster, plugins::VolumeFilter, pod::PodInfo};
 

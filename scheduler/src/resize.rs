@@ -6,7 +6,7 @@ use std::{
 };
 
 use k8s_openapi::{api::core::v1 as core, apimachinery::pkg::api::resource::Quantity as QuantityText};
-use trireme_api::quantity::Quantity;
+use trireme_primitives::quantity::Quantity;
 
 type Requests = BTreeMap<String, QuantityText>;
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use trireme_api::{pod_resources::Amounts, quantity::Quantity};
+use trireme_primitives::{pod_resources::Amounts, quantity::Quantity};
 
 /// Larger amounts are reduced to this, so that the sum over all pods of a node fits `i64`.
 const MAX_AMOUNT: i64 = 1 << 53;

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use trireme_api::selector::LabelSelector;
+use trireme_primitives::selector::LabelSelector;
 
 use crate::{
     cluster::Cluster,

@@ -10,8 +10,8 @@ use std::{
 use trireme_controlloop::{
     ObjectKey,
     meta::{annotation, name},
-    volumes::{ClaimExt, SELECTED_NODE},
 };
+use trireme_placement::volumes::{ClaimExt, SELECTED_NODE};
 
 use crate::{cluster::Cluster, pod::PodInfo, volumes::topology::PlacedVolume};
 
@@ -31,7 +31,8 @@ impl WaitingPod {
     /// # Errors
     /// Why the pod must be scheduled again.
     pub fn unbound_claim<'a>(&self, cluster: &'a Cluster, now: Duration) -> Result<Option<&'a str>, String> {
-        let (node, storage) = (&*self.node, &cluster.storage);
+        let node = &*self.node;
+        let storage = &cluster.storage;
         let found = cluster.node_named(node).and_then(|index| cluster.node(index));
         let (_, spec) = found.ok_or_else(|| format!("node {node:?} not found"))?;
         let mut unbound = None;

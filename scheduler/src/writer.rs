@@ -8,12 +8,12 @@ use kube::{
     api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions},
 };
 use serde_json::{Value, json};
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
     EventDetails, EventKind, ObjectKey, Recorder, RecorderSink,
     error::{is_conflict, is_not_found},
-    volumes::VolumeWrite,
 };
+use trireme_placement::volumes::VolumeWrite;
+use trireme_primitives::clock::Clock;
 
 use crate::{config::SchedulerConfig, pod::PodInfo, preemption::PreemptionPlan, reports::UnschedulableReport};
 

@@ -157,11 +157,10 @@ macro_rules! fail_point {
     };
 }
 
-#[cfg(feature = "fail-points")]
-pub use armed::{arm, disarm, kills_are_power_cuts, make_kills_power_cuts, owner, reach, set_owner};
-
 #[cfg(not(feature = "fail-points"))]
 pub use absent::{arm, disarm, kills_are_power_cuts, make_kills_power_cuts, owner, reach, set_owner};
+#[cfg(feature = "fail-points")]
+pub use armed::{arm, disarm, kills_are_power_cuts, make_kills_power_cuts, owner, reach, set_owner};
 
 #[cfg(feature = "fail-points")]
 mod armed {
@@ -173,7 +172,7 @@ mod armed {
     use parking_lot::Mutex;
 
     use super::{ArmError, FAIL_POINTS, FailPoint, Owner};
-    use crate::format::Purpose;
+    use crate::format_number::Purpose;
 
     struct Armed {
         point: &'static str,
@@ -268,7 +267,7 @@ mod armed {
 #[cfg(not(feature = "fail-points"))]
 mod absent {
     use super::{ArmError, Owner};
-    use crate::format::Purpose;
+    use crate::format_number::Purpose;
 
     /// # Errors
     /// [`ArmError::Absent`], always.

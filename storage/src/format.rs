@@ -1,33 +1,15 @@
 //! The format, purpose and owner of an engine's data. They are checked before anything is changed.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
+pub use crate::format_number::{FORMAT, Purpose};
 use crate::{
     codec::{self, CodecError},
     engine::{Durability, Engine, EngineError, Keyspace, View, WriteBatch},
 };
 
-/// The row format that this version of Trireme writes, and the newest one that it reads.
-pub const FORMAT: u32 = 1;
-
 const FORMAT_KEY: &[u8] = b"format";
 const IDENTITY_KEY: &[u8] = b"identity";
-
-/// What an engine stores.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Purpose {
-    Log,
-    State,
-}
-
-impl Purpose {
-    fn name(self) -> &'static str {
-        match self {
-            Self::Log => "a Raft log",
-            Self::State => "a state machine",
-        }
-    }
-}
 
 /// The record starts with the format number, without the codec's version byte, so that every future version can read it.
 fn encode_format(purpose: Purpose) -> Vec<u8> {

@@ -51,7 +51,8 @@ pub(crate) fn changes_since(view: &dyn View, span: Span<'_>, revision: Revision,
     if span.is_empty() {
         return Ok(Window { changes: Vec::new(), end: None });
     }
-    let (start, end) = (layout::version_bound(span.start), layout::version_bound(span.end));
+    let start = layout::version_bound(span.start);
+    let end = layout::version_bound(span.end);
     first_changes(view, Span { start: &start, end: &end }, revision, rows)
 }
 
@@ -309,7 +310,8 @@ fn value_written_at(view: &dyn View, key: &Bytes, revision: Revision) -> Result<
 
 /// The first change of `key` after `revision`.
 fn first_change_after(view: &dyn View, key: &Bytes, revision: Revision) -> Result<Option<Change>, EngineError> {
-    let (start, end) = (layout::version_key(key, revision.next()), layout::version_key(key, Revision(u64::MAX)));
+    let start = layout::version_key(key, revision.next());
+    let end = layout::version_key(key, Revision(u64::MAX));
     let mut found = None;
     view.scan(Keyspace::Versions, Span { start: &start, end: &end }, &mut |row, number| {
         let change = |(_, at)| Ok(Change { at, number: layout::decode_number(number)? });

@@ -65,7 +65,9 @@ impl Head {
         if row.len() != HEAD_BYTES {
             return Err(corrupt("the head of the state"));
         }
-        let (revision, compacted, hash) = (Revision(row.get_u64()), Revision(row.get_u64()), row.get_u64());
+        let revision = Revision(row.get_u64());
+        let compacted = Revision(row.get_u64());
+        let hash = row.get_u64();
         let head = Self { revision, compacted, hash, content: Content { keys: row.get_u64(), sum: row.get_u64() } };
         if head.compacted > head.revision {
             return Err(corrupt("the head of the state"));
@@ -188,7 +190,9 @@ impl UndoRow {
             b'd' => EventKind::Delete,
             _ => return Err(malformed()),
         };
-        let (create_revision, version, lease) = (Revision(row.get_u64()), row.get_u64(), LeaseId(row.get_i64()));
+        let create_revision = Revision(row.get_u64());
+        let version = row.get_u64();
+        let lease = LeaseId(row.get_i64());
         let key_bytes = row.get_u32() as usize;
         if row.len() <= key_bytes {
             return Err(malformed());
@@ -358,7 +362,8 @@ mod tests {
             right in prop::collection::vec(prop::sample::select(vec![0, 1, 254, 255_u8]), 0..5),
             revisions in any::<(u64, u64)>(),
         ) {
-            let (at, other) = (Revision(revisions.0), Revision(revisions.1));
+            let at = Revision(revisions.0);
+            let other = Revision(revisions.1);
             prop_assert_eq!((&left, at).cmp(&(&right, other)), version_key(&left, at).cmp(&version_key(&right, other)));
             prop_assert_eq!(left < right, version_key(&left, at) < version_bound(&right));
             let row = version_key(&left, at);

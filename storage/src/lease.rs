@@ -57,7 +57,8 @@ impl Leases {
             if malformed {
                 return ControlFlow::Break(());
             }
-            let (tag, id) = (key.get_u8(), LeaseId(key.get_i64()));
+            let tag = key.get_u8();
+            let id = LeaseId(key.get_i64());
             match tag {
                 b'k' => attachments.push((id, Bytes::copy_from_slice(key))),
                 b'l' if row.len() == 16 => {

@@ -3,6 +3,27 @@
 //! This crate owns revisions, transactions, history, leases, compaction, snapshots and the records of the Raft log. It stores
 //! them in RocksDB, or in memory for tests. It knows neither Kubernetes nor the network nor Raft's rules. Start with the data
 //! types in [`model`], then read the [`store`] interface for the other crates, and [`state_machine`], which applies the log.
+//!
+//! # Versions, databases and snapshots
+//!
+//! The store keeps several versions of each key, over a small `engine` interface. RocksDB implements it, and so does an engine in
+//! memory for tests, which can simulate a power loss. Each engine keeps a disk reserve, so that a member can go on with a full
+//! disk.
+//!
+//! Each transaction that changes something gets the next revision. The replaced values go to history in the same batch. So reads
+//! and watches can start at any revision back to the compaction point, and compaction is one range delete. The values of the keys
+//! that were written last also stay in memory (`recent_values`), so the next write of such a key reads nothing from RocksDB.
+//!
+//! The data folder of a master has two databases (`docs/decisions/005-two-databases.md`). The one with the log syncs every
+//! append. The one with the state does not sync: after a crash, the log restores what is missing.
+//!
+//! A snapshot for another member is a RocksDB checkpoint, sent file by file with checksums. `trireme snapshot save` writes the
+//! same files as one stream (`portable`), and `restore` turns them into the start of a new cluster.
+//!
+//! - **Invariant**: a value from memory is never older than one that the engine has returned before.
+//! - **Invariant**: every record on disk starts with the version of its format. Newer formats are refused before anything
+//!   changes.
+//! - **Invariant**: a restored state depends only on the snapshot, not on the member.
 
 #![forbid(unsafe_code)]
 
@@ -13,6 +34,7 @@ pub mod engine;
 mod event_hub;
 pub mod fail_point;
 pub mod format;
+mod format_number;
 pub mod gather;
 mod hash_history;
 mod history;

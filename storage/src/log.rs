@@ -12,9 +12,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    engine::{self, Durability, Engine, EngineError, Keyspace, Span, View, WriteBatch},
-    fail_point,
-    format::{self, Purpose},
+    engine,
+    engine::{Durability, Engine, EngineError, Keyspace, Span, View, WriteBatch},
+    fail_point, format,
+    format_number::Purpose,
     log_sizes::LogSizes,
     metrics::StorageMetrics,
     planted_bug,
@@ -134,7 +135,8 @@ impl RaftLog {
         let mut expected = bounds.start;
         let mut malformed = None;
         engine::read(self.engine.as_ref(), |view| {
-            let (start, end) = (index_key(bounds.start), index_key(bounds.end));
+            let start = index_key(bounds.start);
+            let end = index_key(bounds.end);
             view.scan(Keyspace::Log, Span { start: &start, end: &end }, &mut |key, value| {
                 if !records.is_empty() && bytes + value.len() > max_bytes {
                     return ControlFlow::Break(());
@@ -250,7 +252,8 @@ fn meta_key(key: &str) -> Vec<u8> {
 }
 
 fn load_bounds(view: &dyn View) -> Result<(LogBounds, LogSizes), EngineError> {
-    let (mut bounds, mut sizes) = (LogBounds::default(), LogSizes::default());
+    let mut bounds = LogBounds::default();
+    let mut sizes = LogSizes::default();
     if let Some(record) = view.get(Keyspace::Meta, PURGED_KEY)? {
         let purged: Purged = format::decode_stored(&record, "the purge record of the log")?;
         bounds.purged = Some(purged.index);

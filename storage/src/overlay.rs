@@ -122,7 +122,8 @@ impl<'v> Overlay<'v> {
         if revision == self.head.compacted {
             return Err(StoreError::Compacted { requested: revision, compacted: self.head.compacted });
         }
-        let (start, end) = (layout::history_key(self.head.compacted, 0), layout::history_key(revision, 0));
+        let start = layout::history_key(self.head.compacted, 0);
+        let end = layout::history_key(revision, 0);
         self.rows.delete_range(Keyspace::History, start, end);
         self.head.compacted = revision;
         Ok(())

@@ -14,8 +14,9 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::{
-    codec::{self, CodecError},
-    format::FORMAT,
+    codec,
+    codec::CodecError,
+    format_number::FORMAT,
     model::Revision,
     snapshot::{SnapshotManifest, SnapshotSource},
     store::StoreError,
@@ -250,13 +251,12 @@ impl Input<'_> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
     use crate::{
         command::Command,
         local::LocalStore,
         model::{Operation, Transaction},
     };
-
-    use super::*;
 
     fn written() -> (LocalStore, Vec<u8>) {
         let store = LocalStore::in_memory().unwrap();

@@ -67,7 +67,8 @@ mod tests {
     use crate::model::LeaseId;
 
     fn batch(revision: u64, key: u8, value: Option<Bytes>) -> EventBatch {
-        let (kind, revision) = (if value.is_some() { EventKind::Put } else { EventKind::Delete }, Revision(revision));
+        let kind = if value.is_some() { EventKind::Put } else { EventKind::Delete };
+        let revision = Revision(revision);
         let key_value = KeyValue {
             key: vec![key].into(),
             value: value.unwrap_or_default(),
@@ -85,7 +86,8 @@ mod tests {
             changes in prop::collection::vec((0..80_u8, prop::option::weighted(0.9, 0..MAX_ENTRY_BYTES * 5 / 4)), 0..300),
         ) {
             let filler = Bytes::from(vec![0; 2 * MAX_ENTRY_BYTES]);
-            let (mut recent, mut written_at) = (RecentValues::default(), HashMap::new());
+            let mut recent = RecentValues::default();
+            let mut written_at = HashMap::new();
             for ((key, length), revision) in changes.into_iter().zip(1..) {
                 let batch = batch(revision, key, length.map(|length| filler.slice(..length)));
                 recent.record(&batch);

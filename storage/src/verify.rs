@@ -6,17 +6,16 @@ use std::{collections::BTreeSet, fmt, ops::ControlFlow, path::Path};
 use bytes::Bytes;
 
 use crate::{
-    codec,
-    content::{self, Content},
+    codec, content,
+    content::Content,
     engine::{
         EngineError, Keyspace, Span, View,
-        rocks::{
-            RocksOptions,
-            reader::{self, RocksReader},
-        },
+        rocks::{RocksOptions, reader, reader::RocksReader},
     },
-    format::{self, Purpose},
-    layout::{self, Head, UndoRow},
+    format,
+    format_number::Purpose,
+    layout,
+    layout::{Head, UndoRow},
     lease::Leases,
     model::{EventKind, KeyValue, LeaseId, Revision},
 };
@@ -281,7 +280,9 @@ impl StateCheck<'_> {
         let mut failure = None;
         // The key whose changes are being checked.
         let mut current: Option<CheckedKey> = None;
-        let (view, first, head) = (self.view, self.first, self.head);
+        let view = self.view;
+        let first = self.first;
+        let head = self.head;
         let report = &mut *self.report;
         let check_current_value = |checked: Option<CheckedKey>, report: &mut Report| -> Result<(), EngineError> {
             let Some((_, key, last)) = checked else { return Ok(()) };

@@ -1,6 +1,6 @@
 //! End-to-end tests: real `trireme` processes, standard clients such as kubectl, and real containers where a test needs them.
 //!
-//! This crate owns the harness that starts and breaks clusters. The tests are in `tests/tests/`, one file for each subject. They
+//! This crate owns the harness that starts and breaks clusters. The tests are in `tests/tests/e2e/`, one file for each subject. They
 //! control clusters only through the commands of the binary, signals and APIs. Start at [`cluster::Cluster`].
 
 #![forbid(unsafe_code)]

@@ -12,12 +12,11 @@ use trireme_admin::{
 };
 use trireme_bench::BenchArgs;
 use trireme_localcluster::{args::DataDirArgs, start::UpArgs};
-use trireme_terminal::OutputFormat;
+use trireme_output::OutputFormat;
 
 use crate::{
     logging::LogArgs,
-    master::security::SecuritySettings,
-    settings::{MasterSettings, NodeSettings},
+    settings::{MasterSettings, NodeSettings, security::SecuritySettings},
 };
 
 /// A highly available, multi-zone, Kubernetes-compatible cluster in one binary.
@@ -80,7 +79,7 @@ pub enum Command {
     Pki(PkiArgs),
     /// Show or renew certificates.
     Certs(CertsArgs),
-    /// Measure a running cluster, a large one on this machine, or the scheduler.
+    /// Measure a running cluster, or one that is started for that on this machine.
     Bench(BenchArgs),
     /// Print the version.
     Version(VersionArgs),
@@ -211,13 +210,13 @@ pub struct VersionArgs {
 
 #[cfg(test)]
 mod tests {
-    use trireme_api::member::MemberId;
     use trireme_containers::choice::RuntimeChoice;
     use trireme_localcluster::{
         command_line::process_arguments,
         layout::Layout,
         spec::{ClusterOptions, ClusterSpec, NetworkMode},
     };
+    use trireme_primitives::member::MemberId;
 
     use super::*;
 

@@ -8,7 +8,7 @@ use trireme_localcluster::{
     spec::ClusterSpec,
     stop::{clear, purge, stop_everything},
 };
-use trireme_terminal::{counted, remark, say};
+use trireme_output::{counted, remark, say};
 
 use crate::cli::DownArgs;
 
@@ -29,7 +29,8 @@ pub async fn run(args: DownArgs) -> Result<()> {
 }
 
 fn confirm_purge(layout: &Layout, spec: &ClusterSpec) -> Result<()> {
-    let (masters, nodes) = (counted(spec.masters.len(), "master"), counted(spec.nodes.len(), "node"));
+    let masters = counted(spec.masters.len(), "master");
+    let nodes = counted(spec.nodes.len(), "node");
     remark!(
         "This deletes {}: a cluster of {masters} and {nodes}, with all its objects, volumes, images and keys.",
         layout.root().display()

@@ -13,8 +13,8 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use trireme_output::remark;
 use trireme_storage::{fail_point, format::Purpose, planted_bug};
-use trireme_terminal::remark;
 
 const FAIL_POINT: &str = "TRIREME_FAIL_POINT";
 const PLANTED_BUG: &str = "TRIREME_PLANTED_BUG";

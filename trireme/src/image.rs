@@ -5,7 +5,7 @@ use comfy_table::{Table, presets};
 use serde_json::json;
 use trireme_containers::{choice::RuntimeChoice, image::ImageStore};
 use trireme_localcluster::{args::DataDirArgs, layout::Layout, spec::ClusterSpec};
-use trireme_terminal::{OutputFormat, say};
+use trireme_output::{OutputFormat, say};
 
 use crate::{
     cli::{ImageListArgs, ImageLoadArgs, ImageRemoveArgs},

@@ -12,7 +12,6 @@
 mod allocators;
 mod cli;
 mod down;
-mod duration_flag;
 mod fail_points;
 mod image;
 mod logging;
@@ -25,8 +24,9 @@ mod process_metrics;
 mod processor;
 mod progress;
 mod random_seed;
+#[cfg(test)]
+mod reference;
 mod settings;
-mod settings_file;
 mod shutdown;
 mod status;
 mod threads;
@@ -38,11 +38,11 @@ use std::{ffi::OsString, process::ExitCode};
 use anyhow::{Context, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, error::ErrorKind};
 use trireme_admin::{certs, members, pki, snapshot, store};
-use trireme_api::clock::{Clock, SystemClock};
 use trireme_containers::embedded::{SHIM, shim_main};
 use trireme_localcluster::control::Action;
 use trireme_network::encryption::user_space::encrypt;
-use trireme_terminal::remark;
+use trireme_output::remark;
+use trireme_primitives::clock::{Clock, SystemClock};
 
 use self::{
     cli::{Cli, Command, ConfigCommand, ImageCommand},
@@ -56,7 +56,7 @@ fn main() -> ExitCode {
         return shim_main(&arguments[2..]);
     }
     allocators::return_large_blocks();
-    let result = run(arguments).and_then(|()| trireme_terminal::finish());
+    let result = run(arguments).and_then(|()| trireme_output::finish());
     if let Err(error) = &result {
         remark!("trireme: {error:#}");
     }
@@ -99,7 +99,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Command> {
     for name in &path[..depth] {
         command = command.find_subcommand_mut(name).with_context(|| format!("there is no command `{name}`"))?;
     }
-    let arguments = match settings_file::with_config_file(arguments, command, depth + 1) {
+    let arguments = match settings::file::with_config_file(arguments, command, depth + 1) {
         Ok(arguments) => arguments,
         Err(error) => error.downcast::<clap::Error>()?.exit(),
     };
@@ -142,10 +142,10 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::EncryptInterface { name } => Ok(encrypt(&name).await?),
         Command::Config(args) => {
             let text = match args.command {
-                ConfigCommand::Master(args) => settings_file::to_yaml(&args.settings, &args.log)?,
-                ConfigCommand::Node(args) => settings_file::to_yaml(&args.settings, &args.log)?,
+                ConfigCommand::Master(args) => settings::file::to_yaml(&args.settings, &args.log)?,
+                ConfigCommand::Node(args) => settings::file::to_yaml(&args.settings, &args.log)?,
             };
-            trireme_terminal::print(format_args!("{text}"));
+            trireme_output::print(format_args!("{text}"));
             Ok(())
         }
         Command::Pki(args) => pki::run(&args, now),

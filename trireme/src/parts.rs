@@ -32,13 +32,17 @@ impl FromStr for Part {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let known: Vec<&str> = OTHER_PARTS.iter().copied().chain(trireme_controllers::names()).collect();
+        let known: Vec<&str> = names().collect();
         if known.contains(&text) {
             Ok(Self(text.to_owned()))
         } else {
             Err(format!("there is no part `{text}`; the parts are {}", known.join(", ")))
         }
     }
+}
+
+pub fn names() -> impl Iterator<Item = &'static str> {
+    OTHER_PARTS.iter().copied().chain(trireme_controllers::names()).chain(trireme_apiserver::loop_names())
 }
 
 /// Whether a part is to run.
@@ -52,7 +56,8 @@ mod tests {
 
     #[test]
     fn parts_and_controllers_are_known_by_name() {
-        let disabled = ["scheduler", "deployment-controller"].map(|name| name.parse::<Part>().unwrap());
+        let disabled =
+            ["scheduler", "deployment-controller", "resourcequota-controller"].map(|name| name.parse::<Part>().unwrap());
         assert!(!is_enabled(&disabled, SCHEDULER));
         assert!(is_enabled(&disabled, "namespace-controller"));
         let refused = "schedular".parse::<Part>().unwrap_err();

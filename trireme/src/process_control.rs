@@ -6,7 +6,7 @@ use trireme_localcluster::{
     layout::Layout,
     spec::ClusterSpec,
 };
-use trireme_terminal::say;
+use trireme_output::say;
 
 use crate::cli::ProcessArgs;
 

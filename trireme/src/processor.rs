@@ -1,11 +1,11 @@
-//! Checks that the processor has the instructions that RocksDB is compiled for (`xtask/src/rocksdb/mod.rs`).
+//! Checks that the processor has the instructions that RocksDB is compiled for (`tools/xtask/src/rocksdb/mod.rs`).
 //!
 //! A process that uses an instruction that its processor lacks is killed. RocksDB uses some already to initialize its static
 //! variables, before `main`. So this check runs even earlier.
 
 #![allow(unsafe_code)]
 
-use trireme_terminal::remark;
+use trireme_output::remark;
 
 /// An instruction set, and whether this processor has it.
 type Feature = (&'static str, bool);

@@ -3,7 +3,7 @@
 use std::{io::IsTerminal, time::Duration};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use trireme_terminal::say;
+use trireme_output::say;
 
 pub struct Progress {
     /// `None` if standard error is not a terminal.

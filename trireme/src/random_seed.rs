@@ -4,7 +4,8 @@ use uuid::Uuid;
 
 /// A seed that nobody can guess.
 pub fn random_seed() -> [u8; 32] {
-    let (first, second) = (Uuid::new_v4(), Uuid::new_v4());
+    let first = Uuid::new_v4();
+    let second = Uuid::new_v4();
     let mut seed = [0; 32];
     seed[..16].copy_from_slice(first.as_bytes());
     seed[16..].copy_from_slice(second.as_bytes());

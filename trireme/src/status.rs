@@ -18,7 +18,7 @@ use trireme_localcluster::{
     process::{ProcessId, ProcessState},
     spec::{ClusterSpec, MasterSpec},
 };
-use trireme_terminal::{OutputFormat, say};
+use trireme_output::{OutputFormat, say};
 use trireme_transport::{
     certificates::{self, TlsPaths},
     tls,
@@ -77,7 +77,7 @@ pub async fn run(args: StatusArgs) -> Result<()> {
     let layout = Layout::find(args.folder.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
     if args.etcdctl_env {
-        trireme_terminal::print(format_args!("{}", etcdctl_env(&spec, &certificates::admin_paths(&layout.pki()))));
+        trireme_output::print(format_args!("{}", etcdctl_env(&spec, &certificates::admin_paths(&layout.pki()))));
         return Ok(());
     }
     let status = collect(&layout, &spec).await?;
@@ -99,7 +99,7 @@ fn etcdctl_env(spec: &ClusterSpec, admin: &TlsPaths) -> String {
         ("CERT", path(&admin.certificate)),
         ("KEY", path(&admin.key)),
     ];
-    let lines = variables.iter().map(|(name, value)| format!("export ETCDCTL_{name}={}\n", trireme_terminal::shell_word(value)));
+    let lines = variables.iter().map(|(name, value)| format!("export ETCDCTL_{name}={}\n", trireme_output::shell_word(value)));
     lines.collect()
 }
 

@@ -27,20 +27,19 @@ use trireme_localcluster::{
     supervisor::{Lock, Supervisor},
 };
 use trireme_nodeagent::config::ResourceAmounts;
-use trireme_terminal::{counted, say, shell_word};
+use trireme_output::{counted, say, shell_word};
 use trireme_transport::{
     certificates::{self, Certificate, KeyFolder},
     tls,
 };
 
 use crate::{
-    logging::{self, LogArgs},
-    master::security::SecuritySettings,
+    logging,
+    logging::LogArgs,
     parts::Part,
     process_limits,
     progress::Progress,
-    settings::{parse_api_switches, read_scheduler_config},
-    settings_file::changed_config_file,
+    settings::{file::changed_config_file, parse_api_switches, read_scheduler_config, security::SecuritySettings},
     shutdown,
 };
 
@@ -186,7 +185,8 @@ async fn wait_ready(layout: &Layout, spec: &ClusterSpec, started: Instant) -> Re
     firewall::check_nodes_reach_masters(spec).await?;
     wait_nodes_ready(layout, spec, deadline, &progress).await?;
     progress.finish();
-    let (masters, nodes) = (counted(spec.masters.len(), "master"), counted(spec.nodes.len(), "node"));
+    let masters = counted(spec.masters.len(), "master");
+    let nodes = counted(spec.nodes.len(), "node");
     say!("Ready in {:.1} s: {masters} and {nodes}.", started.elapsed().as_secs_f64());
     if spec.network != NetworkMode::Shared {
         for RangeInUse { range, purpose, user } in ranges_in_use().await? {

@@ -1,7 +1,7 @@
 //! `trireme version`.
 
 use anyhow::Result;
-use trireme_terminal::{OutputFormat, say};
+use trireme_output::{OutputFormat, say};
 
 /// The minor version of Kubernetes 1 whose API is served.
 pub const KUBERNETES_MINOR: u32 = 36;

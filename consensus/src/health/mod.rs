@@ -1,4 +1,4 @@
-//! Detects what can go wrong with one member: corrupt data, a full disk, heartbeats without an answer.
+//! What can go wrong with one member: corrupt data, a full disk, heartbeats without an answer.
 
 pub mod corruption;
 pub mod disk_space;

@@ -86,7 +86,8 @@ impl HeartbeatWatchdog {
             return;
         }
         self.heartbeats.warned.store(true, Ordering::Relaxed);
-        let (is_writing, is_out_of_space) = (self.writer.is_writing(), self.writer.is_out_of_space());
+        let is_writing = self.writer.is_writing();
+        let is_out_of_space = self.writer.is_out_of_space();
         match answer {
             Ok(Ok((snapshot, last))) => {
                 let applied = self.applied.borrow().last_index();

@@ -4,16 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::codec;
 
 use crate::{
     context::MemberContext,
     error::ConsensusError,
-    membership::{changes::MembershipChanges, rules::Refusal, transfer::LeadershipTransfer},
-    raft::wire::{
-        self,
-        proto::{AdministerRequest, AdministerResponse, administer_request::Action},
+    group_rules::Refusal,
+    membership::{changes::MembershipChanges, transfer::LeadershipTransfer},
+    raft::{
+        wire,
+        wire::proto::{AdministerRequest, AdministerResponse, administer_request::Action},
     },
     transport::Lane,
 };

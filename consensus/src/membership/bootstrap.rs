@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use openraft::errors::{InitializeError, RaftError};
 use tokio::time::Instant;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::fail_point;
 
 use crate::{
@@ -116,7 +116,8 @@ impl Bootstrap {
         let Ok(Ok(theirs)) = tokio::time::timeout(ANSWER_TIMEOUT, fetching).await else { return Ok(false) };
         let is_initial = |applied: Option<u64>| applied.unwrap_or(0) == 0;
         if is_initial(own.applied) && is_initial(theirs.applied) && own.newest != theirs.newest {
-            let (own, theirs) = (own.newest.0.0, theirs.newest.0.0);
+            let own = own.newest.0.0;
+            let theirs = theirs.newest.0.0;
             return Err(ConsensusError::OtherInitialState { name: member.name.clone(), own, theirs });
         }
         Ok(true)

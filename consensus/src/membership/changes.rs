@@ -12,17 +12,15 @@ use openraft::{
 };
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio_util::sync::CancellationToken;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::fail_point;
 
 use crate::{
     context::MemberContext,
     error::ConsensusError,
+    group_rules::{Refusal, group_command_version, updated_member},
     member::Member,
-    membership::{
-        group::GroupObserver,
-        rules::{Refusal, group_command_version, updated_member},
-    },
+    membership::group::GroupObserver,
     raft::{types::StoredMembership, wire::proto::JoinRequest},
     requests::read_index::OwnReadIndex,
 };

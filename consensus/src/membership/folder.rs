@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     fail_point,
     log::{LogError, RaftLog},
@@ -118,7 +118,8 @@ impl FolderRecord {
         }
         let theirs = &status.initial_members;
         if !theirs.is_empty() && *theirs != self.initial_members {
-            let (name, own) = (status.name.clone(), self.initial_members.clone());
+            let name = status.name.clone();
+            let own = self.initial_members.clone();
             return Err(ConsensusError::OtherInitialMembers { name, own, theirs: theirs.clone() });
         }
         match ids.known.get(&id) {

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use openraft::type_config::async_runtime::watch::WatchReceiver;
 use tokio::{sync::watch, time::timeout};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 
 use crate::{
     context::MemberContext,
     error::ConsensusError,
+    group_rules::{Group, PROMOTION_LAG},
     leadership::Leadership,
-    membership::rules::{Group, PROMOTION_LAG},
     status::fetch_status,
 };
 

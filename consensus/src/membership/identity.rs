@@ -2,7 +2,7 @@
 //! folder gets the same member id: a member that lost its data comes back under a new one, as a learner.
 
 use bytes::Bytes;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     log::{LogError, RaftLog},
     state_machine::StateMachine,

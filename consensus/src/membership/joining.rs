@@ -14,12 +14,12 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     context::MemberContext,
     error::ConsensusError,
+    group_rules::Refusal,
     member::Member,
     membership::{
         admin::{GroupAdmin, parse_answer},
         folder::FolderRecord,
         removal::RemovalReason,
-        rules::Refusal,
     },
     raft::wire::proto::{JoinRequest, administer_request::Action},
 };

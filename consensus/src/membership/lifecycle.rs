@@ -13,11 +13,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     error::ConsensusError,
+    group_rules::Refusal,
     membership::{
         bootstrap::Bootstrap,
         joining::{REGISTRATION_INTERVAL, RETRY_DELAY, Registration, permanent_reason},
         removal::{Removal, RemovalReason},
-        rules::Refusal,
     },
 };
 

@@ -10,5 +10,4 @@ pub mod joining;
 pub mod lifecycle;
 pub mod removal;
 pub mod restore;
-pub mod rules;
 pub mod transfer;

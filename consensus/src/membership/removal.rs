@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 
 use crate::{error::ConsensusError, membership::folder::FolderRecord};
 

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, io::Read, sync::Arc};
 
 use bytes::Bytes;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     engine::Engine,
     log::RaftLog,

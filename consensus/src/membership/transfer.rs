@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use openraft::type_config::async_runtime::watch::WatchReceiver;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::fail_point;
 
 use crate::{
-    error::ConsensusError,
-    health::corruption::hashes::StateHashes,
-    membership::{group::GroupObserver, rules::Group},
+    error::ConsensusError, group_rules::Group, health::corruption::hashes::StateHashes, membership::group::GroupObserver,
 };
 
 /// How long a transfer may take.

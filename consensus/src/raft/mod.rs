@@ -1,8 +1,6 @@
 //! openraft and what it needs on this member: the log, the state machine, and the records and messages of both.
 
 pub mod applied;
-pub mod build;
-pub mod log_purge;
 pub mod log_store;
 pub mod log_writer;
 pub mod records;

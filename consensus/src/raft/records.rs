@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use openraft::vote::RaftVote;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::codec::{self, CodecError};
 
 use crate::{
@@ -260,7 +260,7 @@ mod tests {
         assert!(!applied(4).is_within(&vote));
     }
 
-    /// A change needs a new format number: see `xtask/src/formats.rs`.
+    /// A change needs a new format number: see `tools/xtask/src/formats.rs`.
     #[test]
     fn golden_records() {
         let entry = |payload| encode_entry(&Entry { log_id: log_id(7, 42), payload }).unwrap();

@@ -211,7 +211,8 @@ mod tests {
 
     #[test]
     fn an_interrupted_transfer_resumes_where_it_stopped() {
-        let (from, to) = (filled(), empty());
+        let from = filled();
+        let to = empty();
         let source = from.begin_snapshot().unwrap();
         let receiver = SnapshotReceiver::new(to.clone());
         let manifest = || source.manifest().clone();
@@ -235,7 +236,8 @@ mod tests {
 
     #[test]
     fn a_damaged_snapshot_is_refused_and_starts_from_zero() {
-        let (from, to) = (filled(), empty());
+        let from = filled();
+        let to = empty();
         let source = from.begin_snapshot().unwrap();
         let receiver = SnapshotReceiver::new(to.clone());
         receiver.begin("one", source.manifest().clone()).unwrap();
@@ -251,7 +253,8 @@ mod tests {
 
     #[test]
     fn a_stalled_transfer_is_dropped() {
-        let (from, to) = (filled(), empty());
+        let from = filled();
+        let to = empty();
         let source = from.begin_snapshot().unwrap();
         let receiver = SnapshotReceiver::new(to);
         receiver.begin("one", source.manifest().clone()).unwrap();

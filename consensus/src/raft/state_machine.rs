@@ -13,7 +13,7 @@ use openraft::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     codec,
     command::{ApplyBatch, ApplyEntry, Command},

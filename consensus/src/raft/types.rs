@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use openraft::type_config::alias;
 use serde::{Deserialize, Serialize};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::command::CommandResult;
 
 use crate::member::Member;

@@ -4,7 +4,7 @@ use openraft::{
     raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse},
     vote::RaftVote,
 };
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 
 use crate::{
     member::Member,

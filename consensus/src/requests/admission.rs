@@ -13,9 +13,10 @@ use trireme_storage::{
 use crate::{
     config::{Commands, Limits},
     context::MemberContext,
+    group_rules::group_command_version,
     health::disk_space::DiskSpace,
-    membership::rules::group_command_version,
-    requests::{command_budget::CommandBudget, pending::ProposalOutcome},
+    proposal::ProposalOutcome,
+    requests::command_budget::CommandBudget,
 };
 
 /// Checks commands before they are proposed.
@@ -38,7 +39,8 @@ impl CommandAdmission {
     pub fn encode(&self, command: &Command) -> Result<Bytes, StoreError> {
         let encoded = codec::encode(command).map_err(|error| StoreError::InvalidTransaction(error.to_string()))?;
         if encoded.len() > self.max_command_bytes {
-            let (size, limit) = (encoded.len(), self.max_command_bytes);
+            let size = encoded.len();
+            let limit = self.max_command_bytes;
             return Err(StoreError::InvalidTransaction(format!("the request is too large: {size} bytes, the limit is {limit}")));
         }
         self.budget.admit(encoded).ok_or(StoreError::Busy)

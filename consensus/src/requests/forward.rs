@@ -12,20 +12,20 @@ use tokio::{
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{codec, fail_point, planted_bug};
 
 use crate::{
     context::MemberContext,
+    proposal::{PendingProposal, ProposalOutcome},
     raft::{
         applied::Applied,
-        wire::proto::{self, ForwardRequest, ForwardResponse, Forwarded, ForwardedOutcome, forwarded_outcome},
+        wire::{
+            proto,
+            proto::{ForwardRequest, ForwardResponse, Forwarded, ForwardedOutcome, forwarded_outcome},
+        },
     },
-    requests::{
-        leader_contact::LeaderContact,
-        pending::{PendingProposal, ProposalOutcome},
-        queue::ProposalReceiver,
-    },
+    requests::{leader_contact::LeaderContact, queue::ProposalReceiver},
     transport::{FORWARD_MESSAGE_BYTES, Lane, ReconnectBackoff},
 };
 
@@ -209,7 +209,8 @@ impl ForwardStream {
     /// # Errors
     /// Why the stream can no longer be used.
     fn send(&mut self, first: PendingProposal, queue: &mut ProposalReceiver) -> Result<(), String> {
-        let (mut proposals, mut bytes) = (Vec::new(), 0);
+        let mut proposals = Vec::new();
+        let mut bytes = 0;
         let mut next = Some(first);
         while let Some(PendingProposal { command, outcome, .. }) = next {
             self.next_id += 1;

@@ -5,7 +5,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 
 /// A leader is silent after this many missing heartbeats.
 const MAX_MISSED_HEARTBEATS: u32 = 3;

@@ -4,7 +4,6 @@ pub mod admission;
 pub mod command_budget;
 pub mod forward;
 pub mod leader_contact;
-pub mod pending;
 pub mod proposals;
 pub mod proposer;
 pub mod queue;

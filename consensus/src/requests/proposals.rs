@@ -10,7 +10,7 @@ use tokio::{
     time::{Duration, Instant},
 };
 use tokio_util::sync::CancellationToken;
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     codec,
     command::{Command, CommandReply},
@@ -21,10 +21,10 @@ use trireme_storage::{
 use crate::{
     context::MemberContext,
     health::corruption::alarm::CorruptionRecord,
+    proposal::{PendingProposal, ProposalOrder, ProposalOutcome},
     raft::applied::{Applied, wait_applied},
     requests::{
         admission::CommandAdmission,
-        pending::{PendingProposal, ProposalOrder, ProposalOutcome},
         queue::{ProposalSender, Wake},
     },
 };

@@ -10,15 +10,13 @@ use trireme_storage::fail_point;
 
 use crate::{
     config::Limits,
+    proposal::{PendingProposal, ProposalOrder, ProposalOutcome},
     raft::{
         Raft,
         log_writer::Writer,
         types::{Proposal, TypeConfig},
     },
-    requests::{
-        pending::{PendingProposal, ProposalOrder, ProposalOutcome},
-        queue::ProposalReceiver,
-    },
+    requests::queue::ProposalReceiver,
 };
 
 /// A batch of this many commands is proposed at once.
@@ -85,7 +83,8 @@ impl Proposer {
                 answer_all(batch, &ProposalOutcome::NoSpace);
                 continue;
             }
-            let (raft, commit_timeout) = (self.raft.clone(), self.commit_timeout);
+            let raft = self.raft.clone();
+            let commit_timeout = self.commit_timeout;
             in_flight.spawn(async move { propose(&raft, batch, commit_timeout).await });
         }
     }

@@ -11,7 +11,7 @@ use tokio::{
 };
 use trireme_storage::gather::gather;
 
-use crate::requests::pending::PendingProposal;
+use crate::proposal::PendingProposal;
 
 /// When the receiver learns of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +46,8 @@ pub struct ProposalReceiver {
 pub struct QueueClosed;
 
 pub fn proposal_queue(capacity: usize) -> (ProposalSender, ProposalReceiver) {
-    let ((sender, receiver), signal) = (mpsc::channel(capacity), Arc::<Signal>::default());
+    let (sender, receiver) = mpsc::channel(capacity);
+    let signal = Arc::<Signal>::default();
     (
         ProposalSender { proposals: sender, signal: signal.clone() },
         ProposalReceiver { proposals: receiver, signal, is_awake: false },
@@ -117,7 +118,7 @@ mod tests {
     use tokio::{runtime::Builder, sync::oneshot, time::timeout};
 
     use super::*;
-    use crate::requests::pending::ProposalOrder;
+    use crate::proposal::ProposalOrder;
 
     fn proposal(command: &'static str) -> PendingProposal {
         PendingProposal { command: command.into(), order: ProposalOrder::Any, outcome: oneshot::channel().0 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use openraft::type_config::async_runtime::watch::WatchReceiver;
 use tokio::{sync::watch, time::Instant};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{planted_bug, store::StoreError};
 
 use crate::{

@@ -13,13 +13,13 @@ use std::{
 use openraft::ServerState;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::planted_bug;
 
 use crate::{
     context::MemberContext,
+    group_rules::is_quorum,
     member::Member,
-    membership::rules::is_quorum,
     raft::{
         types::{StoredMembership, term_of},
         wire::proto::{Reader, VotedTermRequest},
@@ -78,7 +78,8 @@ struct LeaderState {
 impl LeaderState {
     /// Whether the leader and the reader are a quorum that had not voted in a later term when the reads began.
     fn has_quorum_with(&self, leader: MemberId, reader: Reader) -> bool {
-        let (membership, id) = (self.membership.membership(), MemberId(reader.member));
+        let membership = self.membership.membership();
+        let id = MemberId(reader.member);
         // A member with another folder has forgotten its votes.
         membership.get_node(&id).is_some_and(|member| member.folder == Some(reader.folder))
             && reader.voted_term <= self.term
@@ -104,7 +105,8 @@ impl ReadIndexConfirmer {
     async fn leader_state(&self) -> Result<LeaderState, String> {
         let own = self.context.id;
         let leader = self.context.raft.with_raft_state(move |state| {
-            let (vote, committed) = (state.vote_ref(), state.cluster_committed()?);
+            let vote = state.vote_ref();
+            let committed = state.cluster_committed()?;
             let term = vote.leader_id().term;
             let is_leader = state.server_state == ServerState::Leader && vote.is_committed() && vote.leader_id().voted_for == own;
             // A new leader learns what earlier terms have committed only when it commits the first entry of its own term.

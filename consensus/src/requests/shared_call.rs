@@ -51,7 +51,8 @@ impl<T: Clone + Send + 'static> SharedCallRunner<T> {
                 while let Ok(next) = self.callers.try_recv() {
                     callers.push(next);
                 }
-                let (call, shutdown) = (call(), shutdown.clone());
+                let call = call();
+                let shutdown = shutdown.clone();
                 tokio::spawn(async move {
                     let Some(result) = shutdown.run_until_cancelled(call).await else { return };
                     for caller in callers {

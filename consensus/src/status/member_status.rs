@@ -1,7 +1,7 @@
 //! The status of one member, as others and people see it.
 
 use serde::{Serialize, Serializer};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     engine::Space,
     model::{Revision, Term},
@@ -122,7 +122,8 @@ impl From<&MemberStatus> for proto::StatusResponse {
 impl From<proto::StatusResponse> for MemberStatus {
     fn from(response: proto::StatusResponse) -> Self {
         let members = response.members.into_iter().map(|info| {
-            let (voter, matched) = (info.voter, info.matched);
+            let voter = info.voter;
+            let matched = info.matched;
             let (member_id, member) = wire::parse_member(info);
             GroupMember { member_id, member, voter, matched }
         });

@@ -1,7 +1,5 @@
 //! What a member reports about itself and its group.
 
 mod member_status;
-mod reporter;
 
 pub use member_status::{GroupMember, MemberStatus, fetch_status};
-pub use reporter::StatusReporter;

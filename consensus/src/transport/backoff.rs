@@ -62,8 +62,10 @@ mod tests {
     #[test]
     fn a_stream_that_keeps_breaking_is_opened_and_logged_less_often() {
         let start = Instant::now();
-        let (mut now, mut backoff) = (start, ReconnectBackoff::default());
-        let (mut delays, mut logs) = (Vec::new(), Vec::new());
+        let mut now = start;
+        let mut backoff = ReconnectBackoff::default();
+        let mut delays = Vec::new();
+        let mut logs = Vec::new();
         while now < start + Duration::from_secs(25) {
             let reconnect = backoff.on_disconnect(now, now);
             delays.push(reconnect.delay.as_millis());
@@ -76,7 +78,8 @@ mod tests {
 
     #[test]
     fn a_stream_that_has_lasted_is_opened_again_soon() {
-        let (start, mut backoff) = (Instant::now(), ReconnectBackoff::default());
+        let start = Instant::now();
+        let mut backoff = ReconnectBackoff::default();
         for _ in 0..100 {
             backoff.on_disconnect(start, start);
         }

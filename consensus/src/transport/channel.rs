@@ -14,14 +14,14 @@ use tonic::{
     service::{Interceptor, interceptor::InterceptedService},
     transport::{Channel, Endpoint},
 };
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 
 use super::{
     dialer::{Dialer, PeerStream},
     protocol::{CLUSTER_HEADER, FOLDER_HEADER, MAX_MESSAGE_BYTES, TARGET_HEADER},
     tls::{PeerTls, TlsEnds, TlsError},
 };
-use crate::{config::Timing, member::Member, raft::wire::proto::peer_client::PeerClient};
+use crate::{member::Member, raft::wire::proto::peer_client::PeerClient, timing::Timing};
 
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -113,11 +113,11 @@ impl Channels {
         self.shared.tls.replace(tls)
     }
 
-    pub(super) fn tls(&self) -> &TlsEnds {
+    pub(crate) fn tls(&self) -> &TlsEnds {
         &self.shared.tls
     }
 
-    pub(super) fn cluster(&self) -> &MetadataValue<Ascii> {
+    pub(crate) fn cluster(&self) -> &MetadataValue<Ascii> {
         &self.shared.cluster
     }
 

@@ -4,7 +4,7 @@ use std::io;
 
 use async_trait::async_trait;
 use tokio::io::{AsyncRead, AsyncWrite};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_transport::tcp::TcpConnection;
 
 /// A stream of bytes to another member, before TLS.

@@ -23,7 +23,7 @@ use openraft::{
     },
 };
 use tonic::{Code, Status};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 
 use super::{
     answer_deadline::Unanswered,

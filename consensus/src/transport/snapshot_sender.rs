@@ -10,7 +10,7 @@ use openraft::{
     type_config::alias::SnapshotOf,
 };
 use tonic::{Code, Status};
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{codec, engine::EngineError, fail_point, snapshot::SnapshotSource};
 
 use super::{answer_deadline::Unanswered, channel::Client};

@@ -33,7 +33,7 @@ pub enum TlsError {
 
 /// The TLS settings for both ends of a member's connections.
 #[derive(Clone)]
-pub(super) struct TlsEnds {
+pub(crate) struct TlsEnds {
     pub server: Arc<ServerConfig>,
     pub client: Arc<ClientConfig>,
     certificate: Arc<LiveCertificate>,

@@ -10,10 +10,10 @@ use std::{
 };
 
 use tokio::{net::TcpListener, time::Instant};
-use trireme_api::member::MemberId;
 use trireme_consensus::{
     Commands, Consensus, ConsensusError, Dialer, GroupMember, Limits, MasterConfig, Member, MemberStatus, PeerTls, Role, Timing,
 };
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     engine::{Engine, memory::MemoryEngine},
     model::{KeyRange, Operation, RangeRequest, Revision, Term, Transaction, TransactionResult},

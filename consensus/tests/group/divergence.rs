@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use prometheus_client::{encoding::text::encode, registry::Registry};
-use trireme_api::member::MemberId;
 use trireme_consensus::{Consensus, Limits, Timing};
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     engine::{Durability, Keyspace, WriteBatch, memory::MemoryEngine},
     model::{KeyRange, RangeRequest, Revision},

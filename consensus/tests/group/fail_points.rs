@@ -34,9 +34,9 @@ fn planted_bugs(text: &str) -> impl Iterator<Item = &str> {
 fn every_planted_bug_is_listed_and_every_listed_one_is_in_the_code() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut files = Vec::new();
-    ["storage", "consensus", "etcd", "apiserver", "trireme"]
-        .iter()
-        .for_each(|name| sources(&root.join(name).join("src"), &mut files));
+    for name in ["storage", "consensus", "api/etcd", "api/server", "trireme"] {
+        sources(&root.join(name).join("src"), &mut files);
+    }
     let texts: Vec<String> = files.iter().map(|file| fs::read_to_string(file).unwrap()).collect();
     let in_code: BTreeSet<&str> = texts.iter().flat_map(|text| planted_bugs(text)).collect();
     assert_eq!(in_code, planted_bug::NAMES.iter().copied().collect());

@@ -10,8 +10,8 @@ use std::{
 };
 
 use tokio::time::{Instant, timeout};
-use trireme_api::member::MemberId;
 use trireme_consensus::{Consensus, Limits, Role, Timing};
+use trireme_primitives::member::MemberId;
 use trireme_storage::store::{Store, StoreError};
 
 use crate::cluster::{Cluster, Disk, PATIENCE, converge, eventually, put, read, read_stale, test_timing, write};

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::timeout;
-use trireme_api::member::MemberId;
 use trireme_consensus::{ConsensusError, Limits, Refusal};
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     command::Command,
     engine::{Space, memory::MemoryEngine},

@@ -12,8 +12,8 @@ use tokio::{
     net::TcpStream,
     sync::watch,
 };
-use trireme_api::member::MemberId;
 use trireme_consensus::{Dialer, PeerStream};
+use trireme_primitives::member::MemberId;
 
 /// A direction of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

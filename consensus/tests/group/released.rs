@@ -4,8 +4,8 @@ use std::{fs, path::Path, process::Command, sync::Arc};
 
 use tempfile::TempDir;
 use tokio::net::TcpListener;
-use trireme_api::member::MemberId;
 use trireme_consensus::{Consensus, LOG_FOLDER, Limits, MasterConfig, Member, Restore, STATE_FOLDER, restore};
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     engine::rocks::{RocksEngine, RocksOptions},
     model::{KeyRange, KeyValue, LeaseId, RangeRequest, Revision},

@@ -2,8 +2,8 @@
 
 use std::{path::Path, sync::Arc};
 
-use trireme_api::member::MemberId;
 use trireme_consensus::{ConsensusError, Limits};
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     engine::{
         Engine, EngineError,

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tokio::net::TcpListener;
-use trireme_api::member::MemberId;
 use trireme_consensus::{Consensus, ConsensusError, Limits, Member, Restore, restore};
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     model::Revision,
     portable::PortableSnapshot,

@@ -41,7 +41,8 @@ impl CgroupDriver {
         if self == CgroupDriver::Cgroupfs {
             return format!("/{relative}");
         }
-        let (mut name, mut path) = ("kubepods".to_owned(), "/kubepods.slice".to_owned());
+        let mut name = "kubepods".to_owned();
+        let mut path = "/kubepods.slice".to_owned();
         for part in Path::new(relative).components() {
             name = format!("{name}-{}", part.as_os_str().to_string_lossy().replace('-', "_"));
             path = format!("{path}/{name}.slice");

@@ -39,9 +39,9 @@ use crate::{
     files::blocking,
     image::ImageReference,
     runtime::{
-        Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, Image, PodIdentity,
-        PodResources, Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures, RuntimeVersion,
-        SandboxConfig, SandboxStatus, StorageFolders, StreamOptions,
+        Connection, ContainerConfig, ContainerLocation, ContainerResources, ContainerStatus, ExecOutput, Image, ImageFailure,
+        PodIdentity, PodResources, Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeFeatures,
+        RuntimeVersion, SandboxConfig, SandboxStatus, StorageFolders, StreamOptions,
     },
     usage::TreeUsage,
 };
@@ -370,7 +370,7 @@ impl Runtime for CriRuntime {
 
     async fn pull_image(&self, reference: &str, credentials: &[RegistryCredentials]) -> Result<Image, RuntimeError> {
         ImageReference::parse(reference)
-            .map_err(|error| RuntimeError::Image { reason: "InvalidImageName", message: error.to_string() })?;
+            .map_err(|error| RuntimeError::Image { reason: ImageFailure::InvalidName, message: error.to_string() })?;
         let logins = credentials.iter().map(|login| {
             Some(api::AuthConfig {
                 username: login.username.clone(),
@@ -392,14 +392,14 @@ impl Runtime for CriRuntime {
             }
         }
         let status = first_failure.unwrap_or_else(|| Status::unknown("no pull was attempted"));
-        let reason = if status.code() == Code::Unavailable { "RegistryUnavailable" } else { "ErrImagePull" };
+        let reason = if status.code() == Code::Unavailable { ImageFailure::RegistryUnavailable } else { ImageFailure::Pull };
         Err(RuntimeError::Image { reason, message: status.message().to_owned() })
     }
 
     /// The CRI has no call for this; containerd's own tool does it.
     async fn load_image(&self, file: &Path, reference: &str) -> Result<Image, RuntimeError> {
         let name = ImageReference::parse(reference)
-            .map_err(|error| RuntimeError::Image { reason: "InvalidImageName", message: error.to_string() })?
+            .map_err(|error| RuntimeError::Image { reason: ImageFailure::InvalidName, message: error.to_string() })?
             .to_string();
         // If the archive has the same name, that replaces the index, and containerd may collect the index while ctr unpacks it. So the
         // first container unpacks the image.
@@ -413,7 +413,7 @@ impl Runtime for CriRuntime {
             .map_err(RuntimeError::io("run ctr to load an image"))?;
         if !output.status.success() {
             let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            return Err(RuntimeError::Image { reason: "ErrImagePull", message });
+            return Err(RuntimeError::Image { reason: ImageFailure::Pull, message });
         }
         for _ in 0..50 {
             // containerd adds the new name to its CRI store after a moment.
@@ -422,7 +422,7 @@ impl Runtime for CriRuntime {
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        Err(RuntimeError::Image { reason: "ErrImagePull", message: format!("the archive does not hold {name}") })
+        Err(RuntimeError::Image { reason: ImageFailure::Pull, message: format!("the archive does not hold {name}") })
     }
 
     async fn remove_image(&self, reference: &str) -> Result<(), RuntimeError> {

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, path::PathBuf, sync::Arc};
 
-use trireme_api::clock::Clock;
+use trireme_primitives::clock::Clock;
 
 use crate::{image::RegistryOptions, network::PodNetwork};
 

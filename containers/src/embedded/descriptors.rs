@@ -82,7 +82,8 @@ mod tests {
     #[tokio::test]
     async fn descriptors_arrive_with_their_response() {
         let (ours, theirs) = tokio::net::UnixStream::pair().unwrap();
-        let (mut shim, mut agent) = (ours.into_std().unwrap(), theirs);
+        let mut shim = ours.into_std().unwrap();
+        let mut agent = theirs;
         let (mut reader, writer) = io::pipe().unwrap();
         send(&mut shim, &Response::Done, &[writer.as_fd()]).unwrap();
         drop(writer);

@@ -264,7 +264,8 @@ impl Runtime for EmbeddedRuntime {
         containers: &[(String, ContainerResources)],
     ) -> Result<(), RuntimeError> {
         let sandbox = self.sandboxes.get(sandbox_id)?;
-        let (mut record, containers) = (sandbox.record.clone(), containers.to_vec());
+        let mut record = sandbox.record.clone();
+        let containers = containers.to_vec();
         let old = record.clone();
         blocking(move || pod_cgroup::resize(&old, pod, &containers)).await.map_err(RuntimeError::io("change the limits"))?;
         record.config.resources = pod;
@@ -347,7 +348,8 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn load_image(&self, file: &Path, reference: &str) -> Result<Image, RuntimeError> {
-        let (file, reference) = (file.to_owned(), reference.to_owned());
+        let file = file.to_owned();
+        let reference = reference.to_owned();
         Ok(self.images.blocking(move |images| images.load(&file, &reference)).await?.into())
     }
 
@@ -366,7 +368,8 @@ impl Runtime for EmbeddedRuntime {
     }
 
     async fn locate_container(&self, id: &str) -> Option<(ContainerStatus, ContainerLocation)> {
-        let (sandbox, id) = (self.sandboxes.of_container(id).ok()?, id.to_owned());
+        let sandbox = self.sandboxes.of_container(id).ok()?;
+        let id = id.to_owned();
         blocking(move || Ok(location::locate(&sandbox, &id))).await.ok()?
     }
 

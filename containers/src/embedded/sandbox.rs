@@ -12,7 +12,7 @@ use std::{
 };
 
 use tokio::{net::UnixStream, sync::mpsc, task::AbortHandle};
-use trireme_api::clock::Clock;
+use trireme_primitives::clock::Clock;
 
 use super::{
     cgroup, client,
@@ -237,7 +237,9 @@ impl Watcher {
             self.send_event();
         }
         self.alive.store(false, Ordering::Release);
-        let (folder, cgroup, clock) = (self.folder.clone(), self.record.cgroup.clone(), self.clock.clone());
+        let folder = self.folder.clone();
+        let cgroup = self.record.cgroup.clone();
+        let clock = self.clock.clone();
         let ended = blocking(move || {
             cgroup::kill_all(&cgroup)?;
             record_unknown_exits(&folder, &*clock)
@@ -259,7 +261,7 @@ mod tests {
     use std::os::fd::{AsRawFd, OwnedFd};
 
     use nix::sys::socket::{AddressFamily, Backlog, SockFlag, SockType, UnixAddr, bind, listen, socket};
-    use trireme_api::clock::SystemClock;
+    use trireme_primitives::clock::SystemClock;
 
     use super::*;
     use crate::{

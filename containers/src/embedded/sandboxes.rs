@@ -127,7 +127,9 @@ impl Sandboxes {
         if let Err(error) = blocking(move || pod_cgroup::set_pod_limits(&limited)).await {
             tracing::warn!(pod = record.config.pod.name, %error, "failed to set the limits of the pod's cgroup");
         }
-        let (program, command, shim_folder) = (self.shim_program.path(), self.config.shim_command.clone(), folder.clone());
+        let program = self.shim_program.path();
+        let command = self.config.shim_command.clone();
+        let shim_folder = folder.clone();
         blocking(move || client::start_shim(&program, &command, &shim_folder, SHIM_START_TIMEOUT))
             .await
             .map_err(RuntimeError::io("start the sandbox"))?;
@@ -146,7 +148,8 @@ impl Sandboxes {
         // A CNI plugin may have to undo something inside the pod's network namespace, so it is kept until then.
         let namespace = network_namespace(&sandbox.folder)?.filter(|_| sandbox.is_alive()).and_then(|path| File::open(path).ok());
         sandbox::end_processes(&sandbox.folder, &sandbox.record).await.map_err(RuntimeError::io("end the sandbox"))?;
-        let (folder, clock) = (sandbox.folder.clone(), self.config.clock.clone());
+        let folder = sandbox.folder.clone();
+        let clock = self.config.clock.clone();
         let recorded = blocking(move || sandbox::record_unknown_exits(&folder, &*clock)).await;
         recorded.map_err(RuntimeError::io("record the containers' exits"))?;
         self.disconnect(&sandbox.record, namespace).await?;
@@ -296,7 +299,8 @@ impl Sandboxes {
 }
 
 async fn save(folder: &SandboxFolder, record: &SandboxRecord) -> Result<(), RuntimeError> {
-    let (path, record) = (folder.record(), record.clone());
+    let path = folder.record();
+    let record = record.clone();
     blocking(move || state::save(&path, &record)).await.map_err(RuntimeError::io_at("write into", &folder.0))
 }
 

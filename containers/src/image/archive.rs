@@ -168,7 +168,8 @@ impl ArchiveFiles {
         let read_archive = || format!("read {}", archive.display());
         let file = File::open(archive).map_err(ImageError::io_at("open", archive))?;
         let mut tar = Archive::new(TarPadding::new(decompress(file).map_err(ImageError::io(read_archive()))?));
-        let (mut files, mut links) = (HashMap::new(), HashMap::new());
+        let mut files = HashMap::new();
+        let mut links = HashMap::new();
         for (position, entry) in tar.entries().map_err(ImageError::io(read_archive()))?.enumerate() {
             // The error for the first header would quote bytes of whatever the file is.
             if position == 0 && entry.as_ref().is_err_and(|error| error.raw_os_error().is_none()) {

@@ -19,14 +19,14 @@ mod stream;
 mod tar_entry;
 mod unpack;
 
+use std::{io, path::Path};
+
 pub use reference::{ImageReference, ReferenceError};
 pub use registry::{CONFIG_FOLDERS, Proxies, RegistryOptions};
 pub use store::{ImageConfiguration, ImageRecord, ImageStore, ProcessDefaults};
 pub use unpack::UnpackError;
 
-use std::{io, path::Path};
-
-use crate::runtime::RuntimeError;
+use crate::runtime::{ImageFailure, RuntimeError};
 
 #[derive(Debug, thiserror::Error)]
 pub enum ImageError {
@@ -66,13 +66,13 @@ impl ImageError {
 impl From<ImageError> for RuntimeError {
     fn from(error: ImageError) -> RuntimeError {
         let reason = match &error {
-            ImageError::Reference(_) => "InvalidImageName",
-            ImageError::Unreachable(_) => "RegistryUnavailable",
+            ImageError::Reference(_) => ImageFailure::InvalidName,
+            ImageError::Unreachable(_) => ImageFailure::RegistryUnavailable,
             ImageError::Io { .. }
             | ImageError::Invalid(_)
             | ImageError::Layer { .. }
             | ImageError::Refused(_)
-            | ImageError::Format { .. } => "ErrImagePull",
+            | ImageError::Format { .. } => ImageFailure::Pull,
         };
         RuntimeError::Image { reason, message: error.to_string() }
     }

@@ -2,15 +2,22 @@
 
 use std::{io, path::Path, time::Duration};
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImageFailure {
+    InvalidName,
+    RegistryUnavailable,
+    /// Any other cause.
+    Pull,
+}
+
 /// Each message is complete, as events show it alone. So no error has a `source`, which a chain would print a second time.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
     #[error("{what} not found: {id}")]
     NotFound { what: &'static str, id: String },
-    /// The image is missing and cannot be pulled. `reason` is the waiting reason in the pod's status: `ErrImagePull`,
-    /// `InvalidImageName`, `ErrImageNeverPull` or `RegistryUnavailable`.
+    /// The image is missing and cannot be pulled.
     #[error("{message}")]
-    Image { reason: &'static str, message: String },
+    Image { reason: ImageFailure, message: String },
     /// The container could not be created or started, because of a missing command or a bad mount for example. The waiting reason
     /// is `CreateContainerError` or `RunContainerError`.
     #[error("{0}")]

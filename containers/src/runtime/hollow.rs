@@ -14,7 +14,7 @@ use async_trait::async_trait;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use trireme_api::clock::Clock;
+use trireme_primitives::clock::Clock;
 
 use super::{
     Connection, ContainerConfig, ContainerState, ContainerStatus, ExecOutput, Image, PodIdentity, Process, RegistryCredentials,
@@ -345,7 +345,8 @@ impl Runtime for HollowRuntime {
             write_log(&log_path, now)?;
         }
         if let Some((after, code)) = exit {
-            let (inner, id) = (Arc::downgrade(&self.inner), id.to_owned());
+            let inner = Arc::downgrade(&self.inner);
+            let id = id.to_owned();
             tokio::spawn(async move {
                 tokio::time::sleep(after).await;
                 if let Some(inner) = inner.upgrade() {
@@ -479,7 +480,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_without_an_address_range_is_not_ready_and_runs_no_pods() {
-        let runtime = HollowRuntime::new(HollowConfig::default(), Arc::new(trireme_api::clock::SystemClock));
+        let runtime = HollowRuntime::new(HollowConfig::default(), Arc::new(trireme_primitives::clock::SystemClock));
         assert!(runtime.ready().await.is_err());
         assert!(runtime.run_sandbox(&SandboxConfig::default()).await.is_err());
         assert!(runtime.list_sandboxes().await.unwrap().is_empty(), "the failed sandbox is not listed");

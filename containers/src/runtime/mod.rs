@@ -25,7 +25,7 @@ pub use self::{
         Bandwidth, BlockDevice, ContainerConfig, ContainerResources, DnsConfig, Mount, MountPropagation, PodIdentity,
         PodResources, PortMapping, SandboxConfig,
     },
-    error::RuntimeError,
+    error::{ImageFailure, RuntimeError},
     features::{HandlerFeatures, RuntimeFeatures},
     location::{ContainerLocation, StorageFolders},
     process::{Connection, ExecOutput, Process, StreamOptions},

@@ -76,7 +76,8 @@ fn write_config(folder: &Path, socket: &Path) -> PathBuf {
     fs::create_dir(folder.join("cni")).unwrap();
     fs::write(folder.join("cni/test.conflist"), network.to_string()).unwrap();
     let path = folder.join("config.toml");
-    let (folder, socket) = (folder.display(), socket.display());
+    let folder = folder.display();
+    let socket = socket.display();
     let config = format!(
         "version = 2
         root = '{folder}/root'

@@ -12,7 +12,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use trireme_api::clock::SystemClock;
+use trireme_primitives::clock::SystemClock;
 
 use crate::{
     embedded::{EmbeddedConfig, EmbeddedRuntime},

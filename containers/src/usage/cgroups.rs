@@ -91,7 +91,8 @@ impl Cgroups {
             ),
             Self::V2(_) => ("memory.current", "memory.max", ["inactive_file", "anon", "file", "pgfault", "pgmajfault"]),
         };
-        let (usage_bytes, stat) = (self.number(cgroup, usage)?, self.read(cgroup, "memory.stat")?);
+        let usage_bytes = self.number(cgroup, usage)?;
+        let stat = self.read(cgroup, "memory.stat")?;
         let [inactive, rss_bytes, cache_bytes, page_faults, major_page_faults] = fields.map(|name| field(&stat, name));
         let working_set_bytes = usage_bytes.saturating_sub(inactive);
         let limit_bytes = self.number(cgroup, limit).filter(|limit| *limit < MAX_MEMORY_LIMIT_BYTES);
@@ -169,7 +170,8 @@ mod tests {
                 fs::create_dir_all(path.parent().unwrap()).unwrap();
                 fs::write(path, text).unwrap();
             }
-            let (cgroups, pod) = (Cgroups::at(folder.path()), Path::new("/pod"));
+            let cgroups = Cgroups::at(folder.path());
+            let pod = Path::new("/pod");
             assert_eq!((cgroups.cpu_ns(pod), cgroups.threads(pod)), (Some(30_000_000), Some(3)));
             let cpu = cgroups.cpu_details(pod).unwrap();
             assert_eq!([cpu.user_ns, cpu.system_ns, cpu.throttled_ns], [10_000_000, 20_000_000, 5000]);

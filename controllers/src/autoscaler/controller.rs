@@ -11,11 +11,12 @@ use k8s_openapi::api::autoscaling::{v1::Scale, v2::HorizontalPodAutoscaler};
 use kube::{Api, api::PostParams};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use trireme_api::selector::LabelSelector;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, WorkQueue,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, WorkQueue,
     error::{is_conflict, is_not_found, message},
 };
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::selector::LabelSelector;
 
 use super::{
     history::History,
@@ -133,7 +134,8 @@ impl Controller {
         let workload =
             Workload { replicas: replicas_of(scale), existing: status.replicas, pods, tolerated: tolerated(plan.spec) };
         let metrics: Vec<Metric> = plan.spec.metrics.iter().flatten().filter_map(Metric::of).collect();
-        let (started, mut proposals) = (Instant::now(), Vec::new());
+        let started = Instant::now();
+        let mut proposals = Vec::new();
         for metric in metrics {
             let measured = if started.elapsed() < METRICS_TIMEOUT {
                 self.requests.measure(&key.namespace, &selector, metric.source).await

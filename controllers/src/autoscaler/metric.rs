@@ -10,7 +10,7 @@ use k8s_openapi::{
     },
     apimachinery::pkg::api::resource::Quantity as QuantityText,
 };
-use trireme_api::quantity::{Format, Quantity};
+use trireme_primitives::quantity::{Format, Quantity};
 
 #[derive(Clone, Copy)]
 pub struct Metric<'a> {

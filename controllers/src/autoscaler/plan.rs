@@ -110,7 +110,9 @@ impl<'a> Plan<'a> {
     }
 
     fn limit(&mut self, recommended: i32, history: &mut History) -> i32 {
-        let (behavior, min, max) = (self.spec.behavior.as_ref(), self.min_replicas(), self.spec.max_replicas);
+        let behavior = self.spec.behavior.as_ref();
+        let min = self.min_replicas();
+        let max = self.spec.max_replicas;
         let stable = history.stabilize(behavior, self.current(), recommended, self.now);
         self.report(match stable {
             _ if stable < recommended => "ScaleUpStabilized",

@@ -48,7 +48,8 @@ fn pod(name: &str, state: &str) -> Value {
 
 /// Each word is a pod: its metric in thousandths or `?`, and its state after a colon.
 fn workload(replicas: i32, words: &str) -> (Workload, Measured) {
-    let (mut pods, mut samples) = (Vec::new(), HashMap::new());
+    let mut pods = Vec::new();
+    let mut samples = HashMap::new();
     for (name, word) in words.split_whitespace().enumerate() {
         let (amount, state) = word.split_once(':').unwrap_or((word, ""));
         pods.push(Arc::new(from_value(pod(&name.to_string(), state)).unwrap()));
@@ -117,7 +118,8 @@ fn the_metric_of_an_object_gives_a_replica_count() {
 
 /// Each pass has its second, the proposals of the metrics (`?` fails), the replicas after it, and the reason of one condition.
 fn assert_passes(spec: Value, mut replicas: i32, passes: &[(i64, &str, i32, &str)]) {
-    let (mut scaler, mut history) = (scaler(spec), History::default());
+    let mut scaler = scaler(spec);
+    let mut history = History::default();
     let metric: MetricSpec = from_value(json!({"external": {}})).unwrap();
     for &(second, proposals, expected, reason) in passes {
         let mut plan = Plan::new(&scaler, at(second));
@@ -165,7 +167,9 @@ fn a_behavior_limits_both_directions() {
         let rules = json!({"selectPolicy": select, "stabilizationWindowSeconds": window, "policies": policies});
         json!({"minReplicas": 0, "behavior": {"scaleUp": rules, "scaleDown": rules}})
     };
-    let (up, down, free) = ("ScaleUpLimit", "ScaleDownLimit", "DesiredWithinRange");
+    let up = "ScaleUpLimit";
+    let down = "ScaleDownLimit";
+    let free = "DesiredWithinRange";
     assert_passes(spec("Max", 0), 9, &[(0, "12", 12, free), (10, "99", 14, up), (59, "99", 14, up), (70, "99", 21, up)]);
     assert_passes(spec("Max", 0), 9, &[(0, "0", 4, down), (10, "0", 4, down), (20, "99", 14, up)]);
     assert_passes(spec("Min", 0), 9, &[(0, "99", 11, up), (60, "0", 9, down)]);

@@ -3,12 +3,11 @@
 use std::{collections::HashMap, sync::Arc};
 
 use jiff::{SignedDuration, Timestamp};
-use trireme_controlloop::{
-    PodSummary,
-    meta::{is_deleting, name, phase, ready_condition},
-};
+use trireme_controlloop::meta::{is_deleting, name};
+use trireme_placement::pod_summary::PodSummary;
 
 use super::metric::{Metric, PodSample, Source, Target};
+use crate::pod_status::{phase, ready_condition};
 
 /// Kubernetes' `--horizontal-pod-autoscaler-cpu-initialization-period`.
 const CPU_INITIALIZATION: SignedDuration = SignedDuration::from_mins(5);
@@ -38,7 +37,8 @@ impl PodUsage {
         samples: &HashMap<String, PodSample>,
         now: Timestamp,
     ) -> Result<Self, String> {
-        let (mut usage, target) = (Self::default(), metric.target());
+        let mut usage = Self::default();
+        let target = metric.target();
         let is_cpu = matches!(metric.source, Source::Resource { name: "cpu", .. });
         for pod in pods.iter().filter(|pod| !is_deleting(&pod.metadata) && phase(pod) != "Failed") {
             let group = match samples.get(name(&pod.metadata)) {
@@ -61,8 +61,10 @@ impl PodUsage {
 
 /// Whether the sample may include the CPU time that the pod needed to start. `None` if its status does not tell.
 fn includes_start(sample: &PodSample, pod: &PodSummary, now: Timestamp) -> Option<bool> {
-    let (started, ready) = (pod.status.as_ref()?.start_time.as_ref()?.0, ready_condition(pod)?);
-    let (is_unready, changed) = (ready.status == "False", ready.last_transition_time.as_ref().map_or(started, |time| time.0));
+    let started = pod.status.as_ref()?.start_time.as_ref()?.0;
+    let ready = ready_condition(pod)?;
+    let is_unready = ready.status == "False";
+    let changed = ready.last_transition_time.as_ref().map_or(started, |time| time.0);
     if now.duration_since(started) < CPU_INITIALIZATION {
         return Some(is_unready || sample.since? < changed);
     }

@@ -4,15 +4,13 @@ use std::{ops::RangeInclusive, sync::Arc};
 
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{HPAScalingRules, HorizontalPodAutoscalerSpec, MetricValueStatus};
-use trireme_controlloop::{
-    PodSummary,
-    meta::{is_ready, phase},
-};
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     metric::{Measured, Metric, Target, millis},
     pod_usage::{PodGroup, PodUsage},
 };
+use crate::pod_status::{is_ready, phase};
 
 const DEFAULT_TOLERANCE_MILLIS: i64 = 100;
 
@@ -107,7 +105,8 @@ impl Workload {
         } else {
             (used + used_if_busy, vec![measured, without_metric])
         };
-        let (level, count) = (level(target, used, &groups), groups.iter().map(|group| group.count).sum::<f64>());
+        let level = level(target, used, &groups);
+        let count = groups.iter().map(|group| group.count).sum::<f64>();
         if self.tolerated.contains(&(level / wanted)) || is_up != (level > wanted) {
             return self.replicas;
         }

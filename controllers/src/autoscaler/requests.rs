@@ -19,11 +19,11 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 use tokio::{sync::Mutex, time::Instant};
-use trireme_api::selector::LabelSelector;
 use trireme_controlloop::{
     discovery::{Discovery, discover, group_of},
     error::{is_conflict, message},
 };
+use trireme_primitives::selector::LabelSelector;
 
 use super::metric::{Measured, PodSample, Source, millis};
 
@@ -147,7 +147,8 @@ impl Requests {
 
     /// `pods` is the selector of the workload.
     pub async fn measure(&self, namespace: &str, pods: &str, source: Source<'_>) -> Result<Measured, String> {
-        let (custom, pods) = (format!("/apis/custom.metrics.k8s.io/v1beta2/namespaces/{namespace}"), encoded(pods));
+        let custom = format!("/apis/custom.metrics.k8s.io/v1beta2/namespaces/{namespace}");
+        let pods = encoded(pods);
         let values: Vec<MetricValue> = match source {
             Source::Resource { name, container } => {
                 let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods?labelSelector={pods}");

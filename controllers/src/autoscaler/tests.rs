@@ -30,7 +30,8 @@ const METRICS_PATHS: [&str; 6] = [
 fn start_with_metrics(context: ControllerContext) -> BoxFuture<'static, ()> {
     let client = context.client.clone();
     let service = tower::service_fn(move |mut request: Request<Body>| {
-        let (client, uri) = (client.clone(), request.uri().to_string());
+        let client = client.clone();
+        let uri = request.uri().to_string();
         if uri.contains("metrics.k8s.io") {
             let name = if METRICS_PATHS.contains(&uri.trim_start_matches("/apis/")) { "metrics" } else { "missing" };
             *request.uri_mut() = format!("/api/v1/namespaces/default/configmaps/{name}").parse().unwrap();

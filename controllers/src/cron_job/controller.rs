@@ -16,12 +16,12 @@ use kube::{
     api::{DeleteParams, PostParams, Preconditions},
 };
 use parking_lot::Mutex;
-use trireme_api::{clock::Clock, names::is_dns1123_subdomain};
 use trireme_controlloop::{
     Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_already_exists, is_namespace_terminating, is_not_found, message},
     meta::{controller_of, name, namespace, uid},
 };
+use trireme_primitives::{clock::Clock, names::is_dns1123_subdomain};
 
 use super::plan::{Observed, Run, plan};
 use crate::{context::ControllerContext, control_loop::ControlLoop, deadline::wait_until};
@@ -86,7 +86,8 @@ impl Controller {
             return Ok(Next::Done);
         };
         let api: Api<CronJob> = Api::namespaced(self.client.clone(), &key.namespace);
-        let (jobs, now) = (self.jobs_of(cron).await?, self.clock.now());
+        let jobs = self.jobs_of(cron).await?;
+        let now = self.clock.now();
         let mut plan = plan(&Observed { cron, jobs: &jobs, rescheduled: self.last_change(key, spec, now), now });
         if let Some(time) = plan.wake_at {
             self.queue.add_after(key.clone(), wait_until(time, now));
@@ -118,7 +119,8 @@ impl Controller {
     }
 
     fn last_change(&self, key: &ObjectKey, spec: &CronJobSpec, now: Timestamp) -> Option<Timestamp> {
-        let (mut schedules, text_and_zone) = (self.schedules.lock(), (spec.schedule.clone(), spec.time_zone.clone()));
+        let mut schedules = self.schedules.lock();
+        let text_and_zone = (spec.schedule.clone(), spec.time_zone.clone());
         let changed = schedules.get(key).and_then(|it| if it.text_and_zone == text_and_zone { it.changed } else { Some(now) });
         schedules.insert(key.clone(), KnownSchedule { text_and_zone, changed });
         changed
@@ -182,8 +184,8 @@ impl Controller {
     }
 
     async fn delete_job(&self, cron: &CronJob, job: &Job) -> Result<(), ControllerError> {
-        let (name, only_this_one) =
-            (name(&job.metadata), Preconditions { uid: job.metadata.uid.clone(), resource_version: None });
+        let name = name(&job.metadata);
+        let only_this_one = Preconditions { uid: job.metadata.uid.clone(), resource_version: None };
         match self.jobs_api(cron).delete(name, &DeleteParams::background().preconditions(only_this_one)).await {
             Ok(_) => self.recorder.event(cron, EventKind::Normal, "SuccessfulDelete", format!("Deleted job {name}")),
             Err(failure) if is_not_found(&failure) => {}

@@ -77,9 +77,11 @@ impl Plan {
     /// Updates the times in the status. Returns the active Jobs.
     fn follow_jobs(&mut self, Observed { cron, jobs, now, .. }: &Observed) -> Vec<Arc<Job>> {
         let listed: HashSet<&str> = self.status.active.iter().flatten().filter_map(|job| job.uid.as_deref()).collect();
-        let (recorded, mut active) = (self.status.last_schedule_time.clone(), Vec::new());
+        let recorded = self.status.last_schedule_time.clone();
+        let mut active = Vec::new();
         for job in *jobs {
-            let (name, scheduled) = (name(&job.metadata), scheduled_time(cron, job).filter(|time| time <= now).map(Time));
+            let name = name(&job.metadata);
+            let scheduled = scheduled_time(cron, job).filter(|time| time <= now).map(Time);
             // The controller may have stopped between creating a Job and listing it.
             let is_listed = listed.contains(uid(&job.metadata)) || scheduled > recorded;
             match terminal_condition(job) {
@@ -173,7 +175,8 @@ fn new_job(cron: &CronJob, time: &Zoned) -> Job {
     let ObjectMeta { labels, mut annotations, .. } = cron.spec.job_template.metadata.clone().unwrap_or_default();
     let format = if time.offset().is_zero() { "%FT%TZ" } else { "%FT%T%:z" };
     annotations.get_or_insert_default().insert(SCHEDULED_TIME.to_owned(), time.strftime(format).to_string());
-    let (name, owner_references) = (Some(job_name(cron, time.timestamp())), Some(vec![controller_reference(cron)]));
+    let name = Some(job_name(cron, time.timestamp()));
+    let owner_references = Some(vec![controller_reference(cron)]);
     let metadata = ObjectMeta { name, labels, annotations, owner_references, ..ObjectMeta::default() };
     Job { metadata, spec: cron.spec.job_template.spec.clone(), status: None }
 }

@@ -95,7 +95,8 @@ fn each_time_runs_once_even_if_its_job_is_deleted_at_once() {
         world: &finish_jobs,
         invariant: &|api| assert!(api.list("jobs").iter().filter(|job| !job.has("status")).count() <= 1),
         end: &|api| {
-            let (status, runs) = (&api.get("cronjobs", "c").unwrap()["status"], [0, 1, 2].map(|minute| runs(api, minute)));
+            let status = &api.get("cronjobs", "c").unwrap()["status"];
+            let runs = [0, 1, 2].map(|minute| runs(api, minute));
             json!([runs, jobs(api), status["active"], status["lastScheduleTime"], status.has("lastSuccessfulTime")])
         },
         duration: Duration::from_secs(180),

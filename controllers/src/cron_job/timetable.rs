@@ -28,7 +28,8 @@ impl Timetable {
     /// The last match after `after` that is not after `now`. It bisects, because there can be millions.
     pub fn latest(&self, after: Timestamp, now: Timestamp) -> Option<Timestamp> {
         let next_due = |after| self.next(after).filter(|next| *next <= now);
-        let (mut found, mut none_after) = (next_due(after)?, now.as_second());
+        let mut found = next_due(after)?;
+        let mut none_after = now.as_second();
         while found.as_second() < none_after {
             let middle = found.as_second() + (none_after - found.as_second()) / 2;
             match next_due(Timestamp::from_second(middle).ok()?) {
@@ -63,7 +64,8 @@ impl Timetable {
 
 /// If both the day of the month and the day of the week are restricted, either is enough.
 fn matches_date([_, _, days, months, weekdays]: [Values; 5], date: Date) -> bool {
-    let (day, weekday) = (days.contains(date.day()), weekdays.contains(date.weekday().to_sunday_zero_offset()));
+    let day = days.contains(date.day());
+    let weekday = weekdays.contains(date.weekday().to_sunday_zero_offset());
     months.contains(date.month()) && if days.is_wildcard || weekdays.is_wildcard { day && weekday } else { day || weekday }
 }
 

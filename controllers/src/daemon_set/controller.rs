@@ -16,11 +16,12 @@ use k8s_openapi::{
 };
 use kube::ResourceExt;
 use parking_lot::Mutex;
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
-    meta::{self, is_deleting, name, namespace},
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
+    meta::{is_deleting, name, namespace},
 };
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::clock::Clock;
 
 use super::{
     back_off::BackOff,
@@ -33,6 +34,7 @@ use crate::{
     context::ControllerContext,
     control_loop::ControlLoop,
     pod_control::{BURST_PODS, PodControl, PodOwner, next_availability},
+    pod_status,
     revision_history::{History, REVISION_LABEL, RevisionOwner, revision_of},
 };
 
@@ -190,11 +192,12 @@ impl Controller {
             self.queue.add_after(ObjectKey::of(set), wait);
             return false;
         }
-        let (kind, reason, state, verb) = match meta::phase(pod) {
+        let (kind, reason, state, verb) = match pod_status::phase(pod) {
             "Failed" => (EventKind::Warning, "FailedDaemonPod", "failed", "kill"),
             _ => (EventKind::Normal, "SucceededDaemonPod", "succeeded", "delete"),
         };
-        let (namespace, pod) = (namespace(&pod.metadata), name(&pod.metadata));
+        let namespace = namespace(&pod.metadata);
+        let pod = name(&pod.metadata);
         let text = format!("Found {state} daemon pod {namespace}/{pod} on node {node}, will try to {verb} it");
         self.recorder.event(set, kind, reason, text);
         true

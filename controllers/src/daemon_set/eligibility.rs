@@ -2,10 +2,8 @@
 
 use k8s_openapi::api::core::v1::{self as core, Node, PodSpec};
 use kube::ResourceExt;
-use trireme_controlloop::{
-    meta::name,
-    placement::{NodeAffinity, Taint, TaintEffect, Toleration},
-};
+use trireme_controlloop::meta::name;
+use trireme_placement::nodes::{NodeAffinity, Taint, TaintEffect, Toleration};
 
 use super::pod::tolerations;
 

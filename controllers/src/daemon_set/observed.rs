@@ -8,16 +8,17 @@ use std::{
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, DaemonSetSpec, DaemonSetStatus};
 use kube::ResourceExt;
-use trireme_controlloop::{
-    PodSummary,
-    meta::{self, is_deleting, name},
-};
+use trireme_controlloop::meta::{is_deleting, name};
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     eligibility::Eligibility,
     pod::{TemplateLabels, bound_node, target_node},
 };
-use crate::pod_control::{non_zero, status_count};
+use crate::{
+    pod_control::{non_zero, status_count},
+    pod_status,
+};
 
 /// One set and its pods at one moment.
 pub struct Observed<'a> {
@@ -44,7 +45,7 @@ pub fn group_by_node<'a>(
     let mut nodes: BTreeMap<&str, NodePods> =
         wanted.iter().map(|name| (name.as_str(), empty(name.as_str(), Eligibility::Wanted))).collect();
     // A pod that has ended and only waits for a finalizer does not hold up its successor.
-    for pod in pods.iter().filter(|pod| !(meta::is_finished(pod) && is_deleting(&pod.metadata))) {
+    for pod in pods.iter().filter(|pod| !(pod_status::is_finished(pod) && is_deleting(&pod.metadata))) {
         if let Some(node) = target_node(pod) {
             nodes.entry(node).or_insert_with(|| empty(node, check(node))).pods.push(pod);
         }
@@ -57,7 +58,7 @@ pub fn group_by_node<'a>(
 
 impl Observed<'_> {
     pub fn is_available(&self, pod: &PodSummary) -> bool {
-        meta::is_available(pod, self.spec.min_ready_seconds.unwrap_or(0), self.now)
+        pod_status::is_available(pod, self.spec.min_ready_seconds.unwrap_or(0), self.now)
     }
 
     pub fn nodes_with(&self, eligibility: Eligibility) -> impl Iterator<Item = &NodePods<'_>> {
@@ -77,7 +78,7 @@ impl Observed<'_> {
             current_number_scheduled: status_count(first_pods().count()),
             updated_number_scheduled: non_zero(count(&|pod| self.labels.is_updated(pod))),
             number_misscheduled: status_count(misscheduled.count()),
-            number_ready: count(&meta::is_ready),
+            number_ready: count(&pod_status::is_ready),
             number_available: non_zero(available),
             number_unavailable: non_zero(desired - available),
             collision_count: non_zero(collision_count).or_else(|| set.status.as_ref()?.collision_count),

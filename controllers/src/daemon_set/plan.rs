@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use trireme_controlloop::{
-    PodSummary,
-    meta::{self, is_deleting},
-};
+use trireme_controlloop::meta::is_deleting;
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     eligibility::Eligibility,
@@ -16,6 +14,7 @@ use super::{
 use crate::{
     int_or_percent::{Rounding, scaled},
     pod_control::{BURST_PODS, status_count},
+    pod_status,
 };
 
 #[derive(Debug, Default)]
@@ -37,7 +36,7 @@ pub fn plan(observed: &Observed) -> Plan {
             Eligibility::NoSuchNode => plan.delete.extend(pods.filter(|pod| bound_node(pod).is_none())),
             Eligibility::Unwanted => plan.delete.extend(pods),
             Eligibility::Wanted | Eligibility::KeepOnly => {
-                plan.finished.extend(pods.filter(|pod| meta::is_finished(pod)));
+                plan.finished.extend(pods.filter(|pod| pod_status::is_finished(pod)));
                 eligible.push(node);
             }
         }
@@ -77,7 +76,7 @@ fn strategy(observed: &Observed) -> Strategy {
 }
 
 fn active_pods(node: &NodePods) -> impl Iterator<Item = Arc<PodSummary>> {
-    node.pods.iter().copied().filter(|pod| meta::is_active(pod)).cloned()
+    node.pods.iter().copied().filter(|pod| pod_status::is_active(pod)).cloned()
 }
 
 impl Plan {
@@ -103,8 +102,10 @@ impl Plan {
 
     /// Up to `max_surge` nodes run a new pod next to the old one, until the new one is available (KEP-1591).
     fn surge(&mut self, observed: &Observed, nodes: &[&NodePods], max_surge: usize) {
-        let (mut surging, mut available) = (0, 0_usize);
-        let (mut waiting, mut without_successor) = (Vec::new(), Vec::new());
+        let mut surging = 0;
+        let mut available = 0_usize;
+        let mut waiting = Vec::new();
+        let mut without_successor = Vec::new();
         for node in nodes {
             let (new, old): (Vec<_>, Vec<_>) = active_pods(node).partition(|pod| observed.labels.is_updated(pod));
             self.delete.extend(new.iter().skip(1).chain(old.iter().skip(1)).cloned());
@@ -114,14 +115,14 @@ impl Plan {
                 (None, Some(_)) => {}
                 (Some(old), Some(new)) => {
                     surging += 1;
-                    if observed.is_available(new) || !meta::is_ready(old) {
+                    if observed.is_available(new) || !pod_status::is_ready(old) {
                         self.delete.push(old.clone());
                     }
                 }
                 (old, None) if node.eligibility == Eligibility::KeepOnly && is_served => without_successor.extend(old.cloned()),
                 (old, None) if node.eligibility == Eligibility::KeepOnly => self.delete.extend(old.cloned()),
                 // The new pod has failed, and the node keeps its turn during the back-off.
-                (old, None) if node.pods.iter().any(|pod| meta::is_finished(pod)) => surging += usize::from(old.is_some()),
+                (old, None) if node.pods.iter().any(|pod| pod_status::is_finished(pod)) => surging += usize::from(old.is_some()),
                 (_, None) if is_served => waiting.push(node.name),
                 (_, None) => self.create.push(node.name.to_owned()),
             }
@@ -135,6 +136,7 @@ impl Plan {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
+    use trireme_controlloop::meta;
 
     use super::*;
     use crate::{
@@ -153,7 +155,8 @@ mod tests {
             _ => Eligibility::Wanted,
         };
         for (cluster, expected) in cases {
-            let (mut wanted, mut pods) = (std::collections::BTreeSet::new(), Vec::new());
+            let mut wanted = std::collections::BTreeSet::new();
+            let mut pods = Vec::new();
             for (node, states) in cluster.split(' ').map(|node| node.split_once('=').unwrap()) {
                 wanted.extend((eligibility(node) == Eligibility::Wanted).then(|| node.to_owned()));
                 pods.extend(

@@ -5,7 +5,7 @@ use k8s_openapi::api::{
     core::v1::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, Pod, PodSpec, PodTemplateSpec, Toleration},
 };
 use kube::ResourceExt;
-use trireme_controlloop::PodSummary;
+use trireme_placement::pod_summary::PodSummary;
 
 use crate::{
     pod_control::pod_from_template,

@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn the_transition_time_changes_only_with_the_status() {
-        let (early, late) = (Timestamp::UNIX_EPOCH, Timestamp::MAX);
+        let early = Timestamp::UNIX_EPOCH;
+        let late = Timestamp::MAX;
         let mut status = DeploymentStatus::default();
         set(&mut status, condition(PROGRESSING, "True", REPLICA_SET_UPDATED, "a", early));
         set(&mut status, condition(PROGRESSING, "True", REPLICA_SET_UPDATED, "b", late));

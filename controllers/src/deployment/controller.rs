@@ -10,11 +10,12 @@ use kube::{
 };
 use tracing::info;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     claim::{claim, selector_is_empty, selector_matches, sort_candidates},
     error::{Doing, is_already_exists, is_conflict, is_namespace_terminating, is_not_found, message},
     meta::{controller_of, is_deleting, name, namespace, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     annotations::REVISION,
@@ -36,7 +37,7 @@ struct Controller {
     pods: Arc<Informer<PodSummary>>,
     queue: Arc<WorkQueue<ObjectKey>>,
     recorder: Recorder,
-    clock: Arc<dyn trireme_api::clock::Clock>,
+    clock: Arc<dyn trireme_primitives::clock::Clock>,
 }
 
 /// Starts the controller.

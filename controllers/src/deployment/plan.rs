@@ -11,10 +11,11 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use trireme_controlloop::{
-    ControllerError, PodSummary,
+    ControllerError,
     claim::controller_reference,
-    meta::{controller_of, is_deleting, is_finished, name, uid},
+    meta::{controller_of, is_deleting, name, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     annotations::{REVISION, revision, set_revision, set_sizes},
@@ -28,7 +29,10 @@ use super::{
     scaling::{scale, was_scaled},
     strategy::{Strategy, desired, strategy},
 };
-use crate::template_hash::{POD_TEMPLATE_HASH, same_template, template_hash};
+use crate::{
+    pod_status::is_finished,
+    template_hash::{POD_TEMPLATE_HASH, same_template, template_hash},
+};
 
 /// The longest name that Kubernetes allows for a ReplicaSet.
 const MAX_NAME_CHARACTERS: usize = 253;

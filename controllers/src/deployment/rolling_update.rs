@@ -21,7 +21,8 @@ pub fn new_size(total: i32, new: i32, deployment: &Deployment) -> i32 {
 pub fn scale_new(sets: &mut ReplicaSets, deployment: &Deployment) -> bool {
     let total = sets.total();
     let Some(new) = sets.new.as_mut() else { return false };
-    let (size, wanted) = (new.replicas(), desired(deployment));
+    let size = new.replicas();
+    let wanted = desired(deployment);
     if size == wanted {
         return false;
     }

@@ -89,7 +89,8 @@ fn share(set: &PlannedReplicaSet, deployment: &Deployment, reported: i32, to_add
 
 /// How much the ReplicaSet grows if it keeps its share of the total.
 fn fraction(set: &PlannedReplicaSet, deployment: &Deployment, reported: i32) -> i32 {
-    let (size, wanted) = (set.replicas(), desired(deployment));
+    let size = set.replicas();
+    let wanted = desired(deployment);
     if wanted == 0 {
         return -size;
     }

@@ -8,14 +8,14 @@ use futures::{
 };
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::{Api, Client, api::PostParams};
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
-    disruption_budget::DisruptionBudget,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_not_found},
     informer::Watched,
     meta::{controller_of, uid},
 };
+use trireme_placement::{disruption_budget::DisruptionBudget, pod_summary::PodSummary};
+use trireme_primitives::clock::Clock;
 
 use super::{
     covered_pods::CoveredPods,

@@ -8,10 +8,13 @@ use std::{
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use parking_lot::Mutex;
 use trireme_controlloop::{
-    Change, Informer, ObjectKey, PodSummary,
+    Change, Informer, ObjectKey,
     claim::selector_matches,
-    meta::{controller_of, is_deleting, is_ready},
+    meta::{controller_of, is_deleting},
 };
+use trireme_placement::pod_summary::PodSummary;
+
+use crate::pod_status::is_ready;
 
 struct Selection {
     selector: LabelSelector,
@@ -51,8 +54,10 @@ impl CoveredPods {
         if matches!(change, Change::Updated { old, new } if what_counts(old) == what_counts(new)) {
             return Vec::new();
         }
-        let (pod, labels) = (ObjectKey::of(&**change.object()), change.object().metadata.labels.as_ref());
-        let (mut selections, mut affected) = (self.0.lock(), Vec::new());
+        let pod = ObjectKey::of(&**change.object());
+        let labels = change.object().metadata.labels.as_ref();
+        let mut selections = self.0.lock();
+        let mut affected = Vec::new();
         let from_namespace = selections.range_mut(ObjectKey::new(&pod.namespace, "")..);
         for (budget, selection) in from_namespace.take_while(|(budget, _)| budget.namespace == pod.namespace) {
             if !matches!(change, Change::Deleted(_)) && selector_matches(&selection.selector, labels) {

@@ -16,15 +16,16 @@ use kube::{
     Api, Client,
     core::{ApiResource, DynamicObject, GroupVersionKind},
 };
-use trireme_api::names::is_dns1123_subdomain;
 use trireme_controlloop::{
-    Informer, ObjectKey, PodSummary,
+    Informer, ObjectKey,
     discovery::group_of,
     error::{is_not_found, message},
     informer::Watched,
     meta::{controller_of, name, namespace, uid},
 };
 use trireme_kinds::registry::split_api_version;
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::names::is_dns1123_subdomain;
 
 pub struct Owners {
     pub client: Client,
@@ -46,7 +47,9 @@ type OwnerScale = (String, i32);
 impl Owners {
     /// Pods without an owner add nothing. Fails with the message for the budget's condition.
     pub async fn expected(&self, pods: &[Arc<PodSummary>]) -> Result<Expected, String> {
-        let (mut seen, mut scales, mut needs_polling) = (HashSet::new(), HashMap::new(), false);
+        let mut seen = HashSet::new();
+        let mut scales = HashMap::new();
+        let mut needs_polling = false;
         for pod in pods {
             let Some(owner) = controller_of(&pod.metadata).filter(|owner| seen.insert(&owner.uid)) else { continue };
             let mut scale = self.cached_scale(namespace(&pod.metadata), owner);

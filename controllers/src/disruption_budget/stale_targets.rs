@@ -8,13 +8,15 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::Client;
 use serde_json::json;
-use trireme_api::clock::Clock;
-use trireme_controlloop::{ControllerError, Informer, Next, ObjectKey, PodSummary, WorkQueue, error::Doing, meta::is_active};
+use trireme_controlloop::{ControllerError, Informer, Next, ObjectKey, WorkQueue, error::Doing};
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::clock::Clock;
 
 use crate::{
     context::ControllerContext,
     control_loop::ControlLoop,
     deadline::{next_pass, plus_seconds},
+    pod_status::is_active,
 };
 
 const CONDITION: &str = "DisruptionTarget";
@@ -51,7 +53,8 @@ fn stale_at(pod: &PodSummary) -> Option<Timestamp> {
 impl Controller {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, ControllerError> {
         let Some(pod) = self.pods.get(key) else { return Ok(Next::Done) };
-        let (stale_at, now) = (stale_at(&pod), self.clock.now());
+        let stale_at = stale_at(&pod);
+        let now = self.clock.now();
         if stale_at.is_none_or(|time| time > now) {
             return Ok(next_pass(stale_at, now));
         }

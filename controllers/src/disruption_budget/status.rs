@@ -10,16 +10,14 @@ use k8s_openapi::{
         util::intstr::IntOrString,
     },
 };
-use trireme_controlloop::{
-    PodSummary,
-    disruption_budget::DisruptionBudget,
-    meta::{is_deleting, is_ready, name},
-};
+use trireme_controlloop::meta::{is_deleting, name};
+use trireme_placement::{disruption_budget::DisruptionBudget, pod_summary::PodSummary};
 
 use crate::{
     deadline::plus_seconds,
     int_or_percent::{Rounding, scaled},
     pod_control::status_count,
+    pod_status::is_ready,
 };
 
 const CONDITION: &str = "DisruptionAllowed";
@@ -48,7 +46,9 @@ pub fn count(budget: &DisruptionBudget, pods: &[Arc<PodSummary>], replicas: i32,
         (None, None) => (0, 0),
     };
     let timeout = |evicted: &Time| plus_seconds(evicted.0, DELETION_TIMEOUT_SECONDS);
-    let (mut healthy, mut disrupted, mut not_deleted) = (0, BTreeMap::new(), Vec::new());
+    let mut healthy = 0;
+    let mut disrupted = BTreeMap::new();
+    let mut not_deleted = Vec::new();
     for pod in pods.iter().filter(|pod| !is_deleting(&pod.metadata)) {
         match budget.status.disrupted_pods.as_ref().and_then(|pods| pods.get_key_value(name(&pod.metadata))) {
             Some((name, evicted)) if timeout(evicted) > now => _ = disrupted.insert(name.clone(), evicted.clone()),
@@ -81,7 +81,8 @@ pub fn failed(budget: &DisruptionBudget, why: &str, now: Timestamp) -> Plan {
 }
 
 fn set_condition(budget: &mut PodDisruptionBudgetStatus, fields: [&str; 3], now: Timestamp) {
-    let ([status, reason, message], observed_generation) = (fields.map(str::to_owned), budget.observed_generation);
+    let [status, reason, message] = fields.map(str::to_owned);
+    let observed_generation = budget.observed_generation;
     let new =
         Condition { type_: CONDITION.into(), status, reason, message, observed_generation, last_transition_time: Time(now) };
     let conditions = budget.conditions.get_or_insert_default();

@@ -22,7 +22,8 @@ fn object(kind: &str, name: &str, more: Value) -> Value {
 
 /// Each owner is named after its kind.
 fn owned_by(kind: &str) -> Value {
-    let (version, name) = (if kind == "Widget" { "example.com/v1beta1" } else { "apps/v1" }, kind.to_lowercase());
+    let version = if kind == "Widget" { "example.com/v1beta1" } else { "apps/v1" };
+    let name = kind.to_lowercase();
     let owner = json!({"apiVersion": version, "kind": kind, "name": name, "uid": format!("uid-of-{name}"), "controller": true});
     json!({"metadata": {"ownerReferences": (!kind.is_empty()).then_some([owner])}})
 }
@@ -76,7 +77,8 @@ async fn the_numbers_of_each_kind_of_budget() {
 
 #[tokio::test(start_paused = true)]
 async fn disruptions_that_never_happen_time_out_and_a_null_time_does_no_harm() {
-    let (api, now) = (FakeApi::with_clock(PausedClock::start()), "2026-01-01T00:00:00Z");
+    let api = FakeApi::with_clock(PausedClock::start());
+    let now = "2026-01-01T00:00:00Z";
     set_up(&api, json!({"minAvailable": 3}), "");
     api.edit(BUDGETS, "b", |budget| budget["status"] = json!({"disruptedPods": {"p1": now, "p2": null}}));
     let target = json!({"type": "DisruptionTarget", "status": "True", "lastTransitionTime": now});

@@ -9,9 +9,10 @@ use k8s_openapi::api::{
 };
 use parking_lot::Mutex;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     meta::{is_deleting, namespace, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     plan::{self, Desired, MANAGED_BY, Plan, SERVICE_NAME},
@@ -88,7 +89,8 @@ fn register_handlers(controller: &Arc<Controller>) {
             SliceChange::Foreign => controller.queue.add_after(service, BATCH_INTERVAL),
         }
     });
-    let (queue, services) = (controller.queue.clone(), Arc::downgrade(&controller.services));
+    let queue = controller.queue.clone();
+    let services = Arc::downgrade(&controller.services);
     controller.nodes.on_change(move |change| {
         let (has_moved, has_other_share) = match change {
             Change::Updated { old, new } => (zone(old) != zone(new), client_cpu_millis(old) != client_cpu_millis(new)),

@@ -7,8 +7,8 @@ use k8s_openapi::{
     api::discovery::v1::{Endpoint, EndpointPort, EndpointSlice},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
-use trireme_api::ip_family::IpFamily;
 use trireme_controlloop::meta::is_deleting;
+use trireme_primitives::ip_family::IpFamily;
 
 use crate::endpoints::backends::{TargetPort, set_trigger};
 

@@ -3,7 +3,8 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::Service;
 use proptest::prelude::*;
 use serde_json::Value;
-use trireme_controlloop::{PodSummary, meta::name};
+use trireme_controlloop::meta::name;
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     super::service_endpoints::{MAX_ENDPOINTS_PER_SLICE, NodeLocation, desired, template},
@@ -51,7 +52,8 @@ fn writes(plan: &Plan) -> (usize, usize, usize) {
 
 #[test]
 fn slices_are_filled_and_changed_only_if_needed() {
-    let (plain, mut names) = (service(Value::Null), 0);
+    let plain = service(Value::Null);
+    let mut names = 0;
     let first = plan(&plain, &[], desired(&plain, &pods(0..250), no_zone));
     assert_eq!(writes(&first), (3, 0, 0));
     let slices = applied(&[], &first, &mut names);
@@ -66,7 +68,8 @@ fn slices_are_filled_and_changed_only_if_needed() {
 
 #[test]
 fn a_service_without_endpoints_has_one_empty_slice() {
-    let (plain, mut names) = (service(Value::Null), 0);
+    let plain = service(Value::Null);
+    let mut names = 0;
     let empty = plan(&plain, &[], desired(&plain, &[], no_zone));
     assert_eq!(writes(&empty), (1, 0, 0));
     let slices = applied(&[], &empty, &mut names);
@@ -79,7 +82,9 @@ proptest! {
     /// After every change each endpoint is in exactly one slice, no slice is too large, and a second plan writes nothing.
     #[test]
     fn each_endpoint_is_in_one_slice(rounds in proptest::collection::vec(proptest::collection::btree_set(0_usize..330, 0..330), 1..5)) {
-        let (plain, mut names, mut slices) = (service(Value::Null), 0, Vec::new());
+        let plain = service(Value::Null);
+        let mut names = 0;
+        let mut slices = Vec::new();
         for numbers in rounds {
             let wanted = desired(&plain, &pods(numbers.clone()), no_zone);
             let step = plan(&plain, &slices, wanted.clone());

@@ -9,11 +9,9 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
 };
-use trireme_api::ip_family::IpFamily;
-use trireme_controlloop::{
-    PodSummary,
-    meta::{is_deleting, is_ready, name, uid},
-};
+use trireme_controlloop::meta::{is_deleting, name, uid};
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::ip_family::IpFamily;
 
 use super::{
     plan::{Desired, MANAGED_BY, SERVICE_NAME, SliceGroup, SliceTemplate},
@@ -22,6 +20,7 @@ use super::{
 use crate::{
     endpoints::backends::{Terminating, address, families, hostname, labels, publishes_not_ready, target, target_ports},
     node_lifecycle::node_of,
+    pod_status::is_ready,
 };
 
 pub const MANAGER: &str = "endpointslice-controller.k8s.io";
@@ -56,7 +55,8 @@ fn desired_in(
         }
         let mut ports = target_ports(service, pod);
         ports.sort();
-        let (serving, terminating) = (is_ready(pod), is_deleting(&pod.metadata));
+        let serving = is_ready(pod);
+        let terminating = is_deleting(&pod.metadata);
         let ready = publishes_not_ready(service) || (serving && !terminating);
         let mut endpoint = Endpoint {
             addresses: vec![ip.clone()],

@@ -7,7 +7,7 @@ use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::{Endpoint, EndpointHints, ForZone},
 };
-use trireme_api::quantity::Quantity;
+use trireme_primitives::quantity::Quantity;
 
 use crate::node_lifecycle::is_ready;
 

@@ -9,8 +9,8 @@ use k8s_openapi::{
     },
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference},
 };
-use trireme_api::ip_family::IpFamily;
 use trireme_controlloop::meta::{name, uid};
+use trireme_primitives::ip_family::IpFamily;
 
 use crate::{
     endpoint_slice::plan::{Desired, Identity, MANAGED_BY, SERVICE_NAME, SliceGroup, SliceTemplate},
@@ -44,7 +44,9 @@ pub fn is_mirrored(endpoints: &Endpoints) -> bool {
 
 /// How much memory mirroring needs at most: each port may get a slice of its own, with copies of its addresses and of the metadata.
 pub fn needed_bytes(endpoints: &Endpoints) -> usize {
-    let (mut ports, mut pairs, mut largest_address) = (0_usize, 0_usize, 0);
+    let mut ports = 0_usize;
+    let mut pairs = 0_usize;
+    let mut largest_address = 0;
     for subset in endpoints.subsets.iter().flatten() {
         let subset_ports = subset.ports.as_ref().map_or(0, Vec::len).max(1);
         ports += subset_ports;
@@ -62,7 +64,8 @@ fn json_bytes(value: &impl serde::Serialize) -> usize {
 
 /// The endpoints of the slices, and how many addresses were left out because their subset has too many.
 pub fn desired(endpoints: &Endpoints) -> (Desired, usize) {
-    let (mut desired, mut skipped) = (Desired::new(), 0);
+    let mut desired = Desired::new();
+    let mut skipped = 0;
     for subset in repack(endpoints.subsets.as_deref().unwrap_or_default()) {
         let mut ports: Vec<TargetPort> = subset.ports.iter().flatten().map(target_port).collect();
         ports.sort();

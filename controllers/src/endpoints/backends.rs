@@ -11,11 +11,14 @@ use k8s_openapi::{
     api::core::v1::{ObjectReference, Service, ServicePort},
     apimachinery::pkg::{apis::meta::v1::ObjectMeta, util::intstr::IntOrString},
 };
-use trireme_api::ip_family::IpFamily;
 use trireme_controlloop::{
-    ObjectKey, PodSummary,
-    meta::{is_deleting, is_finished, name, namespace, ready_condition, uid},
+    ObjectKey,
+    meta::{is_deleting, name, namespace, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::ip_family::IpFamily;
+
+use crate::pod_status::{is_finished, ready_condition};
 
 /// The annotation with the time of the change that caused the last write.
 pub const TRIGGER_TIME: &str = "endpoints.kubernetes.io/last-change-trigger-time";
@@ -259,7 +262,8 @@ mod tests {
                 json!({"status": {"conditions": [{"type": "Ready", "status": "True", "lastTransitionTime": time}]}}),
             )
         };
-        let (key, service) = (ObjectKey::new("n", "web"), service(Value::Null));
+        let key = ObjectKey::new("n", "web");
+        let service = service(Value::Null);
         let mut times = TriggerTimes::default();
         let first = "2026-01-01T00:00:01Z";
         assert_eq!(times.observe(&key, &service, &[ready_at(first)]), Some(first.parse().unwrap()));

@@ -14,10 +14,11 @@ use kube::{
 };
 use parking_lot::Mutex;
 use trireme_controlloop::{
-    Change, ControllerError, Informer, Next, ObjectKey, PodSummary, WorkQueue,
+    Change, ControllerError, Informer, Next, ObjectKey, WorkQueue,
     error::{Doing, is_namespace_terminating, is_not_found},
     meta::{is_deleting, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     backends::{TriggerTimes, labels, selector, set_trigger},

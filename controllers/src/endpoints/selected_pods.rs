@@ -11,12 +11,16 @@ use k8s_openapi::api::core::v1::Service;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use trireme_controlloop::{
-    Change, Informer, ObjectKey, PodSummary,
-    meta::{is_deleting, is_finished, is_ready, name, namespace},
+    Change, Informer, ObjectKey,
+    meta::{is_deleting, name, namespace},
 };
+use trireme_placement::pod_summary::PodSummary;
 
 use super::backends::{matches, selector};
-use crate::node_lifecycle::node_of;
+use crate::{
+    node_lifecycle::node_of,
+    pod_status::{is_finished, is_ready},
+};
 
 /// The shortest time between two writes for a Service when its pods change. A rollout changes many pods in a row.
 pub const BATCH_INTERVAL: Duration = Duration::from_millis(250);
@@ -228,7 +232,8 @@ mod tests {
                 selected.pods_of(&key, service, &pods).iter().map(|pod| name(&pod.metadata).to_owned()).collect();
             names.concat()
         };
-        let (web, other) = (service(Value::Null), service(json!({"spec": {"selector": {"app": "other"}}})));
+        let web = service(Value::Null);
+        let other = service(json!({"spec": {"selector": {"app": "other"}}}));
         assert_eq!(names(&web), "ab");
         api.edit("pods", "c", |pod| pod["metadata"]["labels"]["app"] = json!("web"));
         api.until("c joins", |_| names(&web) == "abc").await;

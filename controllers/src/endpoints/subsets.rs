@@ -3,16 +3,14 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use k8s_openapi::api::core::v1::{EndpointAddress, EndpointPort, EndpointSubset, Service};
-use trireme_api::ip_family::IpFamily;
-use trireme_controlloop::{
-    PodSummary,
-    meta::{is_ready, uid},
-};
+use trireme_controlloop::meta::uid;
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::ip_family::IpFamily;
 
 use super::backends::{
     TargetPort, Terminating, address, families, hostname, is_headless, publishes_not_ready, target, target_ports,
 };
-use crate::node_lifecycle::node_of;
+use crate::{node_lifecycle::node_of, pod_status::is_ready};
 
 /// Kubernetes' limit for one Endpoints object.
 pub const MAX_ADDRESSES: usize = 1000;
@@ -175,7 +173,8 @@ mod tests {
     #[test]
     fn ports_with_the_same_addresses_share_a_subset() {
         let plain = service(Value::Null);
-        let (a, b) = (pod("a", "10.1.0.1", Value::Null), pod("b", "10.1.0.2", not_ready()));
+        let a = pod("a", "10.1.0.1", Value::Null);
+        let b = pod("b", "10.1.0.2", not_ready());
         let gone = pod("c", "10.1.0.3", deleting());
         assert_eq!(shown(&plain, &[a.clone(), b.clone(), gone.clone()]), ["1|2|8080,9090"]);
         let lacks_named = pod("d", "10.1.0.4", json!({"spec": {"containers": [{"name": "c"}]}}));

@@ -88,7 +88,9 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     });
     // Each item takes a few requests, one after another, so there are more workers than in other controllers.
     let workers = context.config.workers.saturating_mul(4);
-    let (informers, interval, shutdown) = (context.informers, context.config.discovery_interval, context.shutdown);
+    let informers = context.informers;
+    let interval = context.config.discovery_interval;
+    let shutdown = context.shutdown;
     Box::pin(async move {
         let queue = controller.queue.clone();
         let worker = controller.clone();

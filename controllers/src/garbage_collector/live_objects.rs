@@ -41,7 +41,8 @@ impl LiveObjects {
 
     /// Stores the result of a discovery. Keeps the resources of API groups that could not be read.
     pub fn update_discovery(&self, mut found: Discovery) {
-        let (mut known, mut former) = (self.discovery.lock(), self.former.lock());
+        let mut known = self.discovery.lock();
+        let mut former = self.former.lock();
         let served: HashSet<(&str, &str)> = found.resources.iter().map(|it| (&*it.resource.group, &*it.resource.kind)).collect();
         known.resources.retain(|old| !served.contains(&(&*old.resource.group, &*old.resource.kind)));
         for missing in known.resources.drain(..) {

@@ -135,7 +135,8 @@ impl Monitors {
     fn start(&mut self, resource: ApiResource) {
         self.sync_status.listing.lock().insert(resource.clone(), Some(Instant::now()));
         let known = Arc::default();
-        let (observer, sync_status) = (self.observer.clone(), self.sync_status.clone());
+        let observer = self.observer.clone();
+        let sync_status = self.sync_status.clone();
         let task = match self.informers.of_resource(&resource) {
             Some(informer) => self.tasks.spawn(share(informer, resource.clone(), observer, sync_status)),
             None => {
@@ -149,7 +150,8 @@ impl Monitors {
 
 /// Only built-in kinds have informers, so the resource is never removed.
 async fn share(informer: Arc<dyn MetadataInformer>, resource: ApiResource, observer: Arc<dyn Observer>, status: Arc<SyncStatus>) {
-    let (api_version, kind) = (resource.api_version.clone(), resource.kind.clone());
+    let api_version = resource.api_version.clone();
+    let kind = resource.kind.clone();
     informer.on_metadata_change(Box::new(move |old, new| match (old, new) {
         (Some(old), Some(new)) if has_same_node(old, new) => {}
         (_, Some(new)) => observer.seen(GraphNode::new(&api_version, &kind, new)),

@@ -3,7 +3,8 @@
 use std::{collections::HashMap, time::Duration};
 
 use jiff::Timestamp;
-use trireme_controlloop::{PodSummary, meta::uid, queue::back_off};
+use trireme_controlloop::{meta::uid, queue::back_off};
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     pods::{IndexFailures, end_time},
@@ -24,7 +25,8 @@ pub struct Backoff {
 
 impl Backoff {
     pub fn observe(&mut self, progress: &Progress, now: Timestamp) {
-        let (known, mut new) = (std::mem::take(&mut self.ends), Vec::new());
+        let known = std::mem::take(&mut self.ends);
+        let mut new = Vec::new();
         for (pod, end) in &progress.ended {
             let uid = uid(&pod.metadata);
             // A node whose clock is ahead must not delay the Job.

@@ -13,13 +13,14 @@ use k8s_openapi::api::{
 use kube::api::PostParams;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    Change, ControllerError, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
+    Change, ControllerError, Informer, Next, ObjectKey, Recorder, WorkQueue,
     claim::{Claim, claim, sort_candidates},
     error::{Doing, is_not_found},
     meta::{is_deleting, name, namespace, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::clock::Clock;
 
 use super::{
     backoff::Backoff,
@@ -142,7 +143,8 @@ impl Controller {
 
     async fn carry_out(&self, job: &Job, spec: &JobSpec, plan: Plan, running: &mut RunningJob) -> Result<(), ControllerError> {
         if job.status.as_ref() != Some(&plan.status) {
-            let (name, next) = (name(&job.metadata), Job { status: Some(plan.status), ..job.clone() });
+            let name = name(&job.metadata);
+            let next = Job { status: Some(plan.status), ..job.clone() };
             let written = match self.control.api::<Job>(job).replace_status(name, &PostParams::default(), &next).await {
                 Err(failure) if is_not_found(&failure) => return Ok(()),
                 outcome => outcome.doing(|| format!("writing the status of {name}"))?,

@@ -1,7 +1,8 @@
 //! What the failure of a pod means for its Job (`podFailurePolicy`, KEP-3329).
 
 use k8s_openapi::api::batch::v1::{JobSpec, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyOnPodConditionsPattern};
-use trireme_controlloop::{ObjectKey, PodSummary};
+use trireme_controlloop::ObjectKey;
+use trireme_placement::pod_summary::PodSummary;
 
 use super::pods::container_statuses;
 

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use k8s_openapi::api::batch::v1::Job;
 use kube::{Api, Client};
-use trireme_api::names::is_dns1123_subdomain;
 use trireme_controlloop::{
-    Change, ControllerError, Next, ObjectKey, PodSummary, WorkQueue,
+    Change, ControllerError, Next, ObjectKey, WorkQueue,
     error::Doing,
     meta::{controller_of, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::names::is_dns1123_subdomain;
 
 use super::{
     conditions::terminal_condition,

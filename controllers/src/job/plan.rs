@@ -7,10 +7,8 @@ use k8s_openapi::{
     api::batch::v1::{Job, JobSpec, JobStatus},
     apimachinery::pkg::apis::meta::v1::Time,
 };
-use trireme_controlloop::{
-    EventKind, PodSummary,
-    meta::{is_active, is_ready, uid},
-};
+use trireme_controlloop::{EventKind, meta::uid};
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     backoff::Backoff,
@@ -21,7 +19,10 @@ use super::{
     scaling::{missing, surplus},
     verdict::{Verdict, deadline},
 };
-use crate::pod_control::{BURST_PODS, non_zero, status_count};
+use crate::{
+    pod_control::{BURST_PODS, non_zero, status_count},
+    pod_status::{is_active, is_ready},
+};
 
 #[derive(Debug, Default)]
 pub struct Plan {

@@ -14,15 +14,16 @@ use kube::{
 };
 use serde_json::json;
 use trireme_controlloop::{
-    ControllerError, PodSummary,
+    ControllerError,
     error::{Doing, is_not_found},
-    meta::{name, ready_condition},
-    pod_summary::ContainerStatusSummary,
+    meta::name,
 };
+use trireme_placement::pod_summary::{ContainerStatusSummary, PodSummary};
 
 use crate::{
     deadline::plus_seconds,
     pod_control::{PodOwner, pod_from_template},
+    pod_status::ready_condition,
 };
 
 /// Keeps a pod until its Job has recorded how it ended.

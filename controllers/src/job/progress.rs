@@ -6,16 +6,15 @@ use std::{
 };
 
 use k8s_openapi::api::batch::v1::{JobSpec, JobStatus};
-use trireme_controlloop::{
-    PodSummary,
-    meta::{is_active, is_deleting, is_finished, phase, uid},
-};
+use trireme_controlloop::meta::{is_deleting, uid};
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     failure_policy::{FailureAction, action_for},
     index_set::IndexSet,
     pods::{IndexFailures, index_of, is_tracked},
 };
+use crate::pod_status::{is_active, is_finished, phase};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PodEnd {

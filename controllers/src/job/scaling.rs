@@ -6,7 +6,7 @@ use std::{
 };
 
 use jiff::Timestamp;
-use trireme_controlloop::PodSummary;
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     backoff::Backoff,
@@ -52,7 +52,8 @@ pub fn missing(progress: &Progress, backoff: &Backoff, now: Timestamp) -> (Vec<N
         return (vec![NewPod::default(); room], None);
     }
     let taken = progress.completed_indexes.union(&progress.failed_indexes).with(present.filter_map(|pod| progress.index(pod)));
-    let (mut pods, mut retry_times) = (Vec::new(), Vec::new());
+    let mut pods = Vec::new();
+    let mut retry_times = Vec::new();
     for index in taken.missing(progress.completions()).take(room) {
         let previous = progress.awaiting_retry.get(&index);
         let failures = previous.map(|pod| failures_including(progress, pod)).unwrap_or_default();

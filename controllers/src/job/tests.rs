@@ -52,7 +52,8 @@ fn exit(api: &FakeApi, pod: &Value, code: i64, now: Timestamp) {
 }
 
 fn summary(api: &FakeApi) -> String {
-    let (status, pods) = (&api.get("jobs", "j").unwrap()["status"], active_pods(api));
+    let status = &api.get("jobs", "j").unwrap()["status"];
+    let pods = active_pods(api);
     assert_eq!(status["active"].int(), pods.len() as i64, "{status}");
     let mut indexes: Vec<_> = pods.iter().map(index).collect();
     indexes.sort_unstable();

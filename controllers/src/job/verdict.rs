@@ -65,7 +65,8 @@ fn failure(progress: &Progress, now: Timestamp) -> Option<Verdict> {
             return Some(Verdict::new(FAILURE_TARGET, POD_FAILURE_POLICY, message));
         }
     }
-    let (limit, failed_indexes) = (i64::from(progress.spec.backoff_limit.unwrap_or(i32::MAX)), progress.failed_indexes.count());
+    let limit = i64::from(progress.spec.backoff_limit.unwrap_or(i32::MAX));
+    let failed_indexes = progress.failed_indexes.count();
     let [backoff_limit, past_deadline, too_many_indexes, some_indexes] = FAILURES;
     let (reason, message) = if progress.failed > limit || restarts(progress) >= limit.max(1) {
         backoff_limit

@@ -5,13 +5,11 @@ use std::{
     net::IpAddr,
 };
 
-use trireme_api::ip_family::IpFamily;
 use trireme_controlloop::ObjectKey;
+use trireme_primitives::ip_family::IpFamily;
 
-use super::{
-    pool::AddressPool,
-    requested::{AddressRequest, FamilyPolicy},
-};
+use super::requested::{AddressRequest, FamilyPolicy};
+use crate::address_pool::AddressPool;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AllocationError {
@@ -106,7 +104,8 @@ impl Allocations {
         current: &[IpAddr],
         node_addresses: &BTreeSet<IpAddr>,
     ) -> Result<Vec<IpAddr>, AllocationError> {
-        let (mut chosen, mut failure) = (Vec::new(), None);
+        let mut chosen = Vec::new();
+        let mut failure = None;
         for family in &request.families {
             let kept = current.iter().copied().find(|address| self.check(service, *address, &[*family], node_addresses).is_ok());
             let is_taken = |address: IpAddr| {

@@ -220,8 +220,11 @@ mod tests {
     use serde_json::{Value, json};
     use trireme_controlloop::testing::FakeApi;
 
-    use super::{super::pool::AddressPool, FINALIZER, MANAGED};
-    use crate::testing::{RunningController, node, with};
+    use super::{FINALIZER, MANAGED};
+    use crate::{
+        address_pool::AddressPool,
+        testing::{RunningController, node, with},
+    };
 
     fn balancer(name: &str, more: Value) -> Value {
         let base = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "n"},

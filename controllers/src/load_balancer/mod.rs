@@ -5,7 +5,6 @@
 
 mod allocations;
 mod controller;
-pub mod pool;
 mod requested;
 
 pub use controller::{NAME, start};

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
-use trireme_api::ip_family::IpFamily;
 use trireme_controlloop::meta::is_deleting;
+use trireme_primitives::ip_family::IpFamily;
 
 use crate::endpoints::backends::families;
 

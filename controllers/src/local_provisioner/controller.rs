@@ -8,8 +8,10 @@ use kube::{Api, Client, api::PostParams};
 use trireme_controlloop::{
     Change, ControllerError, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_already_exists, is_invalid, is_not_found, message},
-    local_volumes::PROVISIONER,
     meta::{annotation, is_deleting},
+};
+use trireme_placement::{
+    local_volumes::PROVISIONER,
     volumes::{Claim, ClaimExt, ClassExt, PROVISIONED_BY, SELECTED_NODE, STORAGE_PROVISIONER, Volume, VolumeExt},
 };
 

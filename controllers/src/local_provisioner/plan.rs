@@ -13,9 +13,9 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kube::{Resource, ResourceExt};
-use trireme_controlloop::{
+use trireme_controlloop::meta::{annotation, is_deleting, name, uid};
+use trireme_placement::{
     local_volumes::{CREATED, DIRECTORY, EMPTIED, NODE_LABEL, PROVISIONER, is_emptied, is_to_be_emptied},
-    meta::{annotation, is_deleting, name, uid},
     volumes::{Claim, ClaimExt, ClassExt, PROVISIONED_BY, SELECTED_NODE, Volume, VolumeExt, VolumeWrite, storage_bytes},
 };
 

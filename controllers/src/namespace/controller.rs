@@ -44,7 +44,7 @@ struct ContentDeletion {
 struct Controller {
     client: Client,
     namespaces: Arc<trireme_controlloop::Informer<Namespace>>,
-    clock: Arc<dyn trireme_api::clock::Clock>,
+    clock: Arc<dyn trireme_primitives::clock::Clock>,
     deletions: Mutex<HashMap<ObjectKey, ContentDeletion>>,
     /// The last complete discovery, and when it started.
     discovered: tokio::sync::Mutex<Option<(Instant, Arc<Discovery>)>>,

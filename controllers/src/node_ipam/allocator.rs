@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use trireme_api::ip_cidr::IpCidr;
+use trireme_primitives::ip_cidr::IpCidr;
 
 /// The subnets of the range and the nodes that have them. A subnet can have several nodes only if nodes registered with
 /// overlapping CIDRs. A subnet that has a node is never allocated.

@@ -11,12 +11,12 @@ use kube::{
 use parking_lot::Mutex;
 use serde_json::json;
 use tracing::{info, warn};
-use trireme_api::ip_cidr::IpCidr;
 use trireme_controlloop::{
     Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_not_found},
     meta::{is_deleting, name, uid},
 };
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::allocator::Allocator;
 use crate::{context::ControllerContext, control_loop::ControlLoop};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::Mutex;
-use trireme_controlloop::{Change, EventKind, PodSummary, WorkQueue, meta::name};
+use trireme_controlloop::{Change, EventKind, WorkQueue, meta::name};
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     monitor::{Monitor, State},

@@ -113,7 +113,8 @@ mod tests {
     async fn any_change_is_a_heartbeat() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        let (node_one, lease_one) = (node("2026-01-01T00:00:00Z"), lease("2026-01-01T00:00:00.000000Z"));
+        let node_one = node("2026-01-01T00:00:00Z");
+        let lease_one = lease("2026-01-01T00:00:00.000000Z");
         let mut heartbeat = Heartbeat::observe(&node_one, Some(&lease_one), at(0));
         heartbeat.update(Heartbeat::observe(&node_one, Some(&lease_one), at(10)));
         assert_eq!(heartbeat.seen, at(0));

@@ -23,12 +23,13 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{sync::watch, time::Instant};
 use tracing::{debug, info, warn};
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
+    ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_conflict, is_not_found},
-    meta::{self, name, uid},
+    meta::{name, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::clock::Clock;
 
 use super::{
     health::{Heartbeat, condition, grace_period, is_ready, is_unknown, unknown_conditions},
@@ -36,6 +37,7 @@ use super::{
     taints::{Eviction, desired, is_evicting},
     zones::{ClusterHealth, NodeCounts, ZoneKey, Zones, zone_of},
 };
+use crate::pod_status;
 
 /// How often to check which nodes their zone's rate allows to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
@@ -136,7 +138,7 @@ impl Monitor {
             let nodes = unreachable.borrow_and_update().clone();
             for node in &nodes {
                 let pods = if unreachable.borrow().contains(node) { self.index.pods(node) } else { Vec::new() };
-                let ready: Vec<&PodSummary> = pods.iter().map(|pod| &**pod).filter(|pod| meta::is_ready(pod)).collect();
+                let ready: Vec<&PodSummary> = pods.iter().map(|pod| &**pod).filter(|pod| pod_status::is_ready(pod)).collect();
                 futures::stream::iter(ready).for_each_concurrent(CONCURRENT_REQUESTS, |pod| self.mark_not_ready(pod)).await;
             }
         }

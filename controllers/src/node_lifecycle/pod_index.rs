@@ -6,7 +6,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use trireme_controlloop::{Change, Informer, ObjectKey, PodSummary};
+use trireme_controlloop::{Change, Informer, ObjectKey};
+use trireme_placement::pod_summary::PodSummary;
 
 /// The node the pod is bound to.
 pub fn node_of(pod: &PodSummary) -> Option<&str> {

@@ -13,12 +13,13 @@ use kube::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::info;
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_conflict, is_not_found},
     meta::{is_deleting, name, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::clock::Clock;
 
 use super::{
     pod_index::{PodIndex, node_of},
@@ -112,7 +113,8 @@ impl Controller {
     fn remaining(&self, key: &ObjectKey, pod: &PodSummary) -> Option<Duration> {
         let taints = self.taints_for(pod);
         let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
-        let (now, pod_uid) = (Instant::now(), uid(&pod.metadata));
+        let now = Instant::now();
+        let pod_uid = uid(&pod.metadata);
         let mut timers = self.timers.lock();
         match toleration_time(&taints, tolerations) {
             TolerationTime::Unlimited => {

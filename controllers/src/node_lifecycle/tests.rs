@@ -14,7 +14,8 @@ use crate::{
 };
 
 fn both(context: ControllerContext) -> BoxFuture<'static, ()> {
-    let (monitor, eviction) = (super::start(context.clone()), super::taint_eviction::start(context));
+    let monitor = super::start(context.clone());
+    let eviction = super::taint_eviction::start(context);
     Box::pin(async move {
         tokio::join!(monitor, eviction);
     })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Taint, Toleration};
-use trireme_controlloop::placement;
+use trireme_placement::nodes;
 
 /// How long a pod may stay on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,8 +17,8 @@ pub enum TolerationTime {
 /// tolerated, the pod must go at once. Otherwise the shortest matching toleration counts.
 pub fn toleration_time(taints: &[Taint], tolerations: &[Toleration]) -> TolerationTime {
     let mut shortest = TolerationTime::Unlimited;
-    for taint in taints.iter().filter(|taint| taint.effect == "NoExecute").filter_map(placement::Taint::new) {
-        let matches = |each: &&Toleration| placement::Toleration::new(each).is_some_and(|parsed| parsed.tolerates(&taint));
+    for taint in taints.iter().filter(|taint| taint.effect == "NoExecute").filter_map(nodes::Taint::new) {
+        let matches = |each: &&Toleration| nodes::Toleration::new(each).is_some_and(|parsed| parsed.tolerates(&taint));
         let Some(used) = tolerations.iter().find(matches) else {
             return TolerationTime::Limited(Duration::ZERO);
         };

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use k8s_openapi::{NamespaceResourceScope, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use kube::{Api, Client, Resource};
 use trireme_controlloop::{
-    Change, ControllerError, Expectations, Informer, ObjectKey, PodSummary, Recorder, WorkQueue,
+    Change, ControllerError, Expectations, Informer, ObjectKey, Recorder, WorkQueue,
     claim::{claim, selector_is_empty, selector_matches, sort_candidates},
     expectations,
     informer::Watched,
     meta::{controller_of, is_deleting, namespace, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
 
 use super::owner::PodOwner;
 use crate::{context::ControllerContext, control_loop::weak_handler};

@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use trireme_controlloop::{PodSummary, testing::FakeApi};
+use trireme_controlloop::testing::FakeApi;
+use trireme_placement::pod_summary::PodSummary;
 
 use crate::{convergence::run_pods, testing::with};
 

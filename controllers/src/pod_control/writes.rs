@@ -6,11 +6,12 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{DeleteParams, PostParams, Preconditions};
 use trireme_controlloop::{
-    ControllerError, EventKind, ObjectKey, PodSummary,
+    ControllerError, EventKind, ObjectKey,
     claim::selector_matches,
     error::{Doing, is_conflict, is_namespace_terminating, is_not_found, message},
     meta::{is_deleting, name, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     control::PodControl,
@@ -58,7 +59,9 @@ impl<O: PodOwner> PodControl<O> {
     }
 
     async fn delete_one(&self, owner: &O, pod: &PodSummary) -> Result<(), String> {
-        let (owner_uid, pod_name, pod_uid) = (uid(owner.meta()), name(&pod.metadata), uid(&pod.metadata));
+        let owner_uid = uid(owner.meta());
+        let pod_name = name(&pod.metadata);
+        let pod_uid = uid(&pod.metadata);
         self.expectations.expect_deletions(owner_uid, [pod_uid.to_owned()]);
         // Deleting a terminating pod again causes no event that would end the expectation.
         if self.pods.get(&ObjectKey::of(pod)).is_none_or(|cached| is_deleting(&cached.metadata)) {

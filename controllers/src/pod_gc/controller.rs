@@ -10,15 +10,16 @@ use kube::{
 };
 use tokio::time::Instant;
 use tracing::{info, warn};
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    ControllerError, Informer, ObjectKey, PodSummary,
+    ControllerError, Informer, ObjectKey,
     error::{Doing, is_conflict, is_not_found},
-    meta::{is_finished, name, uid},
+    meta::{name, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::clock::Clock;
 
 use super::selection;
-use crate::{context::ControllerContext, disruption::disruption, node_lifecycle::node_of};
+use crate::{context::ControllerContext, disruption::disruption, node_lifecycle::node_of, pod_status::is_finished};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "pod-garbage-collector";
@@ -65,7 +66,8 @@ impl Collector {
         // Since when each node that pods are bound to is missing.
         let mut missing: HashMap<String, Instant> = HashMap::new();
         loop {
-            let (pods, nodes) = (self.pods.list(), self.nodes.list());
+            let pods = self.pods.list();
+            let nodes = self.nodes.list();
             let pods = selection::candidates(pods, &nodes).await;
             let mut victims: Vec<(Arc<PodSummary>, DisruptionMessage)> = Vec::new();
             victims.extend(selection::surplus(&pods, self.threshold).into_iter().map(|pod| (pod, None)));

@@ -3,12 +3,10 @@
 use std::{collections::HashSet, sync::Arc};
 
 use k8s_openapi::api::core::v1::Node;
-use trireme_controlloop::{
-    PodSummary,
-    meta::{is_deleting, is_finished, name},
-};
+use trireme_controlloop::meta::{is_deleting, name};
+use trireme_placement::pod_summary::PodSummary;
 
-use crate::node_lifecycle::node_of;
+use crate::{node_lifecycle::node_of, pod_status::is_finished};
 
 /// The taint with which an operator confirms that a node is off and its pods no longer run.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";

@@ -6,13 +6,14 @@ use futures::future::BoxFuture;
 use kube::{Api, api::PostParams};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    ControllerError, Next, ObjectKey, PodSummary, WorkQueue,
+    ControllerError, Next, ObjectKey, WorkQueue,
     claim::selector_is_empty,
     error::{Doing, is_conflict, is_not_found},
-    meta::{self, controller_of, is_deleting, name, uid},
+    meta::{controller_of, is_deleting, name, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::clock::Clock;
 
 use super::{
     owner::{Counts, ReplicaOwner},
@@ -24,6 +25,7 @@ use crate::{
     context::ControllerContext,
     control_loop::ControlLoop,
     pod_control::{PodControl, next_availability, pod_from_template},
+    pod_status,
 };
 
 /// Pods start in several steps, and many at a time. Good news within this time after a write of the status shares the next write.
@@ -62,8 +64,8 @@ impl<O: ReplicaOwner> Controller<O> {
             return Ok(Next::Done);
         }
         let controlled = self.control.pods.controlled_by(uid(owner.meta()));
-        let terminating = controlled.iter().filter(|pod| is_deleting(&pod.metadata) && !meta::is_finished(pod)).count();
-        let active = self.control.claim(owner, meta::is_active).await?;
+        let terminating = controlled.iter().filter(|pod| is_deleting(&pod.metadata) && !pod_status::is_finished(pod)).count();
+        let active = self.control.claim(owner, pod_status::is_active).await?;
 
         let mut failure = None;
         if may_act && !is_deleting(owner.meta()) {
@@ -88,7 +90,7 @@ impl<O: ReplicaOwner> Controller<O> {
             let of_siblings = siblings.iter().filter(|sibling| uid(sibling.meta()) != uid(owner.meta()));
             let theirs: Vec<Arc<PodSummary>> =
                 of_siblings.flat_map(|sibling| self.control.pods.controlled_by(uid(sibling.meta()))).collect();
-            count_by_node(theirs.iter().filter(|pod| meta::is_active(pod)).chain(active))
+            count_by_node(theirs.iter().filter(|pod| pod_status::is_active(pod)).chain(active))
         };
         let wanted = usize::try_from(owner.replicas()).unwrap_or(0);
         let related = if active.len() > wanted { related() } else { Default::default() };

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use trireme_controlloop::PodSummary;
+use trireme_placement::pod_summary::PodSummary;
 
 use super::ranking::rank_for_deletion;
 use crate::pod_control::BURST_PODS;

@@ -3,9 +3,9 @@
 use std::{cmp::Reverse, collections::HashMap, sync::Arc};
 
 use jiff::Timestamp;
-use trireme_controlloop::{PodSummary, meta};
+use trireme_placement::pod_summary::PodSummary;
 
-use crate::node_lifecycle::node_of;
+use crate::{node_lifecycle::node_of, pod_status};
 
 /// Pods with a lower cost are deleted first. A 32-bit integer; 0 if it is absent or malformed.
 const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
@@ -20,15 +20,17 @@ const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 pub fn rank_for_deletion(pods: &mut [Arc<PodSummary>], related_on_node: &HashMap<String, usize>, now: Timestamp) {
     pods.sort_by_cached_key(|pod| {
         let node = node_of(pod);
-        let phase = match meta::phase(pod) {
+        let phase = match pod_status::phase(pod) {
             "Running" => 2,
             "Unknown" => 1,
             _ => 0,
         };
-        let ready = meta::is_ready(pod);
+        let ready = pod_status::is_ready(pod);
         let related = node.and_then(|node| related_on_node.get(node)).copied().unwrap_or(0);
-        let ready_since =
-            ready.then(|| meta::ready_condition(pod)).flatten().and_then(|condition| condition.last_transition_time.as_ref());
+        let ready_since = ready
+            .then(|| pod_status::ready_condition(pod))
+            .flatten()
+            .and_then(|condition| condition.last_transition_time.as_ref());
         let created = pod.metadata.creation_timestamp.as_ref();
         (
             node.is_some(),
@@ -76,6 +78,7 @@ fn magnitude(from: Option<Timestamp>, now: Timestamp) -> i32 {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
+    use trireme_controlloop::meta;
 
     use super::*;
 

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
-use trireme_controlloop::{PodSummary, claim::selector_matches, meta};
+use trireme_controlloop::claim::selector_matches;
+use trireme_placement::pod_summary::PodSummary;
 
 use super::owner::{Condition, Counts, ReplicaOwner};
-use crate::pod_control::status_count;
+use crate::{pod_control::status_count, pod_status};
 
 /// The only condition type that a replica owner has.
 const REPLICA_FAILURE: &str = "ReplicaFailure";
@@ -27,8 +28,8 @@ pub fn count<O: ReplicaOwner>(owner: &O, active: &[Arc<PodSummary>], terminating
     Counts {
         replicas: status_count(active.len()),
         fully_labeled: of(&|pod| selector_matches(&template, pod.metadata.labels.as_ref())),
-        ready: of(&meta::is_ready),
-        available: of(&|pod| meta::is_available(pod, owner.min_ready_seconds(), now)),
+        ready: of(&pod_status::is_ready),
+        available: of(&|pod| pod_status::is_available(pod, owner.min_ready_seconds(), now)),
         terminating: O::REPORTS_TERMINATING.then(|| status_count(terminating)),
         observed_generation: owner.meta().generation.unwrap_or(0),
     }
@@ -96,7 +97,8 @@ mod tests {
     #[test]
     fn a_failure_is_set_once_and_removed_by_success() {
         let failure = |text: &str| Some(ReplicaFailure::Create(text.into()));
-        let (first, later) = (Timestamp::UNIX_EPOCH, Timestamp::MAX);
+        let first = Timestamp::UNIX_EPOCH;
+        let later = Timestamp::MAX;
         let set = conditions(vec![], failure("quota").as_ref(), first);
         assert_eq!((set.len(), set[0].reason.as_str(), set[0].message.as_str()), (1, "FailedCreate", "quota"));
         assert_eq!(conditions(set.clone(), failure("other").as_ref(), later), set);

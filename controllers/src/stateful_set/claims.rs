@@ -8,14 +8,17 @@ use kube::{ResourceExt, api::PostParams};
 use trireme_controlloop::{
     ControllerError, EventKind, Informer, ObjectKey, Recorder,
     error::{Doing, is_already_exists, message},
-    meta::{self, is_deleting, name, namespace, uid},
+    meta::{is_deleting, name, namespace, uid},
 };
 
 use super::{
     identity::{Members, claim_name, claim_templates, new_claim, pod_name, split_ordinal, wanted_ordinals},
     retention::{Member, Ownership},
 };
-use crate::pod_control::{PodControl, PodWrite};
+use crate::{
+    pod_control::{PodControl, PodWrite},
+    pod_status,
+};
 
 pub struct Claims {
     pub cache: Arc<Informer<PersistentVolumeClaim>>,
@@ -63,7 +66,7 @@ impl Claims {
     pub async fn maintain(&self, member: Member<'_>) -> Result<(), ControllerError> {
         let Member { set, ordinal, pod } = member;
         let is_wanted = set.spec.as_ref().is_some_and(|spec| wanted_ordinals(spec).contains(&ordinal));
-        let is_waiting = is_wanted && pod.is_some_and(|pod| meta::phase(pod) == "Pending" && !is_deleting(&pod.metadata));
+        let is_waiting = is_wanted && pod.is_some_and(|pod| pod_status::phase(pod) == "Pending" && !is_deleting(&pod.metadata));
         for (volume, template) in claim_templates(set) {
             match self.cache.get(&ObjectKey::new(namespace(&set.metadata), claim_name(set, volume, ordinal))) {
                 Some(claim) => self.apply_policy(member, &claim).await?,
@@ -76,7 +79,8 @@ impl Claims {
 
     /// A change to `whenDeleted: Retain` also protects the claims that have no pod.
     pub async fn maintain_unused(&self, set: &StatefulSet, members: &Members) -> Result<(), ControllerError> {
-        let (templates, suffix) = (claim_templates(set), format!("-{}", name(&set.metadata)));
+        let templates = claim_templates(set);
+        let suffix = format!("-{}", name(&set.metadata));
         for claim in self.cache.controlled_by(uid(&set.metadata)) {
             if let Some((stem, ordinal)) = split_ordinal(name(&claim.metadata))
                 && claim.metadata.namespace == set.metadata.namespace
@@ -100,7 +104,9 @@ impl Claims {
             claim.metadata.owner_references = Some(references);
         }
         let outcome = self.control.api(member.set).create(&PostParams::default(), &claim).await;
-        let (claim, pod, set) = (name(&claim.metadata), pod_name(member.set, member.ordinal), name(&member.set.metadata));
+        let claim = name(&claim.metadata);
+        let pod = pod_name(member.set, member.ordinal);
+        let set = name(&member.set.metadata);
         match &outcome {
             Ok(_) => {
                 let text = format!("Create Claim {claim} Pod {pod} in StatefulSet {set} success");
@@ -116,7 +122,8 @@ impl Claims {
     }
 
     async fn apply_policy(&self, member: Member<'_>, claim: &PersistentVolumeClaim) -> Result<(), ControllerError> {
-        let (set, claim_name) = (member.set, name(&claim.metadata));
+        let set = member.set;
+        let claim_name = name(&claim.metadata);
         let references = match member.ownership(claim.owner_references()) {
             Ownership::Garbage => return Ok(()),
             Ownership::Wanted(references) => references,

@@ -15,12 +15,13 @@ use kube::{
     api::{Patch, PatchParams},
 };
 use serde_json::json;
-use trireme_api::clock::Clock;
 use trireme_controlloop::{
-    ControllerError, Next, ObjectKey, PodSummary, WorkQueue,
+    ControllerError, Next, ObjectKey, WorkQueue,
     error::Doing,
     meta::{is_deleting, name},
 };
+use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::clock::Clock;
 
 use super::{
     claims::Claims,

@@ -10,7 +10,8 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kube::ResourceExt;
-use trireme_controlloop::{PodSummary, meta::name};
+use trireme_controlloop::meta::name;
+use trireme_placement::pod_summary::PodSummary;
 
 use crate::{pod_control::pod_from_template, revision_history::REVISION_LABEL};
 

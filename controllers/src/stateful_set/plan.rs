@@ -5,12 +5,13 @@ use std::{collections::BTreeSet, ops::Range};
 
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{RollingUpdateStatefulSetStrategy, StatefulSetSpec};
-use trireme_controlloop::meta::{self, is_deleting};
+use trireme_controlloop::meta::is_deleting;
 
 use super::identity::{Members, Ordinal, wanted_ordinals};
 use crate::{
     int_or_percent::{Rounding, scaled},
     pod_control::{BURST_PODS, status_count},
+    pod_status,
     revision_history::revision_of,
 };
 
@@ -64,7 +65,7 @@ impl Observed<'_> {
             plan.is_scale_down_blocked = true;
             match self.members.get(&first) {
                 None => plan.create.push(first),
-                Some(pod) => plan.delete.extend(meta::is_finished(pod).then_some(first)),
+                Some(pod) => plan.delete.extend(pod_status::is_finished(pod).then_some(first)),
             }
         } else if let Some(last) = self.surplus().last() {
             if self.is_available(last) || self.surplus().find(|ordinal| !self.is_available(*ordinal)) == Some(last) {
@@ -77,7 +78,7 @@ impl Observed<'_> {
     }
 
     fn in_parallel(&self) -> Plan {
-        let finished = self.members.iter().filter(|(_, pod)| meta::is_finished(pod)).map(|(ordinal, _)| *ordinal);
+        let finished = self.members.iter().filter(|(_, pod)| pod_status::is_finished(pod)).map(|(ordinal, _)| *ordinal);
         Plan {
             create: self.wanted().filter(|ordinal| !self.members.contains_key(ordinal)).take(BURST_PODS).collect(),
             delete: finished.chain(self.surplus()).chain(self.to_update()).collect(),
@@ -130,7 +131,9 @@ impl Observed<'_> {
 
     fn is_available(&self, ordinal: Ordinal) -> bool {
         let min_ready_seconds = self.spec.min_ready_seconds.unwrap_or(0);
-        self.members.get(&ordinal).is_some_and(|pod| meta::is_active(pod) && meta::is_available(pod, min_ready_seconds, self.now))
+        self.members
+            .get(&ordinal)
+            .is_some_and(|pod| pod_status::is_active(pod) && pod_status::is_available(pod, min_ready_seconds, self.now))
     }
 }
 

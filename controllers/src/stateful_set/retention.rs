@@ -2,10 +2,10 @@
 
 use k8s_openapi::{api::apps::v1::StatefulSet, apimachinery::pkg::apis::meta::v1::OwnerReference};
 use trireme_controlloop::{
-    PodSummary,
     claim::controller_reference,
     meta::{name, uid},
 };
+use trireme_placement::pod_summary::PodSummary;
 
 use super::identity::{Ordinal, pod_name, wanted_ordinals};
 

@@ -1,17 +1,20 @@
 //! The status of a StatefulSet, from its pods.
 
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetStatus};
-use trireme_controlloop::meta;
 
 use super::plan::Observed;
-use crate::pod_control::{non_zero, status_count};
+use crate::{
+    pod_control::{non_zero, status_count},
+    pod_status,
+};
 
 /// Unlike in a ReplicaSet, terminating pods count as replicas: they still hold their identity.
 pub fn status(set: &StatefulSet, observed: &Observed, collision_count: i32) -> StatefulSetStatus {
     let Observed { spec, members, update_revision, now, .. } = *observed;
-    let ready_pods = || members.values().filter(|pod| meta::phase(pod) == "Running" && meta::is_ready(pod));
-    let available = ready_pods().filter(|pod| meta::is_available(pod, spec.min_ready_seconds.unwrap_or(0), now));
-    let (replicas, ready) = (status_count(members.len()), status_count(ready_pods().count()));
+    let ready_pods = || members.values().filter(|pod| pod_status::phase(pod) == "Running" && pod_status::is_ready(pod));
+    let available = ready_pods().filter(|pod| pod_status::is_available(pod, spec.min_ready_seconds.unwrap_or(0), now));
+    let replicas = status_count(members.len());
+    let ready = status_count(ready_pods().count());
     let updated = observed.replicas_of(update_revision);
     let is_complete = observed.is_rolling() && [replicas, ready, updated] == [spec.replicas.unwrap_or(1); 3];
     let current_revision = if is_complete { update_revision } else { observed.current_revision };

@@ -45,7 +45,8 @@ async fn each_pod_has_its_name_and_its_claim() {
     let volumes = json!([{"name": "tmp", "emptyDir": {}}, {"name": "my-data", "emptyDir": {}}]);
     let (api, controller) =
         running(json!({"replicas": 1, "ordinals": {"start": 7}, "template": {"spec": {"volumes": volumes}}})).await;
-    let (pod, revision) = (api.get("pods", "web-7").unwrap(), &column(&api, REVISIONS, "/metadata/name")[0]);
+    let pod = api.get("pods", "web-7").unwrap();
+    let revision = &column(&api, REVISIONS, "/metadata/name")[0];
     let labels = json!({"app": "web", "statefulset.kubernetes.io/pod-name": "web-7", "apps.kubernetes.io/pod-index": "7",
         "controller-revision-hash": revision});
     assert_eq!(pod["metadata"]["labels"], labels);
@@ -183,7 +184,8 @@ fn any_order_of_events_and_crashes_leads_to_the_same_end() {
                 }
             },
             end: &|api| {
-                let (status, owners) = (&column(api, SETS, "/status")[0], column(api, CLAIMS, OWNER));
+                let status = &column(api, SETS, "/status")[0];
+                let owners = column(api, CLAIMS, OWNER);
                 json!({"pods": column(api, "pods", IMAGE), "owners": [owners[0], owners[1]], "revisions": api.list(REVISIONS).len(),
                     "current": status["currentReplicas"], "available": status["availableReplicas"]})
             },

@@ -5,8 +5,11 @@ use std::{cmp::Reverse, sync::Arc};
 use k8s_openapi::{api::storage::v1::StorageClass, apimachinery::pkg::api::resource::Quantity};
 use kube::ResourceExt;
 use trireme_controlloop::{
-    ObjectKey, local_volumes,
+    ObjectKey,
     meta::{annotation, is_deleting, name, uid},
+};
+use trireme_placement::{
+    local_volumes,
     volumes::{
         BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, ClaimExt, ClassExt, PROVISIONED_BY, SELECTED_NODE, STORAGE_PROVISIONER,
         Volume, VolumeExt, VolumeIndex, VolumeWrite, mismatch, storage_bytes,

@@ -7,14 +7,17 @@ use k8s_openapi::api::storage::v1::StorageClass;
 use kube::{Api, Client, ResourceExt};
 use parking_lot::Mutex;
 use trireme_controlloop::{
-    Change, ControllerError, Informer, Next, ObjectKey, PodSummary, Recorder, WorkQueue,
+    Change, ControllerError, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_not_found},
-    meta::{annotation, is_finished, name, namespace},
+    meta::{annotation, name, namespace},
+};
+use trireme_placement::{
+    pod_summary::PodSummary,
     volumes::{BIND_COMPLETED, Claim, ClaimExt, Volume, VolumeExt, VolumeIndex, VolumeWrite},
 };
 
 use super::{claim_plan::ClaimPlanner, volume_plan};
-use crate::{context::ControllerContext, control_loop::ControlLoop, volume_step::VolumeStep};
+use crate::{context::ControllerContext, control_loop::ControlLoop, pod_status::is_finished, volume_step::VolumeStep};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "persistentvolume-controller";
@@ -80,7 +83,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
 
 impl Controller {
     fn claim_changed(&self, change: &Change<Claim>) {
-        let (claim, mut indexes) = (change.object(), self.indexes.lock());
+        let claim = change.object();
+        let mut indexes = self.indexes.lock();
         let key = ObjectKey::of(&**claim);
         let entry = (claim.volume_name().unwrap_or_default().to_owned(), key.clone());
         // A claim's volume can be set once, and never changes.

@@ -1,8 +1,8 @@
 //! The next step for a volume. No I/O.
 
-use trireme_controlloop::{
+use trireme_controlloop::meta::{annotation, name};
+use trireme_placement::{
     local_volumes,
-    meta::{annotation, name},
     volumes::{BOUND_BY_CONTROLLER, Claim, ClaimExt, PROVISIONED_BY, Volume, VolumeExt, VolumeWrite},
 };
 

@@ -50,13 +50,14 @@ pub fn longest_gap(acknowledged: &[u64], from: u64, through: u64) -> Option<(u64
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nemeses::fault::Fault;
+    use crate::fault::Fault;
 
     const SECOND: u64 = 1_000_000;
 
     fn fault(victims: &[&str], began: u64, ended: u64) -> Record {
         let victims = victims.iter().map(|victim| (*victim).to_owned()).collect();
-        let (began_us, ended_us) = (began * SECOND, ended * SECOND);
+        let began_us = began * SECOND;
+        let ended_us = ended * SECOND;
         Record::Fault(FaultPeriod { fault: Fault::Kill, victims, began_us, ended_us, failure: None })
     }
 

@@ -34,7 +34,8 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
 fn check_lease(key: &str, operations: &[&Operation]) -> Option<Finding> {
     let ttl = micros(Duration::from_secs(LEASE_SECONDS));
     // The lease cannot end before the first time, and must have ended by the second.
-    let (mut lives_until, mut ends_by) = (0, None);
+    let mut lives_until = 0;
+    let mut ends_by = None;
     let mut is_put = false;
     for operation in operations {
         let Operation { client, member, began_us, ended_us, call, outcome } = *operation;
@@ -85,8 +86,10 @@ mod tests {
     const SECOND: u64 = 1_000_000;
 
     fn record(second: u64, action: Action, outcome: OperationOutcome<Answer>) -> Record {
-        let (client, member) = ("client".to_owned(), "master-1".to_owned());
-        let (began_us, call) = (second * SECOND, Call { key: "k".into(), action });
+        let client = "client".to_owned();
+        let member = "master-1".to_owned();
+        let began_us = second * SECOND;
+        let call = Call { key: "k".into(), action };
         Record::Lease(Operation { client, member, began_us, ended_us: began_us + 5, call, outcome })
     }
 
@@ -106,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_lease_lives_and_ends_in_time() {
-        use {Action::*, Answer::*};
+        use Action::*;
+        use Answer::*;
         let history = |rest: &[(u64, Action, Answer)]| {
             let begin = [(0, Put, Done), (1, KeepAlive, There)];
             let records: Vec<Record> =

@@ -50,7 +50,8 @@ pub fn check<M: Model>(operations: &[Interval<M::Call>], limit: Duration) -> Che
     let mut seen = HashSet::new();
     // Operations in the order in which they are assumed to have taken effect, each with the state before it.
     let mut order: Vec<(usize, M::State)> = Vec::new();
-    let (mut furthest, mut stuck_at) = (0, 0);
+    let mut furthest = 0;
+    let mut stuck_at = 0;
     let mut at = events.first();
     for step in 1_u64.. {
         if events.returns_left == 0 {
@@ -160,7 +161,8 @@ impl Events {
     fn remove(&mut self, operation: usize) {
         let (call, end) = self.positions[operation];
         for position in [Some(call), end].into_iter().flatten() {
-            let (before, after) = (self.previous[position], self.next[position]);
+            let before = self.previous[position];
+            let after = self.next[position];
             self.next[before] = after;
             self.previous[after] = before;
         }
@@ -170,7 +172,8 @@ impl Events {
     fn put_back(&mut self, operation: usize) {
         let (call, end) = self.positions[operation];
         for position in [end, Some(call)].into_iter().flatten() {
-            let (before, after) = (self.previous[position], self.next[position]);
+            let before = self.previous[position];
+            let after = self.next[position];
             self.next[before] = position;
             self.previous[after] = position;
         }

@@ -67,7 +67,8 @@ mod tests {
     use super::*;
 
     fn operation(client: &str, call: Call, answer: Answer) -> Record {
-        let (client, member) = (client.to_owned(), "master-1".to_owned());
+        let client = client.to_owned();
+        let member = "master-1".to_owned();
         Record::Lock(Operation { client, member, began_us: 0, ended_us: 5, call, outcome: OperationOutcome::Done(answer) })
     }
 

@@ -83,9 +83,11 @@ fn created_twice(changes: &[Change<'_>]) -> Vec<Finding> {
 
 /// Finds a counter that did not grow by one.
 fn lost_increment(change: &Change<'_>) -> Option<Finding> {
-    let (name, revision) = (change.name, change.revision());
+    let name = change.name;
+    let revision = change.revision();
     let number = |object: &Value| value(Some(object)).and_then(|value| value.parse::<u64>().ok());
-    let (before, after) = (number(&change.previous()?)?, number(change.object.as_ref()?)?);
+    let before = number(&change.previous()?)?;
+    let after = number(change.object.as_ref()?)?;
     let what = || format!("{name} went from {before} to {after} at revision {revision}: an increment was lost");
     (name.starts_with("counter-") && after != before + 1)
         .then(|| Finding { evidence: vec![Record::Change(change.event.clone())], ..Finding::new(CHECKER, what()) })
@@ -100,8 +102,10 @@ mod tests {
     };
 
     fn operation(name: &str, action: Action, answer: Answer) -> Record {
-        let (client, member) = ("client".to_owned(), "master-1".to_owned());
-        let (call, outcome) = (Call { name: name.into(), action }, OperationOutcome::Done(answer));
+        let client = "client".to_owned();
+        let member = "master-1".to_owned();
+        let call = Call { name: name.into(), action };
+        let outcome = OperationOutcome::Done(answer);
         Record::Object(Operation { client, member, began_us: 0, ended_us: 5, call, outcome })
     }
 

@@ -112,7 +112,8 @@ mod tests {
 
     fn operation(began_us: u64, action: Action, outcome: OperationOutcome<Answer>) -> Record {
         let call = Call { key: "r/1".into(), action };
-        let (client, member) = (format!("client-{began_us}"), "master-1".to_owned());
+        let client = format!("client-{began_us}");
+        let member = "master-1".to_owned();
         Record::Register(Operation { client, member, began_us, ended_us: began_us + 5, call, outcome })
     }
 

@@ -80,7 +80,8 @@ mod tests {
     use crate::history::sets::Elements;
 
     fn operation(began_us: u64, call: Call, outcome: OperationOutcome<Elements>) -> Record {
-        let (client, member) = (format!("client-{began_us}"), "master-1".to_owned());
+        let client = format!("client-{began_us}");
+        let member = "master-1".to_owned();
         Record::Set(Operation { client, member, began_us, ended_us: began_us + 5, call, outcome })
     }
 

@@ -3,12 +3,12 @@
 use std::{ffi::OsString, net::SocketAddr, path::PathBuf};
 
 use anyhow::Result;
-use trireme_api::member::MemberId;
 use trireme_containers::choice::RuntimeChoice;
 use trireme_localcluster::{
     command_line::{MasterCommandLine, NodeCommandLine, initial_members},
     layout::Layout,
 };
+use trireme_primitives::member::MemberId;
 
 use super::{
     member::{Addresses, Member},

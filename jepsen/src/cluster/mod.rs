@@ -307,7 +307,8 @@ fn prepare_node(
     ports: &mut impl Iterator<Item = u16>,
     number: usize,
 ) -> Result<Node> {
-    let (name, zone) = (format!("node-{number}"), zone(number));
+    let name = format!("node-{number}");
+    let zone = zone(number);
     let folder = layout.process(&name);
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let machine = network.map(|network| network.add(&name)).transpose()?;

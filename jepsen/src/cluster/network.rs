@@ -70,7 +70,8 @@ impl Network {
         let number = u8::try_from(self.machines.len()).ok().and_then(|number| number.checked_add(FIRST_HOST));
         let host = number.context("the subnet is full")?;
         let machine = Machine { namespace: namespace(self.subnet, name), address: self.address(host) };
-        let (namespace, outer) = (&machine.namespace, format!("{}x{host}", self.bridge()));
+        let namespace = &machine.namespace;
+        let outer = format!("{}x{host}", self.bridge());
         ip(&format!("netns add {namespace}"))?;
         self.machines.push(machine.clone());
         ip(&format!("link add {outer} type veth peer name eth0 netns {namespace}"))?;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{leases, locks, object_watches, objects, operation::Timing, registers, sets};
 use crate::{
-    nemeses::fault::Fault,
+    fault::Fault,
     watch::history::{Event, Transaction, TransactionOutcome, Watcher},
 };
 

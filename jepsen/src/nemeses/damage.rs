@@ -68,7 +68,8 @@ pub async fn tear_last_write(mut fault: ActiveFault<'_>) -> Result<()> {
 
 /// `engine` is the folder of the log or of the state.
 pub async fn flip_stored_bit(mut fault: ActiveFault<'_>, engine: &str) -> Result<()> {
-    let (cluster, position) = (fault.context.cluster.clone(), fault.victim()?);
+    let cluster = fault.context.cluster.clone();
+    let position = fault.victim()?;
     let member = &cluster.members[position];
     member.process.kill().await?;
     let files = data_files(member, engine, &[".log", ".sst"])?;
@@ -80,9 +81,11 @@ pub async fn flip_stored_bit(mut fault: ActiveFault<'_>, engine: &str) -> Result
 }
 
 pub async fn flip_snapshot(mut fault: ActiveFault<'_>) -> Result<()> {
-    let (cluster, leader) = (fault.context.cluster.clone(), fault.victim()?);
+    let cluster = fault.context.cluster.clone();
+    let leader = fault.victim()?;
     let behind = cluster.others(leader)[0];
-    let (sender, receiver) = (&cluster.members[leader], &cluster.members[behind]);
+    let sender = &cluster.members[leader];
+    let receiver = &cluster.members[behind];
     // The first snapshot makes the leader write its state to tables.
     for is_damaged in [false, true] {
         receiver.process.kill().await?;

@@ -7,7 +7,6 @@ mod active_fault;
 mod clocks;
 mod damage;
 mod disks;
-pub mod fault;
 mod members;
 mod network;
 mod processes;
@@ -23,11 +22,11 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
 pub use self::active_fault::FaultContext;
 use self::{
     active_fault::{ActiveFault, Victims},
-    fault::{Fault, Target},
     schedule::Step,
 };
 use crate::{
     cluster::{Cluster, FailPoints, Software},
+    fault::{Fault, Target},
     history::{FaultPeriod, Record},
     wait::soon,
 };
@@ -88,7 +87,8 @@ async fn run_step(context: &FaultContext, step: &Step, time_limit: Duration) {
         Ok(done) => done,
         Err(_) => Err(anyhow!("it took longer than {time_limit:?}")),
     };
-    let (ended_us, failure) = (context.history.now_us(), done.err().map(|error| format!("{error:#}")));
+    let ended_us = context.history.now_us();
+    let failure = done.err().map(|error| format!("{error:#}"));
     context.history.write(Record::Fault(FaultPeriod { fault: step.fault, victims: names, began_us, ended_us, failure }));
 }
 

@@ -4,7 +4,7 @@ use std::{ops::Range, time::Duration};
 
 use rand::{RngExt, rngs::StdRng, seq::SliceRandom};
 
-use super::fault::{Fault, Target};
+use crate::fault::{Fault, Target};
 
 /// The duration of a fault in seconds, at pace 1.
 const DURATION_SECONDS: Range<f64> = 1.5..7.0;
@@ -70,7 +70,8 @@ impl Schedule {
                 target: targets[self.random.random_range(0..targets.len())],
                 seed: self.random.random(),
             });
-            let (this, other) = (steps.len() - 1, steps.len().checked_sub(2));
+            let this = steps.len() - 1;
+            let other = steps.len().checked_sub(2);
             let is_alone = other.is_none_or(|other| steps[other].at + steps[other].duration < steps[this].at);
             at += if is_alone && self.random.random_bool(OVERLAP_PROBABILITY) {
                 self.random.random_range(OVERLAP_DELAY_SECONDS)

@@ -26,7 +26,8 @@ impl ActiveFault<'_> {
 }
 
 pub async fn move_leader(mut fault: ActiveFault<'_>) -> Result<()> {
-    let (cluster, is_over) = (fault.context.cluster.clone(), fault.timer());
+    let cluster = fault.context.cluster.clone();
+    let is_over = fault.timer();
     let mut moved = Ok(());
     let mut count = 0;
     while !is_over() {
@@ -47,7 +48,8 @@ pub async fn move_leader(mut fault: ActiveFault<'_>) -> Result<()> {
 }
 
 pub async fn compact(mut fault: ActiveFault<'_>) -> Result<()> {
-    let (cluster, is_over) = (fault.context.cluster.clone(), fault.timer());
+    let cluster = fault.context.cluster.clone();
+    let is_over = fault.timer();
     while !is_over() {
         // Compacted history can no longer be read, so record it first.
         let revision = fault.context.changes.read().await?;
@@ -60,7 +62,8 @@ pub async fn compact(mut fault: ActiveFault<'_>) -> Result<()> {
 }
 
 pub async fn snapshot(fault: &ActiveFault<'_>) -> Result<()> {
-    let (cluster, is_over) = (&fault.context.cluster, fault.timer());
+    let cluster = &fault.context.cluster;
+    let is_over = fault.timer();
     let victim = *fault.victims.members.first().context("there is no victim")?;
     let other = cluster.others(victim)[0];
     while !is_over() {

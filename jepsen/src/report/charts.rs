@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Write};
 
 use super::{escape::escape, results::Report, statistics::Second};
-use crate::nemeses::fault::Fault;
+use crate::fault::Fault;
 
 const WIDTH: f64 = 1160.0;
 /// The space for labels on the left.
@@ -63,7 +63,8 @@ impl Chart<'_> {
     fn bands(&mut self, top: f64, lanes: &BTreeMap<Fault, usize>) {
         let faults = &self.report.faults;
         for fault in faults {
-            let (from, to) = (self.x(fault.began_us as f64), self.x(fault.ended_us as f64));
+            let from = self.x(fault.began_us as f64);
+            let to = self.x(fault.ended_us as f64);
             let width = (to - from).max(1.0);
             let y = top + LANE * lanes[&fault.fault] as f64;
             let failure = fault.failure.as_ref().map_or_else(String::new, |failure| format!(" (failed: {failure})"));
@@ -111,7 +112,8 @@ impl Chart<'_> {
     }
 
     fn durations(&mut self, top: f64) {
-        let (least, most) = (DURATIONS_US[0].0, DURATIONS_US[DURATIONS_US.len() - 1].0);
+        let least = DURATIONS_US[0].0;
+        let most = DURATIONS_US[DURATIONS_US.len() - 1].0;
         let height = |duration: f64| {
             let share = (duration.clamp(least, most) / least).log10() / (most / least).log10();
             top + HEIGHT - HEIGHT * share

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use super::statistics::{FaultSummary, Second, Timings};
 use crate::{
-    checkers::{self, Finding},
+    checkers,
+    checkers::Finding,
+    fault::Fault,
     history::{FaultPeriod, Record, Run},
-    nemeses::fault::Fault,
 };
 
 /// A kind of fault that fails this often and never succeeds is a finding. It may fail less often because of other faults.
@@ -160,7 +161,9 @@ mod tests {
         let mut report = Report::new(run);
         let operation = |number: u64| {
             let call = Call { key: format!("r/{}", number / 10), action: Action::Write(number) };
-            let (client, member, outcome) = ("client".into(), "master-1".into(), OperationOutcome::Done(Answer::Written));
+            let client = "client".into();
+            let member = "master-1".into();
+            let outcome = OperationOutcome::Done(Answer::Written);
             let began_us = number * 10_000;
             Record::Register(Operation { client, member, began_us, ended_us: began_us + 5_000, call, outcome })
         };
@@ -171,7 +174,8 @@ mod tests {
     }
 
     fn fault(began_us: u64, failure: Option<&str>) -> FaultPeriod {
-        let (victims, failure) = (vec!["master-1".into()], failure.map(str::to_owned));
+        let victims = vec!["master-1".into()];
+        let failure = failure.map(str::to_owned);
         FaultPeriod { fault: Fault::Kill, victims, began_us, ended_us: began_us + 1_000_000, failure }
     }
 

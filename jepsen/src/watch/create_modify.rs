@@ -21,7 +21,8 @@ pub fn check(watcher: &Watcher, timeline: &Timeline) -> Vec<Violation> {
                 "expected {:?} as created at {} in version {}, got {} and {}",
                 event.key, expected.0, expected.1, got.0, got.1
             );
-            let (watcher, revision) = (watcher.name.clone(), event.revision());
+            let watcher = watcher.name.clone();
+            let revision = event.revision();
             violations.push(Violation { property: Property::CreateModify, watcher, revision, reason });
         }
     }

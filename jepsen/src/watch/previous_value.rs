@@ -13,7 +13,8 @@ pub fn check(watcher: &Watcher, timeline: &Timeline) -> Vec<Violation> {
         let expected = happened.previous.as_ref().filter(|_| watcher.wants_previous);
         if expected != event.previous.as_ref() {
             let reason = format!("expected {expected:?} as what {:?} held before, got {:?}", event.key, event.previous);
-            let (watcher, revision) = (watcher.name.clone(), event.revision());
+            let watcher = watcher.name.clone();
+            let revision = event.revision();
             violations.push(Violation { property: Property::PreviousValue, watcher, revision, reason });
         }
     }

@@ -263,7 +263,8 @@ impl WatcherGroup {
         };
         if answer.created {
             ensure!(running.session.is_none() && answer.events.is_empty(), "created twice, or with events: {answer:?}");
-            let (start, end) = (start.unwrap_or(0), SessionEnd::Broken);
+            let start = start.unwrap_or(0);
+            let end = SessionEnd::Broken;
             running.session = Some(Session { member, start, created_at: revision, responses: Vec::new(), end });
             self.creations.send_modify(|created| *created += 1);
             return Ok(());

@@ -22,7 +22,8 @@ pub fn check(watcher: &Watcher, timeline: &Timeline) -> Vec<Violation> {
                 );
             }
         }
-        let (first, member) = (session.first_revision(), &session.member);
+        let first = session.first_revision();
+        let member = &session.member;
         let came = session.events().next();
         let expected = timeline.between(first, Revision::MAX).find(|event| watcher.wants(event));
         match (expected, came) {

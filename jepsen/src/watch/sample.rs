@@ -40,7 +40,8 @@ impl Store {
 
     /// Records a transaction that started and ended close to a revision.
     pub fn record(&mut self, client: &str, revision: Revision, changes: &[Change], outcome: TransactionOutcome) {
-        let (client, changes) = (client.to_owned(), changes.to_vec());
+        let client = client.to_owned();
+        let changes = changes.to_vec();
         self.history.operations.push(Transaction {
             client,
             began: revision * 10 - 5,

@@ -182,7 +182,8 @@ impl Writer {
             Ok(Err(status)) => refused(&status),
             Err(_) => TransactionOutcome::Unknown,
         };
-        let (client, ended) = (self.name.clone(), self.now());
+        let client = self.name.clone();
+        let ended = self.now();
         let changes = plan.changes.into_iter().map(|change| match change {
             Change::Put { key, value, lease } => Change::Put { key, value: shortened(value), lease },
             delete @ Change::Delete(_) => delete,

@@ -141,7 +141,8 @@ impl Worker {
             Ok(answer) => (OperationOutcome::Done(answer.clone()), Some(answer)),
             Err(failure) => (failure.into().outcome(), None),
         };
-        let (client, member) = (self.name.clone(), self.member.clone());
+        let client = self.name.clone();
+        let member = self.member.clone();
         self.history.write(record(Operation { client, member, began_us, ended_us, call, outcome }));
         let pause = if answer.is_some() { self.pause } else { PAUSE_AFTER_FAILURE };
         sleep(pause.mul_f64(self.random.random_range(0.5..1.5))).await;

@@ -71,7 +71,8 @@ async fn write(round: Round) {
         if round.stop.is_cancelled() {
             return;
         }
-        let (master, name) = (random.random_range(0..round.kubernetes.len()), format!("watched-{}", random.random_range(0..5)));
+        let master = random.random_range(0..round.kubernetes.len());
+        let name = format!("watched-{}", random.random_range(0..5));
         // Failed requests do not matter, because the watchers are compared with the changes of the store.
         if random.random_range(0..4) == 0 {
             let _ = api(&round, master).delete(&name, &Default::default()).await;

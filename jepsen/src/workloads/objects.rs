@@ -99,11 +99,13 @@ struct Client {
 /// # Errors
 /// When an endpoint is invalid.
 pub async fn run(round: Round) -> Result<()> {
-    let (claims, workers) = (Arc::new(AtomicU64::new(0)), round.workers("objects")?);
+    let claims = Arc::new(AtomicU64::new(0));
+    let workers = round.workers("objects")?;
     let rivals = workers.len() as u64;
     let clients = workers.into_iter().map(|worker| {
         let api = Api::namespaced(round.kubernetes[worker.position].clone(), &round.namespace);
-        let (mut client, claims) = (Client { worker, api }, claims.clone());
+        let mut client = Client { worker, api };
+        let claims = claims.clone();
         async move {
             for number in 0_u64.. {
                 if client.worker.is_over() {
@@ -168,14 +170,17 @@ impl Client {
     }
 
     async fn claim(&mut self, number: u64) {
-        let (name, owner, api) = (format!("claimed-{number}"), self.worker.name.clone(), self.api.clone());
+        let name = format!("claimed-{number}");
+        let owner = self.worker.name.clone();
+        let api = self.api.clone();
         let object = config_map(&name, &owner, None);
         let created = async { answer(api.create(&PostParams::default(), &object).await) };
         self.perform(&name, Action::Claim(owner), created).await;
     }
 
     async fn generate(&mut self, number: u64) {
-        let (value, api) = (format!("{}-{number}", self.worker.name), self.api.clone());
+        let value = format!("{}-{number}", self.worker.name);
+        let api = self.api.clone();
         let mut object = config_map("", &value, None);
         object.metadata = ObjectMeta { generate_name: Some(GENERATED_PREFIX.to_owned()), ..ObjectMeta::default() };
         let created = async { answer(create_like_client_go(&api, &object).await) };
@@ -183,7 +188,8 @@ impl Client {
     }
 
     async fn hold(&mut self, number: u64) {
-        let (name, api) = (format!("held-{}-{number}", self.worker.name), self.api.clone());
+        let name = format!("held-{}-{number}", self.worker.name);
+        let api = self.api.clone();
         let object = config_map(&name, "held", Some(vec![FINALIZER.to_owned()]));
         let created = async { answer(api.create(&PostParams::default(), &object).await) };
         if !matches!(self.perform(&name, Action::Hold, created).await, Some(Answer::Stored(_))) {

@@ -92,8 +92,10 @@ impl Writers {
         let acknowledged: Arc<AtomicUsize> = Arc::default();
         let clock = Arc::new(EventClock::default());
         let start = |(writer, client): (usize, Client)| {
-            let (run, [stop, pause], acknowledged, clock) =
-                (run.to_owned(), [stop.clone(), pause.clone()], acknowledged.clone(), clock.clone());
+            let run = run.to_owned();
+            let [stop, pause] = [stop.clone(), pause.clone()];
+            let acknowledged = acknowledged.clone();
+            let clock = clock.clone();
             tokio::spawn(async move {
                 let mut history = Vec::new();
                 for number in 1.. {

@@ -91,7 +91,8 @@ where
     K::DynamicType: Default,
 {
     let object: K = serde_json::from_value(object.clone())?;
-    let (round, object) = (&round, &object);
+    let round = &round;
+    let object = &object;
     within(CREATE_TIMEOUT, "an object is created", || async move {
         match api::<K>(round, round.kubernetes[0].clone()).create(&PostParams::default(), object).await {
             // An earlier attempt created it, but the answer was lost.

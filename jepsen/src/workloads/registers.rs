@@ -35,9 +35,12 @@ const OPERATIONS_PER_REGISTER: u64 = 60;
 /// # Errors
 /// When an endpoint is invalid.
 pub async fn run(round: Round) -> Result<()> {
-    let (count, values) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(1)));
+    let count = Arc::new(AtomicU64::new(0));
+    let values = Arc::new(AtomicU64::new(1));
     let clients = round.workers("registers")?.into_iter().map(|mut worker| {
-        let (prefix, count, values) = (round.prefix.clone(), count.clone(), values.clone());
+        let prefix = round.prefix.clone();
+        let count = count.clone();
+        let values = values.clone();
         async move {
             let mut seen = None;
             while !worker.is_over() {

@@ -31,7 +31,8 @@ pub async fn run(round: Round) -> Result<()> {
     let count = Arc::new(AtomicU64::new(0));
     let prefix = format!("{}sets/", round.prefix);
     let clients = round.workers("sets")?.into_iter().map(|mut worker| {
-        let (prefix, count) = (prefix.clone(), count.clone());
+        let prefix = prefix.clone();
+        let count = count.clone();
         async move {
             while !worker.is_over() {
                 if worker.random.random_range(0..OPERATIONS_PER_READ) == 0 {
@@ -49,7 +50,8 @@ pub async fn run(round: Round) -> Result<()> {
     run_all(clients).await?;
     let sets = 0..=count.load(Ordering::Relaxed) / ELEMENTS_PER_SET;
     let last_reads = round.workers("last-reads")?.into_iter().take(round.members.len()).map(|mut worker| {
-        let (prefix, sets) = (prefix.clone(), sets.clone());
+        let prefix = prefix.clone();
+        let sets = sets.clone();
         async move {
             for set in sets {
                 read(&mut worker, &prefix, set).await;

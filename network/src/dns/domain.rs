@@ -44,7 +44,9 @@ impl Domain {
 
     /// The record that says how long clients may remember that something does not exist.
     pub fn authority(&self, serial: u32) -> Record {
-        let (refresh, retry, expire) = (7200, 1800, 86_400);
+        let refresh = 7200;
+        let retry = 1800;
+        let expire = 86_400;
         let data = SOA::new(self.name_server.clone(), self.contact.clone(), serial, refresh, retry, expire, TTL);
         Record::from_rdata(self.name.clone(), TTL, RData::SOA(data))
     }

@@ -9,8 +9,8 @@ use k8s_openapi::api::{
 use kube::Resource;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use trireme_api::clock::Clock;
 use trireme_controlloop::{Change, Informers};
+use trireme_primitives::clock::Clock;
 
 use super::{
     source::{ServiceSource, SliceSource},
@@ -47,8 +47,9 @@ impl Builder {
 /// Publishes the zone after each change, from the moment when all objects are known. Returns then.
 pub async fn follow(informers: &Informers, clock: Arc<dyn Clock>, published: watch::Sender<Option<Arc<Zone>>>) {
     let builder = Arc::new(Builder { state: Mutex::new(State { zone: Zone::default(), is_complete: false }), published, clock });
-    let (namespaces, services, slices) =
-        (informers.get::<Namespace>(), informers.get::<Service>(), informers.get::<EndpointSlice>());
+    let namespaces = informers.get::<Namespace>();
+    let services = informers.get::<Service>();
+    let slices = informers.get::<EndpointSlice>();
     let target = builder.clone();
     namespaces.on_change(move |change| target.change(|zone| change_namespace(zone, change)));
     let target = builder.clone();

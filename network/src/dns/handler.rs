@@ -75,7 +75,8 @@ impl Handler {
             Received::Refused(response) => return Reaction::Respond(Reply::once(response)),
             Received::Ignored => return Reaction::Ignore,
         };
-        let (name, kind) = (&request.question.name, request.question.query_type);
+        let name = &request.question.name;
+        let kind = request.question.query_type;
         if self.forwarder.is_loop(name, kind) {
             return Reaction::Ignore;
         }

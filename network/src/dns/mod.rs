@@ -42,9 +42,9 @@ use std::{
 use futures::future::{join, join_all};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use trireme_api::clock::Clock;
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informers, retry::Retry};
+use trireme_primitives::clock::Clock;
 
 pub use self::zone::{SERVICE_NAME, SERVICE_NAMESPACE};
 use self::{

@@ -75,7 +75,8 @@ pub async fn keep_saved(path: PathBuf, mut zone: watch::Receiver<Option<Arc<Zone
             () = shutdown.cancelled() => return,
         }
         let Some(current) = zone.borrow_and_update().clone() else { continue };
-        let (target, started) = (path.clone(), Instant::now());
+        let target = path.clone();
+        let started = Instant::now();
         let written = tokio::task::spawn_blocking(move || save(&target, &current)).await;
         if let Err(error) = written.unwrap_or_else(|error| Err(io::Error::other(error))) {
             tracing::warn!(path = %path.display(), %error, "failed to save the names of the cluster; retrying after the next change");
@@ -111,7 +112,8 @@ mod tests {
     #[tokio::test]
     async fn the_last_change_is_saved_at_the_shutdown() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, shutdown) = (folder.path().join("dns.json"), CancellationToken::new());
+        let path = folder.path().join("dns.json");
+        let shutdown = CancellationToken::new();
         let (published, receiver) = watch::channel(None);
         published.send_replace(Some(Arc::new(zone())));
         shutdown.cancel();

@@ -44,7 +44,8 @@ pub async fn serve_tcp(listener: TcpListener, handler: &Arc<Handler>, waiting: &
         while tasks.try_join_next().is_some() {}
         // Without a share, the connection is closed.
         if let Some(share) = connections.take(client.ip()) {
-            let (handler, waiting) = (handler.clone(), waiting.clone());
+            let handler = handler.clone();
+            let waiting = waiting.clone();
             tasks.spawn(async move {
                 if let Err(error) = serve_connection(stream, client, &handler, &waiting).await {
                     tracing::debug!(%client, %error, "closed a DNS connection");

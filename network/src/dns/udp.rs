@@ -41,7 +41,8 @@ impl UdpServer {
         }
         let address = socket.local_addr()?;
         let is_stopped = Arc::new(AtomicBool::new(false));
-        let (stopping, runtime) = (is_stopped.clone(), Handle::current());
+        let stopping = is_stopped.clone();
+        let runtime = Handle::current();
         let work = move || serve(&Arc::new(socket), &handler, &waiting, &runtime, &stopping);
         let thread = thread::Builder::new().name("dns".to_owned()).spawn(work)?;
         Ok(UdpServer { address, is_stopped, thread: Some(thread) })
@@ -92,7 +93,8 @@ fn serve(socket: &Arc<UdpSocket>, handler: &Arc<Handler>, waiting: &Arc<Quota>, 
                 }
             }
             Answer::Later { pending, share } => {
-                let (socket, handler) = (Arc::downgrade(socket), handler.clone());
+                let socket = Arc::downgrade(socket);
+                let handler = handler.clone();
                 runtime.spawn(async move {
                     let response = handler.finish(pending).await;
                     // The server may have stopped meanwhile.

@@ -13,8 +13,8 @@ use std::{
 };
 
 use rtnetlink::{Handle, LinkUnspec, LinkWireguard};
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
+use trireme_primitives::ip_cidr::IpCidr;
 
 pub use self::wg::ENCRYPTION_PORT;
 use self::{key::own_key, wg::WgPeer};

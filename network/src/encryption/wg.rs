@@ -11,8 +11,8 @@ use std::{
 };
 
 use tokio::process::Command;
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use crate::public_key::PublicKey;
 

@@ -17,9 +17,9 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informer, Informers};
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
     candidates::{Cluster, is_node_relevant, is_service_relevant, is_slice_relevant},
@@ -76,7 +76,9 @@ async fn rank_nodes(informers: &Informers, node: &str, subnet: IpCidr, ranks: &w
             changed.notify_one();
         }
     };
-    let (on_service, on_slice, on_node) = (changed.clone(), changed.clone(), changed.clone());
+    let on_service = changed.clone();
+    let on_slice = changed.clone();
+    let on_node = changed.clone();
     let known = Arc::downgrade(&services);
     services.on_change(move |change| notify(is_service_relevant(change), &on_service));
     slices.on_change(move |change| {
@@ -195,7 +197,8 @@ impl Announcer {
         }
         self.claims.retain(|address, _| ranks.contains_key(address));
         for (address, rank) in ranks {
-            let (own, now) = (self.interface.mac, self.started.elapsed());
+            let own = self.interface.mac;
+            let now = self.started.elapsed();
             let claim = self
                 .claims
                 .entry(*address)

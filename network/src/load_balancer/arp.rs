@@ -41,7 +41,8 @@ pub struct ArpPacket {
 impl ArpPacket {
     /// Asks who has an address. Without a sender address, nobody changes their table (RFC 5227).
     pub fn probe(own: MacAddress, address: Ipv4Addr) -> Self {
-        let (sender, target) = ((own, Ipv4Addr::UNSPECIFIED), (MacAddress::UNKNOWN, address));
+        let sender = (own, Ipv4Addr::UNSPECIFIED);
+        let target = (MacAddress::UNKNOWN, address);
         Self { operation: Operation::Request, sender, target }
     }
 

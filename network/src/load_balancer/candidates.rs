@@ -10,11 +10,11 @@ use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
 };
-use trireme_api::{ip_cidr::IpCidr, ip_family::IpFamily};
 use trireme_controlloop::{
     Change, Informer, ObjectKey,
     meta::{is_deleting, name, namespace},
 };
+use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::claim::Rank;
@@ -72,7 +72,8 @@ impl Cluster {
     /// in `subnet` hear each other.
     pub fn ranks(&self, own: &str, subnet: IpCidr) -> BTreeMap<IpAddr, Rank> {
         let of_family = |family| self.nodes.iter().filter_map(|node| candidate(node, subnet, family)).collect::<Vec<_>>();
-        let (ipv4_nodes, ipv6_nodes) = (of_family(IpFamily::V4), of_family(IpFamily::V6));
+        let ipv4_nodes = of_family(IpFamily::V4);
+        let ipv6_nodes = of_family(IpFamily::V6);
         let node_addresses: BTreeSet<IpAddr> = self.nodes.iter().flat_map(|node| internal_addresses(node)).collect();
         let local = self.local_endpoints();
         let mut ranks = BTreeMap::new();

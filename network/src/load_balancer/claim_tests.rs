@@ -35,7 +35,8 @@ impl Network {
     }
 
     fn hears(&self, listener: usize, speaker: usize) -> bool {
-        let (listener, speaker_node) = (&self.nodes[listener], &self.nodes[speaker]);
+        let listener = &self.nodes[listener];
+        let speaker_node = &self.nodes[speaker];
         listener.mac != speaker_node.mac && listener.is_running && speaker_node.is_running && listener.part == speaker_node.part
     }
 
@@ -96,7 +97,8 @@ impl Network {
     }
 
     fn revive(&mut self, index: usize) {
-        let (now, node) = (self.now, &mut self.nodes[index]);
+        let now = self.now;
+        let node = &mut self.nodes[index];
         node.is_running = true;
         node.claim = if node.has_address { Claim::resumed(node.mac, index, now) } else { Claim::new(node.mac, index) };
     }

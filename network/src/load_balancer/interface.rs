@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, fmt::Write, net::IpAddr};
 
 use futures::TryStreamExt;
 use rtnetlink::packet_route::link::LinkAttribute;
-use trireme_api::ip_cidr::IpCidr;
 use trireme_containers::network::NetworkError;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::arp::MacAddress;
 use crate::{

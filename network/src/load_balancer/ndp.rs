@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn only_whole_advertisements_are_parsed() {
-        let (own, address) = (MacAddress([2, 0, 0, 0, 0, 7]), "fd00::1234:5678".parse().unwrap());
+        let own = MacAddress([2, 0, 0, 0, 0, 7]);
+        let address = "fd00::1234:5678".parse().unwrap();
         let bytes = announcement(own, address).bytes;
         assert_eq!(parse_advertisement(&bytes), Some((own, address)));
         assert!((0..bytes.len()).all(|length| parse_advertisement(&bytes[..length]).is_none()));

@@ -132,7 +132,8 @@ fn receive_arp(socket: &OwnedFd) -> io::Result<Option<Holder>> {
 }
 
 fn receive_ndp(socket: &OwnedFd) -> io::Result<Option<Holder>> {
-    let (mut buffer, mut control) = ([0; BUFFER_BYTES], nix::cmsg_space!(i32));
+    let mut buffer = [0; BUFFER_BYTES];
+    let mut control = nix::cmsg_space!(i32);
     let mut parts = [IoSliceMut::new(&mut buffer)];
     let received = recvmsg::<()>(socket.as_raw_fd(), &mut parts, Some(&mut control), MsgFlags::empty())?;
     if !received.cmsgs()?.any(|control| control == ControlMessageOwned::Ipv6HopLimit(ndp::HOP_LIMIT)) {

@@ -89,7 +89,9 @@ pub fn replies(mut bytes: &[u8]) -> Vec<Reply> {
 }
 
 fn flow(content: &[u8]) -> Option<Flow> {
-    let (mut destination, mut answered_by, mut identity) = (None, None, Vec::new());
+    let mut destination = None;
+    let mut answered_by = None;
+    let mut identity = Vec::new();
     for attribute in Attributes(content) {
         match attribute.kind {
             ORIGINAL => destination = Some(udp_ends(attribute.content)?.1),
@@ -109,7 +111,8 @@ fn udp_ends(content: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
     const ADDRESSES: u16 = 1;
     const PORTS: u16 = 2;
     let find = |within, wanted| Attributes(within).find(|attribute| attribute.kind == wanted).map(|attribute| attribute.content);
-    let (addresses, ports) = (find(content, ADDRESSES)?, find(content, PORTS)?);
+    let addresses = find(content, ADDRESSES)?;
+    let ports = find(content, PORTS)?;
     if find(ports, 1)?.first() != Some(&UDP) {
         return None;
     }

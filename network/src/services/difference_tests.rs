@@ -81,7 +81,9 @@ proptest! {
 
     #[test]
     fn differences_lead_to_the_same_table_as_writing_it_at_once(transactions in vec(vec(service_change(), 1..4), 1..8)) {
-        let (mut ruleset, mut kernel, mut choices) = (Ruleset::default(), KernelModel::default(), Choices::default());
+        let mut ruleset = Ruleset::default();
+        let mut kernel = KernelModel::default();
+        let mut choices = Choices::default();
         let first = replace_all(&node(), &[true, false], &Existing::default(), ruleset.all(), &mut choices);
         kernel.run(&first.text);
         for services in transactions {

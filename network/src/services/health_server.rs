@@ -49,7 +49,8 @@ pub async fn serve(
     let respond = Arc::new(respond);
     let stop = CancellationToken::new();
     for listener in listeners {
-        let (respond, stop) = (respond.clone(), stop.clone());
+        let respond = respond.clone();
+        let stop = stop.clone();
         tokio::spawn(async move { drop(accept(listener, &stop, |stream, _| answer(stream, respond.clone())).await) });
     }
     Ok(stop.drop_guard())

@@ -8,7 +8,7 @@ use std::{
 };
 
 use sha2::{Digest, Sha256};
-use trireme_api::ip_cidr::IpCidr;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::service_plan::{Answer, Frontend, FrontendKind, PortPlan, ServicePlan, TrafficPolicy};
 use crate::protocol::Protocol;

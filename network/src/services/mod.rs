@@ -28,9 +28,9 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
-use trireme_api::{clock::Clock, ip_cidr::IpCidr};
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{EventKind, Informers, ObjectKey, Recorder};
+use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 
 pub(crate) use self::conntrack::{Serving, end_stale_flows};
 use self::{

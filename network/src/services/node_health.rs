@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
-use trireme_api::clock::Clock;
+use trireme_primitives::clock::Clock;
 
 use super::health_server::{self, Response, json_response};
 
@@ -68,7 +68,8 @@ impl NodeHealth {
             if self.servers.iter().any(|(open, _)| *open == address) {
                 continue;
             }
-            let (state, clock) = (self.state.clone(), self.clock.clone());
+            let state = self.state.clone();
+            let clock = self.clock.clone();
             match health_server::serve(&[address], PORT, move |path| state.lock().response(path, &*clock)).await {
                 Ok(server) => self.servers.push((address, server)),
                 Err(_) if self.has_warned => {}
@@ -102,7 +103,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use trireme_api::clock::SystemClock;
+    use trireme_primitives::clock::SystemClock;
 
     use super::*;
 

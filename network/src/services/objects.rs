@@ -11,8 +11,8 @@ use k8s_openapi::api::{
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use trireme_api::ip_cidr::IpCidr;
 use trireme_controlloop::{Change, Informer, Informers, ObjectKey};
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
     service_plan::{OTHER_PROXY_LABEL, ServicePlan, plan},
@@ -56,7 +56,8 @@ impl Objects {
         objects.services.on_change(move |change| own.note_service(ObjectKey::of(&**change.object())));
         let own = objects.clone();
         objects.slices.on_change(move |change| own.note_slice(change));
-        let (own, name) = (objects.clone(), node_name.to_owned());
+        let own = objects.clone();
+        let name = node_name.to_owned();
         objects.nodes.on_change(move |change| match change {
             Change::Added(node) | Change::Updated { new: node, .. } if node.metadata.name.as_ref() == Some(&name) => {
                 own.changed.lock().node = Some(node.clone());

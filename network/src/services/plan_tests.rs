@@ -69,7 +69,8 @@ pub fn slices(service: &Service, endpoints: &[impl AsRef<str>]) -> Vec<EndpointS
         let mut parts = endpoint.split(", ");
         let place = parts.next().unwrap();
         let (address, node) = place.split_once(" on ").map_or((place, None), |(address, node)| (address, Some(node)));
-        let (mut conditions, mut hints) = (json!({}), json!({}));
+        let mut conditions = json!({});
+        let mut hints = json!({});
         for part in parts {
             match part.split(' ').collect::<Vec<_>>()[..] {
                 ["not", "ready"] => conditions = json!({ "ready": false, "serving": false, "terminating": false }),
@@ -103,7 +104,8 @@ fn describe_frontend(port: &PortPlan, frontend: &Frontend) -> String {
         Answer::Drop => "dropped".to_owned(),
         Answer::ThisNode => "this node".to_owned(),
     };
-    let (inside, outside) = (answer(frontend.from_inside), answer(frontend.from_outside));
+    let inside = answer(frontend.from_inside);
+    let outside = answer(frontend.from_outside);
     let mut text = format!("{} {}: {inside}", port.protocol.name(), frontend.address);
     if outside != inside {
         write!(text, ", outside: {outside}").unwrap();

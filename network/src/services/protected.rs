@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use trireme_api::ip_cidr::IpCidr;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use crate::ranges::without_nested;
 

@@ -40,7 +40,8 @@ impl Ruleset {
                 self.remember(service, plan);
                 continue;
             }
-            let (old_items, new_items) = (items(&service, &old), items(&service, &plan));
+            let old_items = items(&service, &old);
+            let new_items = items(&service, &plan);
             for (item, _) in old_items.keys().chain(new_items.keys()) {
                 if !before.contains_key(item) {
                     before.insert(item.clone(), self.get(item).cloned());

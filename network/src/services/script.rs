@@ -10,7 +10,7 @@
 //! Each protocol has a map of its own: `nft` 1.0 refuses new rules for an existing map whose values have a port of any protocol.
 //!
 //! So a Service consists of map entries only, which are cheap to change: 10,000 Services load in half a second. With a chain and an
-//! anonymous map for each Service, as in kube-proxy, they took 16 seconds. Only Services whose clients keep their endpoint have
+//! anonymous map for each Service, as in kube-proxy, they take 16 seconds. Only Services whose clients keep their endpoint have
 //! chains of their own.
 
 use std::{
@@ -134,7 +134,8 @@ pub fn change(changes: &[Change], choices: &mut Choices) -> Script {
     for Change { item, before, after } in changes {
         match (item, after) {
             (Item::Clients(Name { is_ipv4, name }), Some(Value::Seconds(seconds))) => {
-                let (version, address) = (version_keyword(*is_ipv4), address_type(*is_ipv4));
+                let version = version_keyword(*is_ipv4);
+                let address = address_type(*is_ipv4);
                 let kind = format!("type {address}; flags dynamic, timeout; timeout {seconds}s;");
                 let _ = writeln!(script.text, "add set {version} {TABLE} {name} {{ {kind} }}");
             }
@@ -303,7 +304,8 @@ const BASE_CHAINS: [&str; 8] =
 
 /// The sets, and the rules that are the same for all Services.
 fn base_rules(node: &ThisNode, is_ipv4: bool) -> String {
-    let (version, address) = (version_keyword(is_ipv4), address_type(is_ipv4));
+    let version = version_keyword(is_ipv4);
+    let address = address_type(is_ipv4);
     let frontend = format!("{version} daddr . meta l4proto . th dport");
     let frontend_type = format!("{address} . inet_proto . inet_service");
     let mut endpoint_maps = String::new();
@@ -313,7 +315,8 @@ fn base_rules(node: &ThisNode, is_ipv4: bool) -> String {
             writeln!(endpoint_maps, "\tmap {among}{protocol}-endpoints {{ typeof {key} : {version} daddr . {protocol} dport; }}");
     }
     // A set of ranges cannot have the protocol in its key: `nft` 1.0 would convert its byte order, which new kernels refuse.
-    let (mut allowed_clients, mut restrictions) = (String::new(), String::new());
+    let mut allowed_clients = String::new();
+    let mut restrictions = String::new();
     for protocol in ["tcp", "udp", "sctp"] {
         let set = format!("allowed-{protocol}-clients");
         let _ = writeln!(allowed_clients, "\tset {set} {{ type {address} . inet_service . {address}; flags interval; }}");

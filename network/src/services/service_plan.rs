@@ -10,8 +10,8 @@ use k8s_openapi::api::{
     core::v1::{Service, ServicePort, ServiceSpec},
     discovery::v1::EndpointSlice,
 };
-use trireme_api::ip_cidr::IpCidr;
 use trireme_controlloop::ObjectKey;
+use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
     endpoints::{self, Endpoints, PortKey},

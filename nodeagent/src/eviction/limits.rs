@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use k8s_openapi::api::core::v1::{Container, Pod};
-use trireme_api::quantity::Quantity;
+use trireme_primitives::quantity::Quantity;
 
 use crate::{
     pod::{model, resources},
@@ -21,7 +21,8 @@ impl StorageLimits {
     pub fn of(pod: &Pod) -> Option<Self> {
         let parse = |text: &str| Quantity::parse(text).ok().filter(|limit| limit.sign() > 0);
         let limit = |container: &Container| parse(resources::limit(container, "ephemeral-storage")?);
-        let (spec, slots) = (model::spec(pod), model::all_slots(pod));
+        let spec = model::spec(pod);
+        let slots = model::all_slots(pod);
         let volumes = spec.volumes.iter().flatten();
         let volumes: HashMap<_, _> = volumes
             .filter_map(|volume| Some((volume.name.clone(), parse(&volume.empty_dir.as_ref()?.size_limit.as_ref()?.0)?)))

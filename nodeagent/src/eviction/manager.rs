@@ -23,13 +23,13 @@ use super::{
     ranking::{self, Candidate},
 };
 use crate::{
-    context::AgentContext,
-    image_collection::collector,
-    log::folders::folder_name,
-    node::{
-        eviction::{Availability, Pressure, Signal},
+    capacity::{
+        eviction_thresholds::{Availability, Pressure, Signal},
         machine,
     },
+    context::AgentContext,
+    housekeeping::images,
+    log::folders::folder_name,
     pod::{ledger::Ending, model},
     stats::{
         sample::{Detail, Sample},
@@ -158,7 +158,7 @@ async fn reclaim_disk(agent: &AgentContext, signals: &[Signal]) {
     }
     let disks = agent.storage.disks().await;
     if signals.iter().any(|signal| is_short_disk(disks.images, *signal, disks)) {
-        collector::collect(agent, u64::MAX).await;
+        images::collect(agent, u64::MAX).await;
     }
 }
 

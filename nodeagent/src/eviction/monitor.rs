@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use crate::node::eviction::{Availability, EvictionPolicy, EvictionThresholds, Pressure, Signal};
+use crate::capacity::eviction_thresholds::{Availability, EvictionPolicy, EvictionThresholds, Pressure, Signal};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
@@ -97,7 +97,8 @@ mod tests {
             minimum_reclaim: "memory.available<50".parse().unwrap(),
             ..EvictionPolicy::default()
         };
-        let (mut monitor, start) = (Monitor::new("memory.available<100".parse().unwrap(), policy), Instant::now());
+        let mut monitor = Monitor::new("memory.available<100".parse().unwrap(), policy);
+        let start = Instant::now();
         for (case, second, available, conditions, urgency) in [
             ("enough", 0, 200, 0, None),
             ("the condition does not wait", 10, 199, 1, None),

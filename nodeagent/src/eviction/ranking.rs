@@ -3,13 +3,12 @@
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use k8s_openapi::api::core::v1::Pod;
-use trireme_api::quantity::{Format, Quantity};
+use trireme_primitives::quantity::{Format, Quantity};
 
 use super::monitor::Shortage;
 use crate::{
-    config::Machine,
-    node::eviction::Signal,
-    pod::{model, quantity::to_units, resources},
+    capacity::{eviction_thresholds::Signal, machine::Machine},
+    pod::{model, model::to_units, resources},
 };
 
 /// A pod and its use of the resource that is short.
@@ -39,10 +38,12 @@ pub fn message(candidate: &Candidate, shortage: Shortage) -> String {
         Signal::NodefsInodesFree | Signal::ImagefsInodesFree | Signal::PidAvailable => Format::DecimalSi,
     };
     let quantity = |amount: u64| Quantity::from_units(amount.try_into().unwrap_or(i64::MAX), format);
-    let (threshold, available) = (quantity(shortage.threshold), quantity(shortage.available));
+    let threshold = quantity(shortage.threshold);
+    let available = quantity(shortage.available);
     let mut text = format!("The node was low on resource: {resource}. Threshold quantity: {threshold}, available: {available}. ");
     for slot in model::all_slots(&candidate.pod) {
-        let (name, request) = (slot.name(), resources::request(&slot.container, resource).unwrap_or("0"));
+        let name = slot.name();
+        let request = resources::request(&slot.container, resource).unwrap_or("0");
         let used = quantity(candidate.containers.get(name).copied().unwrap_or(0));
         if Some(used.value()) > to_units(request) {
             text += &format!("Container {name} was using {used}, request is {request}, has larger consumption of {resource}. ");
@@ -85,7 +86,8 @@ mod tests {
             (Signal::PidAvailable, Machine::Own, "within above far-above important"),
             (Signal::NodefsAvailable, Machine::Shared, "important"),
         ] {
-            let (mut left, mut order) = (pods.to_vec(), Vec::new());
+            let mut left = pods.to_vec();
+            let mut order = Vec::new();
             while let Some(chosen) = choose(left.iter().map(candidate).collect(), shortage(signal), machine) {
                 let name = model::identity(&chosen.pod).name;
                 left.retain(|row| row.0 != name);

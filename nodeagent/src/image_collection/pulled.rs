@@ -86,7 +86,8 @@ impl PulledImages {
         let own = images.iter_mut().filter_map(|(id, record)| {
             let image = unused.get(id).filter(|image| image.references.iter().all(|name| record.references.contains(name)));
             record.unused_since = image.and(record.unused_since.or(Some(now)));
-            let (age, unused_for) = (since(record.pulled_at), since(record.unused_since?));
+            let age = since(record.pulled_at);
+            let unused_for = since(record.unused_since?);
             Some(UnusedImage { id: id.clone(), size_bytes: image?.size_bytes, age, unused_for })
         });
         own.collect()

@@ -15,7 +15,7 @@ use trireme_containers::{
 };
 
 use super::rotation;
-use crate::config::Machine;
+use crate::capacity::machine::Machine;
 
 const VAR_LOG: &str = "/var/log";
 /// The longest name of a file, without `.log`.
@@ -65,7 +65,7 @@ impl LogFolders {
             if own == public || own.is_symlink() {
                 return Ok(());
             }
-            // The pod was started by an older version. Its containers keep writing to their open files.
+            // The pod's logs are still in its own folder. Its containers keep writing to their open files.
             if own.exists() {
                 fs::rename(&own, &public)?;
             }

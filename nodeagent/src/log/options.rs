@@ -133,7 +133,9 @@ mod tests {
         let now = "2026-01-01T00:00:04Z".parse().unwrap();
         let mut filter = Filter::new(&LogOptions::parse(pairs, now).unwrap());
         let mut shown = Vec::new();
-        LOG.iter().for_each(|line| filter.render(line.as_bytes(), &mut shown));
+        for line in LOG.iter() {
+            filter.render(line.as_bytes(), &mut shown);
+        }
         String::from_utf8(shown).unwrap()
     }
 

@@ -192,7 +192,8 @@ mod tests {
         let ended = Arc::new(AtomicBool::new(false));
         let (sink, mut source) = mpsc::channel(10);
         let reading = tokio::spawn({
-            let (path, ended) = (path.clone(), Arc::clone(&ended));
+            let path = path.clone();
+            let ended = Arc::clone(&ended);
             async move {
                 let options = LogOptions { follow: true, ..LogOptions::default() };
                 read(&path, &options, || std::future::ready(ended.load(Ordering::SeqCst)), sink).await.unwrap();

@@ -16,8 +16,8 @@ use k8s_openapi::{
 use trireme_containers::runtime::HandlerFeatures;
 
 use crate::{
-    config::{Capacity, NodeAgentConfig},
-    node::{eviction::Pressure, machine},
+    capacity::{allocatable::Capacity, eviction_thresholds::Pressure, machine},
+    config::NodeAgentConfig,
     pod::{resources::huge_pages_resource, status::NodeFacts},
 };
 
@@ -121,7 +121,8 @@ pub fn same_conditions(left: &[NodeCondition], right: &[NodeCondition]) -> bool 
         let entry = |c: &NodeCondition| (c.type_.clone(), (c.status.clone(), c.reason.clone(), c.message.clone()));
         conditions.iter().map(entry).collect()
     };
-    let (left, right) = (without_times(left), without_times(right));
+    let left = without_times(left);
+    let right = without_times(right);
     left.iter().all(|(kind, state)| right.get(kind) == Some(state))
 }
 

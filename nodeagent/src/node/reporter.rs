@@ -17,10 +17,11 @@ use tokio_util::sync::CancellationToken;
 use trireme_controlloop::{EventKind, Lean, error::is_not_found, jitter::Jitter, object_stream::follow, retry::Retry};
 
 use crate::{
+    capacity::{allocatable, machine},
     context::AgentContext,
     node::{
-        allocatable, lease, machine,
-        object::{self, Health, UntimedCondition},
+        lease, object,
+        object::{Health, UntimedCondition},
     },
     pod::admission::NodeView,
 };
@@ -123,7 +124,8 @@ impl Reporter {
         }
         tracing::info!(node = config.name, "registered the node");
         self.agent.recorder.node(&config.name, EventKind::Normal, "Starting", "Starting kubelet.");
-        let (agent, changed) = (Arc::clone(&self.agent), Notify::new());
+        let agent = Arc::clone(&self.agent);
+        let changed = Notify::new();
         tokio::join!(renew_lease(&agent, &changed), watch_node(&agent, &changed), self.update_status(&changed));
     }
 

@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, fmt::Write, net::IpAddr};
 
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceFieldSelector};
 
+use super::model::to_nanos;
 use crate::{
-    config::Capacity,
+    capacity::allocatable::Capacity,
     go_text::quote,
     pod::{
         model::{all_slots, spec},
-        quantity::to_nanos,
         resources,
     },
 };

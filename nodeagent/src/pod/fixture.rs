@@ -29,7 +29,8 @@ pub fn pod(spec: Value) -> Pod {
 /// seconds later.
 pub fn observed(text: &str) -> ObservedPod {
     let identity = PodIdentity { namespace: "ns".to_owned(), name: "web".to_owned(), uid: "u".to_owned() };
-    let (mut sandboxes, mut containers) = (Vec::new(), Vec::new());
+    let mut sandboxes = Vec::new();
+    let mut containers = Vec::new();
     for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let words: Vec<&str> = line.split_whitespace().collect();
         let attempt: u32 = words[1].parse().unwrap();

@@ -180,5 +180,7 @@ fn set_room(entries: &mut BTreeMap<String, Entry>, pod: &Arc<Pod>, demand: Deman
 }
 
 fn wake_waiting(entries: &BTreeMap<String, Entry>) {
-    entries.values().filter(|entry| entry.wants_more_room).for_each(|entry| entry.wake.notify_one());
+    for entry in entries.values().filter(|entry| entry.wants_more_room) {
+        entry.wake.notify_one();
+    }
 }

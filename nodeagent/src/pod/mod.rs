@@ -1,44 +1,25 @@
-//! Runs pods. `plan` and `status` decide without I/O what to do with a pod and what its status is. `worker` does it.
+//! The values and rules of a pod, without I/O. [`plan`] decides what to do with a pod, and [`status`] what its status is.
 
 pub mod admission;
 pub mod allocation;
 pub mod backoff;
-pub mod bandwidth;
-mod conditions;
+pub mod conditions;
 pub mod deadline;
 pub mod desired;
-pub mod dns;
 pub mod downward_api;
-mod env_file;
-pub mod environment;
 mod ephemeral;
 pub mod expansion;
 #[cfg(test)]
 pub mod fixture;
-pub mod hooks;
-pub mod hosts;
-pub mod images;
 pub mod ledger;
-mod mirror;
 pub mod model;
 pub mod observed;
 pub mod plan;
 mod preemption;
-pub mod prepare;
-pub mod publish;
 pub mod qos;
-pub mod quantity;
-pub mod references;
 pub mod resources;
-mod restart_rules;
+pub mod restart_rules;
 pub mod security;
-pub mod service_links;
 pub mod status;
-pub mod stop;
 pub mod sysctl;
-pub mod termination_message;
-pub mod tokens;
 pub mod tracked;
-pub mod user_namespace;
-pub mod worker;
-pub mod workers;

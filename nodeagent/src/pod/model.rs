@@ -3,9 +3,10 @@
 use std::{borrow::Cow, sync::Arc};
 
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, EphemeralContainer, Pod, PodSpec, PodStatus};
+use trireme_containers::runtime::PodIdentity;
+use trireme_primitives::quantity::Quantity;
 
 use super::ephemeral;
-use trireme_containers::runtime::PodIdentity;
 
 /// When a container is restarted after its exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,4 +177,19 @@ pub fn has_ended(pod: &Pod) -> bool {
 pub fn container_statuses(status: Option<&PodStatus>) -> impl Iterator<Item = &ContainerStatus> {
     let lists = status.map(|all| [&all.container_statuses, &all.init_container_statuses, &all.ephemeral_container_statuses]);
     lists.into_iter().flatten().flatten().flatten()
+}
+
+/// A quantity in billionths of its unit.
+pub fn to_nanos(text: &str) -> Option<i128> {
+    Quantity::parse(text).ok().map(Quantity::nanos)
+}
+
+/// A quantity in thousandths of its unit, rounded up.
+pub fn to_millis(text: &str) -> Option<i64> {
+    Quantity::parse(text).ok().map(Quantity::millis)
+}
+
+/// A quantity in whole units, rounded up.
+pub fn to_units(text: &str) -> Option<i64> {
+    Quantity::parse(text).ok().map(Quantity::value)
 }

@@ -32,7 +32,8 @@ fn words(decision: &Decision) -> String {
 }
 
 fn decided(spec: Value, state: &str, tracked: &TrackedPod, now: i64) -> String {
-    let (pod, observed) = (pod(spec), observed(state));
+    let pod = pod(spec);
+    let observed = observed(state);
     words(&decide(PodView { pod: &pod, observed: &observed, tracked, now: at(now) }))
 }
 
@@ -173,7 +174,8 @@ fn unhealthy_and_changed_containers_are_killed() {
     let mut tracked = TrackedPod::default();
     tracked.container("a").images.insert("a-0".to_owned(), "older".to_owned());
     assert_eq!(decided(spec.clone(), state, &tracked, 1), "kill a-0", "the image in the spec was changed");
-    let (pod, mut observed) = (pod(spec), observed(state));
+    let pod = pod(spec);
+    let mut observed = observed(state);
     observed.containers[0].image = "older".to_owned();
     let decision = decide(PodView { pod: &pod, observed: &observed, tracked: &TrackedPod::default(), now: at(1) });
     assert_eq!(words(&decision), "kill a-0", "the image was changed while no agent was running");
@@ -211,7 +213,8 @@ fn a_finished_pod_stays_finished() {
     for (phase, expected) in [("Succeeded", TerminalPhase::Succeeded), ("Failed", TerminalPhase::Failed)] {
         let mut pod = pod(json!({ "containers": [{ "name": "a" }] }));
         pod.status = Some(serde_json::from_value(json!({ "phase": phase })).unwrap());
-        let (observed, tracked) = (observed(""), TrackedPod::default());
+        let observed = observed("");
+        let tracked = TrackedPod::default();
         let view = PodView { pod: &pod, observed: &observed, tracked: &tracked, now: at(1) };
         assert_eq!(terminal_phase(view), Some(expected));
         assert_eq!(words(&decide(view)), "terminate");

@@ -8,10 +8,8 @@ use k8s_openapi::{
     apimachinery::pkg::api::resource::Quantity,
 };
 
-use crate::pod::{
-    model::{Role, all_slots},
-    quantity::to_nanos,
-};
+use super::model::to_nanos;
+use crate::pod::model::{Role, all_slots};
 
 /// The best class is the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

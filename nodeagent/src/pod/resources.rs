@@ -6,18 +6,19 @@ use k8s_openapi::{
     api::core::v1::{Container, Pod},
     apimachinery::pkg::api::resource::Quantity as QuantityText,
 };
-use trireme_api::{
+use trireme_containers::runtime::{ContainerResources, PodResources};
+use trireme_primitives::{
     pod_resources::{is_sidecar, pod_requests},
     quantity::{Format, Quantity},
 };
-use trireme_containers::runtime::{ContainerResources, PodResources};
 
+use super::model::{to_millis, to_units};
 use crate::{
-    node::allocatable::Capacity,
+    capacity::allocatable::Capacity,
     pod::{
-        model::{self, Role, init_slots, regular_slots},
+        model,
+        model::{Role, init_slots, regular_slots},
         qos::{QosClass, qos_class},
-        quantity::{to_millis, to_units},
     },
 };
 
@@ -121,7 +122,8 @@ pub fn all_pods_resources(limit: Capacity) -> PodResources {
 /// The largest sum over the containers that run at the same time. An init container runs together with the sidecars before it,
 /// and the regular containers with all sidecars. `None` if a container has no value.
 pub fn peak_sum(pod: &Pod, value: impl Fn(&Container) -> Option<i64>) -> Option<i64> {
-    let (mut sidecars, mut peak) = (0_i64, 0_i64);
+    let mut sidecars = 0_i64;
+    let mut peak = 0_i64;
     for slot in init_slots(pod) {
         let own = value(&slot.container)?;
         peak = peak.max(sidecars.saturating_add(own));

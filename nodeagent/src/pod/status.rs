@@ -13,6 +13,7 @@ use k8s_openapi::{
 };
 use trireme_containers::runtime::{ContainerState, ContainerStatus, ContainerUser, RuntimeFeatures};
 
+use super::tracked::WaitReason;
 use crate::pod::{
     conditions::Conditions,
     model::{Role, Slot, container_statuses, ephemeral_slots, host_network, init_slots, regular_slots},
@@ -150,7 +151,7 @@ impl Generator<'_> {
         let stays_down = stopping || !restarts(view, slot, latest);
         // The API may take the exit for final, and then refuses the next instance.
         let is_replaced = view.tracked.allocation.restarting.contains(&latest.id);
-        let replacement = is_replaced.then(|| Waiting { reason: "ContainerCreating".to_owned(), message: String::new() });
+        let replacement = is_replaced.then(|| Waiting { reason: WaitReason::ContainerCreating, message: String::new() });
         if latest.state != ContainerState::Running
             && !stays_down
             && let Some(waiting) = waiting.or(replacement.as_ref())
@@ -158,7 +159,7 @@ impl Generator<'_> {
             if state.terminated.is_some() {
                 last_state = Some(state);
             }
-            state = waiting_state(&waiting.reason, Some(&waiting.message));
+            state = waiting_state(&waiting.reason.to_string(), Some(&waiting.message));
         }
         let running = latest.state == ContainerState::Running;
         let is_started = is_started(view, slot, latest);
@@ -193,7 +194,8 @@ impl Generator<'_> {
         };
         let waiting = view.tracked.containers.get(slot.name()).and_then(|tracked| tracked.waiting.as_ref());
         if let Some(removed) = view.tracked.removed(slot.name()) {
-            let (reason, message) = waiting.map_or((RESTARTING_ALL, REMOVED_FOR_RESTART), |own| (&own.reason, &own.message));
+            let reason = &waiting.map_or_else(|| RESTARTING_ALL.to_owned(), |own| own.reason.to_string());
+            let message = waiting.map_or(REMOVED_FOR_RESTART, |own| &own.message);
             let ended = killed_state(&None, RESTARTING_ALL, REMOVED_FOR_RESTART);
             status.restart_count = i32::try_from(removed.attempt + 1).unwrap_or(i32::MAX);
             status.state =
@@ -231,7 +233,7 @@ impl Generator<'_> {
             return status;
         }
         status.state = Some(match waiting {
-            Some(waiting) => waiting_state(&waiting.reason, Some(&waiting.message)),
+            Some(waiting) => waiting_state(&waiting.reason.to_string(), Some(&waiting.message)),
             None if !init_slots(view.pod).is_empty() => waiting_state("PodInitializing", None),
             None => waiting_state("ContainerCreating", None),
         });

@@ -4,7 +4,7 @@ use super::*;
 use crate::pod::{
     allocation::Allocation,
     fixture::{at, observed, pod},
-    tracked::{PodFailure, ProbeResults, TrackedPod, Waiting},
+    tracked::{PodFailure, ProbeResults, TrackedPod, WaitReason, Waiting},
 };
 
 fn generated(spec: Value, state: &str, tracked: &TrackedPod, previous: Option<Value>) -> Value {
@@ -62,7 +62,7 @@ fn a_running_pod_is_ready() {
 #[test]
 fn a_crashing_container_shows_its_reason_and_last_exit() {
     let mut tracked = TrackedPod::default();
-    tracked.container("a").waiting = Some(Waiting { reason: "CrashLoopBackOff".to_owned(), message: "back-off 10s".to_owned() });
+    tracked.container("a").waiting = Some(Waiting { reason: WaitReason::CrashLoopBackOff, message: "back-off 10s".to_owned() });
     tracked.termination_messages.insert("a-1".to_owned(), "it broke".to_owned());
     let status = generated(one_container(), "sandbox 0 ready\n a 0 0 exited 1\n a 1 0 exited 2", &tracked, None);
     assert_eq!(status["phase"], "Running");

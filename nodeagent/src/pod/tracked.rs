@@ -1,6 +1,6 @@
 //! What a worker keeps about its pod and the runtime does not know: back-offs, results of probes, reasons for waiting.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, collections::BTreeMap, fmt};
 
 use jiff::Timestamp;
 use trireme_containers::runtime::ContainerStatus;
@@ -50,8 +50,31 @@ pub struct TrackedContainer {
 /// Why a container is not running.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiting {
-    pub reason: String,
+    pub reason: WaitReason,
     pub message: String,
+}
+
+/// The names are those in a pod's status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitReason {
+    ContainerCreating,
+    CrashLoopBackOff,
+    CreateContainerConfigError,
+    CreateContainerError,
+    ErrImageNeverPull,
+    ErrImagePull,
+    ImageInspectError,
+    ImagePullBackOff,
+    InvalidImageName,
+    PostStartHookError,
+    RegistryUnavailable,
+    RunContainerError,
+}
+
+impl fmt::Display for WaitReason {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, formatter)
+    }
 }
 
 /// The results of the probes of one container instance.

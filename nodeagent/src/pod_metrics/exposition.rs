@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use trireme_api::selector::LabelSelector;
+use trireme_primitives::selector::LabelSelector;
 
 /// The rest of a longer line is ignored.
 const LINE_LIMIT_BYTES: usize = 16 << 10;

@@ -6,10 +6,9 @@ use axum::BoxError;
 use bytes::Bytes;
 use http::{Request, StatusCode, uri::PathAndQuery};
 use http_body_util::{BodyExt, Empty, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::Pod;
 use tokio::net::TcpStream;
+use trireme_transport::http1;
 
 use super::exposition::{Metric, Reading, SeriesSum};
 use crate::pod::model;
@@ -42,24 +41,21 @@ impl Target {
     }
 
     pub(super) async fn read(&self, metric: &Metric) -> Result<Option<Reading>, BoxError> {
-        let stream = TokioIo::new(TcpStream::connect(self.address).await?);
-        let (mut sender, connection) = http1::Builder::new().max_buf_size(BUFFER_LIMIT_BYTES).handshake(stream).await?;
+        let stream = TcpStream::connect(self.address).await?;
+        let mut sender = http1::connect_limited(stream, BUFFER_LIMIT_BYTES).await?;
         let request = Request::get(self.path.clone()).header("host", self.address.to_string());
         let request = request.header("accept", "text/plain;version=0.0.4,*/*;q=0.1").body(Empty::<Bytes>::new())?;
-        let exchange = async {
-            let response = sender.send_request(request).await?;
-            if response.status() != StatusCode::OK {
-                return Err(format!("server returned HTTP status {}", response.status()).into());
-            }
-            let (mut body, mut sum) = (Limited::new(response.into_body(), BODY_LIMIT_BYTES), SeriesSum::new(metric));
-            while let Some(frame) = body.frame().await {
-                frame?.data_ref().into_iter().for_each(|data| sum.feed(data));
-            }
-            Ok(sum.finish())
-        };
-        tokio::select! {
-            reading = exchange => reading,
-            Err(error) = connection => Err(error.into()),
+        let response = sender.send_request(request).await?;
+        if response.status() != StatusCode::OK {
+            return Err(format!("server returned HTTP status {}", response.status()).into());
         }
+        let mut body = Limited::new(response.into_body(), BODY_LIMIT_BYTES);
+        let mut sum = SeriesSum::new(metric);
+        while let Some(frame) = body.frame().await {
+            if let Some(data) = frame?.data_ref() {
+                sum.feed(data);
+            }
+        }
+        Ok(sum.finish())
     }
 }

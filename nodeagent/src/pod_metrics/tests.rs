@@ -8,7 +8,7 @@ use tokio::{
     net::TcpListener,
     time::Instant,
 };
-use trireme_api::selector::LabelSelector;
+use trireme_primitives::selector::LabelSelector;
 
 use super::{
     exposition::{
@@ -55,7 +55,9 @@ fn the_selected_series_are_summed_however_the_text_is_cut() {
         for size in [1, 7, 1000] {
             let metric = metric(name, selector);
             let mut sum = SeriesSum::new(&metric);
-            TEXT.as_bytes().chunks(size).for_each(|piece| sum.feed(piece));
+            for piece in TEXT.as_bytes().chunks(size) {
+                sum.feed(piece);
+            }
             assert_eq!(sum.finish(), expected, "{name} {selector}");
         }
     }
@@ -63,7 +65,8 @@ fn the_selected_series_are_summed_however_the_text_is_cut() {
 
 #[test]
 fn a_counter_becomes_its_recent_rate() {
-    let (start, mut readings) = (Instant::now(), Readings::default());
+    let start = Instant::now();
+    let mut readings = Readings::default();
     for (second, count, rate, why) in [
         (0, 100.0, None, "one reading"),
         (1, 105.0, Some(5.0), "two readings"),

@@ -14,8 +14,8 @@ use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
 };
-use trireme_api::clock::SystemClock;
 use trireme_containers::runtime::hollow::{HollowConfig, HollowRuntime};
+use trireme_primitives::clock::SystemClock;
 
 use super::*;
 

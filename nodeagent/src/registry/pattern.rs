@@ -24,7 +24,8 @@ impl<'a> ImagePattern<'a> {
 
     pub fn matches(&self, image: &ImageReference) -> bool {
         let (host, port) = split_port(&image.registry);
-        let (patterns, labels) = (self.host.split('.'), host.split('.'));
+        let patterns = self.host.split('.');
+        let labels = host.split('.');
         port == self.port
             && image.repository.starts_with(self.path)
             && patterns.clone().count() == labels.clone().count()

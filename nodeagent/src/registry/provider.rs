@@ -26,9 +26,12 @@ use super::{
     provider_config::{self, CacheDuration, CacheType, ProviderConfig},
     pull_secrets::DockerAuth,
 };
-use crate::pod::{
-    model::spec,
-    tokens::{self, TokenKey, Tokens},
+use crate::{
+    pod::model::spec,
+    references::{
+        tokens,
+        tokens::{TokenKey, Tokens},
+    },
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);

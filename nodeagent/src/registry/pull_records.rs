@@ -113,7 +113,9 @@ mod tests {
     fn an_image_is_for_those_who_have_pulled_it() {
         let folder = tempfile::tempdir().unwrap();
         let records = PullRecords(folder.path());
-        let (id, tagged, copy) = (format!("sha256:{}", "1".repeat(64)), "r.example/web:1", "copy.example/web:1");
+        let id = format!("sha256:{}", "1".repeat(64));
+        let tagged = "r.example/web:1";
+        let copy = "copy.example/web:1";
         let by_digest = format!("r.example/web@sha256:{}", "2".repeat(64));
         let references = [tagged, &by_digest, copy].map(str::to_owned).into();
         let image = Image { id: id.clone(), references, size_bytes: 0, user: None, user_name: None };

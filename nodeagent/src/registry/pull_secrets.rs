@@ -26,7 +26,9 @@ const MAX_LOGINS: usize = 32;
 /// The logins for an image in the order in which to try them, and the names of the Secrets that could not be read.
 pub async fn fetch<'a>(client: &Client, pod: &'a Pod, image: &ImageReference) -> (Vec<Login>, Vec<&'a str>) {
     let secrets: Api<Secret> = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
-    let (mut logins, mut unreadable, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
+    let mut logins = Vec::new();
+    let mut unreadable = Vec::new();
+    let mut seen = HashSet::new();
     let deadline = Instant::now() + FETCH_TIMEOUT;
     for reference in pod.spec.iter().flat_map(|spec| spec.image_pull_secrets.iter().flatten()).take(MAX_SECRETS) {
         let name = reference.name.as_str();

@@ -11,7 +11,7 @@ use axum::{
 };
 use http::{HeaderMap, Method, StatusCode, header::AUTHORIZATION, request::Parts};
 use k8s_openapi::api::authentication::v1::UserInfo;
-use trireme_api::clock::Clock;
+use trireme_primitives::clock::Clock;
 use trireme_transport::identity::{Identity, MASTERS, NODE_CLIENTS};
 
 use super::reviews::{ReviewError, Reviews};

@@ -43,7 +43,8 @@ pub(super) async fn exec(
         let Some(instance) = observed.running().find(|instance| instance.name == container) else {
             return Err(refuse(StatusCode::INTERNAL_SERVER_ERROR, format!("container not found ({container:?})")));
         };
-        let (agent, id) = (Arc::clone(&agent), instance.id.clone());
+        let agent = Arc::clone(&agent);
+        let id = instance.id.clone();
         serve(request, options, streams.for_user()?, async move |client| {
             let started = agent.runtime.exec(&id, &command, options).await;
             let exited = match started {
@@ -74,7 +75,8 @@ pub(super) async fn attach(
         // The container's settings decide, not the client, whether there is a terminal.
         let tty = model::all_slots(&pod).iter().any(|slot| slot.name() == container && slot.container.tty == Some(true));
         let options = StreamOptions { tty, stderr: asked_for.stderr && !tty, ..asked_for };
-        let (agent, id) = (Arc::clone(&agent), instance.id.clone());
+        let agent = Arc::clone(&agent);
+        let id = instance.id.clone();
         serve(request, asked_for, streams.for_user()?, async move |client| {
             let attached = agent.runtime.attach(&id, options).await;
             let exited = match attached {

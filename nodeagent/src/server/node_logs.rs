@@ -101,7 +101,7 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
-    use crate::config::Machine;
+    use crate::capacity::machine::Machine;
 
     #[test]
     fn only_files_in_the_folder_are_served() {

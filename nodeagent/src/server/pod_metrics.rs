@@ -8,8 +8,8 @@ use axum::{
 };
 use futures::future::join_all;
 use http::StatusCode;
-use trireme_api::selector::LabelSelector;
 use trireme_containers::runtime::RuntimeKind;
+use trireme_primitives::selector::LabelSelector;
 
 use super::query::decode_query;
 use crate::{

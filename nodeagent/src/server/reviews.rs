@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn a_full_cache_drops_its_oldest_answer() {
-        let (answers, later) = (Answers::default(), START + ANSWER_LIFETIME / 2);
+        let answers = Answers::default();
+        let later = START + ANSWER_LIFETIME / 2;
         answers.insert("oldest", (), START);
         for number in 0..CACHED_ANSWERS_LIMIT {
             answers.insert(&number.to_string(), (), later);

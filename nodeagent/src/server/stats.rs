@@ -16,13 +16,10 @@ use prometheus_client::{
 use super::query::decode_query;
 use crate::{
     context::AgentContext,
+    node::usage_report,
     pod::model,
-    stats::{
-        self,
-        report::{self, Report},
-        sample::Detail,
-        series,
-    },
+    stats,
+    stats::{report::Report, sample::Detail, series},
     volume::usage::VolumeUsage,
 };
 
@@ -44,7 +41,7 @@ pub(super) async fn cadvisor(State(agent): State<Arc<AgentContext>>) -> Response
 }
 
 async fn respond(agent: &AgentContext, detail: Detail, content_type: &'static str, write: fn(&Report) -> String) -> Response {
-    match report::gather(agent, detail).await {
+    match usage_report::gather(agent, detail).await {
         Ok(report) => ([(header::CONTENT_TYPE, content_type)], write(&report)).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("Internal Error: {error}")).into_response(),
     }

@@ -37,7 +37,9 @@ impl<T: Clone + Default + Send + 'static> Cache<T> {
         if let Ok(mut expires_at) = Arc::clone(&entry.expires_at).try_lock_owned()
             && expires_at.is_none_or(|at| at <= Instant::now())
         {
-            let (entry, places, min_age) = (Arc::clone(&entry), Arc::clone(&self.places), self.min_age);
+            let entry = Arc::clone(&entry);
+            let places = Arc::clone(&self.places);
+            let min_age = self.min_age;
             tokio::spawn(async move {
                 let _place = places.acquire().await;
                 let started = Instant::now();

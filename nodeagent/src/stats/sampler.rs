@@ -8,17 +8,17 @@ use std::{
 
 use jiff::Timestamp;
 use tokio::{sync::Mutex, time::Instant};
-use trireme_api::clock::Clock;
 use trireme_containers::{
     runtime::{ContainerLocation, ContainerState, ContainerStatus, PodIdentity, Runtime, RuntimeError, RuntimeKind},
     usage::{self, Cgroups, Interface, Memory},
 };
+use trireme_primitives::clock::Clock;
 
 use super::{
     rates::{self, Counters, History},
     sample::{Detail, PodSample, Sample, Usage},
 };
-use crate::{config::Machine, node::machine};
+use crate::capacity::{machine, machine::Machine};
 
 /// The node's ends of the pods' interfaces, with the built-in network and with CNI plugins. They repeat the pods' traffic.
 const POD_LINK_PREFIXES: [&str; 2] = ["trv", "veth"];
@@ -84,7 +84,8 @@ impl Sampler {
                 state.containers.insert(id, RunningContainer { status: Arc::new(status), location, counted_cpu_ns: 0 });
             }
         }
-        let (clock, started_at) = (Arc::clone(&self.clock), self.started_at);
+        let clock = Arc::clone(&self.clock);
+        let started_at = self.started_at;
         let reading = tokio::task::spawn_blocking(move || state.read(detail, clock.now(), started_at));
         reading.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))
     }

@@ -108,7 +108,8 @@ impl Writer<'_> {
     }
 
     fn file_system(&self, disk: Option<Disk>, used: Option<TreeUsage>) -> Option<Value> {
-        let (space, used) = (disk?.space, used?);
+        let space = disk?.space;
+        let used = used?;
         Some(json!({
             "time": self.time,
             "availableBytes": space.available_bytes, "capacityBytes": space.capacity_bytes, "usedBytes": used.bytes,

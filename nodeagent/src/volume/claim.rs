@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use kube::{Api, Client, ResourceExt};
 use tokio::time::{Instant, timeout_at};
-use trireme_controlloop::{
-    error::message,
-    placement::NodeTerm,
+use trireme_controlloop::error::message;
+use trireme_placement::{
+    nodes::NodeTerm,
     volumes::{ClaimExt, VolumeExt, check_ephemeral_owner},
 };
 
@@ -35,7 +35,8 @@ impl Claims<'_> {
     /// By the names of the pod's volumes. A volume that was set up before needs no request, so containers also restart while no
     /// master answers.
     pub async fn resolve(&self) -> BTreeMap<String, Result<ClaimedVolume, String>> {
-        let (uid, deadline) = (self.pod.uid().unwrap_or_default(), Instant::now() + FETCH_TIMEOUT);
+        let uid = self.pod.uid().unwrap_or_default();
+        let deadline = Instant::now() + FETCH_TIMEOUT;
         let mut found = BTreeMap::new();
         for volume in spec(self.pod).volumes.iter().flatten() {
             let name = match (&volume.persistent_volume_claim, &volume.ephemeral) {
@@ -86,7 +87,8 @@ fn bound_volume<'a>(pod: &Pod, volume: &Volume, claim: &'a PersistentVolumeClaim
 
 /// The author of a claim can name any volume, and the author of a pod any node.
 fn check_volume(volume: &PersistentVolume, claim: &PersistentVolumeClaim, node: &Node) -> Result<(), String> {
-    let (name, spec) = (volume.name_any(), volume.spec.as_ref());
+    let name = volume.name_any();
+    let spec = volume.spec.as_ref();
     if volume.claim_uid() != claim.metadata.uid.as_deref() {
         return Err(format!("PV {name} is not bound to this claim"));
     }

@@ -45,7 +45,8 @@ pub fn complete(mounts: &[Mount], is_projected: impl Fn(usize) -> bool) -> Resul
         let Some((outer, relative)) = enclosing(&paths, path).filter(|(outer, _)| is_projected(*outer)) else { continue };
         let point = mounts[outer].host_path.join(relative);
         let created = if inner.host_path.is_dir() { create_folder(&point) } else { create_file(&point) };
-        let (inner, outer) = (path.display(), paths[outer].display());
+        let inner = path.display();
+        let outer = paths[outer].display();
         created.map_err(|error| format!("failed to create the mount point {inner} in the volume at {outer}: {error}"))?;
     }
     Ok(())

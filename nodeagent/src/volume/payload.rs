@@ -10,11 +10,15 @@ use k8s_openapi::api::core::v1::{
     VolumeProjection,
 };
 
-use crate::pod::{
-    downward_api::DownwardApi,
-    model::{all_slots, spec},
-    references::{Content, ReferencedData},
-    tokens::TokenKey,
+use crate::{
+    pod::{
+        downward_api::DownwardApi,
+        model::{all_slots, spec},
+    },
+    references::{
+        objects::{Content, ReferencedData},
+        tokens::TokenKey,
+    },
 };
 
 /// A file of a volume.
@@ -189,7 +193,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::{config::Capacity, pod::tokens::Token};
+    use crate::{capacity::allocatable::Capacity, references::tokens::Token};
 
     fn files(volume: Value) -> Result<Vec<(String, String, u32)>, String> {
         let pod: Pod = serde_json::from_value(json!({

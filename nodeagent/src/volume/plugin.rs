@@ -18,8 +18,9 @@ use super::{
     volume_directory,
 };
 use crate::{
-    config::Machine,
-    pod::{downward_api::DownwardApi, references::ReferencedData, resources::pod_resources},
+    capacity::machine::Machine,
+    pod::{downward_api::DownwardApi, resources::pod_resources},
+    references::objects::ReferencedData,
 };
 
 pub trait VolumePlugin: Sync {

@@ -1,4 +1,4 @@
-//! The node's half of the built-in provisioner (see [`trireme_controlloop::local_volumes`]).
+//! The node's half of the built-in provisioner (see [`trireme_placement::local_volumes`]).
 //!
 //! ```text
 //! volumes/<volume>          the data
@@ -26,13 +26,9 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 use trireme_containers::files::{blocking, remove_tree, write_atomically};
 use trireme_controlloop::{
-    ControllerError, EventKind, Next, Recorder, Update, WorkQueue,
-    error::Doing,
-    local_volumes::{CREATED, EMPTIED, NODE_LABEL, discarded_claim, is_to_be_emptied},
-    object_stream::follow,
-    retry::Retry,
-    run_workers,
+    ControllerError, EventKind, Next, Recorder, Update, WorkQueue, error::Doing, object_stream::follow, retry::Retry, run_workers,
 };
+use trireme_placement::local_volumes::{CREATED, EMPTIED, NODE_LABEL, discarded_claim, is_to_be_emptied};
 
 use super::record::VolumeRecord;
 
@@ -76,7 +72,8 @@ impl Provisioner {
             ));
         }
         check_last_claim(&folder, &claim_file, [created.map(String::as_str), Some(claim_uid)]).map_err(|why| why.to_string())?;
-        let (all, own) = (directory(&self.data_dir), folder.clone());
+        let all = directory(&self.data_dir);
+        let own = folder.clone();
         blocking(move || create_folder(&all, &own)).await.map_err(failed)?;
         if created.is_none_or(|uid| uid != claim_uid) {
             let change = json!({ "uid": volume.uid(), "annotations": { CREATED: claim_uid } });
@@ -109,7 +106,8 @@ impl Provisioner {
             }
         };
         let reclaim = move |name: String| {
-            let (provisioner, recorder) = (self.clone(), recorder.clone());
+            let provisioner = self.clone();
+            let recorder = recorder.clone();
             async move { provisioner.reclaim(&name, &recorder).await }
         };
         tokio::select! {
@@ -126,7 +124,8 @@ impl Provisioner {
         let Some(volume) = volume.filter(|volume| is_to_be_emptied(volume) && provisioned_on(volume) == Some(&self.node)) else {
             return Ok(Next::Done);
         };
-        let (provisioner, released) = (self.clone(), volume.clone());
+        let provisioner = self.clone();
+        let released = volume.clone();
         match blocking(move || provisioner.remove_folder(&released)).await {
             Ok(Next::Done) => {
                 let annotations = json!({ EMPTIED: discarded_claim(&volume), CREATED: null });
@@ -168,7 +167,8 @@ impl Provisioner {
     }
 
     async fn patch_metadata(&self, volume: &PersistentVolume, metadata: Value) -> Result<(), ControllerError> {
-        let (name, patch) = (volume.name_any(), Patch::Merge(json!({ "metadata": metadata })));
+        let name = volume.name_any();
+        let patch = Patch::Merge(json!({ "metadata": metadata }));
         self.volumes.patch(&name, &PatchParams::default(), &patch).await.map(drop).doing(|| format!("annotate volume {name}"))
     }
 }

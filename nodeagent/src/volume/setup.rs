@@ -165,10 +165,10 @@ mod tests {
 
     use super::*;
     use crate::{
-        config::{Capacity, Machine},
-        pod::{
-            downward_api::DownwardApi,
-            references::ReferencedData,
+        capacity::{allocatable::Capacity, machine::Machine},
+        pod::downward_api::DownwardApi,
+        references::{
+            objects::ReferencedData,
             tokens::{Token, TokenKey},
         },
         volume::{plugin::FetchedSources, volume_directory},
@@ -258,7 +258,8 @@ mod tests {
     fn tear_down_keeps_mounted_data() {
         let folder = tempfile::tempdir().unwrap();
         let data_dir = folder.path().canonicalize().unwrap();
-        let (data, volume) = (data_dir.join("data"), volume_directory(&data_dir, "u", "empty-dir", "photos"));
+        let data = data_dir.join("data");
+        let volume = volume_directory(&data_dir, "u", "empty-dir", "photos");
         fs::create_dir_all(&data).unwrap();
         fs::create_dir_all(&volume).unwrap();
         fs::write(data.join("photo"), "x").unwrap();
@@ -289,7 +290,9 @@ mod tests {
                 "volumes": [{ "name": "v", "projected": { "sources": [{ "serviceAccountToken": { "path": "token" } }] } }] } }))
             .unwrap();
             let downward = DownwardApi { pod: &pod, capacity: CAPACITY, host_ips: &[], pod_ips: &[] };
-            let (fetched, runtime_kind, now) = (&FetchedSources::default(), RuntimeKind::Real, Timestamp::UNIX_EPOCH);
+            let fetched = &FetchedSources::default();
+            let runtime_kind = RuntimeKind::Real;
+            let now = Timestamp::UNIX_EPOCH;
             let setup = VolumeContext {
                 data_dir,
                 uid: "u",

@@ -68,7 +68,8 @@ mod tests {
         let refusal = ensure_huge_pages(folder.path(), access, 3 << 20).unwrap_err();
         assert!(refusal.to_string().starts_with("failed to mount hugetlbfs with pages of 3145728 bytes"), "{refusal}");
         ensure_huge_pages(folder.path(), access, 2 << 20).unwrap();
-        let (file_system, metadata) = (statfs(folder.path()).unwrap(), fs::metadata(folder.path()).unwrap());
+        let file_system = statfs(folder.path()).unwrap();
+        let metadata = fs::metadata(folder.path()).unwrap();
         unmount(folder.path()).unwrap();
         assert_eq!((file_system.filesystem_type(), file_system.block_size()), (HUGETLBFS_MAGIC, 2 << 20));
         assert_eq!(metadata.permissions().mode() & 0o7777, 0o2777);

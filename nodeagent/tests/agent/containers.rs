@@ -4,10 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use trireme_api::clock::SystemClock;
 use trireme_containers::runtime::hollow::{HollowConfig, HollowRuntime};
 use trireme_controlloop::{Informers, testing::FakeApi};
 use trireme_nodeagent::NodeAgentConfig;
+use trireme_primitives::clock::SystemClock;
 
 use crate::support::{api_server, scripted::ScriptedRuntime};
 

@@ -9,13 +9,13 @@ use tokio::{
 };
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
-use trireme_api::clock::SystemClock;
 use trireme_containers::runtime::{
     Runtime,
     hollow::{HollowConfig, HollowRuntime, Logs},
 };
 use trireme_controlloop::testing::FakeApi;
 use trireme_nodeagent::NodeAgentConfig;
+use trireme_primitives::clock::SystemClock;
 
 use crate::support::api_server;
 

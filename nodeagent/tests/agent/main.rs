@@ -3,11 +3,14 @@
 mod admission;
 mod containers;
 mod endings;
+mod eviction;
 mod lifecycle;
 mod nodes;
 mod probes;
+mod real_pods;
 mod resize;
 mod restarts;
 mod streams;
 mod support;
 mod tokens;
+mod volumes;

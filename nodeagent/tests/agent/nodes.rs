@@ -5,13 +5,13 @@ use std::{sync::Arc, time::Duration};
 use http::Method;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
-use trireme_api::clock::SystemClock;
 use trireme_containers::runtime::{
     Runtime,
     hollow::{HollowConfig, HollowRuntime},
 };
 use trireme_controlloop::testing::{FakeApi, Stall};
 use trireme_nodeagent::NodeAgentConfig;
+use trireme_primitives::clock::SystemClock;
 
 use crate::support::api_server;
 

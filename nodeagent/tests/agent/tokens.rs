@@ -5,10 +5,10 @@ use std::{fs, path::Path, sync::Arc, time::Duration};
 use http::Method;
 use serde_json::json;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use trireme_api::clock::SystemClock;
 use trireme_containers::runtime::hollow::{HollowConfig, HollowRuntime};
 use trireme_controlloop::testing::FakeApi;
 use trireme_nodeagent::NodeAgentConfig;
+use trireme_primitives::clock::SystemClock;
 
 use crate::support::api_server;
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use k8s_openapi::api::core::v1 as core;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
-use trireme_controlloop::placement::{LabelMap, NodeAffinity};
+use trireme_placement::nodes::{LabelMap, NodeAffinity};
 
 use crate::{
     constraints::SpreadConstraint,

@@ -80,7 +80,8 @@ impl SchedulerConfig {
         if file.profiles.is_empty() {
             file.profiles.push(ProfileEntry::default());
         }
-        let (mut profiles, mut names) = (Vec::new(), BTreeSet::new());
+        let mut profiles = Vec::new();
+        let mut names = BTreeSet::new();
         for (position, entry) in file.profiles.iter().enumerate() {
             let profile =
                 entry.profile(file.percentage_of_nodes_to_score).map_err(|why| format!("profiles[{position}].{why}"))?;

@@ -1,7 +1,7 @@
 //! Filters and scores that need only the pod and one node: NodeUnschedulable, NodeName, TaintToleration, NodeAffinity and
 //! NodePorts.
 
-use trireme_controlloop::placement::{TaintEffect, Toleration};
+use trireme_placement::nodes::{TaintEffect, Toleration};
 
 use crate::{
     node::{NodeSpec, NodeState},

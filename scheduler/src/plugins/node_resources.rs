@@ -36,7 +36,8 @@ pub fn check(pod: &PodInfo, node: &NodeState, spec: &NodeSpec) -> Result<(), Rej
             }
         }
     };
-    let (wanted, all) = (&pod.requests, &spec.allocatable);
+    let wanted = &pod.requests;
+    let all = &spec.allocatable;
     compare("cpu", wanted.cpu_milli, all.cpu_milli, used.cpu_milli);
     compare("memory", wanted.memory_bytes, all.memory_bytes, used.memory_bytes);
     compare("ephemeral-storage", wanted.ephemeral_bytes, all.ephemeral_bytes, used.ephemeral_bytes);
@@ -54,7 +55,8 @@ fn scored_amount(name: &str, pod: &PodInfo, spec: &NodeSpec) -> Option<i64> {
 
 /// The weighted mean of what the profile's strategy makes of each resource's use with the pod.
 pub fn allocation(pod: &PodInfo, node: &NodeState, spec: &NodeSpec) -> i64 {
-    let (mut sum, mut weights) = (0, 0);
+    let mut sum = 0;
+    let mut weights = 0;
     for (name, weight) in &pod.profile.scored_resources {
         let Some(allocatable) = scored_amount(name, pod, spec) else { continue };
         let used = match name.as_str() {

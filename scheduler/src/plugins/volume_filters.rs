@@ -8,9 +8,9 @@ use std::{
 
 use k8s_openapi::api::storage::v1::StorageClass;
 use kube::ResourceExt;
-use trireme_controlloop::{
+use trireme_controlloop::meta::{annotation, name};
+use trireme_placement::{
     local_volumes,
-    meta::{annotation, name},
     volumes::{Claim, ClaimExt, ClassExt, SELECTED_NODE, Volume, VolumeExt, VolumeWrite, storage_bytes},
 };
 

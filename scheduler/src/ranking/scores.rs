@@ -57,7 +57,8 @@ fn spread_scores(buckets: &[Feasible<'_>], tallies: &Tallies) -> Vec<i64> {
     };
     let mut raw: Vec<Option<f64>> = buckets.iter().map(|(traits, _)| is_scored(traits).then_some(0.0)).collect();
     for (at, tally, max_skew) in constraints() {
-        let (mut shared, mut alone) = (BTreeSet::new(), 0);
+        let mut shared = BTreeSet::new();
+        let mut alone = 0;
         for (traits, members) in buckets.iter().filter(|(traits, _)| is_scored(traits)) {
             match traits.cells[at] {
                 Cell::Shared(domain) => _ = shared.insert(domain),

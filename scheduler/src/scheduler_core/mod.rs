@@ -9,7 +9,8 @@ use std::{
     time::Duration,
 };
 
-use trireme_controlloop::{ObjectKey, volumes::VolumeWrite};
+use trireme_controlloop::ObjectKey;
+use trireme_placement::volumes::VolumeWrite;
 
 use crate::{
     action::Action,

@@ -3,10 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use k8s_openapi::api::{core::v1 as core, scheduling::v1alpha2::PodGroup, storage::v1::StorageClass};
-use trireme_controlloop::{
-    ObjectKey, Update,
-    volumes::{Claim, Volume, VolumeExt},
-};
+use trireme_controlloop::{ObjectKey, Update};
+use trireme_placement::volumes::{Claim, Volume, VolumeExt};
 
 use super::SchedulerCore;
 use crate::{

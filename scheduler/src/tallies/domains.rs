@@ -20,7 +20,8 @@ pub struct Domains {
 
 impl Domains {
     fn new(key: &str, cluster: &Cluster) -> Self {
-        let (mut domains, mut numbers) = (Self::default(), HashMap::new());
+        let mut domains = Self::default();
+        let mut numbers = HashMap::new();
         for (index, _, spec) in cluster.nodes() {
             let Some(value) = spec.labels.get(key) else { continue };
             let domain = *numbers.entry(value).or_insert(domains.nodes.len());

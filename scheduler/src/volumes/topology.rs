@@ -4,8 +4,8 @@ use std::{cell::OnceCell, collections::HashMap};
 
 use k8s_openapi::api::core::v1::NodeSelectorTerm;
 use kube::ResourceExt;
-use trireme_controlloop::{
-    placement::{LabelMap, NodeTerm},
+use trireme_placement::{
+    nodes::{LabelMap, NodeTerm},
     volumes::Volume,
 };
 

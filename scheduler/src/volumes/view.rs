@@ -4,9 +4,8 @@
 use std::{collections::HashMap, sync::Arc};
 
 use k8s_openapi::api::storage::v1::StorageClass;
-use trireme_controlloop::{
-    ObjectKey,
-    meta::is_deleting,
+use trireme_controlloop::{ObjectKey, meta::is_deleting};
+use trireme_placement::{
     pod_claims::PodClaim,
     volumes::{Assumable, Claim, ClaimExt, VolumeExt, VolumeIndex, VolumeWrite, check_ephemeral_owner},
 };

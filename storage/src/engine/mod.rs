@@ -149,7 +149,8 @@ impl WriteBatch {
 
     /// Deletes all keys from `start` up to `end`, without `end`. Deletes nothing if `end` is not after `start`.
     pub fn delete_range(&mut self, keyspace: Keyspace, start: impl Into<Bytes>, end: impl Into<Bytes>) {
-        let (start, end) = (start.into(), end.into());
+        let start = start.into();
+        let end = end.into();
         if start < end {
             self.operations.push(WriteOperation::DeleteRange { keyspace, start, end });
         }

@@ -7,8 +7,8 @@ use sha2::{Digest, Sha256};
 use super::{StateMachine, load};
 use crate::{
     engine::{CheckpointFile, EngineError, Stage},
-    fail_point,
-    format::{self, Purpose},
+    fail_point, format,
+    format_number::Purpose,
     recent_values::RecentValues,
     snapshot::{SnapshotManifest, digest},
     store::StoreError,
@@ -109,7 +109,8 @@ impl SnapshotSink {
                 return Err(EngineError::Corruption(format!("snapshot file {} has not arrived", file.name)));
             };
             if found.size_bytes != file.size_bytes {
-                let (found, expected) = (found.size_bytes, file.size_bytes);
+                let found = found.size_bytes;
+                let expected = file.size_bytes;
                 return Err(EngineError::Corruption(format!(
                     "snapshot file {} has {found} bytes instead of {expected}",
                     file.name

@@ -140,7 +140,8 @@ fn sum_content(
     past: Option<Revision>,
     should_continue: &dyn Fn() -> bool,
 ) -> Result<Option<Content>, EngineError> {
-    let (mut sum, mut stopped) = (Content::default(), false);
+    let mut sum = Content::default();
+    let mut stopped = false;
     visit::visit_range(view, &KeyRange::all(), past, visit::WINDOW_ROWS, &mut |row| {
         sum.add(content::hash_of(row));
         stopped = sum.keys.is_multiple_of(ROWS_BETWEEN_STOP_CHECKS) && !should_continue();

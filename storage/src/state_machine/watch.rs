@@ -98,7 +98,8 @@ impl StateWatch {
     /// Reads the next events from history, on a thread for blocking work.
     async fn catch_up(&mut self) -> Result<(), StoreError> {
         let reading = self.reading.get_or_insert_with(|| {
-            let (machine, from) = (self.machine.clone(), self.next);
+            let machine = self.machine.clone();
+            let from = self.next;
             tokio::task::spawn_blocking(move || machine.events_from(from, CATCH_UP_LIMITS))
         });
         let read = reading.await.map_err(|error| StoreError::Failed(error.to_string()));

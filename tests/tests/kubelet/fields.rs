@@ -11,7 +11,7 @@ use crate::{
     node::NodeKind,
 };
 
-const TYPES: &str = include_str!("../../../schema/data/types.txt");
+const TYPES: &str = include_str!("../../../api/schema/data/types.txt");
 const ROOT: &str = "PodSpec";
 
 /// `fields.yaml`. Its keys are `Struct.field`, and stand for everything below that field too.

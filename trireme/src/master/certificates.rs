@@ -30,11 +30,12 @@ impl MasterCertificates {
             ["api", NODE_CLIENT, "peer"].map(|name| TlsPaths::in_folder(pki_dir, name));
         let ca = &api_paths.ca;
         let ca_pem = trireme_text::read_file(ca).with_context(|| format!("cannot read {}", ca.display()))?;
-        let (api, node_client) = (LiveCertificate::load(&api_paths)?, LiveCertificate::load(&node_client_paths)?);
+        let api = LiveCertificate::load(&api_paths)?;
+        let node_client = LiveCertificate::load(&node_client_paths)?;
         Ok(Self { ca_pem, api_paths, api, node_client_paths, node_client, peer_paths })
     }
 
-    /// Certificates from earlier versions, or for another range of Services, lack the address of the `kubernetes` Service.
+    /// A certificate from release 0a5c4e4, or for another range of Services, lacks the address of the `kubernetes` Service.
     pub fn warn_unless_valid_for_pods(&self, address: IpAddr) {
         let pem = trireme_text::read_file(&self.api_paths.certificate).unwrap_or_default();
         if Certificate::parse(&pem).is_ok_and(|certificate| !certificate.subject.addresses.contains(&address)) {

@@ -8,9 +8,9 @@ use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
-use trireme_api::member::MemberId;
 use trireme_consensus::{Consensus, ConsensusError, GroupMember, Member, MemberStatus, Refusal};
 use trireme_etcd::group::{Alarm, AlarmKind, Group, GroupError, MemberInfo, NewMember, Progress};
+use trireme_primitives::member::MemberId;
 use trireme_storage::{model::Term, snapshot::SnapshotSource, store::StoreError};
 
 /// A member that does not answer within this time is shown as it last described itself.
@@ -141,7 +141,8 @@ impl Group for EtcdGroup {
     }
 
     async fn promote_later(&self, id: u64) {
-        let (consensus, shutdown) = (self.consensus.clone(), self.shutdown.clone());
+        let consensus = self.consensus.clone();
+        let shutdown = self.shutdown.clone();
         tokio::spawn(async move {
             for _ in 0..PROMOTION_ATTEMPTS {
                 tokio::select! {

@@ -14,11 +14,12 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
-use trireme_api::{clock::Clock, ip_cidr::IpCidr};
 use trireme_apiserver::{ApiServer, CONTROLLER_MANAGER, RequestContext};
 use trireme_consensus::{Consensus, Leadership};
-use trireme_controllers::{ControllersConfig, load_balancer::pool::AddressPool};
+use trireme_controllers::{ControllersConfig, address_pool::AddressPool};
 use trireme_controlloop::Informers;
+use trireme_kinds::features::Gate;
+use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 use trireme_scheduler::{Scheduler, SchedulerConfig};
 use trireme_storage::{model::Term, planted_bug, store::Store};
 
@@ -93,7 +94,7 @@ impl AddressRanges {
 pub fn scheduler_config(settings: &MasterSettings) -> Result<SchedulerConfig> {
     let config = settings.scheduler_config.as_deref().map(read_scheduler_config).transpose()?.unwrap_or_default();
     let (_, gates) = parse_api_switches(&settings.api_switches)?;
-    Ok(SchedulerConfig { has_pod_groups: gates.is_on("GenericWorkload"), ..config })
+    Ok(SchedulerConfig { has_pod_groups: gates.is_on(Gate::GenericWorkload), ..config })
 }
 
 /// Refuses a range of pods that is too small for one node, or too large to keep track of its parts.
@@ -206,7 +207,8 @@ impl Leader {
     /// The leadership moves in the order of the ids, so that it reaches a master with the missing key if there is one.
     async fn recover_or_hand_over(&self) {
         let has_recovered = timeout(STALL_TIMEOUT, self.api_server.stalled().wait_for(|is_stalled| !is_stalled)).await.is_ok();
-        let (own, mut others) = (self.consensus.member_id(), self.consensus.status().members);
+        let own = self.consensus.member_id();
+        let mut others = self.consensus.status().members;
         others.retain(|other| other.voter && other.member_id != own);
         others.sort_by_key(|other| (other.member_id < own, other.member_id));
         for other in others {
@@ -231,6 +233,8 @@ impl Leader {
             seed: term.0,
             pod_cidrs: self.ranges.pods.clone(),
             load_balancer_pool: self.ranges.load_balancers.clone(),
+            service_cidrs: self.api_server.service_ranges(),
+            has_bootstrap_tokens: self.api_server.accepts_bootstrap_tokens(),
             node_grace: self.node_grace,
             default_storage_class: self.default_storage_class,
             root_ca: Some(self.root_ca.clone()),
@@ -243,7 +247,9 @@ impl Leader {
         let mut loops = JoinSet::new();
         loops.spawn(keep_first_objects(self.api_server.clone(), self.consensus.clone(), term, self.advertise, stop.clone()));
         loops.spawn(controlling);
-        let reconciling = self.api_server.clone().reconcile(RequestContext::master("system:trireme").fenced(term));
+        let disabled = self.disabled.clone();
+        let context = RequestContext::master("system:trireme").fenced(term);
+        let reconciling = self.api_server.clone().run_loops(context, move |name| is_enabled(&disabled, name));
         let reconciling = stop.clone().run_until_cancelled_owned(reconciling);
         loops.spawn(async move { reconciling.await.unwrap_or_default() });
         if let Some(scheduler) = scheduler {

@@ -80,8 +80,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_master_is_listed_while_it_serves() {
         let store = Arc::new(LocalStore::in_memory().expect("a store"));
-        let (first, second) = ("10.0.0.1:6443".parse().expect("an address"), "10.0.0.2:6443".parse().expect("an address"));
-        let (stop_first, stop_second) = (CancellationToken::new(), CancellationToken::new());
+        let first = "10.0.0.1:6443".parse().expect("an address");
+        let second = "10.0.0.2:6443".parse().expect("an address");
+        let stop_first = CancellationToken::new();
+        let stop_second = CancellationToken::new();
         let keeping = tokio::spawn(run(store.clone(), first, || true, stop_first.clone()));
         let stopped = tokio::spawn(run(store.clone(), second, || true, stop_second.clone()));
         wait_for(&store, &[first, second]).await;

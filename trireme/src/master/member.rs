@@ -6,12 +6,12 @@ use anyhow::{Context, Result};
 use tokio::{net::TcpListener, task::spawn_blocking, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
-use trireme_api::{
-    clock::{Clock, SystemClock},
-    member::MemberId,
-};
 use trireme_consensus::{
     Commands, Consensus, LOG_FOLDER, Limits, MasterConfig, Member, PeerTls, STATE_FOLDER, TcpDialer, Timing,
+};
+use trireme_primitives::{
+    clock::{Clock, SystemClock},
+    member::MemberId,
 };
 use trireme_storage::engine::{
     EngineError,
@@ -98,7 +98,8 @@ fn limits(settings: &MasterSettings) -> Limits {
 /// Opens an engine. On a full disk it waits for space.
 async fn open_engine(path: PathBuf, options: RocksOptions) -> Result<RocksEngine> {
     loop {
-        let (folder, options) = (path.clone(), options.clone());
+        let folder = path.clone();
+        let options = options.clone();
         match spawn_blocking(move || RocksEngine::open(folder, options)).await? {
             Err(EngineError::NoSpace) => error!(path = %path.display(), "no space left on the disk to open the store; retrying"),
             opened => return opened.with_context(|| format!("cannot open the store in {}", path.display())),

@@ -2,20 +2,15 @@
 //!
 //! [`run`] lists the steps from the settings to a running master, and back.
 
-mod audit_settings;
-mod authentication_settings;
 mod certificates;
 mod etcd_group;
 mod leader;
 mod listeners;
 mod master_leases;
 mod member;
-mod path_flag;
-pub mod security;
 mod servers;
 mod signer;
 mod standby;
-mod token_settings;
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,9 +18,10 @@ use anyhow::{Context, Result, bail};
 use tokio::{runtime::Handle, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
-use trireme_api::clock::SystemClock;
 use trireme_consensus::{Consensus, Role};
+use trireme_primitives::clock::SystemClock;
 use trireme_scheduler::SchedulerConfig;
+use trireme_transport::tasks::TaskPanic;
 
 use self::{
     certificates::MasterCertificates,
@@ -51,7 +47,7 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
     let etcd_port = etcd.local_addr()?.port();
     let joining = join_cluster(&settings, peer, etcd_port, certificates.peer_tls()?, &shutdown);
     let Some(consensus) = joining.await? else { return Ok(()) };
-    let servers = Servers::start(servers_config, api, etcd, &consensus, threads.watch_cache.handle());
+    let mut servers = Servers::start(servers_config, api, etcd, &consensus, threads.watch_cache.handle());
     servers.update_certificates(&settings, &certificates, consensus.clone());
     info!(name = settings.name, zone = settings.zone, "master runs");
     let control_loops = ControlLoops::start(
@@ -64,28 +60,39 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
         scheduler,
     );
 
-    let has_failed = wait_for_end(&consensus, &shutdown).await;
+    let end = wait_for_end(&consensus, &mut servers, &shutdown).await;
 
-    info!(failed = has_failed, "stopping");
+    info!(?end, "stopping");
     control_loops.stop().await;
     consensus.shutdown().await;
     servers.stop().await;
     if let Some(reason) = consensus.removal() {
         return Err(reason.into());
     }
-    if has_failed {
-        let cause = consensus.failure().unwrap_or_else(|| "see the log".to_owned());
-        bail!("the store of this master has failed: {cause}; check its disk, and replace the master if its data are damaged");
+    match end {
+        End::Shutdown => Ok(()),
+        End::StoreFailed => {
+            let cause = consensus.failure().unwrap_or_else(|| "see the log".to_owned());
+            bail!("the store of this master has failed: {cause}; check its disk, and replace the master if its data are damaged")
+        }
+        End::Panicked(panic) => Err(panic.into()),
     }
-    Ok(())
 }
 
-/// Waits for `shutdown` (false) or for a failure of the store (true).
-async fn wait_for_end(consensus: &Consensus, shutdown: &CancellationToken) -> bool {
+/// Why a master stops.
+#[derive(Debug)]
+enum End {
+    Shutdown,
+    StoreFailed,
+    Panicked(TaskPanic),
+}
+
+async fn wait_for_end(consensus: &Consensus, servers: &mut Servers, shutdown: &CancellationToken) -> End {
     let mut leadership = consensus.leadership();
     tokio::select! {
-        () = shutdown.cancelled() => false,
-        _ = leadership.wait_for(|leadership| leadership.role == Role::Stopped) => true,
+        () = shutdown.cancelled() => End::Shutdown,
+        _ = leadership.wait_for(|leadership| leadership.role == Role::Stopped) => End::StoreFailed,
+        panic = servers.failure() => End::Panicked(panic),
     }
 }
 

@@ -6,16 +6,17 @@ use anyhow::{Context, Result};
 use axum::{Router, extract::State, routing::get};
 use rustls::ServerConfig;
 use serde::Serialize;
-use tokio::{net::TcpListener, runtime::Handle};
+use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
-use trireme_api::{clock::SystemClock, ip_cidr::IpCidr};
 use trireme_apiserver::{ApiServer, ApiServerConfig, NodeClientConfig, NodeReach, SecurityConfig, ServiceCidrs, VersionInfo};
 use trireme_consensus::{Consensus, MemberStatus};
 use trireme_etcd::{EtcdServer, EtcdServerConfig};
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
+use trireme_primitives::{clock::SystemClock, ip_cidr::IpCidr};
 use trireme_transport::{
     certificates::renew,
+    tasks::TaskPanic,
     tls::{ClientCertificates, reload_changed},
 };
 
@@ -80,6 +81,7 @@ impl ServersConfig {
 /// The running servers of a master.
 pub struct Servers {
     pub api_server: Arc<ApiServer>,
+    background: JoinHandle<Result<(), TaskPanic>>,
     tasks: TaskTracker,
     shutdown: CancellationToken,
 }
@@ -107,8 +109,10 @@ impl Servers {
         } = config;
         let api_server =
             create_api_server(consensus, advertise_api, (service_cidrs, pod_cidrs), served, components, node_client, security);
-        let servers = Self { api_server, tasks: TaskTracker::new(), shutdown: CancellationToken::new() };
-        servers.tasks.spawn(servers.api_server.start_caches(cache_thread, servers.shutdown.clone()));
+        let tasks = TaskTracker::new();
+        let shutdown = CancellationToken::new();
+        let background = tasks.spawn(api_server.clone().run(cache_thread.clone(), shutdown.clone()));
+        let servers = Self { api_server, background, tasks, shutdown };
         servers.serve_kubernetes_api(api, &api_tls);
         servers.serve_etcd_api(etcd, etcd_tls, consensus, &cluster_id);
         servers
@@ -145,7 +149,9 @@ impl Servers {
 
     /// Puts new certificates into use. If the authority's key is on this machine, also renews them and signs requests.
     pub fn update_certificates(&self, settings: &MasterSettings, certificates: &MasterCertificates, consensus: Arc<Consensus>) {
-        if let Some(config) = signer::config(settings, consensus.clone()) {
+        if let Some(config) = signer::config(settings, consensus.clone())
+            && is_enabled(&settings.disable, trireme_apiserver::SIGNER)
+        {
             self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(self.api_server.clone().sign_certificates(config)));
         }
         self.tasks.spawn(reload_changed(certificates.watched(consensus), self.shutdown.clone()));
@@ -153,6 +159,15 @@ impl Servers {
             let renewing =
                 renew::renew_when_due(authority, settings.pki_dir.clone(), Arc::new(SystemClock), self.shutdown.clone());
             self.tasks.spawn(renewing);
+        }
+    }
+
+    /// Waits until a background task of the API server has panicked. Call it once.
+    pub async fn failure(&mut self) -> TaskPanic {
+        match (&mut self.background).await {
+            Ok(Ok(())) => std::future::pending().await,
+            Ok(Err(panic)) => panic,
+            Err(_) => TaskPanic("API server"),
         }
     }
 

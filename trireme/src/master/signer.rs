@@ -11,7 +11,8 @@ use crate::settings::MasterSettings;
 
 /// `None` without the authority's key.
 pub fn config(settings: &MasterSettings, consensus: Arc<Consensus>) -> Option<SignerConfig> {
-    let (authority_dir, pki_dir) = (settings.authority_dir.clone()?, settings.pki_dir.clone());
+    let authority_dir = settings.authority_dir.clone()?;
+    let pki_dir = settings.pki_dir.clone();
     let chosen = settings.security.cluster_signing_duration.map(|duration| Lifetime::seconds(duration.as_secs().unsigned_abs()));
     Some(SignerConfig {
         load: Arc::new(move || load(&authority_dir, &pki_dir, &consensus).map_err(|error| format!("{error:#}"))),
@@ -20,7 +21,8 @@ pub fn config(settings: &MasterSettings, consensus: Arc<Consensus>) -> Option<Si
 }
 
 fn load(authority_dir: &Path, pki_dir: &Path, consensus: &Consensus) -> Result<(Authority, Subject)> {
-    let (authority, path) = (Authority::load(authority_dir)?, TlsPaths::in_folder(pki_dir, "api").certificate);
+    let authority = Authority::load(authority_dir)?;
+    let path = TlsPaths::in_folder(pki_dir, "api").certificate;
     let api = Certificate::parse(&trireme_text::read_file(&path).with_context(|| format!("cannot read {}", path.display()))?)?;
     ensure!(api.is_signed_by(&Certificate::parse(authority.certificate())?), "--authority-dir belongs to another cluster");
     let mut masters = api.subject;

@@ -10,7 +10,8 @@ use tokio_util::{
     task::TaskTracker,
 };
 use trireme_apiserver::{ApiServer, CONTROLLER_MANAGER, RequestContext};
-use trireme_controlloop::{Informers, PodSummary};
+use trireme_controlloop::Informers;
+use trireme_placement::pod_summary::PodSummary;
 use trireme_scheduler::{Scheduler, SchedulerConfig};
 
 pub struct Standby {

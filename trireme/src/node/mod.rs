@@ -1,6 +1,5 @@
 //! One node agent: a client of the API, a container runtime, and the agent that connects both.
 
-pub mod eviction_settings;
 mod firewall;
 mod networking;
 pub mod node_folder;
@@ -12,11 +11,11 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use anyhow::{Context, Result, ensure};
 use rustls::ServerConfig;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use trireme_api::clock::SystemClock;
 use trireme_containers::{choice::RuntimeChoice, mounts::unmount_under, runtime::RuntimeKind};
 use trireme_controlloop::{Informers, client};
 use trireme_network::ENCRYPTION_KEY;
-use trireme_nodeagent::{NodeAgentConfig, node::machine, registry::provider::CredentialProvider, volume::pods_directory};
+use trireme_nodeagent::{NodeAgentConfig, capacity::machine, registry::provider::CredentialProvider, volume::pods_directory};
+use trireme_primitives::clock::SystemClock;
 use trireme_transport::{
     certificates::{TlsPaths, create_private_folder, renew},
     tls::{ClientCertificates, LiveCertificate, reload_changed},

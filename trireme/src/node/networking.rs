@@ -4,7 +4,6 @@ use std::{net::SocketAddr, sync::Arc};
 
 use kube::Client;
 use tokio_util::sync::CancellationToken;
-use trireme_api::clock::SystemClock;
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informers, ObjectKey, RecorderSink};
 use trireme_network::{
@@ -13,6 +12,7 @@ use trireme_network::{
     follow_nodes, load_balancer,
     services::{self, ServicesConfig},
 };
+use trireme_primitives::clock::SystemClock;
 
 use super::firewall;
 use crate::{

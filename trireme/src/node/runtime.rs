@@ -11,7 +11,6 @@ use nix::unistd::geteuid;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use tracing::info;
-use trireme_api::clock::SystemClock;
 use trireme_containers::{
     choice::RuntimeChoice,
     cri::{CriRuntime, Owner},
@@ -24,6 +23,7 @@ use trireme_containers::{
     },
 };
 use trireme_network::{CniConfig, CniNetwork, NetworkConfig, NodeNetwork, encryption::user_space::ENCRYPT};
+use trireme_primitives::clock::SystemClock;
 use trireme_transport::certificates::TlsPaths;
 
 use crate::settings::NodeSettings;

@@ -51,7 +51,7 @@ impl CorruptionRecord {
     }
 
     /// Records a divergence, which stays on the disk. Blocks.
-    pub(super) fn record_divergence(&self, reason: &str) {
+    pub(crate) fn record_divergence(&self, reason: &str) {
         let saved = codec::encode(reason).map_err(|error| error.to_string());
         let saved =
             saved.and_then(|record| self.log.save_meta(DIVERGED_KEY, Bytes::from(record)).map_err(|error| error.to_string()));
@@ -63,7 +63,7 @@ impl CorruptionRecord {
     }
 
     /// Records whether the members disagree without a majority. Logs a new reason.
-    pub(super) fn set_disagreement(&self, disagreement: Option<String>) {
+    pub(crate) fn set_disagreement(&self, disagreement: Option<String>) {
         let mut recorded = self.disagreement.lock();
         if let Some(reason) = disagreement.as_ref().filter(|reason| recorded.as_ref() != Some(*reason)) {
             tracing::error!(reason, "the masters' data have diverged; compare their backups, and replace the wrong masters");
@@ -72,7 +72,7 @@ impl CorruptionRecord {
     }
 
     /// Records whether the data on the disk are damaged.
-    pub(super) fn set_damage(&self, damage: Option<String>) {
+    pub(crate) fn set_damage(&self, damage: Option<String>) {
         *self.damage.lock() = damage;
     }
 }

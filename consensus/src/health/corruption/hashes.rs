@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 use trireme_storage::model::Revision;
 
 use crate::{

@@ -7,8 +7,5 @@
 //! its state.
 
 pub mod alarm;
-pub mod content_monitor;
-pub mod hash_monitor;
 pub mod hashes;
-pub mod isolation;
 pub mod vote;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 
 /// What a member learns from the hashes of all members.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use trireme_storage::{
     model::{Operation, Transaction},
 };
 
-use crate::requests::pending::ProposalOutcome;
+use crate::proposal::ProposalOutcome;
 
 /// What a command does to the space on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,8 +12,8 @@ use trireme_storage::{
 
 use crate::{
     health::disk_space::policy::{SpaceEffect, WritePolicy},
+    proposal::ProposalOutcome,
     raft::log_writer::WriterState,
-    requests::pending::ProposalOutcome,
 };
 
 /// The space on this member's disks and, while it leads, the policy for the whole group.
@@ -57,7 +57,7 @@ impl DiskSpace {
     }
 
     /// Measures the free space of both disks.
-    pub(super) async fn measure(&self) {
+    pub(crate) async fn measure(&self) {
         let engines = self.engines.clone();
         let measured = tokio::task::spawn_blocking(move || engines.each_ref().map(|engine| engine.check_space())).await;
         if let Err(error) = measured {
@@ -66,7 +66,7 @@ impl DiskSpace {
     }
 
     /// Flushes the log's engine, which then deletes its old files.
-    pub(super) async fn flush_log(&self) {
+    pub(crate) async fn flush_log(&self) {
         let [log, _] = self.engines.clone();
         match tokio::task::spawn_blocking(move || log.prepare_checkpoint()).await {
             Ok(Ok(())) => {}
@@ -75,7 +75,7 @@ impl DiskSpace {
         }
     }
 
-    pub(super) fn set_policy(&self, policy: WritePolicy) {
+    pub(crate) fn set_policy(&self, policy: WritePolicy) {
         let before = WritePolicy::from_level(self.policy.swap(policy as u8, Ordering::Relaxed));
         match (before, policy) {
             (WritePolicy::Accept | WritePolicy::HandOver, WritePolicy::RefuseConsuming | WritePolicy::RefuseAll) => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use trireme_api::member::MemberId;
+use trireme_primitives::member::MemberId;
 
 use super::machine::PoweredGroup;
 use crate::{cluster::eventually, network::Way};

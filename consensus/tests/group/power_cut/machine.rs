@@ -10,8 +10,8 @@ use std::{
 };
 
 use tokio::{runtime::Runtime, sync::oneshot, task::JoinHandle};
-use trireme_api::member::MemberId;
 use trireme_consensus::{Consensus, ConsensusError, Limits, Member, Timing};
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     engine::memory::MemoryEngine,
     fail_point::{self, Owner},

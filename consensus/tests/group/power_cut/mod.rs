@@ -12,8 +12,8 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use trireme_api::member::MemberId;
 use trireme_consensus::Member;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     fail_point::{Engines, FAIL_POINTS, Role, Trigger},
     model::LeaseId,

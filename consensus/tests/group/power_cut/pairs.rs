@@ -10,8 +10,8 @@ use std::{
 };
 
 use tokio::task::JoinHandle;
-use trireme_api::member::MemberId;
 use trireme_consensus::Consensus;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{
     model::{KeyRange, Operation, RangeRequest, Revision, Transaction},
     store::{Store, StoreError},

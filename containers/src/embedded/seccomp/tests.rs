@@ -17,7 +17,8 @@ fn errno(error: i32) -> u32 {
 fn run(filter: &[sock_filter], architecture: u32, call: u32, arguments: [u64; 2]) -> u32 {
     let halves = arguments.iter().flat_map(|value| [*value as u32, (*value >> 32) as u32]);
     let data: Vec<u32> = [call, architecture, 0, 0].into_iter().chain(halves).collect();
-    let (mut at, mut accumulator) = (0, 0);
+    let mut at = 0;
+    let mut accumulator = 0;
     loop {
         let sock_filter { code, jt, jf, k } = filter[at].clone();
         at += 1;
@@ -56,7 +57,13 @@ fn the_default_profile_allows_the_same_calls_as_dockers() {
     let none = compile(&default_profile(&BTreeSet::new()).unwrap()).unwrap();
     let admin = compile(&default_profile(&BTreeSet::from(["CAP_SYS_ADMIN"])).unwrap()).unwrap();
     let new_user_namespace = libc::CLONE_NEWUSER as u64;
-    let (read, socket, clone, clone3, mount, keyctl, personality) = (0, 41, 56, 435, 165, 250, 135);
+    let read = 0;
+    let socket = 41;
+    let clone = 56;
+    let clone3 = 435;
+    let mount = 165;
+    let keyctl = 250;
+    let personality = 135;
     for (what, filters, architecture, call, arguments, expected) in [
         ("read", &none, X86_64, read, [0, 0], ALLOW),
         ("a thread", &none, X86_64, clone, [libc::CLONE_THREAD as u64, 0], ALLOW),
@@ -93,7 +100,10 @@ fn profiles_of_the_runtime_specification_are_compiled() {
                 { "index": 0, "op": "SCMP_CMP_EQ", "value": 7 }, { "index": 0, "op": "SCMP_CMP_EQ", "value": 8 }] }] }"#,
     )
     .unwrap();
-    let (read, mkdir, kill, close) = (0, 83, 62, 3);
+    let read = 0;
+    let mkdir = 83;
+    let kill = 62;
+    let close = 3;
     for (call, arguments, expected) in [
         (read, [0, 0], ALLOW),
         (mkdir, [0, 0], errno(17)),

@@ -169,7 +169,7 @@ impl Attachment {
 mod tests {
     use std::io::Read;
 
-    use trireme_api::clock::{Clock, SystemClock};
+    use trireme_primitives::clock::{Clock, SystemClock};
 
     use super::*;
 

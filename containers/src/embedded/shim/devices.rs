@@ -24,7 +24,8 @@ pub fn add_block_device(configuration: &mut Value, device: &BlockDevice, host: &
             "this kernel filters no devices (CONFIG_CGROUP_BPF), so a block device must be writable and in /dev".to_owned()
         );
     }
-    let (major, minor) = (major(found.rdev()), minor(found.rdev()));
+    let major = major(found.rdev());
+    let minor = minor(found.rdev());
     let user = &configuration["process"]["user"];
     let node = json!({ "path": path, "type": "b", "major": major, "minor": minor, "fileMode": 0o660, "uid": user["uid"], "gid": user["gid"] });
     let linux = &mut configuration["linux"];

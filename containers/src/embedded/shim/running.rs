@@ -10,7 +10,7 @@ use nix::{
     poll::{PollFd, PollFlags},
     unistd::pipe,
 };
-use trireme_api::clock::{Clock, SystemClock};
+use trireme_primitives::clock::{Clock, SystemClock};
 
 use super::{
     super::{

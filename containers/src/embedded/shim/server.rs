@@ -20,7 +20,7 @@ use nix::{
     unistd::Pid,
 };
 use rustix::process::{WaitOptions, WaitStatus, wait};
-use trireme_api::clock::{Clock, SystemClock};
+use trireme_primitives::clock::{Clock, SystemClock};
 
 use super::{
     super::{
@@ -404,7 +404,8 @@ impl Server {
     /// Writes the exits that are not on disk yet, and notifies the watchers if it could write one. The agent learns of an exit
     /// only from the disk.
     fn save_exits(&mut self) {
-        let (folder, before) = (&self.pod.folder, self.unsaved_exits.len());
+        let folder = &self.pod.folder;
+        let before = self.unsaved_exits.len();
         self.unsaved_exits.retain(|(id, run)| {
             // The exit of a removed container is dropped: its folder is gone.
             let container = folder.container(id);

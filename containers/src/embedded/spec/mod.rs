@@ -100,7 +100,8 @@ pub fn exec_process(configuration: &Value, command: &[String], has_terminal: boo
 /// The command line. The pod's `command` replaces the image's entrypoint and command; the pod's `args` replace the image's
 /// command.
 fn arguments(container: &ContainerRecord) -> Result<Vec<String>, String> {
-    let (command, args) = (&container.config.command, &container.config.args);
+    let command = &container.config.command;
+    let args = &container.config.args;
     let defaults = &container.defaults;
     // Builders write one empty word to remove the entrypoint of the base image.
     let entrypoint = defaults.entrypoint.clone().filter(|words| *words != [""]).unwrap_or_default();

@@ -92,7 +92,8 @@ impl Forwarder {
         }
         let (sender, receiver) = watch::channel(None);
         in_flight.insert(question.clone(), receiver.clone());
-        let (forwarder, question) = (self.clone(), question.clone());
+        let forwarder = self.clone();
+        let question = question.clone();
         tokio::spawn(async move {
             let upstream = forwarder.upstream.read().clone();
             let response = upstream.ask(&question, &forwarder.random).await.map(Arc::new);

@@ -50,7 +50,8 @@ impl Upstream {
 
     /// The servers to ask, the failing ones last.
     fn in_order(&self, now: Instant) -> Vec<&Server> {
-        let (mut working, mut failing) = (Vec::new(), Vec::new());
+        let mut working = Vec::new();
+        let mut failing = Vec::new();
         for server in &self.servers {
             match *server.state.lock() {
                 State::Looping => {}

@@ -5,10 +5,7 @@ use std::{collections::BTreeSet, io};
 use k8s_openapi::api::core::v1::Pod;
 
 use crate::{
-    pod::{
-        model::{all_slots, spec},
-        quantity::to_units,
-    },
+    pod::model::{all_slots, spec, to_units},
     volume::{
         ownership::Access,
         plugin::{Source, VolumeContext, VolumePlugin},

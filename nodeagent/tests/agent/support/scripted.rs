@@ -6,8 +6,8 @@ use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use trireme_containers::runtime::{
-    Connection, ContainerConfig, ContainerResources, ContainerStatus, ExecOutput, Image, PodIdentity, PodResources, Process,
-    RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeKind, RuntimeVersion, SandboxConfig, SandboxStatus,
+    Connection, ContainerConfig, ContainerResources, ContainerStatus, ExecOutput, Image, ImageFailure, PodIdentity, PodResources,
+    Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeKind, RuntimeVersion, SandboxConfig, SandboxStatus,
     StreamOptions, hollow::HollowRuntime,
 };
 
@@ -205,7 +205,7 @@ impl Runtime for ScriptedRuntime {
     async fn pull_image(&self, reference: &str, credentials: &[RegistryCredentials]) -> Result<Image, RuntimeError> {
         self.record(format!("pull {reference}"));
         if !self.script.lock().registry_up {
-            return Err(RuntimeError::Image { reason: "ErrImagePull", message: "the registry is unreachable".to_owned() });
+            return Err(RuntimeError::Image { reason: ImageFailure::Pull, message: "the registry is unreachable".to_owned() });
         }
         self.script.lock().pulled.push(reference.to_owned());
         self.hollow.pull_image(reference, credentials).await

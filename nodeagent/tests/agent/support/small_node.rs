@@ -5,13 +5,13 @@ use std::{sync::Arc, time::Duration};
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use trireme_api::clock::SystemClock;
 use trireme_containers::runtime::hollow::{HollowConfig, HollowRuntime};
 use trireme_controlloop::testing::FakeApi;
 use trireme_nodeagent::{
     NodeAgentConfig,
     config::{Capacity, ShutdownGrace},
 };
+use trireme_primitives::clock::SystemClock;
 
 use super::{api_server, scripted::ScriptedRuntime};
 

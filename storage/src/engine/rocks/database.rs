@@ -27,7 +27,7 @@ use super::{
 use crate::{
     engine::{Durability, EngineError, Space, View, WriteBatch, WriteOperation},
     fail_point,
-    format::Purpose,
+    format_number::Purpose,
 };
 
 /// The free space that is needed to reopen a database after its disk was full, besides what RocksDB may write when it opens.
@@ -308,7 +308,8 @@ impl Database {
         // At most one replaced database uses space on the disk.
         self.wait_closed();
         let number = self.data.load(Ordering::Acquire) + 1;
-        let (old, new) = (self.data_path(), folder::data_path(&self.root, number));
+        let old = self.data_path();
+        let new = folder::data_path(&self.root, number);
         // The horizon belongs to the old data.
         self.shared.horizon.store(0, Ordering::Release);
         fail_point!("snapshot/install/rename-before");

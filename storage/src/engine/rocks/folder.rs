@@ -15,7 +15,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{engine::EngineError, format::FORMAT};
+use crate::{engine::EngineError, format_number::FORMAT};
 
 const FORMAT_FILE: &str = "FORMAT";
 const FORMAT_PREFIX: &str = "trireme storage format ";
@@ -36,7 +36,8 @@ pub(super) fn sync_folder(path: &Path) -> Result<(), EngineError> {
 
 /// Replaces a small file durably and atomically.
 fn replace_file(root: &Path, name: &str, content: &str) -> Result<(), EngineError> {
-    let (path, temporary) = (root.join(name), root.join(format!("{name}.new")));
+    let path = root.join(name);
+    let temporary = root.join(format!("{name}.new"));
     let write = || {
         let mut file = File::create(&temporary)?;
         file.write_all(content.as_bytes())?;

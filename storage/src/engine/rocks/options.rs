@@ -13,7 +13,7 @@ use rocksdb::{
 use crate::{
     engine::{Durability, Keyspace, trailing_revision},
     fail_point,
-    format::Purpose,
+    format_number::Purpose,
 };
 
 /// The options of an engine.

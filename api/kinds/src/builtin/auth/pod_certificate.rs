@@ -1,0 +1,241 @@
+//! PodCertificateRequest: a node asks a signer for the certificate of a pod.
+
+use serde_json::Value;
+use trireme_primitives::names;
+use trireme_schema::json::Json;
+use x509_parser::{
+    asn1_rs::BitString,
+    oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521, OID_SIG_ECDSA_WITH_SHA256, OID_SIG_ED25519},
+    prelude::{AlgorithmIdentifier, GeneralName, SubjectPublicKeyInfo, X509Certificate},
+    verify::verify_signature,
+};
+
+use super::x509;
+use crate::{
+    cells,
+    kind::Kind,
+    registry::{Context, Part},
+    validation::Field,
+};
+
+const KEY_LIMIT_BYTES: usize = 10 * 1024;
+const CHAIN_LIMIT_BYTES: usize = 100 * 1024;
+const HOUR_SECONDS: i64 = 3600;
+const RESULTS: &[&str] = &["Issued", "Denied", "Failed"];
+
+pub fn kind() -> Kind {
+    let annotations = |request: &Value| cells::labels(request.at("spec.unverifiedUserAnnotations"));
+    Kind::new("certificates.k8s.io/v1beta1", "PodCertificateRequest")
+        .without_effect()
+        .put_needs_version()
+        .reset_fields(Part::Status, &["spec"])
+        .status_keeps_metadata()
+        .selectable(&["spec.signerName", "spec.podName", "spec.nodeName"])
+        .validate(|request, old, _| match old {
+            None => validate_spec(&request.at("spec")),
+            Some(old) => request.immutable(old, &["spec"]),
+        })
+        .validate_part(Part::Status, validate_status)
+        .columns([
+            cells::name(),
+            cells::text("PodName", "spec.podName"),
+            cells::text("ServiceAccountName", "spec.serviceAccountName"),
+            cells::text("NodeName", "spec.nodeName"),
+            cells::text("SignerName", "spec.signerName"),
+            cells::column("State", "The signer's answer.", |request| result(request).unwrap_or("Pending").to_owned()),
+            cells::column("UnverifiedUserAnnotations", "What the pod passes to the signer.", annotations),
+        ])
+}
+
+/// A valid request has at most one condition.
+fn result(request: &Value) -> Option<&str> {
+    request.at("status.conditions")[0]["type"].as_str()
+}
+
+fn validate_spec(spec: &Field) {
+    spec.at("signerName").signer_name();
+    spec.at("unverifiedUserAnnotations").user_annotations();
+    for (name, uid) in [("podName", "podUID"), ("serviceAccountName", "serviceAccountUID"), ("nodeName", "nodeUID")] {
+        spec.at(name).syntax(names::is_dns1123_subdomain);
+        if spec[uid].is_zero() {
+            spec.at(uid).invalid("must not be empty");
+        }
+        spec.at(uid).max_bytes(128);
+    }
+    let domain = spec["signerName"].text().split('/').next().unwrap_or_default();
+    let days = if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") { 1 } else { 91 };
+    let lifetime = spec.at("maxExpirationSeconds");
+    let longest = days * 24 * HOUR_SECONDS;
+    if !(HOUR_SECONDS..=longest).contains(&lifetime.int()) {
+        lifetime.invalid(format!("must be in the range [{HOUR_SECONDS}, {longest}]"));
+    }
+    let fields = ["stubPKCS10Request", "pkixPublicKey", "proofOfPossession"].map(|name| spec.given(name));
+    if let Some(long) = fields.iter().flatten().find(|field| x509::bytes(field).len() > KEY_LIMIT_BYTES) {
+        return long.too_long(KEY_LIMIT_BYTES);
+    }
+    match fields {
+        [Some(request), None, None] => validate_request(&request),
+        [None, Some(key), Some(proof)] => validate_proof(&key, &proof, spec["podUID"].text()),
+        _ => spec.invalid_without_value("exactly one of (stubPKCS10Request) or (pkixPublicKey, proofOfPossession) must be set"),
+    }
+}
+
+fn validate_request(field: &Field) {
+    let der = x509::bytes(field);
+    let Some(request) = x509::request(&der) else { return field.invalid_without_value("must be a valid PKCS#10 CSR") };
+    let key = &request.certification_request_info.subject_pki;
+    if accepts_key(field, key) && !x509::accepts_signature(field, key, request.verify_signature()) {
+        field.invalid_without_value("invalid signature");
+    }
+}
+
+fn validate_proof(field: &Field, proof: &Field, pod_uid: &str) {
+    let der = x509::bytes(field);
+    let Some(key) = x509::public_key(&der) else { return field.invalid("must be a valid PKIX-serialized public key") };
+    if !accepts_key(field, &key) {
+        return;
+    }
+    // RSA proofs have a salt of any length, which `ring` does not support.
+    if x509::rsa_bits(&key).is_some() {
+        return proof.warn(x509::UNVERIFIED);
+    }
+    let algorithm = if key.algorithm.algorithm == OID_SIG_ED25519 { OID_SIG_ED25519 } else { OID_SIG_ECDSA_WITH_SHA256 };
+    let algorithm = AlgorithmIdentifier::new(algorithm, None);
+    let signature = x509::bytes(proof);
+    if !x509::accepts_signature(
+        proof,
+        &key,
+        verify_signature(&key, &algorithm, &BitString::new(0, &signature), pod_uid.as_bytes()),
+    ) {
+        proof.invalid_without_value("could not verify proof-of-possession signature");
+    }
+}
+
+fn accepts_key(field: &Field, key: &SubjectPublicKeyInfo) -> bool {
+    let curve = key.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
+    match (x509::rsa_bits(key), curve) {
+        (Some(3072 | 4096), _) => return true,
+        (Some(bits), _) => field.invalid_value(format!("{bits}-bit modulus"), "RSA keys must have modulus size 3072 or 4096"),
+        (_, Some(curve)) if [OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521].contains(&curve) => return true,
+        (_, Some(curve)) => {
+            field.invalid_value(format!("curve {curve}"), "elliptic public keys must use curve P256, P384, or P521")
+        }
+        _ if key.algorithm.algorithm == OID_SIG_ED25519 => return true,
+        _ => field.invalid_without_value("unknown public key type; supported types are Ed25519, ECDSA, and RSA"),
+    }
+    false
+}
+
+fn validate_status(request: &Field, old: &Value, context: &Context) {
+    let status = request.at("status");
+    validate_conditions(&status.at("conditions"));
+    if request.error_count() > 0 || *status == old["status"] {
+        return;
+    }
+    let why = match result(request) {
+        _ if result(old).is_some() => "immutable after PodCertificateRequest is issued, denied, or failed",
+        None => r#"status is immutable unless transitioning to "Issued", "Denied", or "Failed""#,
+        Some("Issued") => return validate_issued(&status, &request["spec"], context),
+        Some(_) if status.entries().count() == 1 => return,
+        Some(_) => "non-condition status fields must be empty when denying or failing the PodCertificateRequest",
+    };
+    status.invalid_without_value(why);
+}
+
+fn validate_conditions(conditions: &Field) {
+    let mut has_result = false;
+    // Kubernetes writes these paths with a dot before the index.
+    for condition in conditions.shown_as("").with(conditions).each() {
+        let condition_type = condition.at("type");
+        condition_type.one_of(RESULTS);
+        if RESULTS.contains(&condition_type.text()) {
+            if std::mem::replace(&mut has_result, true) {
+                condition_type.invalid(r#"There may be at most one condition with type "Issued", "Denied", or "Failed""#);
+            }
+            condition.at("status").one_of(&["True"]);
+        }
+    }
+    conditions.conditions();
+}
+
+fn validate_issued(status: &Field, spec: &Value, context: &Context) {
+    let chain = status.at("certificateChain");
+    if chain.text().len() > CHAIN_LIMIT_BYTES {
+        return chain.too_long(CHAIN_LIMIT_BYTES);
+    }
+    let blocks: Vec<_> = x509::blocks(chain.text()).collect();
+    let leaf = match leaf_of(&blocks, spec) {
+        Ok(leaf) => leaf,
+        Err(why) => return chain.invalid_value(chain.text(), why),
+    };
+    if let Ok(Some(names)) = leaf.subject_alternative_name() {
+        for name in names.value.general_names.iter() {
+            validate_alternative_name(&chain, name);
+        }
+    }
+    for name in ["notBefore", "notAfter"] {
+        status.at(name).require_because("must be present and consistent with the issued certificate");
+    }
+    status.at("beginRefreshAt").require_because("must be present and in the range [notbefore+10min, notafter-10min]");
+    if status.error_count() == 0 {
+        validate_times(status, &leaf, spec["maxExpirationSeconds"].int(), context);
+    }
+}
+
+fn leaf_of<'a>(blocks: &'a [x509::Block], spec: &Value) -> Result<X509Certificate<'a>, &'static str> {
+    let (first, others) = blocks.split_first().ok_or("issued certificate chain must contain at least one certificate")?;
+    if blocks.iter().any(|block| block.label != x509::CERTIFICATE) {
+        return Err("issued certificate chain must consist entirely of CERTIFICATE PEM blocks");
+    }
+    let leaf = x509::certificate(&first.der).ok_or("leaf certificate does not parse as valid X.509")?;
+    let request = x509::bytes(&spec["stubPKCS10Request"]);
+    let key = x509::bytes(&spec["pkixPublicKey"]);
+    let requested = x509::request(&request).map_or(&key[..], |request| request.certification_request_info.subject_pki.raw);
+    if leaf.public_key().raw != requested {
+        return Err("leaf certificate was not issued to the requested public key");
+    }
+    if others.iter().any(|block| x509::certificate(&block.der).is_none()) {
+        return Err("intermediate certificate does not parse as valid X.509");
+    }
+    Ok(leaf)
+}
+
+fn validate_alternative_name(chain: &Field, name: &GeneralName) {
+    let is_address = |text: &str| text.rsplit_once('@').is_some_and(|(user, domain)| !user.is_empty() && !domain.is_empty());
+    let (name, why) = match *name {
+        GeneralName::DNSName("") => ("", " should not contain empty DNSName"),
+        GeneralName::DNSName(name) if name.contains("..") => (name, "'s DNSName should not contain '..'"),
+        GeneralName::DNSName(name) if name.trim_matches('.') != name => (name, "'s DNSName should not start or end with '.'"),
+        GeneralName::RFC822Name(name) if !is_address(name) => (name, " should not contain invalid EmailAddress"),
+        _ => return,
+    };
+    chain.invalid_value(name, format!("leaf certificate{why}"));
+}
+
+fn validate_times(status: &Field, leaf: &X509Certificate, longest_seconds: i64, context: &Context) {
+    let [start, end, refresh] =
+        ["notBefore", "notAfter", "beginRefreshAt"].map(|name| status[name].time().unwrap_or_default().as_second());
+    let validity = leaf.validity();
+    let now = context.now.as_second();
+    let too_long = format!("leaf certificate lifetime must be <= spec.maxExpirationSeconds ({longest_seconds})");
+    let rules = [
+        (
+            start == validity.not_before.timestamp(),
+            "notBefore",
+            "must be set to the NotBefore time encoded in the leaf certificate",
+        ),
+        ((start - now).abs() < 300, "notBefore", "must be set to within 5 minutes of kube-apiserver's current time"),
+        (end == validity.not_after.timestamp(), "notAfter", "must be set to the NotAfter time encoded in the leaf certificate"),
+        (end - start >= HOUR_SECONDS, "certificateChain", "leaf certificate lifetime must be >= 1 hour"),
+        (end - start <= longest_seconds, "certificateChain", &too_long),
+        (refresh - start >= 600, "beginRefreshAt", "must be at least 10 minutes after status.notBefore"),
+        (end - refresh >= 600, "beginRefreshAt", "must be at least 10 minutes before status.notAfter"),
+    ];
+    match rules.into_iter().find(|(holds, ..)| !holds) {
+        Some((_, name @ "certificateChain", why)) => {
+            status.at(name).invalid_value((end - start).saturating_mul(1_000_000_000), why)
+        }
+        Some((_, name, why)) => status.at(name).invalid(why),
+        None => {}
+    }
+}

@@ -1,0 +1,280 @@
+//! Does to a JSON value what decoding it into Go's types and encoding it again would do: checks the types, removes unknown
+//! fields and omitted zeros, adds the fields that are always written, and makes times and quantities canonical.
+//!
+//! Invariant: a normalized object does not change when a typed client reads it and writes it back, in JSON or in protobuf.
+
+use base64::{
+    Engine,
+    engine::{GeneralPurpose, GeneralPurposeConfig, general_purpose::STANDARD},
+};
+use jiff::Timestamp;
+use serde_json::{Map, Value};
+use trireme_primitives::{field_paths::FieldPaths, quantity::Quantity};
+
+use crate::{
+    json::{Json, micro_time_text, time_text},
+    parse::{DecodeError, NESTED_LIMIT},
+    path::Path,
+    types::{Field, Presence, Scalar, Struct, Type},
+};
+
+/// Go's zero time. Kubernetes writes it as `null`. Typed clients in Rust cannot decode a `Condition` with that, so there it is
+/// written out. For Go, both are the same.
+pub const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
+
+/// A value of the wrong type, with the message of Go's decoder.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct TypeError(pub String);
+
+/// Normalizes a value. Returns the paths of the first hundred unknown fields.
+pub fn normalize(value_type: &Type, value: &mut Value) -> Result<Vec<String>, TypeError> {
+    let mut walk = Walk::default();
+    walk.value(value_type, value, &Path::Root)?;
+    Ok(walk.unknown.into_vec())
+}
+
+/// The zero value of a type, as Go writes it.
+pub fn zero(value_type: &Type) -> Value {
+    match value_type {
+        Type::Scalar(Scalar::String | Scalar::Enum(_)) => "".into(),
+        Type::Scalar(Scalar::Bool) => false.into(),
+        Type::Scalar(Scalar::Int32 | Scalar::Int64 | Scalar::Float | Scalar::IntOrString) => 0.into(),
+        Type::Scalar(Scalar::Quantity) => "0".into(),
+        Type::Struct(definition) if definition.schema_or_other().is_none() => {
+            let mut object = Map::new();
+            add_written_fields(definition, &mut object);
+            object.into()
+        }
+        _ => Value::Null,
+    }
+}
+
+fn add_written_fields(definition: &Struct, object: &mut Map<String, Value>) {
+    for field in &definition.fields {
+        if matches!(field.presence, Presence::Always | Presence::AlwaysOrNull) && !object.contains_key(field.name.as_ref()) {
+            let value = match field.value_type {
+                _ if field.is_pointer() => Value::Null,
+                Type::Scalar(Scalar::Time) if field.words.has("req") => ZERO_TIME.into(),
+                _ => zero(&field.value_type),
+            };
+            object.insert(field.name.to_string(), value);
+        }
+    }
+}
+
+#[derive(Default)]
+struct Walk {
+    unknown: FieldPaths,
+    /// A `null` in a list becomes a struct. The parser has not counted it.
+    added_structs: usize,
+}
+
+impl Walk {
+    fn value(&mut self, value_type: &Type, value: &mut Value, path: &Path) -> Result<(), TypeError> {
+        if let Type::Struct(definition) = value_type
+            && let Some((schema, other)) = definition.schema_or_other()
+        {
+            return self.value(&if value.is_object() { schema } else { other }.field.value_type, value, path);
+        }
+        match (value_type, value) {
+            (Type::Any, _) => Ok(()),
+            (_, value @ Value::Null) => self.replace_null(value_type, value),
+            (Type::Struct(definition), Value::Object(object)) => self.fields(definition, object, path),
+            (Type::List(list), Value::Array(items)) => {
+                let mut items = items.iter_mut().enumerate();
+                items.try_for_each(|(position, item)| self.value(&list.item, item, &Path::Item(path, position)))
+            }
+            (Type::Map(map), Value::Object(entries)) => {
+                entries.iter_mut().try_for_each(|(key, entry)| self.value(&map.value, entry, &Path::Key(path, key)))
+            }
+            (Type::Scalar(scalar), value) if fits(scalar, value) => canonicalize(scalar, value).map_err(TypeError),
+            (_, value) => Err(mismatch(value_type, value, path)),
+        }
+    }
+
+    fn replace_null(&mut self, value_type: &Type, value: &mut Value) -> Result<(), TypeError> {
+        // Typed clients in Rust cannot decode null in a list or a map.
+        *value = match value_type {
+            Type::Scalar(Scalar::Bytes) => "".into(),
+            Type::List(_) => Value::Array(Vec::new()),
+            _ => zero(value_type),
+        };
+        self.added_structs += usize::from(value.is_object());
+        if self.added_structs > NESTED_LIMIT { Err(TypeError(DecodeError::TooManyNested.to_string())) } else { Ok(()) }
+    }
+
+    fn fields(&mut self, definition: &Struct, object: &mut Map<String, Value>, path: &Path) -> Result<(), TypeError> {
+        let mut result = Ok(());
+        object.retain(|name, value| {
+            let path = Path::Field(path, definition, name);
+            let Some(field) = definition.field(name) else {
+                self.unknown.add(&path);
+                return false;
+            };
+            if result.is_ok() && !value.is_null() {
+                result = self.value(&field.value_type, value, &path);
+            }
+            !is_unset(field, value)
+        });
+        add_written_fields(definition, object);
+        result
+    }
+}
+
+/// Protobuf cannot tell an empty list or map from a missing one, so both count as unset.
+fn is_unset(field: &Field, value: &Value) -> bool {
+    match field.value_type {
+        Type::Any | Type::Struct(_) => value.is_null(),
+        Type::List(_) | Type::Map(_) => value.is_zero(),
+        Type::Scalar(_) => value.is_null() || field.presence == Presence::UnlessZero && value.is_zero(),
+    }
+}
+
+fn fits(scalar: &Scalar, value: &Value) -> bool {
+    let is_int32 = || value.as_i64().is_some_and(|number| i32::try_from(number).is_ok());
+    match scalar {
+        Scalar::String | Scalar::Enum(_) | Scalar::Bytes | Scalar::Time | Scalar::MicroTime => value.is_string(),
+        Scalar::Bool => value.is_boolean(),
+        Scalar::Int32 => is_int32(),
+        Scalar::Int64 => value.is_i64(),
+        Scalar::Float => value.is_number(),
+        Scalar::IntOrString => value.is_string() || is_int32(),
+        // The parser of quantities gets any JSON.
+        Scalar::Quantity => true,
+    }
+}
+
+fn canonicalize(scalar: &Scalar, value: &mut Value) -> Result<(), String> {
+    *value = match scalar {
+        Scalar::Quantity => match value.as_str() {
+            Some(text) => Quantity::canonical_text(text.trim()),
+            None => Quantity::canonical_text(&value.to_string()),
+        }
+        .map_err(|error| error.to_string())?
+        .into(),
+        Scalar::Time => parse_time(value.text(), "2006-01-02T15:04:05Z07:00")?.map(time_text).into(),
+        Scalar::MicroTime => parse_time(value.text(), "2006-01-02T15:04:05.000000Z07:00")?.map(micro_time_text).into(),
+        Scalar::Bytes => STANDARD.encode(decode_base64(value.text())?).into(),
+        // Go writes a whole number without a fraction.
+        Scalar::Float => match value.as_f64().and_then(|number| number.to_string().parse::<i64>().ok()) {
+            Some(whole) => whole.into(),
+            None => return Ok(()),
+        },
+        _ => return Ok(()),
+    };
+    Ok(())
+}
+
+/// The amounts in a `ResourceList` have at most three decimals.
+pub fn round_up_to_millis(text: &mut Value) {
+    let Ok(amount) = Quantity::parse(text.text()) else { return };
+    let rounded = Quantity::from_millis(amount.millis(), amount.format());
+    // The other case is an amount too large to count in thousandths.
+    if rounded != amount && rounded.value() == amount.value() {
+        *text = rounded.to_string().into();
+    }
+}
+
+/// `None` for the zero time.
+fn parse_time(text: &str, layout: &str) -> Result<Option<Timestamp>, String> {
+    /// The years before 1 have no form that every client can parse.
+    const ZERO_SECOND: i64 = -62_135_596_800;
+    match text.parse::<Timestamp>() {
+        Ok(time) if text.as_bytes().get(10) == Some(&b'T') => Ok(Some(time).filter(|time| time.as_second() > ZERO_SECOND)),
+        _ => Err(format!("parsing time {text:?} as {layout:?}: cannot parse {text:?} as \"2006\"")),
+    }
+}
+
+/// Decodes base64 as Go does: line breaks and unused bits are ignored.
+pub fn decode_base64(text: &str) -> Result<Vec<u8>, String> {
+    const LENIENT: GeneralPurpose =
+        GeneralPurpose::new(&base64::alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
+    LENIENT.decode(text).or_else(|_| LENIENT.decode(text.replace(['\r', '\n'], ""))).map_err(|_| {
+        let foreign = text.find(|letter: char| !letter.is_ascii_alphanumeric() && !"+/=\r\n".contains(letter));
+        format!("illegal base64 data at input byte {}", foreign.unwrap_or(text.len() / 4 * 4))
+    })
+}
+
+fn mismatch(expected: &Type, value: &Value, path: &Path) -> TypeError {
+    let expects_number = matches!(expected, Type::Scalar(Scalar::Int32 | Scalar::Int64 | Scalar::IntOrString));
+    let found = match value {
+        Value::Number(number) if expects_number => &format!("number {number}"),
+        Value::Number(_) => "number",
+        Value::Null => "null",
+        Value::Bool(_) => "bool",
+        Value::String(_) => "string",
+        Value::Array(_) => "array",
+        Value::Object(_) => "object",
+    };
+    let fields = path.fields();
+    let place = fields.last().map_or("value".to_owned(), |(holder, _)| {
+        let names: Vec<&str> = fields.iter().map(|(_, name)| *name).collect();
+        format!("struct field {}.{}", holder.name.rsplit('.').next().unwrap_or_default(), names.join("."))
+    });
+    TypeError(format!("json: cannot unmarshal {found} into Go {place} of type {}", go_name(expected)))
+}
+
+fn go_name(value_type: &Type) -> String {
+    let with_version = |name: &str| name.rmatch_indices('.').nth(1).map_or(name, |(dot, _)| &name[dot + 1..]).to_owned();
+    match value_type {
+        Type::Struct(definition) => with_version(&definition.name),
+        Type::Scalar(Scalar::Enum(definition)) => with_version(&definition.name),
+        Type::List(list) => format!("[]{}", go_name(&list.item)),
+        Type::Map(map) => format!("map[string]{}", go_name(&map.value)),
+        Type::Scalar(Scalar::String | Scalar::Time | Scalar::MicroTime) => "string".to_owned(),
+        Type::Scalar(Scalar::Bool) => "bool".to_owned(),
+        Type::Scalar(Scalar::Int32 | Scalar::IntOrString) => "int32".to_owned(),
+        Type::Scalar(Scalar::Int64) => "int64".to_owned(),
+        Type::Scalar(Scalar::Float) => "float64".to_owned(),
+        Type::Scalar(Scalar::Bytes) => "[]uint8".to_owned(),
+        Type::Scalar(Scalar::Quantity) => "resource.Quantity".to_owned(),
+        Type::Any => "interface {}".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::types;
+
+    fn normalized(name: &str, mut value: Value) -> Result<(Value, Vec<String>), String> {
+        normalize(&types::named(name).unwrap(), &mut value).map(|unknown| (value, unknown)).map_err(|error| error.0)
+    }
+
+    #[test]
+    fn zeros_are_kept_only_where_go_writes_them() {
+        let container = json!({
+            "tty": false, "args": [], "env": [{ "name": "A", "value": "", "x": 1 }], "securityContext": { "runAsUser": 0 },
+            "resources": { "limits": { "cpu": 0.5, "memory": "1024Mi" } },
+        });
+        let expected = json!({
+            "name": "", "env": [{ "name": "A" }], "securityContext": { "runAsUser": 0 },
+            "resources": { "limits": { "cpu": "500m", "memory": "1Gi" } },
+        });
+        assert_eq!(normalized("core.v1.Container", container), Ok((expected, vec!["env[0].x".to_owned()])));
+    }
+
+    #[test]
+    fn opaque_json_is_kept_as_it_is() {
+        let schema =
+            json!({ "default": [], "properties": { "limits": {} }, "additionalProperties": false, "items": { "enum": [{}] } });
+        assert_eq!(normalized("apiextensions.k8s.io.v1.JSONSchemaProps", schema.clone()), Ok((schema, Vec::new())));
+    }
+
+    #[test]
+    fn a_value_of_the_wrong_type_gets_the_message_of_go() {
+        let pod = json!({ "spec": { "containers": [{ "ports": [{ "containerPort": "80" }] }] } });
+        let expected =
+            "json: cannot unmarshal string into Go struct field ContainerPort.spec.containers.ports.containerPort of type int32";
+        assert_eq!(normalized("core.v1.Pod", pod).unwrap_err(), expected);
+    }
+
+    #[test]
+    fn nulls_cannot_become_any_number_of_structs() {
+        let spec = json!({ "containers": vec![Value::Null; NESTED_LIMIT + 1] });
+        assert!(normalized("core.v1.PodSpec", spec).unwrap_err().contains("too large"));
+    }
+}

@@ -1,0 +1,13 @@
+//! Authentication by client certificates and bearer tokens. Start with [`chain`].
+
+pub mod authenticator;
+mod bearer;
+pub mod certificate;
+mod chain;
+pub mod config;
+pub mod jwt;
+pub mod oidc;
+mod service_accounts;
+mod token_error;
+pub mod token_file;
+mod user_tokens;

@@ -1,0 +1,183 @@
+//! Kubernetes' Node authorizer: a node agent may read what the pods of its node need, and write what belongs to its node. Where
+//! only the object tells whose it is, the admission plug-in `node_restriction` decides.
+
+mod graph;
+
+use trireme_kinds::names::BuiltIn;
+use trireme_primitives::selector::FieldSelector;
+
+use super::{attributes::Attributes, decision::Decision};
+use crate::{
+    caller::user::UserInfo,
+    objects::{Objects, references::VOLUME_NODE_LABEL},
+};
+
+const READ: &[&str] = &["get", "list", "watch"];
+const WRITE: &[&str] = &["create", "update", "patch"];
+
+/// What every node may do with all objects of a resource: group, resource, subresource and verbs.
+const RULES: &[(&str, &str, &str, &[&str])] = &[
+    // Kubelets may not read these three. A node agent also does the jobs of a network plug-in, of kube-proxy and of the DNS server.
+    ("", "nodes", "", READ),
+    ("", "namespaces", "", READ),
+    ("discovery.k8s.io", "endpointslices", "", READ),
+    ("", "nodes", "", WRITE),
+    ("", "nodes", "status", &["update", "patch"]),
+    ("", "pods", "", &["create", "delete"]),
+    ("", "pods", "status", &["update", "patch"]),
+    ("", "pods", "eviction", &["create"]),
+    ("", "services", "", READ),
+    ("", "endpoints", "", &["get"]),
+    ("", "events", "", WRITE),
+    ("events.k8s.io", "events", "", WRITE),
+    ("authentication.k8s.io", "tokenreviews", "", &["create"]),
+    ("authorization.k8s.io", "subjectaccessreviews", "", &["create"]),
+    ("authorization.k8s.io", "localsubjectaccessreviews", "", &["create"]),
+    ("certificates.k8s.io", "certificatesigningrequests", "", &["create", "get", "list", "watch"]),
+    ("certificates.k8s.io", "clustertrustbundles", "", READ),
+    ("certificates.k8s.io", "podcertificaterequests", "", &["create"]),
+    ("node.k8s.io", "runtimeclasses", "", READ),
+    ("resource.k8s.io", "resourceslices", "", &["create"]),
+    ("storage.k8s.io", "csidrivers", "", READ),
+];
+
+/// Never denies, so a role can give a node more.
+pub fn authorize(objects: &Objects, user: &UserInfo, attributes: &Attributes<'_>) -> Decision {
+    let Some(node) = user.node_name().filter(|_| attributes.url.is_none()) else { return Decision::NoOpinion(String::new()) };
+    let Attributes { group, resource, subresource, verb, .. } = *attributes;
+    if RULES.iter().any(|rule| (rule.0, rule.1, rule.2) == (group, resource, subresource) && rule.3.contains(&verb)) {
+        return Decision::ALLOW;
+    }
+    NodeRequest { objects, node, attributes }.check().map_or_else(Decision::NoOpinion, |()| Decision::ALLOW)
+}
+
+struct NodeRequest<'a> {
+    objects: &'a Objects,
+    node: &'a str,
+    attributes: &'a Attributes<'a>,
+}
+
+/// The error is the reason that the client sees. It can be empty.
+type Checked = Result<(), String>;
+
+fn require(condition: bool, why: &str) -> Checked {
+    if condition { Ok(()) } else { Err(why.to_owned()) }
+}
+
+impl NodeRequest<'_> {
+    fn check(&self) -> Checked {
+        let Attributes { group, resource, subresource, verb, .. } = *self.attributes;
+        match (group, resource) {
+            ("", "pods") if subresource.is_empty() && READ.contains(&verb) => self.read_pods(),
+            ("", "secrets" | "configmaps") => self.read_namespaced(),
+            ("", "serviceaccounts") if (verb, subresource) == ("get", "") => self.read_namespaced(),
+            ("", "serviceaccounts") => self.create_token(),
+            ("", "persistentvolumeclaims") if subresource == "status" => {
+                require(matches!(verb, "update" | "patch"), "can only get/update/patch this type")?;
+                self.related()
+            }
+            ("", "persistentvolumes") if subresource.is_empty() && self.is_for_provisioned_volumes() => Ok(()),
+            ("", "persistentvolumeclaims" | "persistentvolumes")
+            | ("resource.k8s.io", "resourceclaims")
+            | ("storage.k8s.io", "volumeattachments") => {
+                require(verb == "get", "can only get individual resources of this type")?;
+                require(subresource.is_empty(), "cannot get subresource")?;
+                self.related()
+            }
+            ("coordination.k8s.io", "leases") => {
+                let why = "can only access leases in the \"kube-node-lease\" system namespace";
+                self.named_after_node("node lease", require(self.attributes.namespace == "kube-node-lease", why))
+            }
+            ("storage.k8s.io", "csinodes") => {
+                self.named_after_node("CSINode", require(subresource.is_empty(), "cannot authorize CSINode subresources"))
+            }
+            ("resource.k8s.io", "resourceslices") => self.resource_slices(),
+            ("certificates.k8s.io", "podcertificaterequests") => self.pod_certificate_requests(),
+            _ => Err(String::new()),
+        }
+    }
+
+    fn read_pods(&self) -> Checked {
+        // A get ignores selectors. Kubernetes also allows a watch by name. With a mirror pod of that name, a node could start one
+        // for a pod that is created later on another node.
+        if self.attributes.verb != "get" {
+            return require(self.selects_node(), "can only list/watch pods with spec.nodeName field selector");
+        }
+        self.related()
+    }
+
+    /// Kubelets may not do this. A node agent also creates and removes the folders of the built-in provisioner.
+    fn is_for_provisioned_volumes(&self) -> bool {
+        match self.attributes.verb {
+            "list" | "watch" => self.attributes.label_selector.split_once('=') == Some((VOLUME_NODE_LABEL, self.node)),
+            "patch" => {
+                let volume = self.objects.cached(BuiltIn::PersistentVolumes, self.attributes.name);
+                volume.is_some_and(|volume| volume.value()["metadata"]["labels"][VOLUME_NODE_LABEL] == self.node)
+            }
+            _ => false,
+        }
+    }
+
+    fn read_namespaced(&self) -> Checked {
+        require(READ.contains(&self.attributes.verb), "can only read resources of this type")?;
+        require(self.attributes.subresource.is_empty(), "cannot read subresource")?;
+        require(!self.attributes.namespace.is_empty(), "can only read namespaced object of this type")?;
+        self.related()
+    }
+
+    fn create_token(&self) -> Checked {
+        let Attributes { subresource, verb, name, .. } = *self.attributes;
+        require(verb == "create" && !name.is_empty(), "can only create tokens for individual service accounts")?;
+        require(subresource == "token", "can only create token subresource of serviceaccount")?;
+        self.related()
+    }
+
+    fn named_after_node(&self, kind: &str, rule_of_kind: Checked) -> Checked {
+        let Attributes { verb, name, .. } = *self.attributes;
+        if !matches!(verb, "get" | "create" | "update" | "patch" | "delete") {
+            return Err(format!("can only get, create, update, patch, or delete a {kind}"));
+        }
+        rule_of_kind?;
+        // The name of a new object is in the body.
+        if verb != "create" && name != self.node {
+            return Err(format!("can only access {kind} with the same name as the requesting node"));
+        }
+        Ok(())
+    }
+
+    fn resource_slices(&self) -> Checked {
+        const VERBS: &str = "get, watch, list, create, update, patch, delete, deletecollection";
+        require(self.attributes.subresource.is_empty(), "cannot authorize ResourceSlice subresources")?;
+        match self.attributes.verb {
+            "get" | "update" | "patch" | "delete" => self.related(),
+            "list" | "watch" | "deletecollection" => {
+                require(self.selects_node(), "can only list/watch/deletecollection resourceslices with nodeName field selector")
+            }
+            _ => Err(format!("only the following verbs are allowed for a ResourceSlice: {VERBS}")),
+        }
+    }
+
+    fn pod_certificate_requests(&self) -> Checked {
+        require(self.attributes.subresource.is_empty(), "nodes may not access the status subresource of PodCertificateRequests")?;
+        match self.attributes.verb {
+            "get" => self.related(),
+            "list" | "watch" => {
+                require(self.selects_node(), "can only list/watch podcertificaterequests with nodeName field selector")
+            }
+            verb => Err(format!("nodes may not {verb} podcertificaterequests")),
+        }
+    }
+
+    fn selects_node(&self) -> bool {
+        let selector = FieldSelector::parse(self.attributes.field_selector);
+        selector.is_ok_and(|selector| selector.required_value("spec.nodeName") == Some(self.node))
+    }
+
+    fn related(&self) -> Checked {
+        require(!self.attributes.name.is_empty(), "No Object name found")?;
+        if graph::is_related(self.objects, self.node, self.attributes) {
+            return Ok(());
+        }
+        Err(format!("no relationship found between node '{}' and this object", self.node))
+    }
+}

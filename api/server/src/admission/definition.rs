@@ -1,0 +1,37 @@
+//! A custom object is written under the definition that the request was decoded with, and a new one needs a definition that is not
+//! being deleted. The transaction checks that again, so an old schema prunes nothing, and no object appears after the cleanup.
+
+use async_trait::async_trait;
+use trireme_kinds::{registry::Resource, status::Status};
+use trireme_storage::model::Compare;
+
+use super::plugin::{Draft, Plugin, WriteRequest};
+use crate::objects::{cache::DEFINITIONS, keys};
+
+pub struct DefinitionLifecycle;
+
+#[async_trait]
+impl Plugin for DefinitionLifecycle {
+    fn handles(&self, resource: &Resource) -> bool {
+        resource.is_custom()
+    }
+
+    async fn mutate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+        let resource = &write.target.resource;
+        let catalogue = write.objects.caches().catalogue();
+        let name = resource.qualified_plural();
+        let definition = catalogue.definition(&name).ok_or_else(Status::unknown_path)?;
+        if !resource.has_definition_of(&definition.versions.stored) {
+            return Err(Status::too_many_requests(
+                format!("the definition of {name} has changed during the request; try again"),
+                1,
+            ));
+        }
+        if definition.is_terminating && draft.old.is_none() {
+            let why = "create not allowed while custom resource definition is terminating";
+            return Err(Status::forbidden(resource, &write.target.name, why));
+        }
+        draft.extras.compares.push(Compare::mod_revision(format!("{}{DEFINITIONS}/{name}", keys::ROOT), definition.revision));
+        Ok(())
+    }
+}

@@ -1,0 +1,79 @@
+//! What an admission plug-in gets, and what it can do.
+
+use async_trait::async_trait;
+use serde_json::Value;
+use trireme_kinds::{
+    registry::{Part, Resource},
+    status::Status,
+};
+
+use crate::{
+    caller::context::RequestContext,
+    objects::{
+        Objects,
+        target::{Target, TransactionExtras},
+    },
+};
+
+/// Who writes which object. A plug-in that needs more than this gets it when it is made.
+pub struct WriteRequest<'a> {
+    pub objects: &'a Objects,
+    pub context: &'a RequestContext,
+    pub target: &'a Target,
+    /// The name by which the request was authorized. A POST has none.
+    pub name_in_path: &'a str,
+}
+
+/// An object on its way through the phases of a write, in the version that the client uses.
+pub struct Draft<'a> {
+    pub object: Value,
+    /// `None` for a new object.
+    pub old: Option<&'a Value>,
+    pub part: Part,
+    pub extras: TransactionExtras,
+    pub warnings: Vec<String>,
+}
+
+impl<'a> Draft<'a> {
+    pub fn new(object: Value, old: Option<&'a Value>, part: Part) -> Self {
+        Self { object, old, part, extras: TransactionExtras::default(), warnings: Vec::new() }
+    }
+}
+
+/// A plug-in may read the caches, although they can be behind: before a write is refused, it is planned again with caches that
+/// are up to date. The same happens when a comparison in its extras fails.
+#[async_trait]
+pub trait Plugin: Send + Sync {
+    fn handles(&self, resource: &Resource) -> bool;
+
+    /// Changes an object that is not validated yet. It must stay normalized, and have all its defaults.
+    async fn mutate(&self, _write: &WriteRequest<'_>, _draft: &mut Draft<'_>) -> Result<(), Status> {
+        Ok(())
+    }
+
+    /// Gives a valid object values that no other object may have.
+    async fn allocate(&self, _write: &WriteRequest<'_>, _draft: &mut Draft<'_>) -> Result<(), Status> {
+        Ok(())
+    }
+
+    /// Checks the final object.
+    async fn validate(&self, _write: &WriteRequest<'_>, _draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
+        Ok(TransactionExtras::default())
+    }
+
+    /// Replaces [`Plugin::validate`] in a plug-in that also warns. It must not change the object.
+    async fn review(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+        let extras = self.validate(write, draft).await?;
+        draft.extras.extend(extras);
+        Ok(())
+    }
+
+    fn check_delete(&self, _write: &WriteRequest<'_>) -> Result<(), Status> {
+        Ok(())
+    }
+
+    /// What else happens in the transaction that removes an object.
+    async fn release(&self, _write: &WriteRequest<'_>, _object: &Value) -> Result<TransactionExtras, Status> {
+        Ok(TransactionExtras::default())
+    }
+}

@@ -1,0 +1,87 @@
+//! Charges a write to the quotas of its namespace (Kubernetes' ResourceQuota admission plugin). The leader releases usage, in
+//! `loops/quota_status.rs`.
+//!
+//! Invariant: `status.used` rises in the transaction that writes the object, and only if the quota has not changed since it was
+//! checked.
+
+use async_trait::async_trait;
+use serde_json::Value;
+use trireme_kinds::{
+    builtin::quota::{
+        accounting::{self, Charge},
+        usage::{self, Usage},
+    },
+    names::BuiltIn,
+    registry::{Resource, Scope},
+    status::Status,
+};
+use trireme_storage::model::{Compare, Operation};
+
+use super::{
+    limited_resources::LimitedResources,
+    limits_fence::can_raise_usage,
+    plugin::{Draft, Plugin, WriteRequest},
+};
+use crate::{
+    objects::{form, form::to_stored, keys, target::TransactionExtras},
+    watched_file::WatchedFile,
+};
+
+pub struct ResourceQuota {
+    pub limited: WatchedFile<LimitedResources>,
+}
+
+#[async_trait]
+impl Plugin for ResourceQuota {
+    fn handles(&self, resource: &Resource) -> bool {
+        resource.scope == Scope::Namespaced
+    }
+
+    async fn validate(&self, write: &WriteRequest<'_>, draft: &Draft<'_>) -> Result<TransactionExtras, Status> {
+        let WriteRequest { objects, target, .. } = write;
+        let mut extras = TransactionExtras::default();
+        if !can_raise_usage(&target.resource, draft) {
+            return Ok(extras);
+        }
+        let quotas = objects.all_cached(BuiltIn::ResourceQuotas, target.namespace.as_deref());
+        let resource = target.resource.qualified_plural();
+        let limited = self.limited.get();
+        if quotas.is_empty() && !limited.concern(&resource) {
+            return Ok(extras);
+        }
+        let Some(quota_resource) = objects.resource(BuiltIn::ResourceQuotas) else { return Ok(extras) };
+        let new = usage_of(write, &draft.object)?;
+        let old = draft.old.map(|old| usage_of(write, old)).transpose()?;
+        if old.as_ref() == Some(&new) {
+            return Ok(extras);
+        }
+        let charge = Charge { resource: &resource, object: &draft.object, new, old };
+        if limited.concern(&resource) && charge.raises_usage() {
+            let quotas: Vec<Value> = quotas.iter().map(|cached| cached.value()).collect();
+            limited.check_covered(&charge, &quotas).map_err(|why| target.forbidden(&why))?;
+        }
+        // The caches may still have a deleted quota whose name is now used again.
+        for cached in quotas.iter().filter(|cached| resource != "resourcequotas" || cached.name() != target.name) {
+            let mut quota = cached.value();
+            let has_risen = charge.add_to(&mut quota).map_err(|why| target.forbidden(&why))?;
+            // A first count that is under way may miss this object. Writing the quota makes that count start again.
+            if has_risen || accounting::awaits_first_count(&quota, &resource) {
+                let key = keys::object_key(quota_resource, cached.namespace(), cached.name());
+                extras.compares.push(Compare::mod_revision(key.clone(), cached.revision));
+                extras.operations.push(Operation::put(key, to_stored(quota_resource, quota)?));
+            }
+            tokio::task::consume_budget().await;
+        }
+        Ok(extras)
+    }
+}
+
+fn usage_of(write: &WriteRequest<'_>, object: &Value) -> Result<Usage, Status> {
+    let resource = &write.target.resource;
+    let now = write.objects.now();
+    let name = resource.qualified_plural();
+    if resource.version != "v1" && usage::depends_on_content(&name) && !resource.is_custom() {
+        return Ok(Usage::of(&name, &form::convert(resource, object.clone(), &format!("{}/v1", resource.group))?, now));
+    }
+    Ok(Usage::of(&name, object, now))
+}

@@ -1,0 +1,224 @@
+//! Builds the parts of a server, and runs their background tasks.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use trireme_kinds::{builtin, status::Status};
+use trireme_primitives::ip_cidr::IpCidr;
+use trireme_transport::tasks::{NamedTasks, TaskPanic};
+
+use crate::{
+    access::{
+        Access, audit::Audit, authentication::oidc::AuthenticationFile, authorization::rbac::RbacIndex, config::AccessConfig,
+        timer::AccessTimer,
+    },
+    admission::{Admission, AdmissionConfig, service::cidrs::ServiceCidrs},
+    caller::context::CONTROLLER_MANAGER,
+    config::ApiServerConfig,
+    conversion::Conversions,
+    discovery::Discovery,
+    limits::Limits,
+    metrics::Metrics,
+    metrics_api::{
+        resources::{custom_resources, usage_kinds},
+        state::MetricsApi,
+    },
+    objects::{Objects, ObjectsConfig},
+    outbound::Outbound,
+    watched_file::WatchedFiles,
+    write::Writer,
+};
+
+/// The Kubernetes API over a store. Only the code that answers requests sees all parts; no part knows the server.
+pub struct ApiServer {
+    pub(crate) objects: Arc<Objects>,
+    pub(crate) limits: Arc<Limits>,
+    pub(crate) outbound: Arc<Outbound>,
+    pub(crate) access: Arc<Access>,
+    /// `None` without an audit policy.
+    pub(crate) audit: Option<Arc<Audit>>,
+    pub(crate) conversions: Arc<Conversions>,
+    pub(crate) writer: Writer,
+    pub(crate) discovery: Discovery,
+    pub(crate) metrics_api: Arc<MetricsApi>,
+    pub(crate) metrics: Metrics,
+    pub(crate) settings: Settings,
+    /// Ends the watches. Cancelled when the server stops.
+    pub(crate) shutdown: CancellationToken,
+    files: WatchedFiles,
+}
+
+/// The fields of [`ApiServerConfig`] that belong to no part.
+pub(crate) struct Settings {
+    pub service_cidrs: ServiceCidrs,
+    pub bookmark_period: Duration,
+    pub connection_age: Duration,
+    pub components: Vec<&'static str>,
+    pub extra: axum::Router,
+}
+
+impl ApiServer {
+    pub fn new(config: ApiServerConfig) -> Arc<Self> {
+        let security = config.security;
+        let shutdown = CancellationToken::new();
+        let metrics = Metrics::default();
+        let timer = metrics.register(|registry| {
+            security.files.register_metrics(registry);
+            if let Some(auditor) = &security.auditor {
+                auditor.register_metrics(registry);
+            }
+            registry.register_collector(Box::new(security.encryption.clone()));
+            AccessTimer::new(registry)
+        });
+
+        let mut kinds = builtin::served(&config.runtime_config, &config.feature_gates);
+        let mut custom_metrics = Vec::new();
+        if config.node_client.is_some() {
+            kinds.extend(usage_kinds());
+            custom_metrics.extend(custom_resources());
+        }
+        let rbac = Arc::new(RbacIndex::default());
+        let objects = Arc::new(Objects::new(ObjectsConfig {
+            store: config.store,
+            encryption: security.encryption,
+            kinds,
+            feature_gates: config.feature_gates,
+            watch_history: config.watch_history,
+            followers: vec![rbac.clone()],
+            clock: config.clock,
+            random_seed: config.random_seed,
+        }));
+        let limits = Arc::new(Limits::default());
+        let outbound = Arc::new(Outbound::new(objects.clone(), config.node_client, shutdown.clone()));
+
+        let access = AccessConfig {
+            authentication: security.authentication,
+            authorization_webhook: security.authorization_webhook,
+            api_audiences: security.api_audiences,
+            service_accounts: security.service_accounts,
+        };
+        let access = Arc::new(Access::new(access, objects.clone(), rbac, timer));
+        let audit =
+            security.auditor.map(|auditor| Audit { auditor, objects: objects.clone(), work_pool: limits.work_pool().clone() });
+
+        let admission = AdmissionConfig {
+            service_cidrs: config.service_cidrs.clone(),
+            pod_cidrs: config.pod_cidrs,
+            pod_security: security.pod_security,
+            limited_resources: security.limited_resources,
+        };
+        let admission = Admission::new(admission, access.clone(), outbound.clone());
+        let conversions = Arc::new(Conversions::new(objects.clone(), outbound.clone(), limits.work_pool().clone()));
+
+        Arc::new(Self {
+            writer: Writer::new(objects.clone(), access.clone(), conversions.clone(), admission),
+            discovery: Discovery::new(objects.clone(), config.version, custom_metrics),
+            metrics_api: Arc::new(MetricsApi::new(objects.clone(), outbound.clone(), limits.clone(), shutdown.clone())),
+            objects,
+            limits,
+            outbound,
+            access,
+            audit: audit.map(Arc::new),
+            conversions,
+            metrics,
+            settings: Settings {
+                service_cidrs: config.service_cidrs,
+                bookmark_period: config.bookmark_period,
+                connection_age: config.connection_age,
+                components: config.components,
+                extra: config.extra,
+            },
+            shutdown,
+            files: security.files,
+        })
+    }
+
+    /// Fills the watch caches, keeps them up to date and reloads files, until `shutdown` is cancelled or a task panics. All watches
+    /// end then.
+    ///
+    /// The caches are fed on `cache_threads`. Among requests that work would get only a few revisions in each turn, and under load
+    /// fall ever further behind.
+    ///
+    /// # Errors
+    /// After a panic. The server must then stop, because its objects, keys or policies would grow stale.
+    pub async fn run(self: Arc<Self>, cache_threads: Handle, shutdown: CancellationToken) -> Result<(), TaskPanic> {
+        let mut tasks = NamedTasks::default();
+        let objects = self.objects.clone();
+        let stop = shutdown.clone();
+        let watches = self.shutdown.clone();
+        let feeding = async move {
+            objects.feed_caches(stop).await;
+            // It also ends when the store has stopped serving.
+            watches.cancel();
+        };
+        tasks.spawn_on("watch caches", feeding, &cache_threads);
+        tasks.spawn("reloading of files", self.files.clone().reload_periodically());
+        tasks.spawn("count of encrypted objects", self.objects.encrypted().clone().count_objects());
+        if let Some(file) = self.access.config().authentication.file.clone() {
+            tasks.spawn(
+                "keys of identity providers",
+                AuthenticationFile::refresh_keys_periodically(file, self.objects.clock().clone()),
+            );
+        }
+        let panic = shutdown.run_until_cancelled(tasks.first_panic()).await;
+        tasks.stop().await;
+        self.shutdown.cancel();
+        panic.map_or(Ok(()), Err)
+    }
+
+    /// Whether the watch caches have been filled.
+    pub fn is_ready(&self) -> bool {
+        self.objects.caches().is_filled()
+    }
+
+    /// Whether the server answers requests for objects. It does not while its data is corrupt or cannot be decrypted.
+    pub fn is_serving(&self) -> bool {
+        self.is_ready() && self.objects.store().check_serving().is_ok()
+    }
+
+    /// True while the server does not serve, because it cannot read a stored object.
+    pub fn stalled(&self) -> tokio::sync::watch::Receiver<bool> {
+        self.objects.stalled()
+    }
+
+    /// Waits, for a few seconds at most, until the audit events are written.
+    pub async fn flush_audit_events(&self) {
+        if let Some(audit) = &self.audit {
+            audit.auditor.flush().await;
+        }
+    }
+
+    /// Lets other parts of the process add metrics to `/metrics`.
+    pub fn register_metrics(&self, register: impl FnOnce(&mut prometheus_client::registry::Registry)) {
+        self.metrics.register(register);
+    }
+
+    /// The text of `/metrics`, in the OpenMetrics format.
+    pub fn metrics_text(&self) -> String {
+        self.metrics.encode(self.objects.caches(), self.limits.stream_count())
+    }
+
+    /// Waits until the caches have every acknowledged write. Returns a resourceVersion that includes them all.
+    ///
+    /// # Errors
+    /// When this master cannot reach a quorum.
+    pub async fn newest_version(&self) -> Result<u64, Status> {
+        self.objects.catch_up().await?;
+        Ok(self.objects.caches().applied().0)
+    }
+
+    /// The ranges of `--service-cidr`.
+    pub fn service_ranges(&self) -> Vec<IpCidr> {
+        self.settings.service_cidrs.all().map(|cidr| cidr.range()).collect()
+    }
+
+    pub fn accepts_bootstrap_tokens(&self) -> bool {
+        self.access.config().authentication.bootstrap_tokens.is_some()
+    }
+
+    /// Whether a leader has written the role with which the control loops read objects.
+    pub fn has_role_of_informers(&self) -> bool {
+        self.is_serving() && self.access.rbac().has_cluster_role_and_binding(CONTROLLER_MANAGER)
+    }
+}

@@ -1,0 +1,40 @@
+//! The configuration of the API server.
+
+use std::{sync::Arc, time::Duration};
+
+use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
+use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
+use trireme_storage::store::Store;
+
+use crate::{
+    admission::service::cidrs::ServiceCidrs, discovery::version::VersionInfo, outbound::node_client::NodeClientConfig,
+    security_config::SecurityConfig,
+};
+
+pub struct ApiServerConfig {
+    pub store: Arc<dyn Store>,
+    pub runtime_config: RuntimeConfig,
+    pub feature_gates: FeatureGates,
+    pub clock: Arc<dyn Clock>,
+    /// The ranges of the Services' addresses.
+    pub service_cidrs: ServiceCidrs,
+    /// The ranges of the pods' addresses.
+    pub pod_cidrs: Vec<IpCidr>,
+    /// How to connect to node agents. Without it, `pods/log` fails, and the metrics APIs are not served.
+    pub node_client: Option<NodeClientConfig>,
+    pub security: SecurityConfig,
+    /// The names under which `componentstatuses` lists the store and what the leader runs.
+    pub components: Vec<&'static str>,
+    pub version: VersionInfo,
+    /// The seed for UIDs, generated names and allocations.
+    pub random_seed: [u8; 32],
+    /// How many events each resource keeps for watches that resume.
+    pub watch_history: usize,
+    /// How often a watcher gets a bookmark if it allows them. Kubernetes sends one every minute.
+    pub bookmark_period: Duration,
+    /// A connection accepts no new requests after one to two times this duration. Clients then reconnect, and spread over all
+    /// masters again after one was away.
+    pub connection_age: Duration,
+    /// More paths, which the binary adds.
+    pub extra: axum::Router,
+}

@@ -1,0 +1,79 @@
+//! One call of a conversion webhook.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use serde_json::Value;
+use trireme_kinds::{
+    custom::ConversionReview,
+    registry::{ConversionWebhook, Resource},
+    status::{Reason, Status},
+};
+
+use crate::{
+    limits::{flow_control::CallerClass, work_pool::WorkPool},
+    objects::{Objects, form},
+    outbound::{Outbound, webhook::call::WebhookError},
+};
+
+/// As in Kubernetes.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Makes the [`Converter`] of each kind.
+pub struct Conversions {
+    objects: Arc<Objects>,
+    outbound: Arc<Outbound>,
+    work_pool: Arc<WorkPool>,
+}
+
+impl Conversions {
+    pub fn new(objects: Arc<Objects>, outbound: Arc<Outbound>, work_pool: Arc<WorkPool>) -> Self {
+        Self { objects, outbound, work_pool }
+    }
+}
+
+/// Converts for the requests to one version of a kind.
+#[derive(Clone, Copy)]
+pub struct Converter<'a> {
+    conversions: &'a Conversions,
+    pub(super) resource: &'a Arc<Resource>,
+    webhook: &'a ConversionWebhook,
+}
+
+impl<'a> Converter<'a> {
+    /// `None` for a kind without a webhook.
+    pub fn of(conversions: &'a Conversions, resource: &'a Arc<Resource>) -> Option<Self> {
+        Some(Self { conversions, resource, webhook: resource.behaviour.conversion_webhook()? })
+    }
+
+    /// Converts a decoded object to another version.
+    pub async fn convert(self, object: &Value, api_version: &str) -> Result<Value, Status> {
+        let mut converted = self.review(vec![form::to_json(object).into()], api_version, |object| object).await?;
+        Ok(converted.pop().unwrap_or_default())
+    }
+
+    /// Returns one result for each object. `keep` runs on the work pool.
+    pub(super) async fn review<T: Send + 'static>(
+        self,
+        objects: Vec<Bytes>,
+        api_version: &str,
+        keep: impl FnMut(Value) -> T + Send + 'static,
+    ) -> Result<Vec<T>, Status> {
+        let review = ConversionReview {
+            resource: self.resource.clone(),
+            webhook: self.webhook.clone(),
+            uid: self.conversions.objects.new_uid().to_string(),
+            objects,
+            desired_api_version: api_version.to_owned(),
+        };
+        // Boxed, because the future of every request would otherwise have room for a TLS connection.
+        let answer =
+            Box::pin(self.conversions.outbound.call_webhook(&self.webhook.client_config, review.request().into(), TIMEOUT)).await;
+        if let Err(busy @ WebhookError::Busy) = &answer {
+            return Err(Status::too_many_requests(busy.to_string(), 1));
+        }
+        // The webhook decides how much work its answer is, so it does not get the threads of a privileged caller.
+        let read = move || review.read(answer.as_deref().map_err(ToString::to_string), keep);
+        self.conversions.work_pool.run(CallerClass::Others, read).await.map_err(|why| Status::new(500, Reason::Unknown, why))
+    }
+}

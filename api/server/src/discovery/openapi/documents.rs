@@ -1,0 +1,65 @@
+//! The OpenAPI documents of a server. Each is made when a client first asks for it, and then kept compressed.
+//!
+//! A document's hash is that of its input. The index and the answer to a client with a current copy thus need no document.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    io::{self, Write},
+    sync::{Arc, Weak},
+};
+
+use bytes::Bytes;
+use flate2::{Compression, write::GzEncoder};
+use sha2::{Digest, Sha512};
+use trireme_kinds::openapi::{self, Format};
+
+use crate::{discovery::version::VersionInfo, objects::cache::Catalogue};
+
+/// In place of a section's path: all sections.
+pub const ALL_SECTIONS: &str = "";
+
+#[derive(Default)]
+pub struct Documents {
+    /// The one that the hashes belong to.
+    catalogue: Weak<Catalogue>,
+    /// By the path of the section.
+    hashes: BTreeMap<String, String>,
+    compressed: HashMap<(String, Format), Bytes>,
+}
+
+impl Documents {
+    /// Drops the documents that differ in this catalogue.
+    pub fn update(&mut self, catalogue: &Arc<Catalogue>, version: &VersionInfo) {
+        if self.catalogue.as_ptr() == Arc::as_ptr(catalogue) {
+            return;
+        }
+        let build = Sha512::new_with_prefix(format!("{version:?}"));
+        let mut hashes = BTreeMap::new();
+        let mut of_all = Sha512::new();
+        for section in openapi::sections(&catalogue.registry) {
+            let hash = build.clone().chain_update(section.fingerprint()).finalize();
+            of_all.update(hash);
+            hashes.insert(section.path, format!("{hash:X}"));
+        }
+        hashes.insert(ALL_SECTIONS.to_owned(), format!("{:X}", of_all.finalize()));
+        self.compressed.retain(|(path, _), _| hashes.get(path) == self.hashes.get(path));
+        (self.catalogue, self.hashes) = (Arc::downgrade(catalogue), hashes);
+    }
+
+    pub fn hashes(&self) -> &BTreeMap<String, String> {
+        &self.hashes
+    }
+
+    /// `catalogue` must be that of the last update.
+    pub fn compressed(&mut self, catalogue: &Catalogue, path: &str, format: Format) -> io::Result<Bytes> {
+        let key = (path.to_owned(), format);
+        if let Some(known) = self.compressed.get(&key) {
+            return Ok(known.clone());
+        }
+        let mut sections = openapi::sections(&catalogue.registry);
+        sections.retain(|section| path == ALL_SECTIONS || section.path == path);
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+        encoder.write_all(&openapi::document(&sections, format))?;
+        Ok(self.compressed.entry(key).or_insert(encoder.finish()?.into_boxed_slice().into()).clone())
+    }
+}

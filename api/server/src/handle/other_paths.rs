@@ -1,0 +1,75 @@
+//! The paths that are no resources: health, metrics, signing keys, discovery, and those that the binary adds.
+
+use std::{sync::Arc, time::Duration};
+
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use http_body_util::BodyExt;
+use tower::ServiceExt;
+use trireme_kinds::status::Status;
+
+use super::call::Call;
+use crate::{
+    ApiServer,
+    access::key_routes,
+    discovery, health,
+    http::{
+        body::{self, BodyError, RequestBody, ResponseBody},
+        negotiate::Accepted,
+        respond,
+        router::{Route, path::not_allowed},
+        table::IncludeObject,
+    },
+};
+
+/// How long discovery waits for the newest definitions. A master without a quorum then answers with those that it has.
+const DISCOVERY_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(250);
+
+pub async fn answer(
+    server: &Arc<ApiServer>,
+    call: Call,
+    route: Route,
+    body: RequestBody,
+) -> Result<Response<ResponseBody>, Status> {
+    let is_read = call.parts.method == Method::GET || call.parts.method == Method::HEAD;
+    match route {
+        Route::Keys(route) => {
+            let _seat = server.limits.admit(&call.context, None).await?;
+            key_routes::answer(&server.access, &route, &call.parts.method).await
+        }
+        Route::Other => added_path(server, Request::from_parts(call.parts, body)).await,
+        _ if !is_read => Err(not_allowed()),
+        Route::Health(route) => Ok(health::answer(server, route, call.query).await),
+        Route::Metrics => Ok(metrics(server)),
+        route => describe(server, call, route).await,
+    }
+}
+
+async fn added_path(server: &ApiServer, request: Request<RequestBody>) -> Result<Response<ResponseBody>, Status> {
+    let Ok(response) = server.settings.extra.clone().oneshot(request.map(axum::body::Body::new)).await;
+    if response.status() == StatusCode::NOT_FOUND {
+        return Err(Status::unknown_path());
+    }
+    Ok(response.map(|body| body.map_err(BodyError::new).boxed_unsync()))
+}
+
+fn metrics(server: &ApiServer) -> Response<ResponseBody> {
+    let mut response = Response::new(body::full(server.metrics_text()));
+    let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+async fn describe(server: &Arc<ApiServer>, call: Call, route: Route) -> Result<Response<ResponseBody>, Status> {
+    if !matches!(route, Route::Version | Route::CoreVersions) {
+        let _ = tokio::time::timeout(DISCOVERY_CATCH_UP_TIMEOUT, server.objects.catch_up()).await;
+    }
+    let accepted = if route == Route::Version { Accepted::JSON.pretty() } else { Accepted::JSON };
+    let options = call.response_options(accepted, IncludeObject::default(), server.objects.now());
+    // The first request for an OpenAPI document generates it.
+    let is_heavy = matches!(route, Route::OpenApiV2 | Route::OpenApiV3Index | Route::OpenApiV3(_));
+    let work_pool = server.limits.work_pool();
+    let server = server.clone();
+    let describe = move || discovery::answer(&server.discovery, &route, &call.parts, &call.query);
+    let answer = if is_heavy { work_pool.run(options.class, describe).await? } else { describe()? };
+    respond::respond(work_pool, answer, &options).await
+}

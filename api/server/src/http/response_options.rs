@@ -1,0 +1,19 @@
+//! How a client wants its answer.
+
+use jiff::Timestamp;
+
+use super::{negotiate::Accepted, table::IncludeObject};
+use crate::limits::flow_control::CallerClass;
+
+#[derive(Clone, Copy, Debug)]
+pub struct ResponseOptions {
+    pub accepted: Accepted,
+    pub include: IncludeObject,
+    /// The time for the ages in a table.
+    pub now: Timestamp,
+    pub accepts_gzip: bool,
+    /// The caller's class, whose threads do heavy work.
+    pub class: CallerClass,
+    /// Whether the audit log gets a copy, which needs the answer in one piece.
+    pub is_recorded: bool,
+}

@@ -1,0 +1,5 @@
+//! Parses the path and the query of a request.
+
+pub mod path;
+
+pub use path::{Route, parse};

@@ -1,0 +1,29 @@
+//! The `Warning` headers of an answer.
+
+use http::{HeaderValue, Response, header};
+use trireme_primitives::field_paths::shortened;
+
+use super::body::ResponseBody;
+
+/// How many warnings an answer can have. Some clients refuse an answer with more than a hundred headers.
+const WARNINGS_LIMIT: usize = 80;
+/// The limit for all warnings together. If they are longer, each is cut to `WARNING_LIMIT_BYTES`
+/// (`k8s.io/apiserver/pkg/endpoints/filters/warning.go`).
+const WARNINGS_LIMIT_BYTES: usize = 4096;
+const WARNING_LIMIT_BYTES: usize = 256;
+
+/// Adds `Warning` headers (RFC 7234, code 299) up to the limits.
+pub fn add_warnings(response: &mut Response<ResponseBody>, warnings: &[String]) {
+    let is_too_long = warnings.iter().map(String::len).sum::<usize>() > WARNINGS_LIMIT_BYTES;
+    let longest = if is_too_long { WARNING_LIMIT_BYTES } else { WARNINGS_LIMIT_BYTES };
+    let mut bytes_left = WARNINGS_LIMIT_BYTES;
+    for warning in warnings.iter().take(WARNINGS_LIMIT) {
+        let warning = shortened(warning, longest);
+        let Some(left) = bytes_left.checked_sub(warning.len()) else { return };
+        bytes_left = left;
+        let escaped = warning.replace('\\', "\\\\").replace('"', "\\\"");
+        if let Ok(value) = HeaderValue::from_str(&format!("299 - \"{escaped}\"")) {
+            response.headers_mut().append(header::WARNING, value);
+        }
+    }
+}

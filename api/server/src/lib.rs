@@ -1,0 +1,80 @@
+//! The Kubernetes API server: the REST API over a replicated store. It owns routing, authentication, authorization, admission,
+//! the watch cache, tables, discovery and the generic verbs. It never knows RocksDB or Raft, and it names only the few kinds that
+//! have special subresources or admission. Start with [`ApiServer`], then read [`handle`](mod@handle), which lists the steps of a
+//! request, then any file in `verbs/`.
+//!
+//! `docs/architecture.md` has a table of the folders.
+//!
+//! - **Invariant**: the same request gets the same answer as from kube-apiserver, or the difference has a reason in
+//!   `api/server/tests/api/parity/`.
+//! - **Invariant**: the verbs name no kind. `handle` names three groups: that of roles, that of definitions, and that of custom
+//!   metrics.
+//! - **Invariant**: no request keeps a thread of the async runtime busy for more than a moment, or needs more time or memory than
+//!   its size justifies.
+//! - **Invariant**: an eviction deletes its pod and charges the disruption budget in one transaction. Only the controller of
+//!   budgets gives disruptions back.
+//! - **Invariant**: a requested certificate contains only verified values, and never the user or group of a master.
+
+#![forbid(unsafe_code)]
+#![expect(clippy::result_large_err, reason = "an error ends its request; it is not on a hot path")]
+
+mod access;
+mod admission;
+mod api_server;
+mod bootstrap;
+mod caller;
+mod config;
+mod conversion;
+mod discovery;
+mod expiring_cache;
+mod handle;
+mod health;
+mod http;
+mod in_process;
+mod limits;
+mod loops;
+mod metrics;
+mod metrics_api;
+mod objects;
+mod outbound;
+mod query;
+mod security_config;
+mod serve;
+mod subresource;
+mod unstored;
+mod verbs;
+mod watched_file;
+mod write;
+
+pub use access::{
+    audit::{AuditLogSettings, Auditor},
+    authentication::{oidc::AuthenticationFile, token_file::TokenFile},
+    service_account::{claims::LEGACY_ISSUER, config::ServiceAccountConfig, signing_key::SigningKey},
+};
+pub use admission::{
+    limited_resources::LimitedResources,
+    pod_security::PodSecurityConfig,
+    service::cidrs::{ConfigError, ServiceCidrs},
+};
+pub use api_server::ApiServer;
+pub use bootstrap::BootstrapError;
+pub use caller::{
+    context::{CONTROLLER_MANAGER, RequestContext, SCHEDULER},
+    user::UserInfo,
+};
+pub use config::ApiServerConfig;
+pub use discovery::version::VersionInfo;
+pub use http::body::{BodyError, BoxError, RequestBody, ResponseBody};
+pub use in_process::ApiService;
+pub use loops::{
+    loop_names,
+    signer::{SIGNER, SignerConfig},
+};
+pub use objects::encryption::Encryption;
+pub use outbound::{
+    node_client::{NodeClientConfig, NodeReach},
+    webhook::{kubeconfig::KubeconfigWebhook, review::ReviewSettings},
+};
+pub use security_config::SecurityConfig;
+pub use serve::ServeError;
+pub use watched_file::{FileError, WatchedFile, WatchedFiles};

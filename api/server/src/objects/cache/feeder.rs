@@ -1,0 +1,179 @@
+//! The task that feeds the caches from one watch of the whole store.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    sync::Arc,
+    time::Duration,
+};
+
+use tokio::sync::watch::Sender;
+use tokio_util::sync::CancellationToken;
+use trireme_storage::{
+    model::{Event, EventBatch, EventKind, Revision},
+    store::{Store, StoreError},
+};
+
+use super::{Caches, DEFINITIONS, ObjectMap, ResourceCache, follower, resource::PathChange};
+use crate::{
+    limits::work_pool::{HEAVY_BYTES, run_blocking},
+    objects::keys,
+};
+
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Each attempt reads most of the store, and an administrator has to act first.
+const STALLED_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+impl Caches {
+    /// Fills the caches and applies every change of the store to them until `shutdown` is cancelled. Retries after errors of the
+    /// store. Sets `is_stalled` while a value cannot be read.
+    pub async fn run(&self, store: Arc<dyn Store>, is_stalled: &Sender<bool>, shutdown: CancellationToken) {
+        loop {
+            let fed = tokio::select! {
+                () = shutdown.cancelled() => return,
+                fed = self.feed(&store, is_stalled) => fed,
+            };
+            match fed {
+                Ok(never) => match never {},
+                Err(StoreError::Diverged(_)) => {
+                    tracing::error!("the store stopped serving; clearing the watch cache");
+                    self.clear();
+                    return;
+                }
+                Err(StoreError::Compacted { .. }) => {
+                    tracing::info!("the store compacted events that the watch cache has not seen; refilling the cache");
+                }
+                Err(StoreError::Failed(error)) => {
+                    if !is_stalled.send_replace(true) {
+                        tracing::error!(error, "failed to read the store; not serving objects until that works again");
+                        self.freeze();
+                    }
+                }
+                Err(error) => tracing::warn!(%error, "failed to watch the store; refilling the watch cache"),
+            }
+            let delay = if *is_stalled.borrow() { STALLED_RETRY_DELAY } else { RETRY_DELAY };
+            tokio::select! {
+                () = shutdown.cancelled() => return,
+                () = tokio::time::sleep(delay) => {}
+            }
+        }
+    }
+
+    /// Fills the caches, then applies the events of the store until its watch fails.
+    async fn feed(&self, store: &Arc<dyn Store>, is_stalled: &Sender<bool>) -> Result<Infallible, StoreError> {
+        let at = store.revision();
+        self.fill(store, at).await?;
+        let mut watch = store.watch(at.next()).await?;
+        // The caches may only be used once they hold everything that the store held when the watch started.
+        let target = store.revision();
+        loop {
+            if !self.is_filled() && self.applied() >= target {
+                is_stalled.send_replace(false);
+                self.filled.send_replace(true);
+            }
+            self.apply(store, watch.next().await?).await?;
+        }
+    }
+
+    /// Ends every watch, so that clients turn to other masters. The objects stay, because none of them was deleted.
+    fn freeze(&self) {
+        self.filled.send_replace(false);
+        for cache in self.catalogue().caches() {
+            cache.replace(cache.snapshot(self.applied()).objects, self.applied());
+        }
+    }
+
+    /// Removes all objects and ends every watch, because the data may be wrong.
+    fn clear(&self) {
+        self.filled.send_replace(false);
+        for cache in self.catalogue().caches() {
+            cache.replace(ObjectMap::default(), self.applied());
+        }
+    }
+
+    async fn fill(&self, store: &Arc<dyn Store>, at: Revision) -> Result<(), StoreError> {
+        let catalogue = self.catalogue();
+        let mut filled = Vec::new();
+        for cache in catalogue.caches() {
+            filled.push((cache, cache.read(store, at).await?.0));
+        }
+        if let Some((_, definitions)) = filled.iter().find(|(cache, _)| cache.segment() == DEFINITIONS) {
+            let removed = catalogue.definitions.keys().filter(|name| !definitions.contains_key(name.as_str()));
+            let present = definitions.iter().map(|(name, object)| (name.to_string(), Some(object.clone())));
+            self.define(store, removed.map(|name| (name.clone(), None)).chain(present).collect(), at).await?;
+        }
+        follower::fill_all(&self.followers, &filled).await;
+        for (cache, objects) in filled {
+            cache.replace(objects, at);
+        }
+        self.applied.send_replace(at);
+        Ok(())
+    }
+
+    async fn apply(&self, store: &Arc<dyn Store>, batch: EventBatch) -> Result<(), StoreError> {
+        let revision = batch.revision;
+        let catalogue = self.catalogue();
+        let size_bytes: usize = batch.events.iter().map(|event| event.key_value.value.len()).sum();
+        let changes = if size_bytes > HEAVY_BYTES {
+            let catalogue = catalogue.clone();
+            run_blocking(move || changes(&catalogue.caches, &batch)).await
+        } else {
+            changes(&catalogue.caches, &batch)
+        };
+        // First, so that a client that sees a definition become established finds its kind served.
+        if let Some(definitions) = changes.get(DEFINITIONS) {
+            self.define(store, definitions.clone(), revision).await?;
+        }
+        follower::apply_to_all(&self.followers, &changes).await;
+        for (segment, changes) in changes {
+            if let Some(cache) = catalogue.caches.get(&segment) {
+                cache.apply(revision, changes);
+            }
+        }
+        self.applied.send_replace(revision);
+        Ok(())
+    }
+
+    /// Replaces the catalogue after changes of CustomResourceDefinitions at a revision.
+    async fn define(&self, store: &Arc<dyn Store>, changes: Vec<PathChange>, at: Revision) -> Result<(), StoreError> {
+        let before = self.catalogue();
+        let base = self.catalogue();
+        let names: BTreeSet<String> = changes.iter().map(|(name, _)| name.clone()).collect();
+        let change = move || base.changed(changes.iter().map(|(name, object)| (name.as_str(), object.as_deref())));
+        let after = Arc::new(run_blocking(change).await);
+        for cache in names.iter().filter_map(|name| after.cache_not_in(&before, name)).collect::<Vec<_>>() {
+            cache.replace(cache.read(store, at).await?.0, at);
+        }
+        self.catalogue.send_replace(after.clone());
+        for cache in names.iter().filter_map(|name| before.cache_not_in(&after, name)) {
+            cache.retire(self.applied());
+        }
+        Ok(())
+    }
+}
+
+/// The paths and new objects of a batch, by resource.
+fn changes(caches: &imbl::HashMap<String, Arc<ResourceCache>>, batch: &EventBatch) -> BTreeMap<String, Vec<PathChange>> {
+    let mut changes: BTreeMap<String, Vec<PathChange>> = BTreeMap::new();
+    for event in batch.events.iter() {
+        if let Some((segment, change)) = change(caches, event, batch.revision) {
+            changes.entry(segment.to_owned()).or_default().push(change);
+        }
+    }
+    changes
+}
+
+/// The resource of an event and the change in it; `None` for a key outside of the cached resources.
+fn change<'a>(
+    caches: &imbl::HashMap<String, Arc<ResourceCache>>,
+    event: &'a Event,
+    revision: Revision,
+) -> Option<(&'a str, PathChange)> {
+    let (segment, path) = keys::split(&event.key_value.key)?;
+    let object = match event.kind {
+        EventKind::Delete => None,
+        // A value that is no object still replaces the old object, so it counts as a deletion.
+        EventKind::Put => caches.get(segment)?.parse(path, &event.key_value.value, revision),
+    };
+    Some((segment, (path.to_owned(), object)))
+}

@@ -1,0 +1,123 @@
+//! The watch cache: for each resource an ordered map of its current objects and a ring of recent events. One watch of the store
+//! feeds all of them.
+//!
+//! Invariant: a watcher gets every change that its filter selects exactly once, in the order of revisions, or its stream ends.
+
+mod bucket;
+mod by_node;
+mod catalogue;
+mod event;
+mod feeder;
+mod filter;
+mod follower;
+mod history;
+mod index;
+mod node_changes;
+mod object;
+mod pinned_snapshots;
+mod resource;
+mod snapshot;
+mod subscription;
+mod texts;
+
+use std::{sync::Arc, time::Duration};
+
+pub use catalogue::{Catalogue, DEFINITIONS};
+pub use event::{CacheEvent, ChangeKind, Delivery, WatchEvent};
+pub use filter::Filter;
+pub use follower::{FollowedChange, Follower};
+pub use object::{CachedObject, ObjectMap, ObjectReader};
+pub use resource::{ResourceCache, SubscribeError};
+pub use snapshot::Snapshot;
+pub use subscription::{Subscription, TryNext};
+use tokio::sync::{Mutex, watch};
+use trireme_kinds::registry::{Resource, Versions};
+use trireme_storage::{model::Revision, store::StoreError};
+
+use super::read_barrier::ReadBarrier;
+
+/// How long a request waits until this server has a revision that the client has seen on another one.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The caches of all resources.
+pub struct Caches {
+    /// Written by the feeder.
+    catalogue: watch::Sender<Arc<Catalogue>>,
+    /// The caches and the watchers have every change up to this revision. Written by the feeder.
+    applied: watch::Sender<Revision>,
+    /// Whether the caches have been complete once. Written by the feeder.
+    filled: watch::Sender<bool>,
+    /// Locked while events are loaded from the store's history.
+    loading_history: Arc<Mutex<()>>,
+    followers: Vec<Arc<dyn Follower>>,
+}
+
+/// The cache did not reach a revision in time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CacheBehind {
+    pub requested: Revision,
+    pub current: Revision,
+}
+
+impl Caches {
+    /// Empty caches for the built-in kinds. Each keeps up to `ring_capacity` events.
+    pub fn new(builtin: Vec<Versions>, ring_capacity: usize, followers: Vec<Arc<dyn Follower>>) -> Self {
+        Self {
+            catalogue: watch::Sender::new(Arc::new(Catalogue::new(builtin, ring_capacity))),
+            applied: watch::Sender::new(Revision::default()),
+            filled: watch::Sender::new(false),
+            loading_history: Arc::default(),
+            followers,
+        }
+    }
+
+    pub fn catalogue(&self) -> Arc<Catalogue> {
+        self.catalogue.borrow().clone()
+    }
+
+    /// The cache of a resource; `None` if it is not stored, or no longer defined.
+    pub fn get(&self, resource: &Resource) -> Option<Arc<ResourceCache>> {
+        self.catalogue.borrow().cache(resource).cloned()
+    }
+
+    /// The revision up to which the caches are complete.
+    pub fn applied(&self) -> Revision {
+        *self.applied.borrow()
+    }
+
+    pub fn is_filled(&self) -> bool {
+        *self.filled.borrow()
+    }
+
+    /// Waits until the caches hold everything up to `revision`.
+    ///
+    /// # Errors
+    /// When that takes longer than a few seconds.
+    pub async fn wait_for(&self, revision: Revision) -> Result<(), CacheBehind> {
+        if self.is_filled() && self.applied() >= revision {
+            return Ok(());
+        }
+        let mut filled = self.filled.subscribe();
+        let mut applied = self.applied.subscribe();
+        let reached = async {
+            // `wait_for` fails only when the sender is dropped, and `self` owns both senders.
+            filled.wait_for(|filled| *filled).await.is_ok() && applied.wait_for(|now| *now >= revision).await.is_ok()
+        };
+        match tokio::time::timeout(CATCH_UP_TIMEOUT, reached).await {
+            Ok(true) => Ok(()),
+            _ => Err(CacheBehind { requested: revision, current: self.applied() }),
+        }
+    }
+
+    /// Waits until the caches hold every write that any master had acknowledged before the call.
+    ///
+    /// # Errors
+    /// When the store cannot confirm its revision, or the caches do not reach it in time.
+    pub async fn read_barrier(&self, barrier: &Arc<ReadBarrier>) -> Result<Revision, StoreError> {
+        let revision = barrier.wait().await?;
+        self.wait_for(revision).await.map_err(|behind| {
+            StoreError::Unavailable(format!("the watch cache is at revision {} of {}", behind.current, behind.requested))
+        })?;
+        Ok(revision)
+    }
+}

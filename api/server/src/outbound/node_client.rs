@@ -1,0 +1,149 @@
+//! HTTPS connections to node agents, with a client certificate.
+//!
+//! A node writes the address of its agent into its own Node object, so the address may be false. The client only connects to
+//! addresses that a node can have, and sends a request only if the certificate there is that of the node's agent.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use http::{HeaderValue, Request, Response, header};
+use hyper::body::Incoming;
+use rustls::{client::verify_server_name, pki_types::ServerName, server::ParsedCertificate};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use trireme_transport::{http1::exchange, identity::Identity, tcp::TcpConnection};
+
+use crate::{caller::context::RequestContext, http::body::RequestBody};
+
+/// How to connect to node agents.
+pub struct NodeClientConfig {
+    /// Trusts the authority of the agents' certificates, and has this server's own certificate.
+    pub tls: rustls::ClientConfig,
+    pub reach: NodeReach,
+}
+
+/// Which addresses of nodes the server connects to. A node writes its own address, so the address may be false.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeReach {
+    /// Only addresses that another machine can have.
+    Network,
+    /// Loopback addresses, too, because all processes of the cluster run on this machine.
+    Loopback,
+}
+
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct NodeClient {
+    connector: TlsConnector,
+    reach: NodeReach,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum NodeError {
+    #[error("dial tcp {0}: {1}")]
+    Connect(SocketAddr, std::io::Error),
+    #[error("dial tcp {0}: i/o timeout")]
+    Timeout(SocketAddr),
+    /// The message of `k8s.io/apiserver/pkg/util/proxy`.
+    #[error("address not allowed")]
+    Address,
+    #[error("the server at {address} is \"{user}\", not the agent of node \"{node}\"")]
+    Identity { address: SocketAddr, user: String, node: String },
+    #[error("{0}")]
+    Http(#[from] hyper::Error),
+}
+
+impl NodeClient {
+    pub fn new(NodeClientConfig { mut tls, reach }: NodeClientConfig) -> Self {
+        // This client only supports HTTP/1.1.
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+        Self { connector: TlsConnector::from(Arc::new(tls)), reach }
+    }
+
+    /// Sends a request to the agent of `node` at `address`. Its answer can be an upgrade. Dropping the body of the answer closes
+    /// the connection.
+    ///
+    /// # Errors
+    /// When the agent does not answer, or the server at the address is not the agent of this node.
+    pub async fn send(
+        &self,
+        node: &str,
+        address: SocketAddr,
+        mut request: Request<RequestBody>,
+    ) -> Result<Response<Incoming>, NodeError> {
+        let stream = self.connect(node, address).await?;
+        if let Ok(host) = HeaderValue::from_str(&address.to_string()) {
+            request.headers_mut().entry(header::HOST).or_insert(host);
+        }
+        Ok(exchange(stream, request).await?)
+    }
+
+    /// Opens a connection to the agent of `node`.
+    ///
+    /// # Errors
+    /// As [`NodeClient::send`].
+    pub async fn connect(&self, node: &str, address: SocketAddr) -> Result<TlsStream<TcpConnection>, NodeError> {
+        if !is_allowed(address.ip(), self.reach) {
+            return Err(NodeError::Address);
+        }
+        let connect = async {
+            let stream = TcpConnection::connect(address).await?;
+            self.connector.connect(server_name(address.ip()), stream).await
+        };
+        let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect)
+            .await
+            .map_err(|_| NodeError::Timeout(address))?
+            .map_err(|error| NodeError::Connect(address, error))?;
+        let server = Identity::of_server(stream.get_ref().1);
+        let server = server.as_ref().map_or_else(RequestContext::anonymous, RequestContext::from_certificate);
+        if server.node_name() != Some(node) {
+            return Err(NodeError::Identity { address, user: server.user.name.clone(), node: node.to_owned() });
+        }
+        Ok(stream)
+    }
+}
+
+/// Whether a node can have this address. Excluded are loopback addresses (unless all nodes run on this machine), link-local
+/// addresses, where clouds serve the credentials of their machines, and multicast addresses.
+pub fn is_allowed(address: IpAddr, reach: NodeReach) -> bool {
+    let address = address.to_canonical();
+    let is_link_local = match address {
+        IpAddr::V4(address) => address.is_link_local() || address.is_broadcast(),
+        IpAddr::V6(address) => address.is_unicast_link_local(),
+    };
+    let is_refused_loopback = address.is_loopback() && reach == NodeReach::Network;
+    !(address.is_unspecified() || address.is_multicast() || is_link_local || is_refused_loopback)
+}
+
+/// Whether the agent's certificate has this address.
+pub fn is_certified_for(agent: &TlsStream<TcpConnection>, address: IpAddr) -> bool {
+    let certificate = agent.get_ref().1.peer_certificates().and_then(|chain| ParsedCertificate::try_from(chain.first()?).ok());
+    certificate.is_some_and(|certificate| verify_server_name(&certificate, &server_name(address)).is_ok())
+}
+
+pub fn server_name(address: IpAddr) -> ServerName<'static> {
+    ServerName::IpAddress(address.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_addresses_of_machines_are_allowed() {
+        let allowed = |address: &str, reach| is_allowed(address.parse().expect("an address"), reach);
+        for address in ["10.0.0.7", "100.64.3.2", "203.0.113.9", "fd00::7"] {
+            assert!(allowed(address, NodeReach::Network), "{address}");
+        }
+        for address in
+            ["0.0.0.0", "::", "169.254.169.254", "fe80::1", "224.0.0.1", "ff02::1", "255.255.255.255", "::ffff:169.254.169.254"]
+        {
+            assert!(!allowed(address, NodeReach::Loopback), "{address}");
+        }
+        for address in ["127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1"] {
+            assert!(allowed(address, NodeReach::Loopback) && !allowed(address, NodeReach::Network), "{address}");
+        }
+    }
+}

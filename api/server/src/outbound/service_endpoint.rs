@@ -1,0 +1,68 @@
+//! Chooses a pod of a Service for a connection from a master.
+
+use std::net::{IpAddr, SocketAddr};
+
+use rand::seq::SliceRandom;
+use serde_json::Value;
+use trireme_kinds::{names::BuiltIn, status::Status};
+
+use super::pod_dialer::Destination;
+use crate::outbound::Outbound;
+
+impl Outbound {
+    /// A random ready pod of a Service. `port` is the name or the number of the Service's port.
+    ///
+    /// # Errors
+    /// 404 for an unknown Service, 503 when it has no such port or pod.
+    pub fn pod_of_service(&self, namespace: &str, name: &str, port: &str) -> Result<Destination, Status> {
+        let services = self.objects.resource(BuiltIn::Services).ok_or_else(Status::unknown_path)?;
+        let service = self.objects.cache(services)?.object(&format!("{namespace}/{name}"));
+        let service = service.ok_or_else(|| Status::not_found(services, name))?.value();
+        let port = port_name(&service, name, port)?;
+        let mut slices = self.objects.slices_of(namespace, name)?;
+        self.shuffle(&mut slices);
+        for slice in slices {
+            let slice = slice.value();
+            let Some(port) = port_number(&slice, &port) else { continue };
+            let mut endpoints: Vec<&Value> = slice["endpoints"].as_array().into_iter().flatten().collect();
+            self.shuffle(&mut endpoints);
+            // An endpoint that does not say so is ready.
+            let mut ready =
+                endpoints.into_iter().filter(|endpoint| endpoint.pointer("/conditions/ready") != Some(&Value::Bool(false)));
+            if let Some(pod) = ready.find_map(|endpoint| self.pod_of_endpoint(namespace, endpoint, port)) {
+                return Ok(pod);
+            }
+        }
+        Err(Status::unavailable(format!("no endpoints available for service \"{name}\"")))
+    }
+
+    fn shuffle<T>(&self, items: &mut [T]) {
+        items.shuffle(&mut *self.objects.random());
+    }
+
+    /// The pod behind an endpoint. `None` if it has another address than that pod: an EndpointSlice of a user could name any server.
+    fn pod_of_endpoint(&self, namespace: &str, endpoint: &Value, port: u16) -> Option<Destination> {
+        let address: IpAddr = endpoint.pointer("/addresses/0")?.as_str()?.parse().ok()?;
+        let name = endpoint.pointer("/targetRef/name")?.as_str()?;
+        let pod = self.objects.cached(BuiltIn::Pods, &format!("{namespace}/{name}"))?.value();
+        let addresses = pod.pointer("/status/podIPs")?.as_array()?;
+        let has_address = addresses.iter().any(|own| own["ip"].as_str().and_then(|ip| ip.parse().ok()) == Some(address));
+        let node = pod.pointer("/spec/nodeName")?.as_str()?.to_owned();
+        has_address.then_some(Destination::Pod { node, address: SocketAddr::new(address, port) })
+    }
+}
+
+/// The name of the Service's port with this name or number. A Service with one port may leave its name out.
+fn port_name(service: &Value, name: &str, port: &str) -> Result<String, Status> {
+    let Ok(number) = port.parse::<i64>() else { return Ok(port.to_owned()) };
+    let mut ports = service.pointer("/spec/ports").and_then(Value::as_array).into_iter().flatten();
+    let found = ports.find(|port| port["port"] == number);
+    let found = found.ok_or_else(|| Status::unavailable(format!("no service port {number} found for service \"{name}\"")))?;
+    Ok(found["name"].as_str().unwrap_or_default().to_owned())
+}
+
+fn port_number(slice: &Value, name: &str) -> Option<u16> {
+    let mut ports = slice["ports"].as_array()?.iter();
+    let found = ports.find(|port| port["name"].as_str().unwrap_or_default() == name)?;
+    found["port"].as_u64().and_then(|port| u16::try_from(port).ok())
+}

@@ -1,0 +1,152 @@
+//! A webhook that a kubeconfig file describes: its current context has the URL, the authority and this server's credentials.
+
+use std::{path::Path, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http::{HeaderValue, Method, Uri, header};
+use rustls::{
+    ClientConfig,
+    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
+};
+use serde_json::Value;
+use tokio::time::{sleep, timeout};
+use trireme_schema::{json::Json, normalize::decode_base64};
+use trireme_transport::unverified_tls;
+
+use super::{
+    connections::Client,
+    exchange,
+    exchange::{CONFIGURED_SERVERS, Refused},
+};
+use crate::{
+    http::body::BoxError,
+    watched_file,
+    watched_file::{FileError, WatchedFile, WatchedFiles},
+};
+
+/// For all tries together.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(400)];
+const UNSUPPORTED: [&str; 4] = ["exec", "auth-provider", "password", "proxy-url"];
+
+pub struct KubeconfigWebhook {
+    url: Uri,
+    pub(crate) server_name: String,
+    skips_verification: bool,
+    // These four are empty if the kubeconfig has none.
+    authority: WatchedFile<String>,
+    certificate: WatchedFile<String>,
+    key: WatchedFile<String>,
+    token: WatchedFile<String>,
+    connections: Client,
+}
+
+impl KubeconfigWebhook {
+    /// Reads the kubeconfig once, and watches the files that it names.
+    ///
+    /// # Errors
+    /// When one of the files is missing or invalid.
+    pub fn load(path: &Path, files: &WatchedFiles) -> Result<Self, FileError> {
+        Self::parse(path, files).map_err(|why| FileError { path: path.to_owned(), why: why.to_string() })
+    }
+
+    fn parse(path: &Path, files: &WatchedFiles) -> Result<Self, BoxError> {
+        let config: Value = watched_file::parse_yaml(&watched_file::read(path)?)?;
+        let context = entry(&config, "context", &config["current-context"]);
+        let cluster = entry(&config, "cluster", &context["cluster"]);
+        let user = entry(&config, "user", &context["user"]);
+        if let Some(field) = UNSUPPORTED.iter().find(|field| user.has(field) || cluster.has(field)) {
+            return Err(format!("`{field}` is not supported; connect directly, with a client certificate or a token").into());
+        }
+        let url = cluster["server"].text().parse().ok().filter(|url: &Uri| matches!(url.scheme_str(), Some("https" | "http")));
+        let url = url.ok_or("`current-context` must name a context whose cluster has the webhook's URL as its `server`")?;
+        let file_or = |file: &Value, inline: String| match file.text() {
+            name if name.is_empty() || !inline.is_empty() => Ok(WatchedFile::fixed(inline)),
+            name => files.load(&path.with_file_name(name), |text| match text.trim() {
+                "" => Err("the file is empty".to_owned()),
+                text => Ok(text.to_owned()),
+            }),
+        };
+        let pem = |part: &Value, name: &str| -> Result<_, BoxError> {
+            let inline = decode_base64(part[format!("{name}-data")].text()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+            Ok(file_or(&part[name], inline.ok_or_else(|| format!("`{name}-data` must be PEM in base64"))?)?)
+        };
+        let webhook = Self {
+            server_name: cluster["tls-server-name"].as_str().unwrap_or(exchange::host(&url)).to_owned(),
+            url,
+            skips_verification: cluster["insecure-skip-tls-verify"].flag(),
+            authority: pem(cluster, "certificate-authority")?,
+            certificate: pem(user, "client-certificate")?,
+            key: pem(user, "client-key")?,
+            token: file_or(&user["tokenFile"], user["token"].text().to_owned())?,
+            connections: Client::default(),
+        };
+        webhook.tls().map(|_| webhook)
+    }
+
+    fn tls(&self) -> Result<ClientConfig, BoxError> {
+        let builder = exchange::trusting(self.authority.get().as_bytes())?;
+        let certificate = self.certificate.get();
+        let mut tls = if certificate.is_empty() {
+            builder.with_no_client_auth()
+        } else {
+            let key =
+                PrivateKeyDer::from_pem_slice(self.key.get().as_bytes()).map_err(|_| "`client-key` must be a key in PEM")?;
+            builder
+                .with_client_auth_cert(CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<_, _>>()?, key)?
+        };
+        if self.skips_verification {
+            tls.dangerous().set_certificate_verifier(unverified_tls::verifier());
+        }
+        Ok(tls)
+    }
+
+    /// Sends JSON, and returns the body of a 2xx answer. It retries failures that may pass. The caller limits concurrent calls.
+    pub(crate) async fn post(&self, body: Bytes) -> Result<Bytes, BoxError> {
+        let tries = async {
+            for pause in RETRY_PAUSES {
+                let error = match self.post_once(body.clone()).await {
+                    Ok(answer) => return Ok(answer),
+                    Err(error) => error,
+                };
+                let refused: Option<&Refused> = error.downcast_ref();
+                let pause = pause.max(refused.and_then(|refused| refused.retry_after).unwrap_or_default());
+                if !refused.is_none_or(Refused::is_temporary) || pause >= CALL_TIMEOUT {
+                    return Err(error);
+                }
+                sleep(pause).await;
+            }
+            self.post_once(body.clone()).await
+        };
+        let answer = timeout(CALL_TIMEOUT, tries).await.map_err(|_| "the webhook did not answer in time")?;
+        answer.map_err(|error| match error.downcast_ref::<Refused>() {
+            // The body may repeat a token from the request.
+            Some(refused) => format!("the webhook answered {}", refused.status).into(),
+            None => error,
+        })
+    }
+
+    async fn post_once(&self, body: Bytes) -> Result<Bytes, BoxError> {
+        let mut request = exchange::request(Method::POST, &self.url, body)?;
+        let token = self.token.get();
+        let has_tls = self.url.scheme_str() == Some("https");
+        if has_tls && !token.is_empty() {
+            request.headers_mut().insert(header::AUTHORIZATION, HeaderValue::try_from(format!("Bearer {token}"))?);
+        }
+        let connect = async {
+            let stream = exchange::dial(&CONFIGURED_SERVERS, &self.url).await?;
+            if !has_tls {
+                return exchange::start(stream).await;
+            }
+            let tls = Arc::new(self.tls()?).into();
+            exchange::start_tls(stream, &tls, &self.server_name).await
+        };
+        exchange::exchange(&self.connections, None, request, connect).await
+    }
+}
+
+/// The cluster, user or context with a name.
+fn entry<'a>(config: &'a Value, kind: &str, name: &Value) -> &'a Value {
+    let entries = config[format!("{kind}s")].items();
+    entries.iter().find(|entry| entry["name"].text() == name.text()).map_or(&Value::Null, |entry| &entry[kind])
+}

@@ -1,0 +1,8 @@
+//! Calls of webhooks: those that an API object names ([`call`]), and those that a kubeconfig file names ([`kubeconfig`]).
+
+pub mod call;
+pub mod connections;
+pub mod exchange;
+pub mod kubeconfig;
+pub mod review;
+pub mod review_status;

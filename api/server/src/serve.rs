@@ -1,0 +1,170 @@
+//! The listener: TLS with optional client certificates, HTTP/1.1 and HTTP/2.
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo, TokioTimer},
+    server::conn::auto,
+    service::TowerToHyperService,
+};
+use jiff::Timestamp;
+use rand::RngExt;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpListener,
+};
+use tokio_util::sync::CancellationToken;
+use trireme_transport::{
+    identity::Identity,
+    joined_writes::JoinedWrites,
+    serve::{accept, handshake},
+    tcp::TcpConnection,
+};
+
+use crate::{
+    ApiServer,
+    access::authentication::certificate,
+    caller::context::{ClientAddress, RefusedCertificate, RequestContext},
+    http::body::BodyError,
+};
+
+/// How long running requests may take to finish when the server stops.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// All watches of a client share one connection.
+const MAX_STREAMS: u32 = 1000;
+const KEEP_ALIVE: Duration = Duration::from_secs(30);
+/// The limit for the headers of a request (`DefaultMaxHeaderBytes` in Go's `net/http`). The path with its query has a lower one: the
+/// crate `http` holds at most 65,534 bytes, and hyper answers a longer one with 414.
+const MAX_HEADER_BYTES: u32 = 1 << 20;
+
+#[derive(Debug, thiserror::Error)]
+pub enum ServeError {
+    #[error("failed to get the address of the listener: {0}")]
+    Listener(#[from] std::io::Error),
+}
+
+/// The other end of a connection.
+struct Client {
+    peer: SocketAddr,
+    /// `None` if its certificate is not accepted.
+    context: Option<RequestContext>,
+    /// The end of its certificate.
+    expires_at: Option<Timestamp>,
+}
+
+impl ApiServer {
+    /// Serves the API on a listener until `shutdown` is cancelled. Running requests then have a few seconds to finish.
+    ///
+    /// # Errors
+    /// When the listener has no address.
+    pub async fn serve(
+        self: Arc<Self>,
+        listener: TcpListener,
+        tls: Arc<rustls::ServerConfig>,
+        shutdown: CancellationToken,
+    ) -> Result<(), ServeError> {
+        let address = listener.local_addr()?;
+        tracing::info!(%address, "serving the API");
+        let tls = with_protocols(tls);
+        let connections =
+            accept(listener, &shutdown, |stream, peer| self.clone().connection(stream, peer, tls.clone(), shutdown.clone()));
+        let connections = connections.await;
+        self.metrics.is_stopping.store(true, Ordering::Relaxed);
+        self.shutdown.cancel();
+        connections.drain(DRAIN_TIMEOUT).await;
+        Ok(())
+    }
+
+    async fn connection(
+        self: Arc<Self>,
+        stream: TcpConnection,
+        peer: SocketAddr,
+        tls: Arc<rustls::ServerConfig>,
+        shutdown: CancellationToken,
+    ) {
+        let Some(stream) = handshake(stream, peer, tls).await else { return };
+        let client = Identity::of_client(stream.get_ref().1);
+        let expires_at = client.as_ref().map(|client| client.expires_at);
+        let context = certificate::caller(stream.get_ref().1, client);
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+        let client = Client { peer, context, expires_at };
+        // HTTP/1.1 can pass its stream to another task, in an upgrade.
+        if !is_http2 {
+            return self.serve_requests(stream, client, shutdown).await;
+        }
+        if let Err(error) = JoinedWrites::drive(stream, |stream| self.serve_requests(stream, client, shutdown)).await {
+            tracing::debug!(%peer, %error, "connection failed");
+        }
+    }
+
+    async fn serve_requests(
+        self: Arc<Self>,
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        Client { peer, context, expires_at }: Client,
+        shutdown: CancellationToken,
+    ) {
+        let service = tower::ServiceBuilder::new()
+            .map_request(move |mut request: http::Request<Incoming>| {
+                request.extensions_mut().insert(ClientAddress(peer));
+                request.map(|body| body.map_err(BodyError::new).boxed_unsync())
+            })
+            .service_fn({
+                let server = self.clone();
+                move |mut request: http::Request<_>| {
+                    let server = server.clone();
+                    let context = context.clone();
+                    async move {
+                        let is_expired = expires_at.is_some_and(|expires_at| expires_at < server.objects.now());
+                        let context = context.filter(|_| !is_expired).unwrap_or_else(|| {
+                            request.extensions_mut().insert(RefusedCertificate);
+                            RequestContext::anonymous()
+                        });
+                        // Boxed, because hyper and tokio move the future several times.
+                        Ok::<_, std::convert::Infallible>(Box::pin(server.handle(context, request)).await)
+                    }
+                }
+            });
+        let mut builder = auto::Builder::new(TokioExecutor::new());
+        builder.http1().timer(TokioTimer::new()).header_read_timeout(Some(KEEP_ALIVE));
+        builder
+            .http2()
+            .timer(TokioTimer::new())
+            .max_concurrent_streams(MAX_STREAMS)
+            .max_header_list_size(MAX_HEADER_BYTES)
+            .keep_alive_interval(Some(KEEP_ALIVE))
+            .keep_alive_timeout(KEEP_ALIVE);
+        let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), TowerToHyperService::new(service));
+        tokio::pin!(connection);
+        let age = self.settings.connection_age.mul_f64(1.0 + self.objects.random().random::<f64>());
+        // When its certificate expires, a client must reconnect with a new one.
+        let left = expires_at.and_then(|expires_at| Duration::try_from(expires_at.duration_since(self.objects.now())).ok());
+        let age = left.map_or(age, |left| age.min(left));
+        let ended = tokio::select! {
+            ended = connection.as_mut() => ended,
+            _ = tokio::time::timeout(age, shutdown.cancelled()) => {
+                // Running requests continue. New ones need another connection (GOAWAY in HTTP/2).
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+        };
+        if let Err(error) = ended {
+            tracing::debug!(%peer, %error, "connection failed");
+        }
+    }
+}
+
+/// Adds HTTP/2 and HTTP/1.1 to a configuration without protocols.
+fn with_protocols(tls: Arc<rustls::ServerConfig>) -> Arc<rustls::ServerConfig> {
+    if !tls.alpn_protocols.is_empty() {
+        return tls;
+    }
+    let mut tls = Arc::unwrap_or_clone(tls);
+    tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    Arc::new(tls)
+}

@@ -1,0 +1,170 @@
+//! `scale`: the replica count of an object as an `autoscaling/v1` Scale.
+
+use std::sync::LazyLock;
+
+use async_trait::async_trait;
+use serde_json::{Value, json};
+use trireme_kinds::{
+    registry::{Part, Resource, ScalePaths, split_api_version},
+    status::{Cause, Details, Status},
+    validation::Findings,
+};
+use trireme_schema::{
+    json::Json,
+    managed::{FieldManager, ReplicaPaths},
+    normalize::normalize,
+    parse::DEPTH_LIMIT,
+    types::{self, Type},
+};
+
+use crate::{
+    ApiServer,
+    http::{answer::Answer, decode_body, request::ApiRequest},
+    objects::{
+        form,
+        selector_text::selector_text,
+        target::{Current, Target},
+    },
+    verbs::{create::check_namespace, patch::Patch, update::check_name},
+    write::{Modification, Plan, Write, phases::plan_update_with_owners},
+};
+
+const API_VERSION: &str = "autoscaling/v1";
+const KIND: &str = "Scale";
+const REPLICAS: &str = "spec.replicas";
+/// What a patch sees if a custom object has no replica count. In a Scale, a missing count means 0.
+const UNSET_REPLICAS: i32 = i32::MIN;
+static SCALE_TYPE: LazyLock<Type> = LazyLock::new(|| types::of_kind(API_VERSION, KIND).unwrap_or_default());
+
+/// Returns the Scale of an object.
+///
+/// # Errors
+/// 404 when the object does not exist, 500 when it has no replica count.
+pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
+    let target = Write::of(&server.writer, request)?.target;
+    let current = server.writer.read_newest(&target).await?.ok_or_else(|| target.not_found())?;
+    let paths = paths_of(&target.resource)?;
+    if !current.value.has(&paths.spec_replicas) {
+        let why = format!("the spec replicas field \".{}\" does not exist", paths.spec_replicas);
+        let status = Status::internal(format!("Internal error occurred: {why}"));
+        let causes = vec![Cause { message: why, ..Cause::default() }];
+        return Err(Status { details: Some(Details { causes, ..Details::default() }), ..status });
+    }
+    Ok(Answer::Value { code: 200, value: scale_of(paths, &current.value) })
+}
+
+/// Sets the replica count from the Scale in the body.
+///
+/// # Errors
+/// 400, 404, 409, 422, and errors of the store.
+pub async fn update(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+    write(server, Scaling::Replace(decode_body::document(request, API_VERSION, KIND)?), request).await
+}
+
+/// Patches the Scale.
+///
+/// # Errors
+/// 400, 404, 409, 415, 422, and errors of the store.
+pub async fn patch(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+    write(server, Scaling::Patch(Patch::read(request, Part::Main)?), request).await
+}
+
+async fn write(server: &ApiServer, mut scaling: Scaling, request: &mut ApiRequest) -> Result<Answer, Status> {
+    let outcome = Write::of(&server.writer, request)?.run(&mut scaling).await?;
+    request.warnings.extend(outcome.warnings);
+    Ok(Answer::Value { code: 200, value: scale_of(paths_of(&request.resource)?, &form::parse(&outcome.json)?) })
+}
+
+enum Scaling {
+    Replace(Value),
+    Patch(Patch),
+}
+
+impl Scaling {
+    /// The new Scale with its owners, and the warnings.
+    fn change(&self, write: &Write<'_>, old: &Value) -> Result<(Value, Vec<String>), Status> {
+        let manager = FieldManager {
+            subresource: "scale",
+            api_version: API_VERSION,
+            kind: KIND,
+            object_type: &SCALE_TYPE,
+            reset_fields: &[],
+            ..write.field_manager(Part::Main)
+        };
+        let decode = |scale: &mut Value| normalize(&SCALE_TYPE, scale);
+        let (mut new, warnings) = match self {
+            Self::Replace(scale) => (scale.clone(), Vec::new()),
+            Self::Patch(Patch::Edit(edit)) => edit.patched(&SCALE_TYPE, old, decode)?,
+            Self::Patch(Patch::Apply(apply)) => return apply.merge(&manager, Some(old), decode),
+        };
+        manager.update(Some(old), &mut new);
+        Ok((new, warnings))
+    }
+}
+
+#[async_trait]
+impl Modification for Scaling {
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
+        let target = &write.target;
+        let catalogue = write.objects().caches().catalogue();
+        let current = current.ok_or_else(|| target.not_found())?;
+        let paths = paths_of(&target.resource)?;
+        let replica_paths = ReplicaPaths(|api_version: &str| {
+            let (group, version) = split_api_version(api_version);
+            let resource = catalogue.registry.get(group, version, &target.resource.plural).unwrap_or(&target.resource);
+            paths_of(resource).ok().map(|paths| paths.spec_replicas.as_str())
+        });
+        let mut old = scale_of(paths, &current.value);
+        if !current.value.has(&paths.spec_replicas) {
+            old.set(REPLICAS, UNSET_REPLICAS);
+        }
+        replica_paths.copy_owners_to_scale(&current.value, &mut old);
+        let (mut scale, warnings) = self.change(write, &old)?;
+        check(&mut scale, target, paths)?;
+        target.check_uid(&scale, current)?;
+
+        let mut new = current.value.clone();
+        new.set(&paths.spec_replicas, scale.at(REPLICAS).int());
+        for precondition in ["metadata.uid", "metadata.resourceVersion"] {
+            new.copy_from(&scale, precondition);
+        }
+        replica_paths.copy_owners_from_scale(&scale, &mut new);
+        let mut plan = plan_update_with_owners(write, new, current, Part::Main).await?;
+        plan.warnings.extend(warnings);
+        Ok(plan)
+    }
+}
+
+fn check(scale: &mut Value, target: &Target, paths: &ScalePaths) -> Result<(), Status> {
+    check_namespace(scale, target.namespace.as_deref())?;
+    check_name(scale, &target.name)?;
+    let findings = Findings::default();
+    if !target.resource.is_custom() {
+        trireme_kinds::metadata::validate_content(&findings.root(scale).at("metadata"));
+        findings.root(scale).at(REPLICAS).non_negative();
+    } else if scale.at(REPLICAS) == UNSET_REPLICAS {
+        return Err(Status::bad_request(format!("the spec replicas field \".{}\" cannot be empty", paths.spec_replicas)));
+    }
+    findings.into_result().map(drop).map_err(|errors| Status::invalid_kind("autoscaling", KIND, &target.name, &errors))
+}
+
+/// A definition can name a path of any depth, and a write would create it.
+fn paths_of(resource: &Resource) -> Result<&ScalePaths, Status> {
+    let fits = |paths: &&ScalePaths| paths.spec_replicas.split('.').count() < DEPTH_LIMIT;
+    resource.scale.as_ref().filter(fits).ok_or_else(Status::unknown_path)
+}
+
+fn scale_of(paths: &ScalePaths, object: &Value) -> Value {
+    let status = json!({ "replicas": object.at(&paths.status_replicas).int() });
+    let mut scale = json!({ "kind": KIND, "apiVersion": API_VERSION, "spec": {}, "status": status });
+    for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
+        scale["metadata"].copy_from(&object["metadata"], field);
+    }
+    let selector = paths.selector.as_ref().map(|path| selector_text(object.at(path)));
+    for (path, value) in [(REPLICAS, json!(object.at(&paths.spec_replicas).int())), ("status.selector", json!(selector))] {
+        if !value.is_zero() {
+            scale.set(path, value);
+        }
+    }
+    scale
+}

@@ -1,0 +1,58 @@
+//! Reviews: who a caller is, and whose a token is. The answers come from the code that judges real requests.
+
+use serde_json::{Value, json};
+use trireme_kinds::{registry::Part, status::Status, validation::Findings};
+use trireme_schema::json::{Json, time_text};
+
+use crate::{
+    ApiServer,
+    access::authentication::authenticator::TokenError,
+    http::{answer::Answer, decode_body, request::ApiRequest},
+    verbs::create::check_namespace,
+    write::{Write, phases},
+};
+
+/// The valid review in the body.
+pub fn read(server: &ApiServer, request: &mut ApiRequest) -> Result<Value, Status> {
+    let mut review = decode_body::object(request)?;
+    check_namespace(&mut review, request.namespace.as_deref())?;
+    if let Some(namespace) = request.namespace.as_deref() {
+        review.set("metadata.namespace", namespace);
+    }
+    let write = Write::of(&server.writer, request)?;
+    let findings = Findings::default();
+    write.field_manager(Part::Main).update(None, &mut review);
+    request.resource.behaviour.validate(&findings.root(&review), None, &phases::context(&write, Part::Main));
+    findings.into_result().map(|_| review).map_err(|errors| Status::invalid(&request.resource, "", &errors))
+}
+
+pub fn answer(mut review: Value, status: Value) -> Answer {
+    review.set("status", status);
+    Answer::Value { code: 201, value: review }
+}
+
+/// `kubectl auth whoami`
+pub fn identity(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+    let mut review = read(server, request)?;
+    review.set("metadata", json!({ "creationTimestamp": time_text(server.objects.now()) }));
+    Ok(answer(review, json!({ "userInfo": request.context.user.to_json() })))
+}
+
+/// Whose token this is, if it is valid for one of the audiences.
+pub async fn token(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+    let review = read(server, request)?;
+    if !review.has("spec.token") {
+        return Err(Status::bad_request("token is required for TokenReview in authentication"));
+    }
+    let wanted: Vec<String> = review.at("spec.audiences").texts().map(str::to_owned).collect();
+    let status = match server.access.authenticate_token(review.at("spec.token").text(), &wanted).await {
+        Ok(found) => {
+            let own = server.access.config().api_audiences.iter().filter(|own| wanted.is_empty() || wanted.contains(own));
+            let audiences = found.audiences.unwrap_or_else(|| own.cloned().collect());
+            json!({ "authenticated": true, "user": found.user.to_json(), "audiences": audiences })
+        }
+        Err(TokenError::Invalid(why)) => json!({ "user": {}, "error": why }),
+        Err(busy) => return Err(busy.into()),
+    };
+    Ok(answer(review, status))
+}

@@ -1,0 +1,292 @@
+//! `GET` of a collection with `watch=true`: a stream of events without gaps, duplicates or changes of order.
+
+use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{FutureExt, future::BoxFuture, stream};
+use rand::RngExt;
+use serde_json::json;
+use tokio::time::{Sleep, sleep, timeout};
+use trireme_kinds::status::Status;
+use trireme_storage::{model::Revision, planted_bug};
+
+use super::list_options::{Bookmarks, InitialEvents, ListOptions};
+use crate::{
+    ApiServer,
+    caller::context::Origin,
+    conversion::UnconvertedEvents,
+    http::{answer::Answer, body, request::ApiRequest, table::IncludeObject, watch_frames::WatchFrames},
+    limits::stream_limit::StreamPermit,
+    objects::{
+        cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
+        store_error::too_large_resource_version,
+    },
+};
+
+/// A watch without a timeout of the client runs for one to two times this duration.
+const DEFAULT_WATCH_TIMEOUT: Duration = Duration::from_secs(1800);
+/// The longest timeout that a client can set.
+const MAX_WATCH_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Events that are waiting are sent together, up to about this size.
+const BATCH_BYTES: usize = 32 * 1024;
+
+/// Starts a watch. If the events after the resourceVersion are no longer available, the watch has only one event, the error 410.
+/// Clients list again when they get this error in the stream, as from `k8s.io/apiserver/pkg/storage/cacher`.
+///
+/// # Errors
+/// 400 or 422 for invalid parameters, 429 when too many watches are open, 504 for a resourceVersion that this server does not
+/// reach in time.
+pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answer, Status> {
+    let options = ListOptions::parse(&request.query, true)?;
+    let filter = Filter::parse(&request.resource, request.namespace.as_deref(), request.name.as_deref(), &request.query)?;
+    let include = IncludeObject::parse(request.query.get("includeObject"))?;
+    let mut frames = WatchFrames::new(request.resource.clone(), request.accepted, include, server.objects.clock().clone());
+    let content_type = frames.content_type();
+    // The leader's own loops must work however many watches others have.
+    let is_limited = request.context.origin != Origin::ControlLoop;
+    let permit = is_limited.then(|| server.limits.open_watch(&request.context.user.name)).transpose()?;
+    let send_state = options.initial_events == Some(InitialEvents::Sent);
+    let start = choose_start(server, &options, send_state).await?;
+    let cache = server.objects.cache(&request.resource)?;
+    if !request.resource.has_definition_of(cache.resource()) {
+        // The definition has changed since the request began. The client watches again, as after any such change.
+        return Ok(Answer::Stream { content_type, body: body::empty() });
+    }
+    let mut initial = VecDeque::new();
+    let cache_filter = filter.before_conversion(&request.resource);
+    let (subscription, from) = match start {
+        Start::State => {
+            let (snapshot, subscription) = cache.snapshot_and_subscribe(cache_filter, server.objects.caches().applied());
+            if options.initial_events != Some(InitialEvents::Skipped) {
+                server.metrics.count_list(&filter);
+                initial = server.conversions.select(&request.resource, &snapshot, &filter, None, usize::MAX).await?.0.into();
+            }
+            (subscription, snapshot.revision)
+        }
+        Start::After(revision) => match resume(server, request, &cache, &cache_filter, last_known(revision)).await {
+            Ok(subscription) => (subscription, revision),
+            Err(SubscribeError::TooOld { requested, oldest }) => {
+                frames.add_error(&Status::expired(format!("too old resource version: {requested} ({oldest})")));
+                return Ok(Answer::Stream { content_type, body: body::full(frames.encoded.pop().unwrap_or_default()) });
+            }
+        },
+    };
+    let duration = options.timeout_seconds.filter(|seconds| *seconds > 0).map_or_else(
+        || DEFAULT_WATCH_TIMEOUT + Duration::from_secs(server.objects.random().random_range(0..DEFAULT_WATCH_TIMEOUT.as_secs())),
+        |seconds| Duration::from_secs(seconds).min(MAX_WATCH_TIMEOUT),
+    );
+    // A new leader must know that its loops have all changes before they act.
+    let first_bookmark =
+        if request.context.origin == Origin::ControlLoop { Duration::ZERO } else { server.settings.bookmark_period };
+    let session = Session {
+        server: server.clone(),
+        frames,
+        initial,
+        needs_initial_bookmark: send_state && options.bookmarks == Bookmarks::Allowed,
+        subscription,
+        unconverted: UnconvertedEvents::new(&request.resource, filter),
+        sent_up_to: from,
+        bookmarks: options.bookmarks,
+        next_bookmark: Box::pin(sleep(first_bookmark)),
+        end: timeout(duration, server.shutdown.clone().cancelled_owned()).map(drop).boxed(),
+        is_finished: false,
+        _permit: permit,
+    };
+    let pieces = stream::unfold(session, |mut session| async move { session.next().await.map(|piece| (piece, session)) });
+    Ok(Answer::Stream { content_type, body: body::stream(pieces) })
+}
+
+/// The last revision that the client has seen.
+fn last_known(revision: Revision) -> Revision {
+    if planted_bug!("watch/late-start") { revision.next() } else { revision }
+}
+
+/// Starts a watch after a revision. Loads events from the store's history if the cache no longer has them, except for
+/// the few objects of a node. To list them again costs far less, and a whole zone of nodes may have been away.
+async fn resume(
+    server: &ApiServer,
+    request: &ApiRequest,
+    cache: &Arc<ResourceCache>,
+    filter: &Filter,
+    after: Revision,
+) -> Result<Subscription, SubscribeError> {
+    let subscribed = cache.subscribe(filter.clone(), after);
+    if subscribed.is_ok() || request.context.node_name().is_some() && cache.selects_few(filter) {
+        return subscribed;
+    }
+    if let Err(error) = server.objects.caches().load_events(server.objects.store(), after).await {
+        tracing::debug!(%error, %after, "failed to load events from history for a watch");
+    }
+    cache.subscribe(filter.clone(), after)
+}
+
+/// The start of a watch.
+enum Start {
+    /// The current objects.
+    State,
+    /// The first event after a revision.
+    After(Revision),
+}
+
+async fn choose_start(server: &ApiServer, options: &ListOptions, send_state: bool) -> Result<Start, Status> {
+    match options.revision {
+        // "Get State and Start at Most Recent" in Kubernetes' documentation.
+        None => {
+            server.objects.catch_up().await?;
+            Ok(Start::State)
+        }
+        Some(Revision(0)) => {
+            // The watch needs the current objects, so the caches must be filled.
+            server
+                .objects
+                .caches()
+                .wait_for(Revision(0))
+                .await
+                .map_err(|_| Status::unavailable("the watch cache is not filled yet"))?;
+            Ok(Start::State)
+        }
+        Some(revision) => {
+            let reached = server.objects.caches().wait_for(revision).await;
+            reached.map_err(|behind| too_large_resource_version(behind.requested, behind.current))?;
+            Ok(if send_state { Start::State } else { Start::After(revision) })
+        }
+    }
+}
+
+/// A running watch. The body of the response owns it, so it ends when the client disconnects.
+struct Session {
+    server: Arc<ApiServer>,
+    frames: WatchFrames,
+    /// The initial objects that have not been sent yet.
+    initial: VecDeque<Arc<CachedObject>>,
+    /// Whether a bookmark must follow the initial objects.
+    needs_initial_bookmark: bool,
+    subscription: Subscription,
+    /// Only for a kind with a conversion webhook.
+    unconverted: Option<UnconvertedEvents>,
+    /// The client has all changes up to this revision.
+    sent_up_to: Revision,
+    bookmarks: Bookmarks,
+    next_bookmark: Pin<Box<Sleep>>,
+    /// The timeout, or the shutdown of the server.
+    end: BoxFuture<'static, ()>,
+    is_finished: bool,
+    _permit: Option<Arc<StreamPermit>>,
+}
+
+impl Session {
+    async fn next(&mut self) -> Option<Bytes> {
+        loop {
+            match self.frames.encoded.pop() {
+                None if !self.is_finished => {}
+                piece => return piece,
+            }
+            if !self.initial.is_empty() || self.needs_initial_bookmark {
+                self.server.limits.work_pool().take_turn().await;
+                self.add_initial();
+                continue;
+            }
+            if self.unconverted_bytes() > 0 {
+                Box::pin(self.add_converted()).await;
+                continue;
+            }
+            tokio::select! {
+                biased;
+                () = &mut self.end => self.is_finished = true,
+                delivery = self.subscription.next() => {
+                    self.add(delivery);
+                    self.add_waiting();
+                }
+                () = &mut self.next_bookmark, if self.bookmarks == Bookmarks::Allowed => self.add_bookmark(),
+            }
+        }
+    }
+
+    fn has_room(&self) -> bool {
+        !self.is_finished && self.frames.encoded.size_bytes() + self.unconverted_bytes() < BATCH_BYTES
+    }
+
+    fn unconverted_bytes(&self) -> usize {
+        self.unconverted.as_ref().map_or(0, UnconvertedEvents::size_bytes)
+    }
+
+    async fn add_converted(&mut self) {
+        let Some(unconverted) = &mut self.unconverted else { return };
+        tokio::select! {
+            biased;
+            () = &mut self.end => self.is_finished = true,
+            events = unconverted.convert(self.server.conversions.clone()) => {
+                let add = |event: &WatchEvent| self.frames.add_object(event.kind.name(), event.object());
+                if let Err(status) = events.and_then(|events| events.iter().try_for_each(add)) {
+                    self.fail(&status);
+                }
+            }
+        }
+    }
+
+    fn add_initial(&mut self) {
+        while self.has_room() {
+            let Some(object) = self.initial.pop_front() else {
+                self.initial = VecDeque::new();
+                if std::mem::take(&mut self.needs_initial_bookmark) {
+                    let annotations = json!({ "k8s.io/initial-events-end": "true" });
+                    self.frames
+                        .add_bookmark(json!({ "resourceVersion": self.sent_up_to.to_string(), "annotations": annotations }));
+                }
+                return;
+            };
+            self.add_object(ChangeKind::Added, &object);
+        }
+    }
+
+    /// The stream of a disconnected watcher ends without an error, and the client resumes from its last event.
+    fn add(&mut self, delivery: Option<Delivery>) {
+        match delivery {
+            Some(Delivery::Event(event)) => {
+                self.sent_up_to = self.sent_up_to.max(event.change.revision);
+                match &mut self.unconverted {
+                    Some(unconverted) => unconverted.push(&event.change),
+                    None => self.add_object(event.kind, event.object()),
+                }
+            }
+            Some(Delivery::Transaction(events)) => events.into_iter().for_each(|event| self.add(Some(Delivery::Event(event)))),
+            Some(Delivery::Expired) => self.fail(&Status::expired("The resourceVersion for the provided watch is too old.")),
+            None => self.is_finished = true,
+        }
+    }
+
+    /// Adds waiting events while there is room. Returns whether the watcher is connected and has no more.
+    fn add_waiting(&mut self) -> bool {
+        while self.has_room() {
+            match self.subscription.try_next() {
+                TryNext::Delivery(delivery) => self.add(Some(delivery)),
+                TryNext::Disconnected => self.add(None),
+                TryNext::Empty => return true,
+            }
+        }
+        false
+    }
+
+    /// A bookmark at the newest revision, after all waiting events. A disconnected watcher has missed changes. It gets its
+    /// remaining events but no bookmark, because it would then resume after the changes that it has missed.
+    fn add_bookmark(&mut self) {
+        // The channel has every change up to this revision, unless the watcher was disconnected.
+        let applied = self.server.objects.caches().applied();
+        if self.add_waiting() && self.unconverted_bytes() == 0 {
+            self.sent_up_to = self.sent_up_to.max(applied);
+            self.frames.add_bookmark(json!({ "resourceVersion": self.sent_up_to.to_string() }));
+            self.next_bookmark.set(sleep(self.server.settings.bookmark_period));
+        }
+    }
+
+    fn add_object(&mut self, kind: ChangeKind, object: &CachedObject) {
+        if let Err(status) = self.frames.add_object(kind.name(), object) {
+            self.fail(&status);
+        }
+    }
+
+    fn fail(&mut self, status: &Status) {
+        self.frames.add_error(status);
+        self.is_finished = true;
+    }
+}

@@ -1,0 +1,308 @@
+//! Every write of an object: read it, plan the change, and write it if nobody else has changed it in the meantime.
+
+pub mod loop_rights;
+mod node_scope;
+pub mod own_writes;
+pub mod ownership;
+pub mod phases;
+mod plan;
+mod queues;
+mod quota_turn;
+mod revisions;
+mod turns;
+mod writer;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use trireme_kinds::{registry::Resource, status::Status};
+use trireme_schema::{json::Json, managed::MANAGED_FIELDS, parse::is_nested_within_limits};
+use trireme_storage::{
+    model::{Compare, Operation, OperationResult, Revision, Transaction, TransactionResult},
+    planted_bug,
+};
+
+use self::turns::Turns;
+pub use self::{
+    plan::{Change, Plan, WriteKind},
+    writer::Writer,
+};
+use crate::{
+    access::Access,
+    admission::{Admission, WriteRequest},
+    caller::context::RequestContext,
+    conversion::Converter,
+    http::{
+        answer::Answer,
+        request::{ApiRequest, Persistence},
+    },
+    objects::{
+        Objects, form,
+        form::{Format, locally_converted_version, other_stored_version, to_stored},
+        store_error::status_of,
+        stored_json::with_revision,
+        target::{Current, Target, TransactionExtras},
+    },
+};
+
+/// The field manager of the server's own writes.
+const OWN_MANAGER: &str = "kube-apiserver";
+
+/// The largest object. Each master and each control loop parses an object at every change. etcd's own limit is 1.5 MiB, but of
+/// protobuf, which is shorter than JSON.
+const OBJECT_LIMIT_BYTES: usize = 2 * 1024 * 1024;
+/// A node agent must leave room, or it could keep others from adding a taint to its Node.
+const NODE_OBJECT_LIMIT_BYTES: usize = OBJECT_LIMIT_BYTES - 64 * 1024;
+
+/// Plans a write from the current object. It is called again when the object has changed before it could be written.
+#[async_trait]
+pub trait Modification: Send {
+    /// Plans the write. `current` is `None` when the object does not exist.
+    ///
+    /// # Errors
+    /// The error for the client. If `current` may have been out of date, the server plans again with the newest object first.
+    async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status>;
+
+    fn kind(&self) -> WriteKind {
+        WriteKind::Write
+    }
+}
+
+/// Who writes which object.
+#[derive(Clone)]
+pub struct Write<'a> {
+    pub writer: &'a Writer,
+    pub context: &'a RequestContext,
+    /// The name under which the writer owns fields.
+    pub manager: &'a str,
+    pub target: Target,
+    /// The name by which the request was authorized. A POST has none.
+    pub name_in_path: &'a str,
+    pub persistence: Persistence,
+}
+
+pub struct WriteOutcome {
+    pub effect: Effect,
+    /// The object in the version of the target.
+    pub json: Bytes,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    Created,
+    Updated,
+    Removed,
+}
+
+impl WriteOutcome {
+    pub fn into_answer(self, request: &mut ApiRequest) -> Answer {
+        request.warnings.extend(self.warnings);
+        Answer::object(if self.effect == Effect::Created { 201 } else { 200 }, &request.resource, self.json)
+    }
+}
+
+impl<'a> Write<'a> {
+    /// The write of a request to the object in its path.
+    ///
+    /// # Errors
+    /// 422 for invalid options.
+    pub fn of(writer: &'a Writer, request: &'a ApiRequest) -> Result<Self, Status> {
+        let name_in_path = request.name.as_deref().unwrap_or_default();
+        let target =
+            Target { resource: request.resource.clone(), namespace: request.namespace.clone(), name: name_in_path.to_owned() };
+        let manager = request.field_manager()?;
+        Ok(Self { writer, context: &request.context, manager, target, name_in_path, persistence: request.persistence()? })
+    }
+
+    /// A write of the server itself.
+    pub fn own(writer: &'a Writer, context: &'a RequestContext, target: Target) -> Self {
+        Self { writer, context, manager: OWN_MANAGER, target, name_in_path: "", persistence: Persistence::Stored }
+    }
+
+    pub fn objects(&self) -> &'a Objects {
+        &self.writer.objects
+    }
+
+    pub fn admission(&self) -> &'a Admission {
+        &self.writer.admission
+    }
+
+    /// What admission sees of this write.
+    pub fn request(&self) -> WriteRequest<'_> {
+        WriteRequest { objects: self.objects(), context: self.context, target: &self.target, name_in_path: self.name_in_path }
+    }
+
+    pub fn access(&self) -> &'a Access {
+        &self.writer.access
+    }
+
+    pub fn converter(&self) -> Option<Converter<'_>> {
+        Converter::of(&self.writer.conversions, &self.target.resource)
+    }
+
+    /// Reads the object, plans the change and writes it. Starts again when the object has changed in between, for as long as the
+    /// caller waits.
+    pub async fn run(&self, modification: &mut dyn Modification) -> Result<WriteOutcome, Status> {
+        let Self { writer, target, .. } = self;
+        let objects = self.objects();
+        let key = target.key();
+        let is_dry_run = self.persistence == Persistence::DryRun;
+        // A webhook can be slow. Such a write plans as rarely as possible, and takes no turn that other kinds could wait for.
+        let has_webhook = self.converter().is_some();
+        let mut turns = Turns::default();
+        let mut basis = if is_dry_run || has_webhook { self.newest().await? } else { self.local().await? };
+        loop {
+            let planned = self.plan(basis.current.as_ref(), modification).await;
+            let is_a_change = matches!(planned, Ok(EncodedPlan { is_unchanged: false, .. }));
+            if !basis.is_newest && !is_a_change {
+                basis = self.newest().await?;
+                continue;
+            }
+            let mut planned = planned?;
+            // This is how users finish the rotation of an encryption key.
+            if planned.is_unchanged && objects.encrypted().has_old_key(&key).await.map_err(|error| status_of(&error))? {
+                planned.is_unchanged = false;
+            }
+            let seen = basis.current.as_ref().map_or(Revision::default(), |current| current.revision);
+            if planned.is_unchanged || is_dry_run {
+                return planned.into_outcome(&target.resource, seen);
+            }
+            if !has_webhook && turns.waited_for_quota(writer, target, &planned.extras).await {
+                basis.current = writer.read_local(target).await?;
+                continue;
+            }
+            // Freeing it is cheaper now, while it is still in the processor's cache.
+            drop(basis);
+            let mut transaction = planned.transaction(&key, seen, self.context);
+            transaction.success = revisions::separate(objects.caches(), transaction.success);
+            let result = objects.store().transact(transaction).await.map_err(|error| status_of(&error))?;
+            if result.succeeded {
+                turns.end().await;
+                return planned.into_outcome(&target.resource, result.revision);
+            }
+            basis = self.after_conflict(result).await?;
+            if !has_webhook && turns.waited_after_conflict(writer, &key).await {
+                basis = self.local().await?;
+            }
+        }
+    }
+
+    async fn local(&self) -> Result<Basis, Status> {
+        Ok(Basis { current: self.writer.read_local(&self.target).await?, is_newest: false })
+    }
+
+    async fn newest(&self) -> Result<Basis, Status> {
+        Ok(Basis { current: self.writer.read_newest(&self.target).await?, is_newest: true })
+    }
+
+    /// A transaction whose comparison fails reads the object.
+    async fn after_conflict(&self, result: TransactionResult) -> Result<Basis, Status> {
+        let current = match result.responses.into_iter().next() {
+            Some(OperationResult::Range(range)) => self.writer.decode(&self.target, range.key_values.into_iter().next()).await?,
+            _ => self.writer.read_newest(&self.target).await?,
+        };
+        // The next plan may read the caches, so they must have the change that made the comparison fail.
+        let _ = self.objects().caches().wait_for(result.revision).await;
+        Ok(Basis { current, is_newest: true })
+    }
+
+    /// Plans the write, and checks that the caller may do it.
+    async fn plan(&self, current: Option<&Current>, modification: &mut dyn Modification) -> Result<EncodedPlan, Status> {
+        node_scope::check(&self.context.user, &self.target, current, modification.kind())?;
+        let mut plan = modification.plan(self, current).await?;
+        let resource = &self.target.resource;
+        let (Some(converter), Some(stored_version), Change::Put(object)) =
+            (self.converter(), other_stored_version(resource), &mut plan.change)
+        else {
+            return EncodedPlan::new(resource, plan, current, modification.kind(), self.context);
+        };
+        object.remove_at("metadata.resourceVersion");
+        *object = converter.convert(object, stored_version).await?;
+        let planned = EncodedPlan::new(resource, plan, current, modification.kind(), self.context)?;
+        // The answer is converted before the write, so that an error of the webhook means that nothing was written.
+        let with_defaults = form::convert(resource, form::parse(&planned.stored)?, stored_version)?;
+        let answer = form::to_json(&converter.convert(&with_defaults, &resource.api_version).await?);
+        Ok(EncodedPlan { converted: Some(answer.into()), ..planned })
+    }
+}
+
+/// The object from which a write is planned.
+struct Basis {
+    current: Option<Current>,
+    /// This member's own state may be behind. A write finds that out, because the store compares the revision. An error or a dry
+    /// run does not, so both need the newest object.
+    is_newest: bool,
+}
+
+/// A plan whose object is encoded for the store.
+struct EncodedPlan {
+    effect: Effect,
+    stored: Bytes,
+    /// The stored object as a webhook has converted it for the client.
+    converted: Option<Bytes>,
+    /// Whether nothing needs to be written.
+    is_unchanged: bool,
+    extras: TransactionExtras,
+    warnings: Vec<String>,
+}
+
+impl EncodedPlan {
+    fn new(
+        resource: &Resource,
+        Plan { change, extras, warnings }: Plan,
+        current: Option<&Current>,
+        kind: WriteKind,
+        context: &RequestContext,
+    ) -> Result<Self, Status> {
+        let (effect, object) = match change {
+            Change::Remove(object) => (Effect::Removed, object),
+            Change::Put(object) => (if current.is_some() { Effect::Updated } else { Effect::Created }, object),
+        };
+        let stored = to_stored(resource, object)?;
+        let before = current.map_or(&[][..], |current| &current.stored);
+        let stored = if kind == WriteKind::Apply { stored } else { without_excess_owners(stored)? };
+        // An object that is too large already may still be made smaller, or deleted.
+        let limit = if context.node_name().is_some() { NODE_OBJECT_LIMIT_BYTES } else { OBJECT_LIMIT_BYTES };
+        if effect != Effect::Removed && kind != WriteKind::Delete && stored.len() > limit.max(before.len()) {
+            return Err(Status::too_large(format!("Request entity too large: limit of an object is {limit}")));
+        }
+        let is_unchanged = effect == Effect::Updated && stored == before && extras.operations.is_empty();
+        Ok(Self { effect, stored, converted: None, is_unchanged, extras, warnings })
+    }
+
+    /// Writes the object if it still has the revision `seen`, and reads it otherwise.
+    fn transaction(&mut self, key: &str, seen: Revision, context: &RequestContext) -> Transaction {
+        let key = Bytes::copy_from_slice(key.as_bytes());
+        let mut compares = vec![Compare::mod_revision(key.clone(), seen)];
+        if planted_bug!("update/unchecked") && self.effect != Effect::Created {
+            compares.clear();
+        }
+        let mut success = match self.effect {
+            Effect::Created | Effect::Updated => vec![Operation::put(key.clone(), self.stored.clone())],
+            Effect::Removed => vec![Operation::delete(key.clone())],
+        };
+        compares.append(&mut self.extras.compares);
+        success.append(&mut self.extras.operations);
+        Transaction { compares, success, failure: vec![Operation::get(key)], fence: context.fence }
+    }
+
+    fn into_outcome(self, resource: &Resource, revision: Revision) -> Result<WriteOutcome, Status> {
+        let json = self.converted.unwrap_or(self.stored);
+        // Only the dry run of a creation has no revision.
+        let json = if revision == Revision::default() { json } else { with_revision(&json, revision) };
+        let json =
+            if locally_converted_version(resource).is_some() { form::encode(resource, &json, Format::Json)? } else { json };
+        Ok(WriteOutcome { effect: self.effect, json, warnings: self.warnings })
+    }
+}
+
+/// As in Kubernetes, an object that is too large with its managed fields is stored without them. So is one that they make too
+/// deep: a client could not send it back.
+fn without_excess_owners(stored: Bytes) -> Result<Bytes, Status> {
+    if stored.len() <= OBJECT_LIMIT_BYTES && is_nested_within_limits(&stored) {
+        return Ok(stored);
+    }
+    let mut object = form::parse(&stored)?;
+    object.remove_at(MANAGED_FIELDS);
+    Ok(form::to_json(&object).into())
+}

@@ -1,0 +1,80 @@
+//! Accepts the connections of other members.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use hyper_util::{
+    rt::{TokioExecutor, TokioIo, TokioTimer},
+    server::conn::auto,
+    service::TowerToHyperService,
+};
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+use trireme_primitives::member::MemberId;
+use trireme_transport::{
+    serve::{accept, handshake},
+    tcp::TcpConnection,
+};
+
+use super::{
+    peer_server::{PeerServer, PeerServices},
+    target_check::{ExpectedTarget, TargetCheck},
+};
+use crate::{
+    raft::wire::proto::peer_server,
+    transport::{channel::Channels, protocol::MAX_MESSAGE_BYTES},
+};
+
+/// Serves the protocol between members.
+#[derive(Clone)]
+pub struct PeerListener {
+    pub member_id: MemberId,
+    pub channels: Channels,
+    pub services: Arc<PeerServices>,
+    pub keep_alive_interval: Duration,
+    pub keep_alive_timeout: Duration,
+}
+
+impl PeerListener {
+    /// Serves other members on `listener` until `shutdown`, then closes every connection.
+    pub async fn run(self, listener: TcpListener, shutdown: CancellationToken) {
+        // Dropping the connections closes them.
+        let _closed = accept(listener, &shutdown, |stream, peer| {
+            let this = self.clone();
+            async move {
+                if let Err(reason) = this.serve_connection(stream, peer).await {
+                    tracing::debug!(%peer, reason, "the connection of a member ended");
+                }
+            }
+        })
+        .await;
+    }
+
+    async fn serve_connection(self, stream: TcpConnection, peer: SocketAddr) -> Result<(), String> {
+        let tls = self.channels.tls().clone();
+        let Some(stream) = handshake(stream, peer, tls.server.clone()).await else { return Ok(()) };
+        if !tls.is_member(stream.get_ref().1.peer_certificates()) {
+            tracing::warn!(%peer, "refused a client whose certificate is not that of a member of this cluster");
+            return Err("not the certificate of a member".to_owned());
+        }
+        let expected = Arc::new(ExpectedTarget {
+            cluster: self.channels.cluster().clone(),
+            member: self.member_id.0.to_string(),
+            folder: self.services.folder.ids().own.to_string(),
+        });
+        let server = peer_server::PeerServer::new(PeerServer { services: self.services })
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES);
+        let mut builder = auto::Builder::new(TokioExecutor::new()).http2_only();
+        builder
+            .http2()
+            .timer(TokioTimer::new())
+            .initial_stream_window_size(4 << 20)
+            .initial_connection_window_size(8 << 20)
+            .keep_alive_interval(self.keep_alive_interval)
+            .keep_alive_timeout(self.keep_alive_timeout);
+        builder
+            .serve_connection(TokioIo::new(stream), TowerToHyperService::new(TargetCheck { expected, inner: server }))
+            .await
+            .map_err(|error| error.to_string())
+    }
+}

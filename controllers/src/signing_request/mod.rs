@@ -1,0 +1,5 @@
+//! The controllers of CertificateSigningRequests. The signer needs the authority's key, so it is a part of the API server.
+
+pub mod approver;
+pub mod cleaner;
+mod state;

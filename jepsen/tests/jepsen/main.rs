@@ -1,0 +1,4 @@
+//! The harness against real clusters.
+
+mod crash;
+mod run;

@@ -1,0 +1,299 @@
+//! A Kubernetes client that knows all masters and fails over between them.
+//!
+//! All masters have certificates for the same names. So the client always connects to `kubernetes`, and its connector chooses the
+//! master: the first one that accepts a connection and finishes the TLS handshake in time. A connection ends when the master
+//! stops responding to HTTP/2 pings, or after several failed requests in a row ([`failover`]). The next request then goes to
+//! another master. The timeouts grow while the masters are slow ([`patience`]).
+
+mod failover;
+mod patience;
+mod silence;
+
+use std::{
+    future::Future,
+    io,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use http::Uri;
+use hyper_util::{
+    client::legacy::{
+        Client,
+        connect::{Connected, Connection},
+    },
+    rt::{TokioIo, TokioTimer},
+};
+use kube::client::{Body, middleware::BaseUriLayer};
+use rustls::ClientConfig;
+use tokio::{runtime::Handle, time::timeout};
+use tokio_rustls::client::TlsStream;
+use tokio_util::{
+    sync::{CancellationToken, WaitForCancellationFutureOwned},
+    task::AbortOnDropHandle,
+};
+use tower::{Layer, Service};
+use trireme_transport::{
+    dial::{self, MASTER, dial},
+    tcp::TcpConnection,
+};
+
+use self::{
+    failover::{FailoverLayer, Masters},
+    patience::Patience,
+    silence::{PING_INTERVAL, Silence},
+};
+
+/// How long a master may take to accept a connection and finish the handshake before the next one is tried.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// `hyper` cannot change its ping timeout later. This one is so long that [`Silence`] ends a connection first.
+const FIXED_PING_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A client for `masters` (`host:port`), in order of preference. Its connections run on the caller's runtime, also if a task of
+/// another one needs them first.
+pub fn connect(masters: Vec<String>, tls: ClientConfig) -> anyhow::Result<kube::Client> {
+    anyhow::ensure!(!masters.is_empty(), "the list of masters is empty");
+    let masters = Masters::new(masters);
+    let connector = FailoverConnector {
+        runtime: Handle::current(),
+        masters: Arc::clone(&masters),
+        tls: dial::speaking("h2", tls),
+        for_handshake: Arc::new(Patience::new(CONNECT_TIMEOUT)),
+        for_ping: Arc::new(Patience::new(PING_TIMEOUT)),
+    };
+    let http = Client::builder(SpawnOn(Handle::current()))
+        .http2_only(true)
+        .timer(TokioTimer::new())
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .http2_keep_alive_timeout(FIXED_PING_TIMEOUT)
+        .http2_keep_alive_while_idle(true)
+        .build::<_, Body>(connector);
+    let base: Uri = format!("https://{MASTER}/").parse()?;
+    Ok(kube::Client::new(BaseUriLayer::new(base).layer(FailoverLayer(masters).layer(http)), "default"))
+}
+
+#[derive(Clone)]
+struct SpawnOn(Handle);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for SpawnOn {
+    fn execute(&self, task: F) {
+        self.0.spawn(task);
+    }
+}
+
+#[derive(Clone)]
+struct FailoverConnector {
+    runtime: Handle,
+    masters: Arc<Masters>,
+    tls: Arc<ClientConfig>,
+    for_handshake: Arc<Patience>,
+    for_ping: Arc<Patience>,
+}
+
+impl FailoverConnector {
+    async fn connect(self) -> io::Result<MasterStream> {
+        let (masters, abandoned) = self.masters.candidates();
+        let limit = self.for_handshake.timeout();
+        let mut failures = Vec::new();
+        let mut has_expired = false;
+        for (index, master) in masters {
+            match timeout(limit, dial(&master, MASTER, &self.tls)).await {
+                Ok(Ok(stream)) => {
+                    self.masters.on_connected(index, &abandoned);
+                    return Ok(MasterStream::new(stream, abandoned, Silence::new(self.for_ping)));
+                }
+                Ok(Err(error)) => failures.push(format!("{master}: {error}")),
+                Err(_elapsed) => {
+                    has_expired = true;
+                    failures.push(format!("{master}: no response within {limit:?}"));
+                }
+            }
+        }
+        // Only now, so that one dead master does not make every connection slower.
+        if has_expired {
+            self.for_handshake.on_expired();
+        }
+        Err(io::Error::new(io::ErrorKind::NotConnected, format!("no master responds ({})", failures.join("; "))))
+    }
+}
+
+impl Service<Uri> for FailoverConnector {
+    type Response = MasterStream;
+    type Error = io::Error;
+    type Future = Pin<Box<dyn Future<Output = io::Result<MasterStream>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let connecting = AbortOnDropHandle::new(self.runtime.spawn(self.clone().connect()));
+        Box::pin(async { connecting.await? })
+    }
+}
+
+/// An HTTP/2 connection to one master. Reads fail once the client has abandoned that master, or it has been silent for too long.
+struct MasterStream {
+    stream: TokioIo<TlsStream<TcpConnection>>,
+    abandoned: CancellationToken,
+    /// Wakes the reader when `abandoned` is cancelled.
+    on_abandoned: Pin<Box<WaitForCancellationFutureOwned>>,
+    silence: Silence,
+}
+
+impl MasterStream {
+    fn new(stream: TlsStream<TcpConnection>, abandoned: CancellationToken, silence: Silence) -> Self {
+        Self { stream: TokioIo::new(stream), on_abandoned: Box::pin(abandoned.clone().cancelled_owned()), abandoned, silence }
+    }
+}
+
+impl Connection for MasterStream {
+    fn connected(&self) -> Connected {
+        Connected::new().negotiated_h2()
+    }
+}
+
+impl hyper::rt::Read for MasterStream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: hyper::rt::ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+        if self.abandoned.is_cancelled() || self.on_abandoned.as_mut().poll(cx).is_ready() {
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionAborted, "requests to this master fail")));
+        }
+        let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        if read.is_ready() {
+            self.silence.on_read();
+            return read;
+        }
+        self.silence.poll_too_long(cx).map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, "the master does not answer pings")))
+    }
+}
+
+impl hyper::rt::Write for MasterStream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &[u8]) -> Poll<io::Result<usize>> {
+        self.silence.on_write(cx);
+        Pin::new(&mut self.stream).poll_write(cx, buffer)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        convert::Infallible,
+        sync::atomic::{AtomicUsize, Ordering},
+    };
+
+    use http::{Request, Response, StatusCode};
+    use http_body_util::Full;
+    use hyper_util::{rt::TokioExecutor, server::conn::auto::Builder};
+    use k8s_openapi::api::core::v1::ConfigMap;
+    use kube::{Api, api::PostParams};
+    use rustls_pki_types::PrivateKeyDer;
+
+    use super::*;
+
+    /// A master that responds to every request with `status`. Returns its address and its number of requests.
+    async fn master(tls: Arc<rustls::ServerConfig>, status: StatusCode) -> (String, Arc<AtomicUsize>) {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let requests = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&requests);
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let Ok(stream) = tokio_rustls::TlsAcceptor::from(Arc::clone(&tls)).accept(stream).await else { continue };
+                let counter = Arc::clone(&counter);
+                let service = hyper::service::service_fn(move |_: Request<hyper::body::Incoming>| {
+                    counter.fetch_add(1, Ordering::SeqCst);
+                    let body = Full::<bytes::Bytes>::from("{\"metadata\":{\"name\":\"made\"}}");
+                    async move { Ok::<_, Infallible>(Response::builder().status(status).body(body).unwrap()) }
+                });
+                tokio::spawn(
+                    async move { Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await },
+                );
+            }
+        });
+        (address, requests)
+    }
+
+    fn tls() -> (Arc<rustls::ServerConfig>, ClientConfig) {
+        trireme_transport::tls::install_provider();
+        let key = rcgen::generate_simple_self_signed([MASTER.to_owned()]).unwrap();
+        let private = PrivateKeyDer::try_from(key.signing_key.serialize_der()).unwrap();
+        let mut server = rustls::ServerConfig::builder()
+            .with_no_client_auth()
+            .with_single_cert(vec![key.cert.der().clone()], private)
+            .unwrap();
+        server.alpn_protocols = vec![b"h2".to_vec()];
+        let server = Arc::new(server);
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add(key.cert.der().clone()).unwrap();
+        (server, ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+    }
+
+    /// A master that starts each handshake after `delay`, and then never answers.
+    async fn silent_master(tls: Arc<rustls::ServerConfig>, delay: Duration) -> String {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let acceptor = tokio_rustls::TlsAcceptor::from(Arc::clone(&tls));
+                tokio::spawn(async move {
+                    tokio::time::sleep(delay).await;
+                    let _open = acceptor.accept(stream).await;
+                    std::future::pending::<()>().await;
+                });
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn a_slow_master_gets_more_time_at_each_attempt() {
+        let (server, tls) = tls();
+        let delay = CONNECT_TIMEOUT + Duration::from_millis(200);
+        let client = connect(vec![silent_master(server, delay).await], tls).unwrap();
+        let first_ping = delay + PING_INTERVAL;
+        for expected in [CONNECT_TIMEOUT, first_ping + PING_TIMEOUT, first_ping + 2 * PING_TIMEOUT] {
+            let started = tokio::time::Instant::now();
+            assert!(client.apiserver_version().await.is_err());
+            assert!((expected..expected + PING_TIMEOUT).contains(&started.elapsed()), "{:?}", started.elapsed());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_connection_does_not_depend_on_the_runtime_that_used_it_first() {
+        let (server, tls) = tls();
+        let maps: Api<ConfigMap> =
+            Api::namespaced(connect(vec![master(server, StatusCode::OK).await.0], tls).unwrap(), "default");
+        let other = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let other_maps = maps.clone();
+        let use_once = move || other.block_on(other_maps.get("made")).map(|_| other);
+        let stalled = tokio::task::spawn_blocking(use_once).await.unwrap().unwrap();
+        let answer = maps.get("made").await;
+        stalled.shutdown_background();
+        answer.unwrap();
+    }
+
+    #[tokio::test]
+    async fn requests_move_away_from_a_master_that_returns_errors() {
+        let (server, tls) = tls();
+        let (failing, failed_requests) = master(Arc::clone(&server), StatusCode::SERVICE_UNAVAILABLE).await;
+        let (healthy, good_requests) = master(server, StatusCode::CREATED).await;
+        let maps: Api<ConfigMap> = Api::namespaced(connect(vec![failing, healthy], tls).unwrap(), "default");
+        let mut failures = 0;
+        while maps.create(&PostParams::default(), &ConfigMap::default()).await.is_err() {
+            failures += 1;
+            assert!(failures < 10, "the client stays with the failing master");
+        }
+        assert_eq!((failures, failed_requests.load(Ordering::SeqCst), good_requests.load(Ordering::SeqCst)), (3, 3, 1));
+    }
+}

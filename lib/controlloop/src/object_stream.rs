@@ -1,0 +1,337 @@
+//! A stream of updates for the objects of one kind. It continues over broken watches. Each new list is compared with the objects
+//! that were reported before, so that users of the stream need no special handling for lists.
+
+use std::{
+    collections::{HashMap, HashSet, VecDeque},
+    fmt::{Debug, Display},
+    time::Duration,
+};
+
+use futures::{
+    Stream, StreamExt,
+    stream::{self, BoxStream},
+};
+use kube::{
+    Api, Resource,
+    api::{ListParams, WatchEvent, WatchParams},
+};
+use serde::de::DeserializeOwned;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use crate::{lean::Lean, retry::Retry};
+
+const OBJECTS_PER_PAGE: u32 = 500;
+/// The server ends a watch after this time at the latest.
+const LONGEST_WATCH: Duration = Duration::from_secs(290);
+/// A watch that is silent for longer has lost its connection.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(LONGEST_WATCH.as_secs() + 5);
+
+/// Namespace and name. The namespace is empty for cluster-scoped kinds.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct ObjectKey {
+    pub namespace: String,
+    pub name: String,
+}
+
+impl ObjectKey {
+    pub fn new(namespace: impl Into<String>, name: impl Into<String>) -> Self {
+        ObjectKey { namespace: namespace.into(), name: name.into() }
+    }
+
+    pub fn of<K: Resource>(object: &K) -> Self {
+        let meta = object.meta();
+        ObjectKey::new(meta.namespace.clone().unwrap_or_default(), meta.name.clone().unwrap_or_default())
+    }
+}
+
+impl Display for ObjectKey {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.namespace.is_empty() {
+            write!(formatter, "{}", self.name)
+        } else {
+            write!(formatter, "{}/{}", self.namespace, self.name)
+        }
+    }
+}
+
+/// One element of the stream.
+#[derive(Debug)]
+pub enum Update<K> {
+    /// The current state of an object. It may be the same as before.
+    Present(K),
+    /// The object was deleted. It may have been replaced by a new one with the same name.
+    Gone { key: ObjectKey, uid: String, last_state: Option<K> },
+    /// A list is complete: all its objects have been reported.
+    Listed,
+}
+
+impl<K> Update<K> {
+    /// The same update for another form of the object.
+    pub fn convert<T>(&self, convert: impl FnOnce(&K) -> T) -> Update<T> {
+        match self {
+            Self::Present(object) => Update::Present(convert(object)),
+            Self::Gone { key, uid, last_state } => {
+                Update::Gone { key: key.clone(), uid: uid.clone(), last_state: last_state.as_ref().map(convert) }
+            }
+            Self::Listed => Update::Listed,
+        }
+    }
+}
+
+/// Turns lists and events into updates.
+struct Reported<K> {
+    /// The objects that have been reported as present.
+    uids: HashMap<ObjectKey, String>,
+    /// Those of them that the current list has not shown yet.
+    unlisted: HashSet<ObjectKey>,
+    /// What the user of the stream has not taken yet.
+    updates: VecDeque<Update<K>>,
+}
+
+impl<K: Resource> Reported<K> {
+    fn new() -> Self {
+        Self { uids: HashMap::new(), unlisted: HashSet::new(), updates: VecDeque::new() }
+    }
+
+    fn begin_list(&mut self) {
+        self.unlisted = self.uids.keys().cloned().collect();
+    }
+
+    fn end_list(&mut self) {
+        for key in std::mem::take(&mut self.unlisted) {
+            self.gone(key, None);
+        }
+    }
+
+    fn present(&mut self, object: K) {
+        let key = ObjectKey::of(&object);
+        let uid = object.meta().uid.as_deref().unwrap_or_default();
+        self.unlisted.remove(&key);
+        if self.uids.get(&key).is_none_or(|known| known != uid) {
+            self.gone(key.clone(), None);
+            self.uids.insert(key, uid.to_owned());
+        }
+        self.updates.push_back(Update::Present(object));
+    }
+
+    fn gone(&mut self, key: ObjectKey, last_state: Option<K>) {
+        if let Some(uid) = self.uids.remove(&key) {
+            self.updates.push_back(Update::Gone { key, uid, last_state });
+        }
+    }
+}
+
+/// What a stream does next.
+enum Step<K> {
+    List { continue_token: Option<String> },
+    StartWatch,
+    Read(BoxStream<'static, kube::Result<WatchEvent<Lean<K>>>>),
+}
+
+struct Follower<K> {
+    api: Api<Lean<K>>,
+    selection: ListParams,
+    retry: Retry,
+    step: Step<K>,
+    reported: Reported<K>,
+    /// All changes up to this resourceVersion have been reported.
+    version: String,
+    /// Whether a list is complete, and [`Update::Listed`] has not been reported for it yet.
+    is_list_unreported: bool,
+    required_version: watch::Receiver<Option<u64>>,
+}
+
+impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Follower<K> {
+    async fn next(&mut self) -> Update<K> {
+        loop {
+            if let Some(update) = self.reported.updates.pop_front() {
+                // Decoded objects are large, and a process can have thousands of streams.
+                if self.reported.updates.is_empty() {
+                    self.reported.updates = VecDeque::new();
+                }
+                return update;
+            }
+            if self.is_list_unreported && self.has_required_version() {
+                self.is_list_unreported = false;
+                return Update::Listed;
+            }
+            if let Err(error) = self.advance().await {
+                self.back_off(&error).await;
+            }
+        }
+    }
+
+    fn has_required_version(&self) -> bool {
+        self.required_version.borrow().is_some_and(|required| self.version.parse().unwrap_or(0) >= required)
+    }
+
+    async fn advance(&mut self) -> kube::Result<()> {
+        match std::mem::replace(&mut self.step, Step::StartWatch) {
+            Step::List { continue_token } => Box::pin(self.list_page(continue_token)).await,
+            Step::StartWatch => Box::pin(self.start_watch()).await,
+            Step::Read(mut events) => {
+                let event = tokio::select! {
+                    event = timeout(SILENCE_TIMEOUT, events.next()) => event.ok().flatten(),
+                    // A new watch of a control loop says at once how far it is, even if none of its objects has changed.
+                    Ok(()) = self.required_version.changed(), if self.is_list_unreported => None,
+                };
+                match event {
+                    Some(Err(kube::Error::SerdeError(error))) => {
+                        tracing::warn!(url = self.api.resource_url(), %error, "failed to decode an event; skipping it");
+                    }
+                    Some(event) => self.on_event(event?)?,
+                    None => return Ok(()),
+                }
+                self.step = Step::Read(events);
+                Ok(())
+            }
+        }
+    }
+
+    async fn list_page(&mut self, continue_token: Option<String>) -> kube::Result<()> {
+        self.step = Step::List { continue_token: None };
+        let is_first = continue_token.is_none();
+        let page = self.api.list(&ListParams { continue_token, limit: Some(OBJECTS_PER_PAGE), ..self.selection.clone() }).await?;
+        if is_first {
+            self.is_list_unreported = false;
+            self.reported.begin_list();
+        }
+        for object in page.items {
+            self.reported.present(object.0);
+        }
+        match page.metadata.continue_.filter(|token| !token.is_empty()) {
+            Some(token) => self.step = Step::List { continue_token: Some(token) },
+            None => {
+                self.reported.end_list();
+                self.retry.reset();
+                self.version = page.metadata.resource_version.unwrap_or_default();
+                (self.step, self.is_list_unreported) = (Step::StartWatch, true);
+            }
+        }
+        // Inside a master, the next page is there without waiting.
+        tokio::task::yield_now().await;
+        Ok(())
+    }
+
+    async fn start_watch(&mut self) -> kube::Result<()> {
+        let ListParams { label_selector, field_selector, .. } = self.selection.clone();
+        let timeout = self.retry.jitter.up_to(LONGEST_WATCH).as_secs().try_into().ok();
+        let params = WatchParams { label_selector, field_selector, timeout, ..WatchParams::default() };
+        self.step = Step::Read(self.api.watch(&params, &self.version).await?.boxed());
+        Ok(())
+    }
+
+    fn on_event(&mut self, event: WatchEvent<Lean<K>>) -> kube::Result<()> {
+        match event {
+            WatchEvent::Added(Lean(object)) | WatchEvent::Modified(Lean(object)) => {
+                self.version = object.meta().resource_version.clone().unwrap_or_default();
+                self.reported.present(object);
+            }
+            WatchEvent::Deleted(Lean(object)) => {
+                self.version = object.meta().resource_version.clone().unwrap_or_default();
+                self.reported.gone(ObjectKey::of(&object), Some(object));
+            }
+            WatchEvent::Bookmark(bookmark) => self.version = bookmark.metadata.resource_version,
+            WatchEvent::Error(status) => return Err(kube::Error::Api(status)),
+        }
+        self.retry.reset();
+        Ok(())
+    }
+
+    async fn back_off(&mut self, error: &kube::Error) {
+        let code = if let kube::Error::Api(status) = error { status.code } else { 0 };
+        // The version of the watch is too old.
+        if code == 410 {
+            self.step = Step::List { continue_token: None };
+        }
+        let url = self.api.resource_url();
+        // It is routine that a custom kind is removed or changed.
+        if matches!(code, 404 | 410) {
+            tracing::debug!(url, %error, "failed to list or watch; retrying");
+        } else {
+            tracing::warn!(url, %error, "failed to list or watch; retrying");
+        }
+        tokio::select! {
+            () = sleep(self.retry.next().unwrap_or_default()) => {}
+            Ok(()) = self.required_version.changed() => self.retry.reset(),
+        }
+    }
+}
+
+/// Follows the objects that `api` and the selectors of `selection` select. The stream never ends. Errors are logged, and the list or
+/// watch is retried.
+pub fn follow<K>(api: Api<Lean<K>>, selection: ListParams, retry: Retry) -> impl Stream<Item = Update<K>> + Send
+where
+    K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
+{
+    follow_up_to(api, selection, retry, watch::channel(Some(0)).1)
+}
+
+/// Like [`follow`], but [`Update::Listed`] waits until there is a `required_version`, and all changes up to it have been reported.
+pub(crate) fn follow_up_to<K>(
+    api: Api<Lean<K>>,
+    selection: ListParams,
+    retry: Retry,
+    required_version: watch::Receiver<Option<u64>>,
+) -> impl Stream<Item = Update<K>> + Send
+where
+    K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
+{
+    let follower = Follower {
+        api,
+        selection,
+        retry,
+        step: Step::List { continue_token: None },
+        reported: Reported::new(),
+        version: String::new(),
+        is_list_unreported: false,
+        required_version,
+    };
+    stream::unfold(Box::new(follower), |mut follower| async move { Some((follower.next().await, follower)) })
+}
+
+#[cfg(test)]
+mod tests {
+    use k8s_openapi::api::core::v1::Node;
+    use serde_json::json;
+
+    use super::*;
+
+    fn node(name: &str, uid: &str) -> Node {
+        serde_json::from_value(json!({ "metadata": { "name": name, "uid": uid } })).unwrap()
+    }
+
+    fn take_updates(reported: &mut Reported<Node>) -> Vec<String> {
+        let describe = |update| match update {
+            Update::Present(node) => format!("{} is there", ObjectKey::of::<Node>(&node)),
+            Update::Gone { key, uid, last_state } => format!("{key} ({uid}) is gone, {}", last_state.is_some()),
+            Update::Listed => "listed".to_owned(),
+        };
+        reported.updates.drain(..).map(describe).collect()
+    }
+
+    #[test]
+    fn a_new_list_reports_missing_objects_as_gone() {
+        let mut reported = Reported::new();
+        for (name, uid) in [("a", "1"), ("b", "2"), ("d", "5")] {
+            reported.present(node(name, uid));
+        }
+        assert_eq!(take_updates(&mut reported), ["a is there", "b is there", "d is there"]);
+        reported.present(node("b", "3"));
+        assert_eq!(take_updates(&mut reported), ["b (2) is gone, false", "b is there"]);
+        for _ in 0..2 {
+            reported.gone(ObjectKey::new("", "b"), Some(node("b", "3")));
+        }
+        assert_eq!(take_updates(&mut reported), ["b (3) is gone, true"]);
+        // The watch breaks, and objects change before the new list.
+        reported.begin_list();
+        for (name, uid) in [("c", "4"), ("d", "5")] {
+            reported.present(node(name, uid));
+        }
+        reported.end_list();
+        assert_eq!(take_updates(&mut reported), ["c is there", "d is there", "a (1) is gone, false"]);
+    }
+}

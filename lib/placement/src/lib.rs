@@ -1,0 +1,11 @@
+//! The rules on which the scheduler, the controllers and the nodes must agree: where a pod may run, which volume fits which claim,
+//! and which fields of pods and budgets they read. The crate runs no loop. Start at [`nodes`] or [`volumes`].
+
+#![forbid(unsafe_code)]
+
+pub mod disruption_budget;
+pub mod local_volumes;
+pub mod nodes;
+pub mod pod_claims;
+pub mod pod_summary;
+pub mod volumes;

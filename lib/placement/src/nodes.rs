@@ -1,0 +1,229 @@
+//! Which nodes a pod may run on: node affinity, taints and tolerations, and host ports, parsed so that they are cheap to evaluate.
+//! The scheduler, the controllers and the nodes must agree on these rules.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::api::core::v1 as core;
+use trireme_primitives::{
+    pod_resources::is_sidecar,
+    selector::{Operator, Requirement},
+};
+
+pub type LabelMap = BTreeMap<String, String>;
+
+/// One of `nodeSelectorTerms`. All its requirements must match. A term without requirements matches no node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeTerm {
+    labels: Vec<Requirement>,
+    /// Requirements for `metadata.name`, the only field that Kubernetes supports here.
+    name: Vec<Requirement>,
+}
+
+impl NodeTerm {
+    pub fn new(term: &core::NodeSelectorTerm) -> Self {
+        let parse = |list: &Option<Vec<core::NodeSelectorRequirement>>| -> Vec<Requirement> {
+            list.iter().flatten().filter_map(node_requirement).collect()
+        };
+        Self { labels: parse(&term.match_expressions), name: parse(&term.match_fields) }
+    }
+
+    pub fn matches(&self, name: &str, labels: &LabelMap) -> bool {
+        if self.labels.is_empty() && self.name.is_empty() {
+            return false;
+        }
+        let listed = |field: &Requirement| field.key == "metadata.name" && field.values.iter().any(|value| value == name);
+        self.name.iter().all(|field| match field.operator {
+            Operator::In => listed(field),
+            Operator::NotIn => field.key == "metadata.name" && !listed(field),
+            _ => false,
+        }) && self.labels.iter().all(|requirement| requirement.matches(labels))
+    }
+
+    /// The names of the only nodes that can match, if the term has such a list.
+    fn only_names(&self) -> Option<BTreeSet<&str>> {
+        self.name
+            .iter()
+            .filter(|field| field.operator == Operator::In)
+            .map(|field| field.values.iter().map(String::as_str).collect::<BTreeSet<_>>())
+            .reduce(|left, right| left.intersection(&right).copied().collect())
+    }
+}
+
+fn node_requirement(requirement: &core::NodeSelectorRequirement) -> Option<Requirement> {
+    let operator = match requirement.operator.as_str() {
+        "In" => Operator::In,
+        "NotIn" => Operator::NotIn,
+        "Exists" => Operator::Exists,
+        "DoesNotExist" => Operator::DoesNotExist,
+        "Gt" => Operator::GreaterThan,
+        "Lt" => Operator::LessThan,
+        _ => return None,
+    };
+    let mut values = requirement.values.clone().unwrap_or_default();
+    values.sort_unstable();
+    values.dedup();
+    Some(Requirement { key: requirement.key.clone(), operator, values })
+}
+
+/// A pod's `nodeSelector` and node affinity.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeAffinity {
+    selector: LabelMap,
+    /// If present, one of these terms must match.
+    required: Option<Vec<NodeTerm>>,
+    /// Weights and terms.
+    pub preferred: Vec<(i64, NodeTerm)>,
+}
+
+impl NodeAffinity {
+    pub fn new(spec: &core::PodSpec) -> Self {
+        let affinity = spec.affinity.as_ref().and_then(|affinity| affinity.node_affinity.as_ref());
+        let required = affinity.and_then(|affinity| affinity.required_during_scheduling_ignored_during_execution.as_ref());
+        let preferred = affinity.and_then(|affinity| affinity.preferred_during_scheduling_ignored_during_execution.as_ref());
+        Self {
+            selector: spec.node_selector.clone().unwrap_or_default(),
+            required: required.map(|selector| selector.node_selector_terms.iter().map(NodeTerm::new).collect()),
+            preferred: preferred
+                .into_iter()
+                .flatten()
+                .map(|preferred| (i64::from(preferred.weight), NodeTerm::new(&preferred.preference)))
+                .collect(),
+        }
+    }
+
+    /// Whether the pod may run on the node with this name and these labels.
+    pub fn matches(&self, name: &str, labels: &LabelMap) -> bool {
+        self.selector.iter().all(|(key, value)| labels.get(key) == Some(value))
+            && self.required.as_ref().is_none_or(|terms| terms.iter().any(|term| term.matches(name, labels)))
+    }
+
+    /// The names of the only nodes that can match, if every required term has such a list. Pods of a DaemonSet have one.
+    pub fn only_names(&self) -> Option<BTreeSet<&str>> {
+        let terms = self.required.as_ref().filter(|terms| !terms.is_empty())?;
+        let mut names = BTreeSet::new();
+        for term in terms {
+            names.extend(term.only_names()?);
+        }
+        Some(names)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TaintEffect {
+    NoSchedule,
+    PreferNoSchedule,
+    NoExecute,
+}
+
+impl TaintEffect {
+    fn parse(text: &str) -> Option<Self> {
+        match text {
+            "NoSchedule" => Some(Self::NoSchedule),
+            "PreferNoSchedule" => Some(Self::PreferNoSchedule),
+            "NoExecute" => Some(Self::NoExecute),
+            _ => None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Taint {
+    pub key: String,
+    pub value: String,
+    pub effect: TaintEffect,
+}
+
+impl Taint {
+    pub fn new(taint: &core::Taint) -> Option<Self> {
+        let effect = TaintEffect::parse(&taint.effect)?;
+        Some(Self { key: taint.key.clone(), value: taint.value.clone().unwrap_or_default(), effect })
+    }
+
+    pub fn is_tolerated_by(&self, tolerations: &[Toleration]) -> bool {
+        tolerations.iter().any(|toleration| toleration.tolerates(self))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Toleration {
+    /// An empty key tolerates taints with any key.
+    key: String,
+    operator: TolerationOperator,
+    /// `None` tolerates all effects.
+    effect: Option<TaintEffect>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum TolerationOperator {
+    Exists,
+    Equal(String),
+    /// The taint's value must be a larger number (KEP-5471).
+    GreaterThan(i64),
+    /// The taint's value must be a smaller number (KEP-5471).
+    LessThan(i64),
+}
+
+impl Toleration {
+    pub fn new(toleration: &core::Toleration) -> Option<Self> {
+        let value = toleration.value.clone().unwrap_or_default();
+        let operator = match toleration.operator.as_deref().unwrap_or_default() {
+            "" | "Equal" => TolerationOperator::Equal(value),
+            "Exists" => TolerationOperator::Exists,
+            "Gt" => TolerationOperator::GreaterThan(value.parse().ok()?),
+            "Lt" => TolerationOperator::LessThan(value.parse().ok()?),
+            _ => return None,
+        };
+        let effect = match toleration.effect.as_deref().unwrap_or_default() {
+            "" => None,
+            text => Some(TaintEffect::parse(text)?),
+        };
+        Some(Self { key: toleration.key.clone().unwrap_or_default(), operator, effect })
+    }
+
+    pub fn tolerates(&self, taint: &Taint) -> bool {
+        self.effect.is_none_or(|effect| effect == taint.effect)
+            && (self.key.is_empty() || self.key == taint.key)
+            && match &self.operator {
+                TolerationOperator::Exists => true,
+                TolerationOperator::Equal(value) => *value == taint.value,
+                TolerationOperator::GreaterThan(bound) => taint.value.parse::<i64>().is_ok_and(|value| value > *bound),
+                TolerationOperator::LessThan(bound) => taint.value.parse::<i64>().is_ok_and(|value| value < *bound),
+            }
+    }
+
+    /// Whether it can tolerate taints with the effect `PreferNoSchedule`.
+    pub fn tolerates_prefer_no_schedule(&self) -> bool {
+        self.effect.is_none_or(|effect| effect == TaintEffect::PreferNoSchedule)
+    }
+}
+
+/// A port of the node that a pod uses.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct HostPort {
+    pub port: i32,
+    pub protocol: String,
+    pub address: String,
+}
+
+impl HostPort {
+    pub fn conflicts(&self, other: &Self) -> bool {
+        const ANY: &str = "0.0.0.0";
+        self.port == other.port
+            && self.protocol == other.protocol
+            && (self.address == other.address || self.address == ANY || other.address == ANY)
+    }
+}
+
+/// The ports of the node that the containers and sidecars of a pod use.
+pub fn host_ports(spec: &core::PodSpec) -> Vec<HostPort> {
+    let sidecars = spec.init_containers.iter().flatten().filter(|container| is_sidecar(container));
+    let ports = spec.containers.iter().chain(sidecars).flat_map(|container| container.ports.iter().flatten());
+    let given =
+        |text: &Option<String>, default: &str| text.clone().filter(|text| !text.is_empty()).unwrap_or_else(|| default.to_owned());
+    ports
+        .filter_map(|port| {
+            let number = port.host_port.filter(|number| *number > 0)?;
+            Some(HostPort { port: number, protocol: given(&port.protocol, "TCP"), address: given(&port.host_ip, "0.0.0.0") })
+        })
+        .collect()
+}

@@ -1,0 +1,294 @@
+//! Keys and certificates on disk.
+//!
+//! A certificate and its key are two files, which cannot be replaced in one step. So during a replacement, the key file contains
+//! the old key and the new one, and readers use the one that matches the certificate. **Invariant**: at every moment, and after a
+//! crash at any moment, the key file contains the key of the current certificate.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::Write,
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, bail};
+use nix::fcntl::{Flock, FlockArg};
+use rustls::sign::CertifiedKey;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+
+/// How often, and with which pause, to read a certificate and a key that do not match.
+const READ_ATTEMPTS: u32 = 3;
+const READ_PAUSE: Duration = Duration::from_millis(20);
+
+/// A certificate with its key, both in PEM.
+#[derive(Clone)]
+pub struct Credentials {
+    pub certificate: String,
+    pub key: String,
+}
+
+/// The files that a process needs for TLS: the authority's certificate, its own certificate, and its key.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub struct TlsPaths {
+    pub ca: PathBuf,
+    pub certificate: PathBuf,
+    pub key: PathBuf,
+}
+
+/// The files of the administrator's certificate in a local cluster.
+pub fn admin_paths(folder: &Path) -> TlsPaths {
+    TlsPaths::in_folder(folder, "admin")
+}
+
+impl TlsPaths {
+    /// `<name>.crt` and `<name>.key` beside `ca.crt`.
+    pub fn in_folder(folder: &Path, name: &str) -> Self {
+        let files = KeyFolder::new(folder);
+        Self { ca: files.certificate("ca"), certificate: files.certificate(name), key: files.key(name) }
+    }
+}
+
+/// A folder of `<name>.crt` and `<name>.key` files.
+pub struct KeyFolder {
+    folder: PathBuf,
+}
+
+impl KeyFolder {
+    pub fn new(folder: &Path) -> Self {
+        Self { folder: folder.to_owned() }
+    }
+
+    pub fn certificate(&self, name: &str) -> PathBuf {
+        self.folder.join(format!("{name}.crt"))
+    }
+
+    pub fn key(&self, name: &str) -> PathBuf {
+        self.folder.join(format!("{name}.key"))
+    }
+
+    /// Writes both files, or replaces them.
+    pub fn write(&self, name: &str, credentials: &Credentials) -> Result<()> {
+        create_private_folder(&self.folder)?;
+        // If the existing files do not match, there is no key to keep.
+        let before = self.read(name).map(|before| before.key).unwrap_or_default();
+        write_private(&self.key(name), [before, credentials.key.clone()].concat().as_bytes())?;
+        // Other programs use the first key in the file, which is still the old one. So only between the two renames do they read
+        // files that do not match.
+        let certificate = self.certificate(name);
+        let key = self.key(name);
+        replace(&[(&certificate, credentials.certificate.as_bytes()), (&key, credentials.key.as_bytes())])
+    }
+
+    /// Reads a certificate and its key.
+    pub fn read(&self, name: &str) -> Result<Credentials> {
+        read_credentials(&self.certificate(name), &self.key(name))
+    }
+
+    /// The names of the certificates in the folder, without the authority's.
+    pub fn names(&self) -> Result<Vec<String>> {
+        let entries = fs::read_dir(&self.folder).with_context(|| format!("cannot read {}", self.folder.display()))?;
+        let mut names = Vec::new();
+        for entry in entries {
+            let path = entry.with_context(|| format!("cannot read {}", self.folder.display()))?.path();
+            let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned());
+            if path.extension().is_some_and(|extension| extension == "crt")
+                && let Some(name) = stem.filter(|name| name != "ca")
+            {
+                names.push(name);
+            }
+        }
+        names.sort();
+        Ok(names)
+    }
+
+    /// Locks the folder, so that only one process renews its certificates at a time. Blocks.
+    pub fn lock(&self) -> Result<Flock<File>> {
+        let path = self.folder.join(".lock");
+        let mut options = OpenOptions::new();
+        let file = options.create(true).truncate(false).write(true).mode(0o600).open(&path);
+        let file = file.with_context(|| format!("cannot open {}", path.display()))?;
+        Flock::lock(file, FlockArg::LockExclusive)
+            .map_err(|(_, error)| error)
+            .with_context(|| format!("cannot lock {}", path.display()))
+    }
+}
+
+/// Reads a certificate and the key that matches it. Blocks.
+pub fn read_credentials(certificate_path: &Path, key_path: &Path) -> Result<Credentials> {
+    let mut attempts = READ_ATTEMPTS;
+    loop {
+        if let Some(credentials) = read_matching(certificate_path, key_path)? {
+            return Ok(credentials);
+        }
+        attempts -= 1;
+        if attempts == 0 {
+            bail!("{} and {} do not match", certificate_path.display(), key_path.display());
+        }
+        // The files may have been replaced between the two reads.
+        std::thread::sleep(READ_PAUSE);
+    }
+}
+
+fn read_matching(certificate_path: &Path, key_path: &Path) -> Result<Option<Credentials>> {
+    let read = |path: &Path| trireme_text::read_file(path).with_context(|| format!("cannot read {}", path.display()));
+    let certificate = read(certificate_path)?;
+    let keys = key_blocks(&read(key_path)?);
+    if keys.is_empty() {
+        bail!("cannot read a key from {}", key_path.display());
+    }
+    for key in keys {
+        let credentials = Credentials { certificate: certificate.clone(), key };
+        let pair = certified(&credentials)
+            .with_context(|| format!("cannot use {} and {}", certificate_path.display(), key_path.display()))?;
+        if pair.is_some() {
+            return Ok(Some(credentials));
+        }
+    }
+    Ok(None)
+}
+
+/// Converts a certificate and its key for TLS. `None` if they do not match.
+pub fn certified(credentials: &Credentials) -> Result<Option<Arc<CertifiedKey>>> {
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(credentials.certificate.as_bytes())
+        .collect::<Result<_, _>>()
+        .context("it contains no readable certificate")?;
+    if chain.is_empty() {
+        bail!("it contains no certificate");
+    }
+    let key = PrivateKeyDer::from_pem_slice(credentials.key.as_bytes()).context("it contains no readable key")?;
+    match CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()) {
+        Ok(pair) => Ok(Some(Arc::new(pair))),
+        Err(rustls::Error::InconsistentKeys(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Splits a PEM text into its private keys.
+fn key_blocks(text: &str) -> Vec<String> {
+    let mut blocks = Vec::new();
+    let mut current: Option<String> = None;
+    for line in text.lines() {
+        if line.starts_with("-----BEGIN ") && line.contains("PRIVATE KEY-----") {
+            current = Some(String::new());
+        }
+        if let Some(block) = &mut current {
+            block.push_str(line);
+            block.push('\n');
+        }
+        if line.starts_with("-----END ") {
+            blocks.extend(current.take());
+        }
+    }
+    blocks
+}
+
+/// Creates a folder that only its owner can access.
+pub fn create_private_folder(folder: &Path) -> Result<()> {
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(folder)
+        .with_context(|| format!("cannot create the folder {}", folder.display()))
+}
+
+/// Writes a file that only its owner can read, durably and atomically.
+pub fn write_private(path: &Path, content: &[u8]) -> Result<()> {
+    replace(&[(path, content)])
+}
+
+/// The temporary file for the new content of a file.
+pub fn partial(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".partial");
+    PathBuf::from(name)
+}
+
+/// As [`write_private`], for several files in one folder. When all new files are complete, they replace the old ones in this
+/// order. File systems keep the order after a crash.
+fn replace(files: &[(&Path, &[u8])]) -> Result<()> {
+    let each = |step: &dyn Fn(&Path, &[u8]) -> std::io::Result<()>| {
+        let mut files = files.iter();
+        files.try_for_each(|(path, content)| step(path, content).with_context(|| format!("cannot write {}", path.display())))
+    };
+    each(&|path, content| {
+        let partial = partial(path);
+        match fs::remove_file(&partial) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
+        file.write_all(content)?;
+        file.sync_all()
+    })?;
+    each(&|path, _| fs::rename(partial(path), path))?;
+    each(&|path, _| {
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+
+    use super::*;
+    use crate::certificates::{Authority, Lifetime, Subject};
+
+    fn now() -> Timestamp {
+        "2026-01-01T00:00:00Z".parse().unwrap()
+    }
+
+    fn authority(folder: &Path) -> Authority {
+        Authority::open(folder, now()).unwrap()
+    }
+
+    #[test]
+    fn an_interrupted_replacement_leaves_a_matching_key() {
+        let folder = tempfile::tempdir().unwrap();
+        let authority = authority(folder.path());
+        let files = KeyFolder::new(folder.path());
+        let [old, new] = [(); 2].map(|()| authority.issue(&Subject::admin(), Lifetime::days(30), now()).unwrap());
+        files.write("admin", &old).unwrap();
+        // The intermediate states of a replacement, in order.
+        write_private(&files.key("admin"), [old.key.clone(), new.key.clone()].concat().as_bytes()).unwrap();
+        assert_eq!(files.read("admin").unwrap().key, old.key);
+        write_private(&files.certificate("admin"), new.certificate.as_bytes()).unwrap();
+        assert_eq!(files.read("admin").unwrap().key, new.key);
+        // The next replacement cleans up.
+        files.write("admin", &new).unwrap();
+        assert_eq!(fs::read_to_string(files.key("admin")).unwrap(), new.key);
+    }
+
+    #[test]
+    fn no_file_is_replaced_before_all_are_written() {
+        let folder = tempfile::tempdir().unwrap();
+        let [one, other] = ["a.crt", "a.key"].map(|name| folder.path().join(name));
+        let texts = || [&one, &other].map(|path| fs::read_to_string(path).unwrap());
+        replace(&[(&one, b"1"), (&other, b"1")]).unwrap();
+        fs::create_dir(partial(&other)).unwrap();
+        let error = format!("{:#}", replace(&[(&one, b"2"), (&other, b"2")]).unwrap_err());
+        assert!(error.contains("cannot write") && error.contains("a.key"), "{error}");
+        assert_eq!(texts(), ["1", "1"]);
+        // The leftover temporary file does not prevent the next replacement.
+        fs::remove_dir(partial(&other)).unwrap();
+        replace(&[(&one, b"3"), (&other, b"3")]).unwrap();
+        assert_eq!(texts(), ["3", "3"]);
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2);
+    }
+
+    #[test]
+    fn a_key_that_does_not_match_is_an_error() {
+        let folder = tempfile::tempdir().unwrap();
+        let authority = authority(folder.path());
+        let files = KeyFolder::new(folder.path());
+        files.write("a", &authority.issue(&Subject::admin(), Lifetime::days(30), now()).unwrap()).unwrap();
+        files.write("b", &authority.issue(&Subject::admin(), Lifetime::days(30), now()).unwrap()).unwrap();
+        let mixed = read_credentials(&files.certificate("a"), &files.key("b"));
+        assert!(format!("{:#}", mixed.err().unwrap()).contains("do not match"));
+        fs::write(files.key("b"), "no key").unwrap();
+        assert!(format!("{:#}", files.read("b").err().unwrap()).contains("cannot read a key"));
+        assert_eq!(files.names().unwrap(), ["a", "b"]);
+    }
+}

@@ -1,0 +1,23 @@
+//! The cluster's certificates: one authority, which signs the certificates of masters, nodes and the administrator.
+//!
+//! Keys are P-256. Only the owner of a key file can read it.
+
+mod authority;
+mod certificate;
+mod files;
+mod issue;
+mod lifetime;
+pub mod renew;
+mod request;
+pub mod signers;
+mod subject;
+
+pub use authority::Authority;
+pub use certificate::Certificate;
+pub use files::{
+    Credentials, KeyFolder, TlsPaths, admin_paths, certified, create_private_folder, partial, read_credentials, write_private,
+};
+pub use issue::{CertificateChange, CertificateIssuer, FileChange};
+pub use lifetime::Lifetime;
+pub use request::{AlternativeName, VerifiedRequest};
+pub use subject::{API_NAMES, NODE_CLIENT, Subject, peer_dns_name};

@@ -1,0 +1,213 @@
+//! Renews certificates before they expire. This needs the authority's key.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use jiff::Timestamp;
+use tokio_util::sync::CancellationToken;
+use tracing::{error, info, warn};
+use trireme_primitives::clock::Clock;
+
+use super::{
+    authority::Authority,
+    certificate::Certificate,
+    files::KeyFolder,
+    lifetime::Lifetime,
+    subject::{NODE_CLIENT, Subject},
+};
+
+/// The limits for the pause between two checks.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Which certificates to renew.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Which {
+    All,
+    /// Only certificates in the last third of their lifetime.
+    Due,
+}
+
+/// The result of a renewal.
+#[derive(Debug, Default)]
+pub struct Renewed {
+    /// The renewed certificates.
+    pub files: Vec<PathBuf>,
+    /// The errors of certificates that could not be renewed.
+    pub failures: Vec<String>,
+    /// The seconds until the next certificate is due.
+    pub next_due_seconds: Option<u64>,
+}
+
+impl Renewed {
+    /// How long to wait until the next check.
+    pub fn pause(&self) -> Duration {
+        let due = Duration::from_secs(self.next_due_seconds.unwrap_or(u64::MAX));
+        due.clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL)
+    }
+
+    fn add_due(&mut self, seconds: u64) {
+        self.next_due_seconds = Some(self.next_due_seconds.map_or(seconds, |known| known.min(seconds)));
+    }
+}
+
+/// Renews certificates of one authority.
+pub struct Renewal<'a> {
+    pub authority: &'a Authority,
+    pub which: Which,
+    /// By default, each certificate keeps its lifetime.
+    pub lifetime: Option<Lifetime>,
+    pub now: Timestamp,
+}
+
+impl Renewal<'_> {
+    /// Renews the certificates `names` in `folder`, with the same names and addresses. After a failure, continues with the next
+    /// certificate.
+    pub fn folder(&self, folder: &Path, names: &[String], renewed: &mut Renewed) {
+        let files = KeyFolder::new(folder);
+        for name in names {
+            if let Err(error) = self.certificate(&files, name, renewed) {
+                renewed.failures.push(format!("failed to renew {}: {error:#}", files.certificate(name).display()));
+            }
+        }
+    }
+
+    fn certificate(&self, files: &KeyFolder, name: &str, renewed: &mut Renewed) -> Result<()> {
+        let own = Certificate::parse(self.authority.certificate())?;
+        let path = files.certificate(name);
+        let text = trireme_text::read_file(&path).context("it cannot be read")?;
+        let certificate = Certificate::parse(&text)?;
+        ensure!(certificate.is_signed_by(&own), "another authority issued it");
+        // This certificate must not have the group `system:masters`, which release 0a5c4e4 gives it.
+        let subject = if name == NODE_CLIENT { Subject::node_client() } else { certificate.subject.clone() };
+        // A certificate that expires with its authority cannot be extended.
+        let is_due = certificate.is_due(self.now) && certificate.not_after < own.not_after || subject != certificate.subject;
+        if self.which == Which::Due && !is_due {
+            renewed.add_due(certificate.lifetime().until_due(certificate.left_seconds(self.now)).max(1));
+            return Ok(());
+        }
+        let lifetime = self.lifetime.unwrap_or_else(|| certificate.lifetime());
+        files.write(name, &self.authority.issue(&subject, lifetime, self.now)?)?;
+        renewed.files.push(path);
+        renewed.add_due(lifetime.as_duration().as_secs() * 2 / 3);
+        Ok(())
+    }
+}
+
+/// Renews the certificates in `folder` when they are due, until `shutdown`. The authority is in `authority_dir`.
+pub async fn renew_when_due(authority_dir: PathBuf, folder: PathBuf, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
+    loop {
+        let from = authority_dir.clone();
+        let folder = folder.clone();
+        let now = clock.now();
+        let pause = renew_and_log(move || renew_due(&from, &folder, now)).await;
+        if shutdown.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
+            return;
+        }
+    }
+}
+
+fn renew_due(authority_dir: &Path, folder: &Path, now: Timestamp) -> Result<Renewed> {
+    let authority = Authority::load(authority_dir)?;
+    let _lock = KeyFolder::new(authority_dir).lock()?;
+    let mut renewed = Renewed::default();
+    let renewal = Renewal { authority: &authority, which: Which::Due, lifetime: None, now };
+    renewal.folder(folder, &KeyFolder::new(folder).names()?, &mut renewed);
+    Ok(renewed)
+}
+
+/// Runs `renew` and logs the result. Returns how long to wait until the next renewal.
+pub async fn renew_and_log(renew: impl FnOnce() -> Result<Renewed> + Send + 'static) -> Duration {
+    let renewing = tokio::task::spawn_blocking(renew).await;
+    let renewed = renewing.map_err(anyhow::Error::from).and_then(|renewed| renewed).unwrap_or_else(|error| {
+        error!("failed to renew certificates; retrying: {error:#}");
+        Renewed::default()
+    });
+    for path in &renewed.files {
+        info!(path = %path.display(), "renewed a certificate");
+    }
+    for failure in &renewed.failures {
+        warn!("{failure}");
+    }
+    renewed.pause()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn due_certificates_are_renewed_with_the_same_names_and_lifetime() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |text: &str| -> Timestamp { text.parse().unwrap() };
+        let now = at("2026-01-01T00:00:00Z");
+        let authority = Authority::open(folder.path(), now).unwrap();
+        let files = KeyFolder::new(folder.path());
+        let subject = Subject::node("n1", vec!["10.0.0.1".parse().unwrap()]);
+        files.write("short", &authority.issue(&subject, Lifetime::days(3), now).unwrap()).unwrap();
+        files.write("long", &authority.issue(&subject, Lifetime::days(300), now).unwrap()).unwrap();
+        let names = files.names().unwrap();
+        let renew = |which, lifetime, now| {
+            let mut renewed = Renewed::default();
+            Renewal { authority: &authority, which, lifetime, now }.folder(folder.path(), &names, &mut renewed);
+            assert_eq!(renewed.failures, Vec::<String>::new());
+            renewed
+        };
+
+        let none = renew(Which::Due, None, now);
+        assert!(none.files.is_empty());
+        assert_eq!(none.next_due_seconds, Some(2 * 24 * 3600));
+        assert_eq!(none.pause(), MAX_CHECK_INTERVAL);
+
+        let later = at("2026-01-03T12:00:00Z");
+        let before = files.read("short").unwrap();
+        assert_eq!(renew(Which::Due, None, later).files, [files.certificate("short")]);
+        let after = files.read("short").unwrap();
+        assert_ne!(after.key, before.key);
+        let read = Certificate::parse(&after.certificate).unwrap();
+        assert_eq!((read.subject.clone(), read.left_seconds(later)), (subject, 3 * 24 * 3600));
+
+        assert_eq!(renew(Which::All, Some(Lifetime::days(7)), later).files.len(), 2);
+        let all =
+            files.names().unwrap().into_iter().map(|name| Certificate::parse(&files.read(&name).unwrap().certificate).unwrap());
+        assert!(all.into_iter().all(|certificate| certificate.left_seconds(later) == 7 * 24 * 3600));
+    }
+
+    #[test]
+    fn renewing_an_old_node_client_certificate_removes_its_rights_at_the_api() {
+        let folder = tempfile::tempdir().unwrap();
+        let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
+        let authority = Authority::open(folder.path(), now).unwrap();
+        let files = KeyFolder::new(folder.path());
+        files.write(NODE_CLIENT, &authority.issue(&Subject::admin(), Lifetime::days(30), now).unwrap()).unwrap();
+        let mut renewed = Renewed::default();
+        let renewal = Renewal { authority: &authority, which: Which::Due, lifetime: None, now };
+        renewal.folder(folder.path(), &[NODE_CLIENT.to_owned()], &mut renewed);
+        let certificate = Certificate::parse(&files.read(NODE_CLIENT).unwrap().certificate).unwrap();
+        assert_eq!(certificate.subject, Subject::node_client());
+        assert!(!certificate.subject.organizations.contains(&"system:masters".to_owned()));
+        renewal.folder(folder.path(), &[NODE_CLIENT.to_owned()], &mut renewed);
+        assert_eq!(renewed.files.len(), 1, "the second renewal changes nothing");
+    }
+
+    #[test]
+    fn certificates_of_another_authority_are_not_renewed() {
+        let folder = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
+        let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
+        let authority = Authority::open(folder.path(), now).unwrap();
+        let foreign = Authority::open(other.path(), now).unwrap();
+        let files = KeyFolder::new(folder.path());
+        files.write("api", &foreign.issue(&Subject::admin(), Lifetime::days(1), now).unwrap()).unwrap();
+        let before = files.read("api").unwrap();
+        let mut renewed = Renewed::default();
+        let renewal = Renewal { authority: &authority, which: Which::All, lifetime: None, now };
+        renewal.folder(folder.path(), &["api".to_owned()], &mut renewed);
+        assert!(renewed.failures[0].ends_with("api.crt: another authority issued it"), "{:?}", renewed.failures);
+        assert_eq!(files.read("api").unwrap().certificate, before.certificate);
+    }
+}

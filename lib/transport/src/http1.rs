@@ -1,0 +1,62 @@
+//! The client side of HTTP/1.1, over a connection that the caller has opened.
+
+use std::error::Error;
+
+use http::{Request, Response};
+pub use hyper::client::conn::http1::SendRequest as Sender;
+use hyper::{
+    body::{Body, Incoming},
+    client::conn::http1,
+};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// For several requests, one after the other. The connection ends when the sender is dropped and the last answer has been read or
+/// dropped, unless that answer is an upgrade.
+///
+/// # Errors
+/// When the connection fails.
+pub async fn connect<S, B>(stream: S) -> hyper::Result<Sender<B>>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    connect_with(&http1::Builder::new(), stream).await
+}
+
+/// As [`connect`]. `buffer_bytes` limits the headers of an answer, and how much of its body is read ahead.
+///
+/// # Errors
+/// When the connection fails.
+pub async fn connect_limited<S, B>(stream: S, buffer_bytes: usize) -> hyper::Result<Sender<B>>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    let mut builder = http1::Builder::new();
+    builder.max_buf_size(buffer_bytes);
+    connect_with(&builder, stream).await
+}
+
+/// Sends one request, and returns the answer when its headers have arrived.
+///
+/// # Errors
+/// When the connection fails, or the answer is not HTTP.
+pub async fn exchange<S, B>(stream: S, request: Request<B>) -> hyper::Result<Response<Incoming>>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    connect(stream).await?.send_request(request).await
+}
+
+async fn connect_with<S, B>(builder: &http1::Builder, stream: S) -> hyper::Result<Sender<B>>
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    let (sender, connection) = builder.handshake(TokioIo::new(stream)).await?;
+    // The caller gets the errors of the connection from the answer and its body.
+    tokio::spawn(connection.with_upgrades());
+    Ok(sender)
+}

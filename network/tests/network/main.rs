@@ -1,0 +1,9 @@
+//! Real interfaces, routes and rules, in network namespaces that the tests make.
+
+mod cni;
+mod encryption;
+mod host_ports;
+mod load_balancer;
+mod pods;
+mod services;
+mod support;

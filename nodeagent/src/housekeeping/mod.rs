@@ -1,0 +1,93 @@
+//! Regular cleaning: rotates logs, and removes sandboxes, volumes and logs that belong to no pod.
+
+pub mod images;
+
+use std::{
+    collections::HashSet,
+    io,
+    path::Path,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use tokio_util::sync::CancellationToken;
+use trireme_containers::runtime::{ContainerState, RuntimeError};
+
+use crate::{context::AgentContext, log, volume};
+
+const INTERVAL: Duration = Duration::from_secs(10);
+/// The grace period of a pod's spec is unknown once the pod is gone from the API.
+const ORPHAN_GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+/// Cleans until `shutdown`.
+pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
+    // Only hollow agents have no data folder. They write no logs, and their runtime has no old sandboxes at the start.
+    let Some(data_dir) = agent.config.data_dir.clone() else { return };
+    loop {
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            () = tokio::time::sleep(INTERVAL) => {}
+        }
+        agent.runtime.retry_cleanup().await;
+        if let Ok(containers) = agent.runtime.list_containers().await {
+            let config = &agent.config;
+            let now = agent.clock.now();
+            log::rotation::rotate(&*agent.runtime, &containers, config.log_max_bytes, config.log_max_files, now).await;
+        }
+        if agent.synced.load(Ordering::Relaxed) {
+            if let Err(error) = remove_orphaned_sandboxes(&agent).await {
+                tracing::warn!(%error, "failed to remove sandboxes without a pod; retrying later");
+            }
+            if let Err(error) = remove_orphaned_folders(&agent, &data_dir) {
+                tracing::warn!(%error, "failed to remove folders without a pod; retrying later");
+            }
+        }
+    }
+}
+
+/// Stops and removes the sandboxes of pods that are not in the API.
+///
+/// # Errors
+/// If the runtime fails.
+async fn remove_orphaned_sandboxes(agent: &AgentContext) -> Result<(), RuntimeError> {
+    // Lists the sandboxes before it reads the pods, so that the sandbox of a new pod is not taken for an orphan.
+    let sandboxes = agent.runtime.list_sandboxes().await?;
+    let orphans: Vec<_> = {
+        let pods = agent.pods.read();
+        sandboxes.into_iter().filter(|sandbox| !pods.contains_key(&sandbox.pod.uid)).collect()
+    };
+    for sandbox in orphans {
+        let (_, containers) = agent.runtime.pod_state(&sandbox.pod).await?;
+        tracing::info!(pod = sandbox.pod.name, namespace = sandbox.pod.namespace, "removing the sandbox of a pod that is gone");
+        let running = containers
+            .iter()
+            .filter(|container| container.sandbox_id == sandbox.id && container.state == ContainerState::Running);
+        for container in running {
+            agent.runtime.stop_container(&container.id, ORPHAN_GRACE_PERIOD).await?;
+        }
+        agent.runtime.stop_sandbox(&sandbox.id).await?;
+        agent.runtime.remove_sandbox(&sandbox.id).await?;
+    }
+    Ok(())
+}
+
+/// Removes the volumes and logs of pods that are not in the API.
+fn remove_orphaned_folders(agent: &AgentContext, data_dir: &Path) -> io::Result<()> {
+    let volumes = volume::names_in(&data_dir.join("pods"))?;
+    let logs = volume::names_in(&log::root(data_dir))?;
+    let known: HashSet<String> = agent.pods.read().keys().cloned().collect();
+    agent.storage.retain(|uid| known.contains(uid));
+    for uid in volumes.iter().filter(|uid| !known.contains(*uid)) {
+        if let Err(error) = volume::setup::tear_down(data_dir, uid) {
+            tracing::warn!(uid, %error, "failed to remove the volumes of a pod that is gone; retrying later");
+        }
+    }
+    // The name of a log folder is `<namespace>_<name>_<uid>`. None of the three parts has an underscore.
+    let without_pod = |folder: &&String| folder.rsplit('_').next().is_none_or(|uid| !known.contains(uid));
+    for folder in logs.iter().filter(without_pod) {
+        if let Some(Err(error)) = agent.logs.as_ref().map(|logs| logs.remove_pod(folder)) {
+            tracing::warn!(folder, %error, "failed to remove the logs of a pod that is gone; retrying later");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,97 @@
+//! Requests and renews the tokens of a pod's service account (KEP-1205).
+
+use std::{collections::BTreeMap, time::Duration};
+
+use jiff::{SignedDuration, Timestamp};
+use k8s_openapi::api::{
+    authentication::v1::{BoundObjectReference, TokenRequest, TokenRequestSpec},
+    core::v1::{Pod, ServiceAccount, ServiceAccountTokenProjection},
+};
+use kube::{Api, Client, api::PostParams};
+
+use crate::pod::model::spec;
+
+/// The pod's worker waits for the answer, and it must also restart containers while no master answers.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The audience and the lifetime of a token.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TokenKey {
+    pub audience: Option<String>,
+    pub seconds: i64,
+}
+
+impl TokenKey {
+    pub fn of(source: &ServiceAccountTokenProjection) -> Self {
+        let audience = source.audience.clone().filter(|audience| !audience.is_empty());
+        Self { audience, seconds: source.expiration_seconds.unwrap_or(3600) }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Token {
+    pub text: String,
+    /// When to request another token.
+    pub renew_at: Timestamp,
+}
+
+impl Token {
+    /// A token is renewed after 80 % of its lifetime, but at the latest after a day (`pkg/kubelet/token/token_manager.go`).
+    fn new(text: String, issued_at: Timestamp, lifetime_seconds: i64) -> Token {
+        let renew_after = (SignedDuration::from_secs(lifetime_seconds.max(0)) / 5 * 4).min(SignedDuration::from_hours(24));
+        Token { text, renew_at: issued_at.checked_add(renew_after).unwrap_or(issued_at) }
+    }
+}
+
+/// Each token of a pod, or why there is none.
+pub type Tokens = BTreeMap<TokenKey, Result<Token, String>>;
+
+/// The known token, or a new one if it is time for that. The known one stays in use when the request fails.
+pub async fn current(client: &Client, pod: &Pod, key: &TokenKey, known: &Tokens, now: Timestamp) -> Result<Token, String> {
+    match known.get(key) {
+        Some(Ok(token)) if now < token.renew_at => Ok(token.clone()),
+        Some(Ok(token)) => request(client, pod, key, now).await.or_else(|error| {
+            tracing::warn!(pod = pod.metadata.name, error, "failed to renew a service account token; retrying");
+            Ok(token.clone())
+        }),
+        _ => request(client, pod, key, now).await.map_err(|error| format!("failed to fetch token: {error}")),
+    }
+}
+
+async fn request(client: &Client, pod: &Pod, key: &TokenKey, now: Timestamp) -> Result<Token, String> {
+    let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), pod.metadata.namespace.as_deref().unwrap_or_default());
+    let spec = spec(pod);
+    let options = PostParams::default();
+    let request = TokenRequest {
+        spec: Some(TokenRequestSpec {
+            audiences: key.audience.clone().map(|audience| vec![audience]),
+            expiration_seconds: Some(key.seconds),
+            bound_object_ref: Some(BoundObjectReference {
+                api_version: Some("v1".to_owned()),
+                kind: Some("Pod".to_owned()),
+                name: pod.metadata.name.clone(),
+                uid: pod.metadata.uid.clone(),
+            }),
+        }),
+        ..TokenRequest::default()
+    };
+    let requesting = accounts.create_token_request(spec.service_account_name.as_deref().unwrap_or("default"), &options, &request);
+    let answer = tokio::time::timeout(REQUEST_TIMEOUT, requesting).await.map_err(|_| "the API server did not answer in time")?;
+    let answer = answer.map_err(|error| error.to_string())?;
+    // The server may shorten the lifetime. Unlike the time of expiry, it does not depend on the server's clock.
+    let seconds = answer.spec.and_then(|spec| spec.expiration_seconds).unwrap_or(key.seconds);
+    Ok(Token::new(answer.status.and_then(|status| status.token).ok_or("the answer has no token")?, now, seconds))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tokens_are_renewed_before_they_expire() {
+        let at = |second| Timestamp::from_second(second).unwrap();
+        for (lifetime, renewed_after) in [(3600, 2880), (1_000_000, 86400), (-990, 0)] {
+            assert_eq!(Token::new(String::new(), at(1000), lifetime).renew_at, at(1000 + renewed_after));
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! The worker of one pod: observes, decides, acts, publishes the status and waits. Only the worker changes its pod, one step
+//! after the other.
+
+mod admit;
+pub mod hooks;
+pub mod mirror;
+pub mod pool;
+pub mod publish;
+mod resize;
+mod restart_all;
+mod sandbox;
+mod start;
+mod state;
+mod steps;
+pub mod stop;
+mod terminate;
+pub mod termination_message;
+
+use std::{future::Future, sync::Arc, time::Duration};
+
+use jiff::Timestamp;
+use k8s_openapi::api::core::v1::Pod;
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
+use tokio_util::sync::CancellationToken;
+use tracing::{Instrument, debug_span};
+use trireme_controlloop::EventKind;
+
+use self::{
+    publish::Publication,
+    state::{Finished, Interrupted, Progress, Worker},
+};
+use crate::{
+    context::AgentContext,
+    pod::{
+        desired::{DesiredPod, Presence},
+        model, plan,
+        plan::{Decision, PodView},
+        tracked::{Termination, TrackedPod},
+    },
+    probe::manager::Probes,
+};
+
+/// How long no status is written after an image has changed. As with the kubelet, a quick replacement leaves the pod ready.
+const IMAGE_CHANGE_PAUSE: Duration = Duration::from_secs(1);
+
+/// When a worker looks at its pod again.
+enum NextSync {
+    Now,
+    AfterChange { wake_at: Option<Timestamp> },
+}
+
+/// Controls a worker.
+pub struct WorkerHandle {
+    pub desired: watch::Sender<DesiredPod>,
+    /// Notify this after a change in the runtime.
+    pub wake: Arc<Notify>,
+}
+
+/// Creates a worker, and the future that runs it. The future ends when the pod is gone from the API and from the node, or at
+/// `shutdown`. After a shutdown the pod's containers continue to run.
+pub fn new(
+    agent: Arc<AgentContext>,
+    desired: DesiredPod,
+    shutdown: CancellationToken,
+) -> (WorkerHandle, impl Future<Output = ()> + Send) {
+    let identity = model::identity(&desired.pod);
+    let handled = Arc::clone(&desired.pod);
+    let (sender, receiver) = watch::channel(desired);
+    let (publications, published) = watch::channel(Publication::default());
+    let wake = Arc::new(Notify::new());
+    // Both parts are boxed, because a future that is moved into another one takes its room twice there.
+    let publisher = Box::pin(publish::run(Arc::clone(&agent), receiver.clone(), published));
+    let pod_cidrs = agent.pod_cidrs.subscribe();
+    agent.ledger.register(&identity.uid, sender.clone(), Arc::clone(&wake));
+    let mut worker = Box::new(Worker {
+        is_admitted: false,
+        probes: Probes::new(Arc::clone(&agent), Arc::clone(&wake)),
+        agent,
+        identity,
+        referenced: Arc::default(),
+        volumes: None,
+        volume_retry: None,
+        handled,
+        desired: receiver,
+        wake: Arc::clone(&wake),
+        publications,
+        pod_cidrs,
+        tracked: TrackedPod::default(),
+        stop_attempts: Arc::default(),
+        last_status: None,
+        shutdown,
+    });
+    worker.adopt_if_started();
+    let span = debug_span!("pod", pod = model::display(&worker.identity));
+    let working = Box::pin(worker.run().instrument(span));
+    let run = async move {
+        tokio::select! {
+            () = working => {}
+            // The publisher ends when the pod is gone from the API. The worker must still clean up.
+            () = async { publisher.await; std::future::pending().await } => {}
+        }
+    };
+    (WorkerHandle { desired: sender, wake }, run)
+}
+
+impl Worker {
+    async fn run(mut self: Box<Self>) {
+        let started = self.desired.borrow().pod.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
+        self.tracked.start_time = Some(started.unwrap_or_else(|| self.agent.clock.now()));
+        // A waiting pod does not hold the memory of the steps.
+        while let Ok(next) = Box::pin(self.sync_pod()).await {
+            if let NextSync::AfterChange { wake_at } = next
+                && self.wait(wake_at).await.is_err()
+            {
+                return;
+            }
+        }
+    }
+
+    /// Does the next steps for the pod. The steps are boxed, because most of them are rare and have large futures.
+    async fn sync_pod(&mut self) -> Result<NextSync, Finished> {
+        let DesiredPod { pod, presence, ending } = self.desired.borrow_and_update().clone();
+        if !images(&self.handled).eq(images(&pod)) {
+            self.publications.send_modify(|publication| publication.not_before = Some(Instant::now() + IMAGE_CHANGE_PAUSE));
+        }
+        self.handled = Arc::clone(&pod);
+        if presence == Presence::Gone {
+            return Box::pin(self.clean_up(&pod)).instrument(debug_span!("clean_up")).await.map(|()| NextSync::Now);
+        }
+        if self.tracked.termination == Some(Termination::Stopped) {
+            if pod.metadata.deletion_timestamp.is_some() {
+                self.allow_deletion().await;
+            } else {
+                self.release_volumes().await;
+            }
+            return Ok(NextSync::AfterChange { wake_at: None });
+        }
+        let observed = match Box::pin(self.observe(&pod)).instrument(debug_span!("observe")).await {
+            Ok(observed) => observed,
+            Err(error) => {
+                tracing::warn!(pod = model::display(&self.identity), %error, "failed to read the pod's state; retrying");
+                return Ok(NextSync::AfterChange { wake_at: None });
+            }
+        };
+        self.probes.update(&pod, &observed);
+        self.tracked.probe_results = self.probes.results();
+        match Box::pin(self.allocate(&pod, &observed, ending)).instrument(debug_span!("allocate")).await {
+            Ok(Progress::None) => {}
+            Ok(Progress::Made) | Err(Interrupted::Deleted) => return Ok(NextSync::Now),
+            Err(Interrupted::Shutdown) => return Err(Finished),
+        }
+        let pod = self.allocated(&pod);
+        let view = PodView { pod: &pod, observed: &observed, tracked: &self.tracked, now: self.agent.clock.now() };
+        match plan::decide(view) {
+            Decision::Terminate { failure } => {
+                if let Some(failure) = failure {
+                    self.agent.recorder.pod(&pod, EventKind::Normal, failure.event_reason(), failure.message.clone());
+                    self.tracked.failure = Some(failure);
+                }
+                Box::pin(self.terminate(&pod)).instrument(debug_span!("terminate")).await.map(|()| NextSync::Now)
+            }
+            Decision::Continue { steps, wake_at } => {
+                self.record_back_offs(&pod, &steps);
+                self.publish(&pod, &observed);
+                Box::pin(self.refresh_volumes(&pod, &observed)).await;
+                match Box::pin(self.execute(&pod, &observed, steps)).instrument(debug_span!("execute")).await {
+                    Ok(Progress::Made) | Err(Interrupted::Deleted) => Ok(NextSync::Now),
+                    Ok(Progress::None) => Ok(NextSync::AfterChange { wake_at }),
+                    Err(Interrupted::Shutdown) => Err(Finished),
+                }
+            }
+        }
+    }
+
+    /// Waits for a change of the pod, or until `wake_at`.
+    async fn wait(&mut self, wake_at: Option<Timestamp>) -> Result<(), Finished> {
+        let resync = self.agent.config.resync_interval.min(self.volume_retry.unwrap_or(Duration::MAX));
+        self.volume_retry = self.volume_retry.map(|pause| pause.saturating_mul(2));
+        let until_wake =
+            wake_at.map(|at| Duration::try_from(at.duration_since(self.agent.clock.now())).unwrap_or(Duration::ZERO));
+        // One millisecond longer, so that `wake_at` has certainly passed.
+        let pause = until_wake.map_or(resync, |pause| (pause + Duration::from_millis(1)).min(resync));
+        let deadline = Instant::now() + pause;
+        loop {
+            tokio::select! {
+                () = self.shutdown.cancelled() => return Err(Finished),
+                changed = self.desired.changed() => {
+                    changed.map_err(|_| Finished)?;
+                    let desired = self.desired.borrow_and_update();
+                    let must_end = (desired.ending.is_some() || model::has_ended(&desired.pod)) && self.tracked.termination.is_none();
+                    if desired.presence == Presence::Gone || must_end || is_relevant_change(&self.handled, &desired.pod) {
+                        return Ok(());
+                    }
+                    // The older copy of the pod need not stay in memory.
+                    self.handled = Arc::clone(&desired.pod);
+                    drop(desired);
+                    if self.is_admitted && Arc::ptr_eq(&self.allocated(&self.handled), &self.handled) {
+                        self.agent.ledger.refresh(&self.handled);
+                    }
+                }
+                () = self.wake.notified() => return Ok(()),
+                Ok(()) = self.pod_cidrs.changed() => return Ok(()),
+                () = tokio::time::sleep_until(deadline) => return Ok(()),
+            }
+        }
+    }
+}
+
+fn images(pod: &Pod) -> impl Iterator<Item = &Option<String>> {
+    pod.spec.iter().flat_map(|spec| &spec.containers).map(|container| &container.image)
+}
+
+/// Whether the worker must react to a change of the pod. Most changes are only the status that the agent itself has written.
+fn is_relevant_change(before: &Pod, after: &Pod) -> bool {
+    let gates = |pod: &Pod| {
+        let gates = pod.spec.iter().flat_map(|spec| spec.readiness_gates.iter().flatten());
+        let conditions = || pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+        let status =
+            |kind: &str| conditions().find(|condition| condition.type_ == kind).map(|condition| condition.status.clone());
+        gates.map(|gate| status(&gate.condition_type)).collect::<Vec<_>>()
+    };
+    let old = &before.metadata;
+    let new = &after.metadata;
+    before.spec != after.spec
+        || old.labels != new.labels
+        || old.annotations != new.annotations
+        || old.deletion_timestamp != new.deletion_timestamp
+        || old.deletion_grace_period_seconds != new.deletion_grace_period_seconds
+        || gates(before) != gates(after)
+}

@@ -1,0 +1,169 @@
+//! Resizes a running pod: gets room for its new resources, restarts the containers that ask for it, and changes the cgroups.
+
+use std::{collections::BTreeMap, io, path::Path, sync::Arc};
+
+use k8s_openapi::api::core::v1::{Container, Node, Pod, ResourceRequirements};
+use serde_json::{Value, json};
+use trireme_containers::{runtime::ContainerResources, usage::Cgroups};
+use trireme_controlloop::EventKind;
+
+use super::state::{Interrupted, Progress, Worker};
+use crate::pod::{
+    admission::{NodeView, Shortage},
+    allocation::{self, PendingResize},
+    deadline, model,
+    observed::ObservedPod,
+    resources,
+};
+
+enum ResizeError {
+    Interrupted(Interrupted),
+    /// The message of the condition `PodResizeInProgress`.
+    Failed(String),
+}
+
+impl Worker {
+    /// Does the next step of a resize, if the pod has one.
+    pub async fn resize(&mut self, desired: &Arc<Pod>, observed: &ObservedPod) -> Result<Progress, Interrupted> {
+        if self.tracked.allocation.matches(desired) {
+            self.tracked.allocation.pending = None;
+        } else {
+            self.interruptible(self.agent.ledger.complete.cancelled()).await?;
+            self.ask_for_room(desired, observed);
+        }
+        let pod = self.allocated(desired);
+        self.agent.ledger.refresh(&pod);
+        if self.tracked.allocation.in_progress.is_none() {
+            return Ok(Progress::None);
+        }
+        let error = match self.apply_resize(&pod, observed).await {
+            Ok(progress) => return Ok(progress),
+            Err(ResizeError::Interrupted(interrupted)) => return Err(interrupted),
+            Err(ResizeError::Failed(error)) => error,
+        };
+        if let Some(resize) = &mut self.tracked.allocation.in_progress
+            && resize.error.replace(error.clone()).is_none()
+        {
+            self.agent.recorder.pod(&pod, EventKind::Warning, "ResizeError", describe("error", &pod, Some(&error)));
+        }
+        Ok(Progress::None)
+    }
+
+    fn ask_for_room(&mut self, pod: &Arc<Pod>, observed: &ObservedPod) {
+        // A resize changes nothing that depends on the Node object.
+        let node = NodeView::new(&Node::default(), self.agent.allocatable, self.agent.config.max_pods);
+        let Err(shortage) = self.agent.ledger.resize(pod, &node) else {
+            self.tracked.allocation.begin_resize(pod, observed);
+            // A container that has crashed for lack of memory need not wait any longer.
+            for container in self.tracked.containers.values_mut() {
+                container.restarts.reset();
+            }
+            return self.agent.recorder.pod(pod, EventKind::Normal, "ResizeStarted", describe("started", pod, None));
+        };
+        let Shortage { resource, requested, capacity, .. } = &shortage;
+        let (reason, event, message) = if requested > capacity {
+            let message = format!("Node didn't have enough capacity: {resource}, requested: {requested}, capacity: {capacity}");
+            ("Infeasible", "ResizeInfeasible", message)
+        } else {
+            ("Deferred", "ResizeDeferred", shortage.refusal().message)
+        };
+        if self.tracked.allocation.pending.as_ref().is_none_or(|pending| pending.reason != reason) {
+            self.agent.recorder.pod(pod, EventKind::Warning, event, describe(reason, pod, Some(&message)));
+        }
+        self.tracked.allocation.pending = Some(Box::new(PendingResize { reason, message }));
+    }
+
+    async fn apply_resize(&mut self, pod: &Pod, observed: &ObservedPod) -> Result<Progress, ResizeError> {
+        let specs: BTreeMap<&String, &Container> =
+            allocation::resizable(pod).map(|container| (&container.name, container)).collect();
+        let running = observed.running().filter_map(|instance| Some((&instance.id, *specs.get(&instance.name)?)));
+        let (restarting, staying): (Vec<_>, Vec<_>) =
+            running.partition(|(id, container)| self.tracked.allocation.needs_restart(container, id));
+        let limits = |container| {
+            resources::container_resources(pod, container, self.agent.capacity.memory_bytes, &self.agent.facts.huge_pages)
+        };
+        let limits: Vec<_> = staying.iter().map(|(id, container)| ((*id).clone(), limits(container))).collect();
+        let has_memory = self.check_memory(pod, &limits).await;
+        if has_memory.is_ok() {
+            self.tracked.allocation.restarting.extend(restarting.iter().map(|(id, _)| (*id).clone()));
+        }
+        // The file comes first, so that the next agent finishes what this one begins.
+        self.save_allocation().await.and(has_memory).map_err(ResizeError::Failed)?;
+        let Some((id, container)) = restarting.last() else {
+            return self.change_limits(pod, observed, &limits).await.map_err(ResizeError::Failed);
+        };
+        self.publish(pod, observed);
+        let message = format!("Container {} resize requires restart", container.name);
+        self.kill(pod, observed, id, message, deadline::grace_period(pod)).await.map_err(ResizeError::Interrupted)
+    }
+
+    /// A memory limit does not fall below what is in use, as the kernel would kill processes.
+    async fn check_memory(&self, pod: &Pod, containers: &[(String, ContainerResources)]) -> Result<(), String> {
+        let of_pod =
+            |resources: &Option<ResourceRequirements>| resources::amount_in(resources.as_ref()?.limits.as_ref(), "memory");
+        let old = self.tracked.allocation.in_progress.as_ref().and_then(|resize| of_pod(&resize.actual_of_pod));
+        let lower_of_pod = of_pod(&model::spec(pod).resources).filter(|new| old.is_none_or(|old| *new < old));
+        for (id, limits) in containers {
+            let Some((instance, location)) = self.agent.runtime.locate_container(id).await else { continue };
+            check_usage(&format!("container {:?}", instance.name), &location.cgroup, limits.memory_limit_bytes)?;
+            check_usage("pod", &location.pod_cgroup, lower_of_pod)?;
+        }
+        Ok(())
+    }
+
+    async fn change_limits(
+        &mut self,
+        pod: &Pod,
+        observed: &ObservedPod,
+        containers: &[(String, ContainerResources)],
+    ) -> Result<Progress, String> {
+        if let Some(sandbox) = observed.ready_sandbox() {
+            let resized = self.agent.runtime.resize(&sandbox.id, resources::pod_resources(pod), containers).await;
+            resized.map_err(|error| error.to_string())?;
+        }
+        let done = self.tracked.allocation.in_progress.take();
+        if let Err(error) = self.save_allocation().await {
+            self.tracked.allocation.in_progress = done;
+            return Err(error);
+        }
+        self.agent.recorder.pod(pod, EventKind::Normal, "ResizeCompleted", describe("completed", pod, None));
+        // Volumes of the downward API show the resources.
+        self.volumes = None;
+        Ok(Progress::Made)
+    }
+
+    async fn save_allocation(&self) -> Result<(), String> {
+        let Some(folder) = self.pod_folder() else { return Ok(()) };
+        let allocation = self.tracked.allocation.clone();
+        let saved = tokio::task::spawn_blocking(move || allocation.save(&folder)).await;
+        saved
+            .unwrap_or_else(|error| Err(io::Error::other(error)))
+            .map_err(|error| format!("failed to save the allocation: {error}"))
+    }
+}
+
+fn check_usage(subject: &str, cgroup: &Path, limit_bytes: Option<i64>) -> Result<(), String> {
+    let Some(limit) = limit_bytes.map(i64::unsigned_abs) else { return Ok(()) };
+    match Cgroups::of_machine().memory(cgroup).map(|memory| memory.working_set_bytes) {
+        Some(used) if used > limit => Err(format!(
+            "cannot decrease memory limits: attempting to set {subject} memory limit ({limit}) below current usage ({used})"
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// The message of an event about a resize.
+fn describe(stage: &str, pod: &Pod, error: Option<&str>) -> String {
+    let list = |containers: &[Container]| -> Value {
+        containers.iter().map(|container| json!({ "name": container.name, "resources": container.resources })).collect()
+    };
+    let spec = model::spec(pod);
+    let mut summary = json!({ "containers": list(&spec.containers), "generation": pod.metadata.generation });
+    if let Some(init) = &spec.init_containers {
+        summary["initContainers"] = list(init);
+    }
+    if let Some(error) = error {
+        summary["error"] = json!(error);
+    }
+    format!("Pod resize {stage}: {summary}")
+}

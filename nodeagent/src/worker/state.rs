@@ -1,0 +1,152 @@
+//! The state of a worker, and what all its steps need: reading the runtime, publishing the status, and stopping in time.
+
+use std::{future::Future, path::PathBuf, sync::Arc, time::Duration};
+
+use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
+use tokio_util::sync::CancellationToken;
+use trireme_containers::runtime::{ContainerState, ContainerStatus, PodIdentity, RuntimeError};
+
+use super::{publish::Publication, stop::StopAttempts, termination_message};
+use crate::{
+    context::AgentContext,
+    pod::{desired::DesiredPod, model, model::compact, observed::ObservedPod, plan::PodView, status, tracked::TrackedPod},
+    probe::manager::Probes,
+    references::objects::ReferencedData,
+    setup::prepare,
+    volume,
+    volume::setup::PodVolumes,
+};
+
+pub(super) struct Worker {
+    pub agent: Arc<AgentContext>,
+    pub identity: PodIdentity,
+    pub desired: watch::Receiver<DesiredPod>,
+    pub wake: Arc<Notify>,
+    pub publications: watch::Sender<Publication>,
+    /// Set when the node has addresses for pods.
+    pub pod_cidrs: watch::Receiver<Option<Vec<String>>>,
+    pub tracked: TrackedPod,
+    /// Whether the pod has room on the node.
+    pub is_admitted: bool,
+    /// The last status that the worker has generated.
+    pub last_status: Option<Arc<PodStatus>>,
+    /// The pod at the last call of `sync_pod`.
+    pub handled: Arc<Pod>,
+    pub probes: Probes,
+    pub stop_attempts: Arc<StopAttempts>,
+    /// The ConfigMaps, Secrets and tokens of the pod, as last fetched.
+    pub referenced: Arc<ReferencedData>,
+    /// The volumes, and when they were last updated.
+    pub volumes: Option<(PodVolumes, Instant)>,
+    /// The next pause while a container waits for its volumes. It doubles each time.
+    pub volume_retry: Option<Duration>,
+    pub shutdown: CancellationToken,
+}
+
+/// Why a step was cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Interrupted {
+    /// The agent shuts down.
+    Shutdown,
+    /// The pod was deleted or ended, so the step is no longer needed.
+    Deleted,
+}
+
+/// The worker has nothing left to do.
+pub(super) struct Finished;
+
+/// Whether a step has changed anything in the runtime.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// The worker must observe the pod again at once.
+    Made,
+    None,
+}
+
+impl Worker {
+    pub async fn observe(&mut self, pod: &Pod) -> Result<ObservedPod, RuntimeError> {
+        let (sandboxes, containers) = self.agent.runtime.pod_state(&self.identity).await?;
+        let observed = ObservedPod::new(sandboxes, containers);
+        self.stop_attempts.retain(&observed.containers);
+        self.tracked.allocation.restarting.retain(|id| observed.containers.iter().any(|container| container.id == *id));
+        self.tracked.termination_messages.retain(|id, _| observed.containers.iter().any(|container| container.id == *id));
+        for container in observed.containers.iter().filter(|container| container.state == ContainerState::Exited) {
+            if !self.tracked.termination_messages.contains_key(&container.id) {
+                let message = self.termination_message(pod, container);
+                self.tracked.termination_messages.insert(container.id.clone(), message);
+                self.agent.terminations.count(pod, container);
+            }
+        }
+        Ok(observed)
+    }
+
+    fn termination_message(&self, pod: &Pod, container: &ContainerStatus) -> String {
+        let Some(folder) = self.pod_folder() else { return container.message.clone() };
+        let message = termination_message::from_file(&prepare::termination_log(&folder, &container.name, container.attempt));
+        let slots = model::all_slots(pod);
+        let slot = slots.iter().find(|slot| slot.name() == container.name);
+        let falls_back =
+            slot.and_then(|slot| slot.container.termination_message_policy.as_deref()) == Some("FallbackToLogsOnError");
+        let message = if message.is_empty() && falls_back && container.exit_code != 0 {
+            termination_message::from_log(&container.log_path)
+        } else {
+            message
+        };
+        termination_message::combine(&container.message, &message, slots.len())
+    }
+
+    pub fn pod_folder(&self) -> Option<PathBuf> {
+        self.agent.config.data_dir.as_deref().map(|folder| volume::pod_directory(folder, &self.identity.uid))
+    }
+
+    /// Generates the pod's status, and passes it to the publisher if it has changed.
+    pub fn publish(&mut self, pod: &Pod, observed: &ObservedPod) {
+        let view = PodView { pod, observed, tracked: &self.tracked, now: self.agent.clock.now() };
+        let previous = self.last_status.as_deref().or(pod.status.as_ref());
+        let status = status::generate(view, &self.agent.facts, previous);
+        if self.last_status.as_deref() != Some(&status) {
+            let status = compact(&status);
+            self.last_status = Some(Arc::clone(&status));
+            self.publications.send_modify(|publication| publication.status = Some(status));
+        }
+    }
+
+    /// Does work that may take long. Cancels it when the agent shuts down or the pod is deleted.
+    pub async fn interruptible<T>(&self, work: impl Future<Output = T>) -> Result<T, Interrupted> {
+        tokio::select! {
+            () = self.shutdown.cancelled() => Err(Interrupted::Shutdown),
+            () = deletion(self.desired.clone()) => Err(Interrupted::Deleted),
+            result = work => Ok(result),
+        }
+    }
+
+    /// Waits a second before an attempt is repeated.
+    pub async fn pause(&self) -> Result<(), Finished> {
+        tokio::select! {
+            () = self.shutdown.cancelled() => Err(Finished),
+            () = tokio::time::sleep(Duration::from_secs(1)) => Ok(()),
+        }
+    }
+
+    /// Logs an error of the runtime. A call without an error counts as progress.
+    pub fn log_failure(&self, result: Result<(), RuntimeError>) -> Progress {
+        match result {
+            Ok(()) => Progress::Made,
+            Err(error) => {
+                tracing::warn!(pod = model::display(&self.identity), %error, "the runtime failed; retrying");
+                Progress::None
+            }
+        }
+    }
+}
+
+/// Returns when the pod has been deleted, marked for deletion or ended by the node.
+async fn deletion(mut desired: watch::Receiver<DesiredPod>) {
+    if desired.wait_for(DesiredPod::must_stop).await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}

@@ -1,0 +1,9 @@
+//! The scheduler as a whole: cases as data, properties, and its driver against a fake API.
+
+mod cases;
+mod common;
+mod core;
+mod driver;
+mod properties;
+mod ranking;
+mod volumes;

@@ -1,0 +1,124 @@
+//! Tests with the binaries of the releases, which `cargo xtask released` builds.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use trireme_localcluster::harness;
+use trireme_tests::{
+    cache,
+    cluster::{Cluster, Pods, binary},
+    config_maps::{Writers, assert_no_write_lost},
+    image, pods,
+};
+
+use crate::released::interface;
+
+const RELEASES: [&str; 2] = ["0a5c4e4", "fa919cd"];
+const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+fn released(commit: &str) -> PathBuf {
+    let path = cache::folder().join("released").join(commit).join("trireme");
+    assert!(path.is_file(), "{} is missing; run `cargo xtask released`", path.display());
+    path
+}
+
+/// Replaces the file as a package manager does: running processes keep the old one.
+fn install(binary: &Path, place: &Path) {
+    let partial = place.with_extension("new");
+    fs::copy(binary, &partial).unwrap();
+    fs::rename(partial, place).unwrap();
+}
+
+async fn start_with_pods(commit: &str, place: &Path) -> Cluster {
+    install(&released(commit), place);
+    let cluster = Cluster::start_binary(place.to_owned(), Pods::Real, NODES.len(), &[]);
+    image::load(&cluster);
+    cluster.kubectl().ok_with_input(&["create", "-f", "-"], &pods::web(3, "first").to_string());
+    pods::wait_until_ready(&cluster.client("trireme").await, 3, &NODES, TIMEOUT).await;
+    cluster
+}
+
+/// With `TRIREME_RECORD`, this writes the list instead.
+#[test]
+#[ignore = "needs the binaries of the releases"]
+fn the_list_has_what_the_releases_offer() {
+    let mut facts = BTreeSet::new();
+    for commit in RELEASES {
+        let makefile = harness::output(Command::new("git").args(["show", &format!("{commit}:Makefile")])).unwrap();
+        facts.extend(interface::of(&released(commit), &makefile));
+    }
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/released/interface.txt");
+    if std::env::var_os("TRIREME_RECORD").is_some() {
+        fs::write(path, facts.iter().map(|fact| format!("{fact}\n")).collect::<String>()).unwrap();
+    }
+    assert_eq!(fs::read_to_string(path).unwrap().lines().map(str::to_owned).collect::<BTreeSet<_>>(), facts);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and the binaries of the releases"]
+async fn a_cluster_is_upgraded_one_process_at_a_time_under_load() {
+    let folder = tempfile::tempdir().unwrap();
+    let place = folder.path().join("trireme");
+    let cluster = start_with_pods("fa919cd", &place).await;
+    let client = cluster.client("trireme").await;
+    let containers = pods::containers_by_pod(&pods::list(&client).await.unwrap());
+    let mut clients = Vec::new();
+    for master in cluster.masters() {
+        clients.push(cluster.client(&master).await);
+    }
+    let writers = Writers::start("upgrade", clients);
+
+    install(&binary(), &place);
+    for name in NODES.map(str::to_owned).into_iter().chain(cluster.masters()) {
+        writers.wait_for_writes(100, TIMEOUT).await;
+        cluster.trireme(&["stop", &name]);
+        writers.wait_for_writes(20, TIMEOUT).await;
+        cluster.up();
+        assert_eq!(fs::read_link(format!("/proc/{}/exe", cluster.pid(&name))).unwrap(), place, "{name} runs the old file");
+    }
+    writers.wait_for_writes(100, TIMEOUT).await;
+
+    let results = writers.stop().await;
+    for master in cluster.masters() {
+        assert_no_write_lost(cluster.client(&master).await, &master, &results.acknowledged).await;
+    }
+    let after = pods::wait_until_ready(&client, 3, &NODES, TIMEOUT).await;
+    assert_eq!(pods::containers_by_pod(&after), containers);
+    let kubectl = cluster.kubectl();
+    for pod in containers.keys() {
+        assert_eq!(kubectl.ok(&["logs", pod]).trim(), "started first");
+        assert_eq!(kubectl.ok(&["exec", pod, "--", "wget", "-qO-", "http://127.0.0.1:8080"]).trim(), pod);
+    }
+    // The new agents also stop the old containers, and start new ones.
+    kubectl.ok_with_input(&["replace", "-f", "-"], &pods::web(3, "second").to_string());
+    kubectl.ok(&["rollout", "status", "deployment/web", "--timeout=120s"]);
+    cluster.trireme(&["store", "hash"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and the binaries of the releases"]
+async fn a_local_cluster_of_each_release_opens_with_its_objects_and_images() {
+    for commit in RELEASES {
+        let folder = tempfile::tempdir().unwrap();
+        let place = folder.path().join("trireme");
+        let cluster = start_with_pods(commit, &place).await;
+        let kubectl = cluster.kubectl();
+        kubectl.ok(&["create", "secret", "generic", "kept", "--from-literal=key=value"]);
+        let identities = "jsonpath={.items[*].metadata.uid}";
+        let stored = || [kubectl.ok(&["get", "secret/kept", "-o", "json"]), kubectl.ok(&["get", "pods,nodes", "-o", identities])];
+        let before = stored();
+        cluster.trireme(&["down"]);
+
+        install(&binary(), &place);
+        cluster.up();
+        assert_eq!(stored(), before, "{commit}");
+        kubectl.ok_with_input(&["replace", "-f", "-"], &pods::web(3, "second").to_string());
+        kubectl.ok(&["rollout", "status", "deployment/web", "--timeout=120s"]);
+    }
+}

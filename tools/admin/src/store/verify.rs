@@ -1,0 +1,144 @@
+//! `trireme store verify`: checks the data folder of a stopped master, without changing it.
+
+use std::{fs::File, path::Path};
+
+use anyhow::{Context, Result, bail};
+use nix::fcntl::{FcntlArg, fcntl};
+use serde::Serialize;
+use trireme_consensus::{LOG_FOLDER, STATE_FOLDER};
+use trireme_output::{OutputFormat, say};
+use trireme_storage::{
+    engine::rocks::reader::RocksReader,
+    verify::{self, Contents, Report},
+};
+
+use super::{args::VerifyArgs, hash};
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Verification {
+    folder: String,
+    revision: u64,
+    compacted_revision: u64,
+    hash: String,
+    keys: u64,
+    /// How many revisions can still be read.
+    revisions: u64,
+    changes: u64,
+    leases: u64,
+    log_records: u64,
+    last_log_index: Option<u64>,
+    size_bytes: u64,
+    remarks: Vec<String>,
+    /// The first errors, in words.
+    findings: Vec<String>,
+    /// How many errors there are in all.
+    wrong: u64,
+}
+
+pub async fn run(args: VerifyArgs) -> Result<()> {
+    let folder =
+        args.cluster.folder.data_dir.clone().filter(|folder| is_master_folder(folder) && args.cluster.endpoints.is_empty());
+    let Some(folder) = folder else {
+        return hash::compare(args.cluster.select()?.client(), None, args.output).await;
+    };
+    let verification = tokio::task::spawn_blocking(move || check(&folder)).await??;
+    match args.output {
+        OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&verification)?),
+        OutputFormat::Table => print(&verification),
+    }
+    if verification.wrong > 0 {
+        bail!("{} is damaged: {} errors; replace this master, or restore a snapshot", verification.folder, verification.wrong);
+    }
+    Ok(())
+}
+
+fn is_master_folder(folder: &Path) -> bool {
+    folder.join(STATE_FOLDER).is_dir() || folder.join(LOG_FOLDER).is_dir()
+}
+
+fn check(folder: &Path) -> Result<Verification> {
+    let engines = [folder.join(STATE_FOLDER), folder.join(LOG_FOLDER)];
+    for engine in &engines {
+        if let Some(pid) = lock_holder(engine)? {
+            bail!("{} is in use by process {pid}; stop the master first", folder.display());
+        }
+    }
+    let [state, log] = &engines;
+    let state = verify::state(state).with_context(|| format!("cannot read the state in {}", state.display()))?;
+    let log = verify::log(log).with_context(|| format!("cannot read the log in {}", log.display()))?;
+    Ok(summarize(folder, state, log))
+}
+
+/// Combines the reports on the state and on the Raft log.
+fn summarize(folder: &Path, state: Report, log: Report) -> Verification {
+    let held = match state.contents {
+        Contents::State(held) => held,
+        Contents::Nothing | Contents::Log(_) => Default::default(),
+    };
+    let records = match log.contents {
+        Contents::Log(records) => records,
+        Contents::Nothing | Contents::State(_) => Default::default(),
+    };
+    Verification {
+        folder: folder.display().to_string(),
+        revision: held.revision.0,
+        compacted_revision: held.compacted.0,
+        hash: format!("{:016x}", held.hash),
+        keys: held.keys,
+        revisions: if held.revision.0 == 0 { 0 } else { held.revision.0 - held.compacted.0.max(1) + 1 },
+        changes: held.changes,
+        leases: held.leases,
+        log_records: records.records,
+        last_log_index: records.last,
+        size_bytes: state.size_bytes + log.size_bytes,
+        remarks: [state.remarks, log.remarks].concat(),
+        findings: [state.findings, log.findings].concat(),
+        wrong: state.wrong + log.wrong,
+    }
+}
+
+fn print(verification: &Verification) {
+    say!(
+        "{}: revision {} (readable from {}), hash {}, {} keys, {} revisions with {} changes, {} leases, \
+         {} log records, {:.1} MiB.",
+        verification.folder,
+        verification.revision,
+        verification.compacted_revision,
+        verification.hash,
+        verification.keys,
+        verification.revisions,
+        verification.changes,
+        verification.leases,
+        verification.log_records,
+        verification.size_bytes as f64 / f64::from(1 << 20)
+    );
+    for remark in &verification.remarks {
+        say!("Note: {remark}");
+    }
+    for finding in &verification.findings {
+        say!("Wrong: {finding}");
+    }
+    let unlisted = verification.wrong.saturating_sub(verification.findings.len() as u64);
+    if unlisted > 0 {
+        say!("… and {unlisted} more.");
+    }
+    if verification.wrong == 0 {
+        say!("Everything is whole.");
+    }
+}
+
+/// The process that has the engine open, and so holds the lock of its database.
+fn lock_holder(engine: &Path) -> Result<Option<i32>> {
+    let path = RocksReader::lock_path(engine)?;
+    let file = match File::open(&path) {
+        Ok(file) => file,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error).with_context(|| format!("cannot open {}", path.display())),
+    };
+    let whole_file =
+        |kind: i32| libc::flock { l_type: kind as i16, l_whence: libc::SEEK_SET as i16, l_start: 0, l_len: 0, l_pid: 0 };
+    let mut lock = whole_file(libc::F_WRLCK);
+    fcntl(&file, FcntlArg::F_GETLK(&mut lock)).with_context(|| format!("cannot look at the lock of {}", path.display()))?;
+    Ok((i32::from(lock.l_type) != libc::F_UNLCK).then_some(lock.l_pid))
+}

@@ -1,0 +1,92 @@
+//! The command `trireme bench`. It measures any server of the Kubernetes API ([`api`]) or of the etcd API ([`store`]), a large
+//! cluster of its own ([`scale`]), the [`scheduler`] alone, or a cluster that it starts on this machine ([`local`]). It knows
+//! clusters only through their commands and APIs. Start at [`run`].
+
+#![forbid(unsafe_code)]
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+mod api;
+mod bare_write;
+mod cluster;
+mod compare_etcd;
+mod curl;
+mod dns;
+mod growth;
+mod local;
+pub mod local_api;
+mod measure;
+mod measured_cluster;
+mod memory;
+mod pods;
+mod processor;
+mod pull;
+mod scale;
+mod scheduler;
+mod services;
+mod stopwatch;
+mod store;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+
+pub use self::local::LocalBenchmark;
+use self::{
+    api::args::ApiArgs,
+    scale::{args::ScaleArgs, fleet::FleetArgs},
+    scheduler::SchedulerArgs,
+    store::StoreArgs,
+};
+
+#[derive(Debug, Args)]
+pub struct BenchArgs {
+    #[command(subcommand)]
+    command: BenchCommand,
+}
+
+impl BenchArgs {
+    /// Whether this process runs hollow nodes for another one.
+    pub fn is_fleet(&self) -> bool {
+        matches!(self.command, BenchCommand::Fleet(_))
+    }
+}
+
+#[derive(Debug, Subcommand)]
+enum BenchCommand {
+    /// Drive one cluster, or two side by side, over the Kubernetes API: Trireme's own or any other.
+    Api(Box<ApiArgs>),
+    /// Start a cluster with thousands of hollow nodes, fill it, break it, and check the SLO.
+    Scale(Box<ScaleArgs>),
+    /// Run the hollow nodes of one zone. `scale` starts this.
+    #[command(hide = true)]
+    Fleet(FleetArgs),
+    /// Measure the scheduler alone, without a cluster.
+    Scheduler(SchedulerArgs),
+    /// Drive one store, or two side by side, over the etcd API: Trireme's own or etcd's.
+    Store(Box<StoreArgs>),
+    #[command(flatten)]
+    Local(LocalBenchmark),
+}
+
+/// Runs a benchmark and prints a report.
+pub async fn run(args: BenchArgs) -> anyhow::Result<()> {
+    // One thread, so that the client takes little processor time from the servers.
+    let benchmark = move || {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the async runtime")?;
+        match args.command {
+            BenchCommand::Local(benchmark) => benchmark.run(),
+            BenchCommand::Api(args) if args.local => local_api::run(&local_api::LocalApiArgs::of_this_process()),
+            BenchCommand::Api(args) => runtime.block_on(api::run(*args)),
+            BenchCommand::Scale(args) => runtime.block_on(scale::run(*args)),
+            BenchCommand::Fleet(args) => {
+                let ended = runtime.block_on(scale::fleet::run(args));
+                // The read of the standard input cannot be cancelled.
+                runtime.shutdown_background();
+                ended
+            }
+            BenchCommand::Scheduler(args) => scheduler::run(&args),
+            BenchCommand::Store(args) => runtime.block_on(store::run(*args)),
+        }
+    };
+    tokio::task::spawn_blocking(benchmark).await?
+}

@@ -1,0 +1,52 @@
+//! The benchmarks that start what they measure on this machine, and use threads as they like.
+
+use clap::Subcommand;
+
+use crate::{bare_write, cluster, compare_etcd, dns, growth, pods, pull, services};
+
+#[derive(Debug, Subcommand)]
+pub enum LocalBenchmark {
+    /// Measure the messages and syncs of a replicated write alone: the lowest latency that this machine allows.
+    BareWrite(bare_write::BareWriteArgs),
+    /// Measure a local cluster: start-up, memory, and fail-over of the leader.
+    Cluster(cluster::ClusterArgs),
+    /// Measure the store side by side with etcd.
+    CompareEtcd(compare_etcd::CompareEtcdArgs),
+    /// Measure the cluster's DNS server side by side with dnsmasq.
+    Dns(dns::DnsArgs),
+    /// Measure how the masters' processor time grows with definitions, namespaces and endpoints.
+    Growth(growth::GrowthArgs),
+    /// Measure how soon real pods run, how soon they are gone, and what idle ones cost. Needs root.
+    Pods(pods::PodsArgs),
+    /// Measure the pull of a large image side by side with containerd. Needs root.
+    Pull(pull::PullArgs),
+    /// Only pull an image, for `pull`.
+    #[command(hide = true)]
+    PullOnce(pull::PullOnceArgs),
+    /// Measure Services: how soon a ready pod is reachable, and what a connection costs. Needs root.
+    Services(services::ServicesArgs),
+    /// Run only the DNS server, for `dns`.
+    #[command(hide = true)]
+    ServeNames(dns::ServeNamesArgs),
+}
+
+impl LocalBenchmark {
+    /// Runs the benchmark and prints a report. Not for a thread of an async runtime.
+    ///
+    /// # Errors
+    /// When what it measures does not start, or fails.
+    pub fn run(&self) -> anyhow::Result<()> {
+        match self {
+            Self::BareWrite(args) => bare_write::run(args),
+            Self::Cluster(args) => cluster::run(args),
+            Self::CompareEtcd(args) => compare_etcd::run(args),
+            Self::Dns(args) => dns::run(args),
+            Self::Growth(args) => growth::run(args),
+            Self::Pods(args) => pods::run(args),
+            Self::Pull(args) => pull::run(args),
+            Self::PullOnce(args) => pull::pull_once(args),
+            Self::Services(args) => services::run(args),
+            Self::ServeNames(args) => dns::serve_names(args),
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! The protocol between commands and the supervisor: one JSON line in each direction, over a Unix socket in the cluster's folder.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use anyhow::{Context, Result, bail};
+use serde::{Deserialize, Serialize};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::UnixStream,
+    time::timeout,
+};
+use trireme_primitives::member::MemberId;
+
+use crate::{layout::Layout, process::ProcessState, spec::MasterSpec};
+
+/// How long a command may take. A stop waits until the processes have ended.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Request {
+    /// Return the state of every process.
+    List,
+    /// Do something to a process, or to all processes of a zone.
+    Act { name: String, action: Action },
+    /// Start a master that the Raft group has admitted. `ids` are the member ids of the whole group.
+    AddMaster { master: MasterSpec, ids: BTreeMap<String, MemberId> },
+    /// Stop a master that the Raft group has removed, and delete its data.
+    RemoveMaster { name: String, ids: BTreeMap<String, MemberId> },
+    /// Stop every process, then the supervisor.
+    Down,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Action {
+    Stop,
+    Start,
+    Kill,
+    Pause,
+    Resume,
+}
+
+impl Action {
+    /// The past participle, for what the command prints.
+    pub fn done(self) -> &'static str {
+        match self {
+            Self::Stop => "stopped",
+            Self::Start => "started",
+            Self::Kill => "killed",
+            Self::Pause => "paused",
+            Self::Resume => "resumed",
+        }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Answer {
+    /// The processes that the request concerned.
+    Processes(Vec<Process>),
+    Refused(String),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Process {
+    pub name: String,
+    pub state: ProcessState,
+    pub pid: Option<i32>,
+}
+
+/// Sends a request to the supervisor. `None` when none is running.
+pub async fn ask(layout: &Layout, request: &Request) -> Result<Option<Vec<Process>>> {
+    let Ok(stream) = UnixStream::connect(layout.socket()).await else { return Ok(None) };
+    let exchange = async {
+        let mut stream = BufReader::new(stream);
+        let mut line = serde_json::to_string(request)?;
+        line.push('\n');
+        stream.write_all(line.as_bytes()).await?;
+        let mut answer = String::new();
+        stream.read_line(&mut answer).await?;
+        if answer.is_empty() {
+            bail!("the cluster's supervisor ended before it answered");
+        }
+        Ok(serde_json::from_str::<Answer>(&answer)?)
+    };
+    match timeout(ANSWER_TIMEOUT, exchange).await.context("the cluster's supervisor does not answer")?? {
+        Answer::Processes(processes) => Ok(Some(processes)),
+        Answer::Refused(why) => bail!(why),
+    }
+}

@@ -1,0 +1,228 @@
+//! Runs a local cluster: starts its processes, serves the balancer, answers commands, and stops everything at the end.
+
+use std::{
+    fs::{File, OpenOptions},
+    net::SocketAddr,
+    os::unix::fs::PermissionsExt,
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, Result};
+use nix::fcntl::{Flock, FlockArg};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::{TcpListener, UnixListener, UnixStream},
+    time::sleep,
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tracing::{info, warn};
+use trireme_controlloop::client;
+use trireme_primitives::clock::SystemClock;
+use trireme_transport::{
+    certificates,
+    tls::{self, LiveCertificate},
+};
+
+use crate::{
+    balancer,
+    control::{Action, Answer, Process, Request},
+    layout::Layout,
+    machine, network, pki, power, routes,
+    running_cluster::RunningCluster,
+    spec::ClusterSpec,
+};
+
+/// The pause after a failure to accept a connection.
+const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(20);
+
+/// The right to run the one supervisor of a folder.
+pub struct Lock {
+    _file: Flock<File>,
+}
+
+impl Lock {
+    /// `None` when another supervisor holds it.
+    pub fn take(layout: &Layout) -> Result<Option<Self>> {
+        certificates::create_private_folder(layout.root())?;
+        let path = layout.lock();
+        let file = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(&path)
+            .with_context(|| format!("cannot open {}", path.display()))?;
+        match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
+            Ok(file) => Ok(Some(Self { _file: file })),
+            Err((_, nix::errno::Errno::EWOULDBLOCK)) => Ok(None),
+            Err((_, error)) => Err(error).with_context(|| format!("cannot lock {}", path.display())),
+        }
+    }
+}
+
+/// Runs one cluster.
+pub struct Supervisor {
+    cluster: RunningCluster,
+}
+
+impl Supervisor {
+    /// Finds the processes that an earlier supervisor left running.
+    pub fn new(layout: Layout, spec: ClusterSpec) -> Result<Self> {
+        Ok(Self { cluster: RunningCluster::new(layout, spec)? })
+    }
+
+    /// Starts every process that is not running, serves the balancer and the control socket until `shutdown` or a `Down`
+    /// request, then stops everything.
+    pub async fn run(self: Arc<Self>, lock: Lock, shutdown: CancellationToken) -> Result<()> {
+        let spec = self.cluster.spec();
+        let layout = &self.cluster.layout;
+        let mut balancers = vec![listen(spec.balancer()).await?];
+        let control = listen_for_commands(layout)?;
+        if let Err(error) = self.start_all().await {
+            // Do not leave half a cluster running without a supervisor.
+            self.cluster.processes.stop_all(&spec).await?;
+            return Err(error);
+        }
+        // The bridge exists only now.
+        for address in &spec.balancers()[1..] {
+            balancers.push(listen(*address).await?);
+        }
+        let tasks = TaskTracker::new();
+        let paths = certificates::admin_paths(&layout.pki());
+        let admin = LiveCertificate::load(&paths)?;
+        let tls = Arc::new(admin.client()?);
+        tasks.spawn(tls::reload_changed(vec![admin.watched(&paths)], shutdown.clone()));
+        let api = client::connect(vec![spec.balancer().to_string()], admin.client()?)?;
+        tasks.spawn(machine::follow(spec.clone(), shutdown.clone()));
+        tasks.spawn(routes::follow_nodes(spec, api, shutdown.clone()));
+        let supervisor = self.clone();
+        let current_spec = move || supervisor.cluster.spec();
+        tasks.spawn(pki::renew_periodically(layout.clone(), current_spec, Arc::new(SystemClock), shutdown.clone()));
+        let balancing: Vec<_> = balancers
+            .into_iter()
+            .map(|listener| tasks.spawn(balancer::serve(listener, self.cluster.api_addresses(), tls.clone(), shutdown.clone())))
+            .collect();
+        let serving = tasks.spawn(self.clone().serve_commands(control, shutdown.clone()));
+        shutdown.cancelled().await;
+        info!("stopping every process");
+        self.cluster.processes.stop_all(&self.cluster.spec()).await?;
+        tasks.close();
+        tasks.wait().await;
+        for balancer in balancing {
+            balancer.await??;
+        }
+        serving.await?;
+        std::fs::remove_file(layout.socket()).context("cannot remove the control socket")?;
+        drop(lock);
+        Ok(())
+    }
+
+    async fn start_all(&self) -> Result<()> {
+        let spec = self.cluster.spec();
+        network::ensure(&spec).await?;
+        for name in spec.process_names() {
+            self.cluster.processes.start(&spec, name).await?;
+        }
+        Ok(())
+    }
+
+    async fn serve_commands(self: Arc<Self>, listener: UnixListener, shutdown: CancellationToken) {
+        let answering = TaskTracker::new();
+        loop {
+            let accepted = tokio::select! {
+                accepted = listener.accept() => accepted,
+                () = shutdown.cancelled() => break,
+            };
+            match accepted {
+                Ok((stream, _)) => {
+                    let supervisor = self.clone();
+                    let shutdown = shutdown.clone();
+                    answering.spawn(async move {
+                        if let Err(error) = supervisor.answer(stream, shutdown).await {
+                            warn!("failed to answer a command: {error:#}");
+                        }
+                    });
+                }
+                Err(error) => {
+                    warn!(%error, "failed to accept a connection; retrying");
+                    sleep(ACCEPT_RETRY_PAUSE).await;
+                }
+            }
+        }
+        answering.close();
+        answering.wait().await;
+    }
+
+    async fn answer(&self, stream: UnixStream, shutdown: CancellationToken) -> Result<()> {
+        let mut stream = BufReader::new(stream);
+        let mut line = String::new();
+        stream.read_line(&mut line).await?;
+        let request: Request = serde_json::from_str(&line)?;
+        info!(?request, "command");
+        let answer = match self.execute(&request).await {
+            Ok(processes) => Answer::Processes(processes),
+            Err(error) => Answer::Refused(format!("{error:#}")),
+        };
+        let mut line = serde_json::to_string(&answer)?;
+        line.push('\n');
+        stream.write_all(line.as_bytes()).await?;
+        stream.shutdown().await?;
+        if matches!(request, Request::Down) {
+            shutdown.cancel();
+        }
+        Ok(())
+    }
+
+    async fn execute(&self, request: &Request) -> Result<Vec<Process>> {
+        let spec = self.cluster.spec();
+        let processes = &self.cluster.processes;
+        match request {
+            Request::List | Request::Down => Ok(processes.list(spec.process_names().map(str::to_owned)).await),
+            Request::AddMaster { master, ids } => {
+                self.cluster.add_master(master, ids).await?;
+                Ok(processes.list(std::iter::once(master.name.clone())).await)
+            }
+            Request::RemoveMaster { name, ids } => {
+                self.cluster.remove_master(name, ids).await?;
+                Ok(Vec::new())
+            }
+            Request::Act { name, action } => {
+                let names = spec.processes_named(name)?;
+                for name in &names {
+                    let done = processes.act(&spec, name, *action).await;
+                    done.with_context(|| format!("cannot {action:?} {name}").to_lowercase())?;
+                }
+                // Killing a zone is a power failure, which ends its containers too. Killing one process is only a crash.
+                if *action == Action::Kill && !spec.process_names().any(|process| process == name) {
+                    self.cut_power(&spec, &names).await?;
+                }
+                Ok(processes.list(names.into_iter()).await)
+            }
+        }
+    }
+
+    /// Kills the containers of all nodes in `names`.
+    async fn cut_power(&self, spec: &ClusterSpec, names: &[String]) -> Result<()> {
+        let nodes: Vec<String> = spec.nodes.iter().map(|node| node.name.clone()).filter(|name| names.contains(name)).collect();
+        let layout = self.cluster.layout.clone();
+        tokio::task::spawn_blocking(move || nodes.iter().try_for_each(|name| power::cut(&layout, name))).await?
+    }
+}
+
+async fn listen(address: SocketAddr) -> Result<TcpListener> {
+    let listening = TcpListener::bind(address).await;
+    listening.with_context(|| format!("cannot listen on {address}; choose other ports with --port-base"))
+}
+
+fn listen_for_commands(layout: &Layout) -> Result<UnixListener> {
+    let path = layout.socket();
+    match std::fs::remove_file(&path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            return Err(error).with_context(|| format!("cannot remove the stale {}", path.display()));
+        }
+        _ => {}
+    }
+    let listener = UnixListener::bind(&path).with_context(|| format!("cannot listen on {}", path.display()))?;
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
+    Ok(listener)
+}

@@ -1,0 +1,84 @@
+//! `cargo xtask`: chores that would otherwise be long shell scripts, one subcommand each.
+//!
+//! This crate owns the RocksDB archive cache, the list of Debian packages for building and testing, and the tests of the
+//! workspace's own rules (`floors.rs`, `circles.rs`, `sources.rs`). It imports neither RocksDB nor any crate of the workspace, so
+//! that it builds in seconds. Start at [`Task`].
+
+#![forbid(unsafe_code)]
+
+#[cfg(test)]
+mod circles;
+mod clients;
+mod demo_image;
+#[cfg(test)]
+mod field_paths;
+#[cfg(test)]
+mod floors;
+#[cfg(test)]
+mod formats;
+mod guest;
+mod image_archive;
+mod images;
+mod kubelet;
+#[cfg(test)]
+mod links;
+mod packages;
+mod pgo;
+mod process;
+mod released;
+mod rocksdb;
+#[cfg(test)]
+mod sources;
+mod workspace;
+
+use std::process::ExitCode;
+
+use clap::{Parser, Subcommand};
+
+/// Chores of the Trireme project.
+#[derive(Debug, Parser)]
+#[command(name = "cargo xtask")]
+struct Cli {
+    #[command(subcommand)]
+    task: Task,
+}
+
+#[derive(Debug, Subcommand)]
+enum Task {
+    /// Compile RocksDB once for this machine, and print the folder of the archive for ROCKSDB_LIB_DIR.
+    Rocksdb(rocksdb::RocksdbArgs),
+    /// Install the packages for a purpose that are missing on this machine.
+    Packages(packages::PackagesArgs),
+    /// Build a small image from this machine's busybox, to try a cluster with.
+    DemoImage(demo_image::DemoImageArgs),
+    /// Build images of real applications from packages, and print the paths of their archives.
+    Images(images::ImagesArgs),
+    /// Install a kubelet with containerd and runc into the cache, to compare our node agent with.
+    Kubelet,
+    /// Build the binaries of the releases into the cache, to test upgrades.
+    Released,
+    /// Run a command in a guest with cgroup v2, systemd, swap and AppArmor.
+    Guest(guest::GuestArgs),
+    /// Build the release binary twice: to profile its benchmarks, and to optimize it with that profile.
+    Pgo(pgo::PgoArgs),
+}
+
+fn main() -> ExitCode {
+    let result = match Cli::parse().task {
+        Task::Rocksdb(args) => rocksdb::run(&args),
+        Task::Packages(args) => packages::run(&args),
+        Task::DemoImage(args) => demo_image::run(&args),
+        Task::Images(args) => images::run(&args),
+        Task::Kubelet => kubelet::run(),
+        Task::Released => released::run(),
+        Task::Guest(args) => guest::run(&args),
+        Task::Pgo(args) => pgo::run(&args),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("xtask: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}

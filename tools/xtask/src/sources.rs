@@ -1,0 +1,105 @@
+//! What no file of the project may contain: paths of a developer's machine, and quaint phrases.
+
+use std::{path::Path, process::Command};
+
+use crate::{process, workspace};
+
+/// The prefixes of paths that exist only on one machine. They are split, so that this file does not contain them.
+const MACHINE_PATHS: &[&str] = &[concat!("/wo", "rk/"), concat!("/ho", "me/"), concat!("/ro", "ot/."), concat!("/Us", "ers/")];
+
+/// Quaint phrases, and what to write in their place. Split for the same reason.
+const PHRASES: &[(&str, &str)] = &[
+    (concat!("so ", "many"), "a number, or \"how many\""),
+    (concat!("an", "ew"), "again"),
+    (concat!("told", " of"), "informed about, or log, report, notify"),
+    (concat!("for good", "."), "permanently"),
+    (concat!("who", "ever"), "who, or the subject's name"),
+    (concat!("any", " more"), "no longer"),
+    (concat!("in", " vain"), "without success, or useless"),
+    (concat!("me", "nds"), "repairs"),
+];
+
+/// The lines of a text that contain such a path, with their numbers.
+fn lines_with_machine_paths(text: &str) -> Vec<(usize, &str)> {
+    let starts_word = |line: &str, at: usize| {
+        line[..at].chars().next_back().is_none_or(|before| !before.is_alphanumeric() && !"_}>~.".contains(before))
+    };
+    let offends = |line: &str| MACHINE_PATHS.iter().any(|path| line.match_indices(path).any(|(at, _)| starts_word(line, at)));
+    text.lines().enumerate().filter(|(_, line)| offends(line)).map(|(index, line)| (index + 1, line)).collect()
+}
+
+/// The phrases in a text, each with the number of its line and what to write in its place.
+fn phrases(text: &str) -> Vec<(usize, &'static str, &'static str)> {
+    let is_word = |letter: Option<char>| letter.is_some_and(char::is_alphanumeric);
+    let contains = |line: &str, phrase: &str| {
+        let mut places = line.match_indices(phrase);
+        places.any(|(at, _)| !is_word(line[..at].chars().next_back()) && !is_word(line[at + phrase.len()..].chars().next()))
+    };
+    let mut found = Vec::new();
+    for (index, line) in text.lines().enumerate() {
+        let line = line.to_lowercase();
+        found.extend(
+            PHRASES.iter().filter(|(phrase, _)| contains(&line, phrase)).map(|(phrase, better)| (index + 1, *phrase, *better)),
+        );
+    }
+    found
+}
+
+/// The files that git tracks or would add.
+pub fn project_files(root: &Path) -> Vec<String> {
+    let arguments = ["ls-files", "--cached", "--others", "--exclude-standard", "-z"];
+    let listed = process::output(Command::new("git").args(arguments).current_dir(root)).unwrap();
+    listed.split('\0').filter(|name| !name.is_empty()).map(str::to_owned).collect()
+}
+
+mod tests {
+    use super::*;
+
+    /// Every text file of the project, with its name. Leaves out files that are deleted but still in the index.
+    fn texts() -> Vec<(String, String)> {
+        let root = workspace::root();
+        let read = |name: String| std::fs::read_to_string(root.join(&name)).ok().map(|text| (name, text));
+        let texts: Vec<(String, String)> = project_files(&root).into_iter().filter_map(read).collect();
+        assert!(texts.len() > 100, "only {} files were checked", texts.len());
+        texts
+    }
+
+    #[test]
+    fn no_file_contains_a_path_of_a_developers_machine() {
+        let mut found = Vec::new();
+        for (name, text) in texts() {
+            found.extend(lines_with_machine_paths(&text).into_iter().map(|(line, content)| format!("{name}:{line}: {content}")));
+        }
+        assert_eq!(found, Vec::<String>::new());
+    }
+
+    #[test]
+    fn only_absolute_paths_are_found() {
+        let home = MACHINE_PATHS[1];
+        let text = format!("fine\nlet x = \"{home}alice/src\";\ncd overlay{home}x\n$DIR{home}\n");
+        let found: Vec<usize> = lines_with_machine_paths(&text).into_iter().map(|(line, _)| line).collect();
+        assert_eq!(found, [2]);
+    }
+
+    #[test]
+    fn the_project_uses_plain_words() {
+        // The words of others.
+        let is_ours = |name: &str| {
+            let kinds = [".rs", ".md", ".proto", ".toml", "Makefile"];
+            !name.starts_with("tools/stand-ins/") && name != "LICENSE" && kinds.iter().any(|kind| name.ends_with(kind))
+        };
+        let mut found = Vec::new();
+        for (name, text) in texts().into_iter().filter(|(name, _)| is_ours(name)) {
+            let described = |(line, phrase, better)| format!("{name}:{line}: \"{phrase}\"; write: {better}");
+            found.extend(phrases(&text).into_iter().map(described));
+        }
+        assert!(found.is_empty(), "{}", found.join("\n"));
+    }
+
+    #[test]
+    fn phrases_are_found_as_whole_words() {
+        let (phrase, better) = PHRASES[1];
+        let text = format!("// {phrase}\n// x{phrase}\n// {phrase}s\n// Read {}.\n", phrase.to_uppercase());
+        assert_eq!(phrases(&text), [(1, phrase, better), (4, phrase, better)]);
+    }
+}

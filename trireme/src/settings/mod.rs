@@ -1,0 +1,293 @@
+//! The settings of masters and node agents: from flags, `TRIREME_*` variables, or a file (see [`crate::settings::file`]).
+
+pub mod audit;
+pub mod authentication;
+pub mod duration_flag;
+pub mod eviction;
+pub mod file;
+pub mod path_flag;
+pub mod security;
+pub mod tokens;
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Error, Result};
+use clap::Args;
+use jiff::SignedDuration;
+use serde::Serialize;
+use trireme_containers::{
+    choice::{CONTAINERD_SOCKET, RuntimeChoice},
+    image::CONFIG_FOLDERS,
+};
+use trireme_controllers::address_pool::AddressRange;
+use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
+use trireme_localcluster::api_switches::ApiSwitches;
+use trireme_nodeagent::{config::ResourceAmounts, pod::sysctl::SysctlPattern};
+use trireme_output::MAX_DURATION_SECONDS;
+use trireme_primitives::{
+    ip_cidr::IpCidr,
+    member::{InitialMember, MemberId, cluster_id},
+};
+use trireme_scheduler::SchedulerConfig;
+
+use self::{eviction::EvictionSettings, security::SecuritySettings};
+use crate::parts::Part;
+
+/// The settings of `trireme master`.
+#[derive(Clone, Debug, Args, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct MasterSettings {
+    /// This master's name, unique in the cluster.
+    #[arg(long, env = "TRIREME_NAME", value_name = "NAME")]
+    pub name: String,
+    /// The availability zone that this master is in.
+    #[arg(long, env = "TRIREME_ZONE", value_name = "ZONE")]
+    pub zone: String,
+    /// The folder for the Raft log, the state and the process's own files.
+    #[arg(long, env = "TRIREME_DATA_DIR", value_name = "DIR")]
+    pub data_dir: PathBuf,
+    /// The cluster's id: lower case letters, digits and hyphens, the same on every master. A data folder of another cluster is
+    /// refused.
+    #[arg(long, env = "TRIREME_CLUSTER_ID", value_name = "ID", value_parser = cluster_id)]
+    pub cluster_id: String,
+    /// All masters of the new cluster, including this one: `name=host:port` of their peer addresses, separated by commas.
+    #[arg(long, env = "TRIREME_INITIAL_MEMBERS", value_name = "MEMBERS", value_delimiter = ',', required = true)]
+    pub initial_members: Vec<InitialMember>,
+    /// The folder with `ca.crt`, `api.crt`, `peer.crt` and `node-client.crt`, and their keys.
+    #[arg(long, env = "TRIREME_PKI_DIR", value_name = "DIR")]
+    pub pki_dir: PathBuf,
+    /// The folder with the authority's key, if it is on this machine. The master then renews its own certificates, and signs
+    /// approved CertificateSigningRequests.
+    #[arg(long, env = "TRIREME_AUTHORITY_DIR", value_name = "DIR")]
+    pub authority_dir: Option<PathBuf>,
+    /// Where to serve the Kubernetes API. May be given more than once, or as a list.
+    #[arg(long, env = "TRIREME_LISTEN_API", value_name = "ADDRESS", value_delimiter = ',', default_value = "0.0.0.0:6443")]
+    pub listen_api: Vec<SocketAddr>,
+    /// The address at which clients and nodes reach this master's Kubernetes API.
+    #[arg(long, env = "TRIREME_ADVERTISE_API", value_name = "HOST:PORT")]
+    pub advertise_api: SocketAddr,
+    /// Where to listen for the other masters.
+    #[arg(long, env = "TRIREME_LISTEN_PEER", value_name = "ADDRESS", default_value = "0.0.0.0:2380")]
+    pub listen_peer: SocketAddr,
+    /// Where to serve the etcd v3 API. Clients reach it at the host of `--advertise-api` with this port.
+    #[arg(long, env = "TRIREME_LISTEN_CLIENT", value_name = "ADDRESS", default_value = "0.0.0.0:2379")]
+    pub listen_client: SocketAddr,
+    /// The hexadecimal id that `member add` printed. Only for a master that joins a running cluster.
+    #[arg(long, env = "TRIREME_MEMBER_ID", value_name = "ID")]
+    pub member_id: Option<MemberId>,
+    /// The address range of Services. With a second one of the other family, as in `10.96.0.0/12,fd00:10:96::/112`, Services can
+    /// have addresses of both.
+    #[arg(long, env = "TRIREME_SERVICE_CIDR", value_name = "CIDR", default_value = "10.96.0.0/12")]
+    pub service_cidr: String,
+    /// The address range of pods, from /8 to /24 for IPv4 and from /48 to /64 for IPv6. Each node gets a /24 or /64 of it. With a
+    /// second one of the other family, as in `10.244.0.0/16,fd00:10:244::/48`, pods have addresses of both.
+    #[arg(long, env = "TRIREME_POD_CIDR", value_name = "CIDR", default_value = "10.244.0.0/16")]
+    pub pod_cidr: String,
+    /// The addresses of Services of type LoadBalancer: CIDRs or ranges such as `192.0.2.10-192.0.2.20`, separated by commas. Nothing
+    /// else may use them. One of the nodes answers for each [default: such Services wait for another controller].
+    #[arg(long, env = "TRIREME_LOAD_BALANCER_POOL", value_name = "RANGES", value_delimiter = ',')]
+    pub load_balancer_pool: Vec<AddressRange>,
+    /// Create the StorageClass `standard` if the cluster has no default class. Its volumes are folders on the nodes.
+    #[arg(long, env = "TRIREME_DEFAULT_STORAGE_CLASS")]
+    pub default_storage_class: bool,
+    /// How long a revision can still be read and watched after the next one was written, in seconds.
+    #[arg(long, env = "TRIREME_HISTORY_SECONDS", value_name = "SECONDS", default_value_t = 300,
+          value_parser = clap::value_parser!(u64).range(..=MAX_DURATION_SECONDS))]
+    pub history_seconds: u64,
+    /// How long a node may send no heartbeat before it counts as not ready, in seconds.
+    #[arg(long, env = "TRIREME_NODE_GRACE_SECONDS", value_name = "SECONDS", default_value_t = 40,
+          value_parser = clap::value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
+    pub node_grace_seconds: u64,
+    /// Built-in parts that another program replaces: `scheduler`, `services`, `load-balancers`, `dns`, or controllers by name. The same on
+    /// every master and node.
+    #[arg(long, env = "TRIREME_DISABLE", value_name = "PARTS", value_delimiter = ',')]
+    pub disable: Vec<Part>,
+    /// A KubeSchedulerConfiguration with the profiles of the scheduler. The same on every master.
+    #[arg(long, env = "TRIREME_SCHEDULER_CONFIG", value_name = "FILE")]
+    pub scheduler_config: Option<PathBuf>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub api_switches: ApiSwitches,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub security: Box<SecuritySettings>,
+    /// After how many log entries to take a snapshot and purge the log before it. For tests.
+    #[arg(long, env = "TRIREME_SNAPSHOT_ENTRIES", value_name = "COUNT", hide = true,
+          value_parser = clap::value_parser!(u64).range(1..))]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub snapshot_entries: Option<u64>,
+    /// How many log entries before a snapshot to keep. For tests.
+    #[arg(long, env = "TRIREME_KEPT_ENTRIES", value_name = "COUNT", hide = true)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept_entries: Option<u64>,
+}
+
+pub fn parse_api_switches(switches: &ApiSwitches) -> Result<(RuntimeConfig, FeatureGates)> {
+    let [versions, gates] = [&switches.runtime_config, &switches.feature_gates].map(|text| text.as_deref().unwrap_or_default());
+    Ok((
+        versions.parse().map_err(Error::msg).context("--runtime-config")?,
+        gates.parse().map_err(Error::msg).context("--feature-gates")?,
+    ))
+}
+
+pub fn read_scheduler_config(path: &Path) -> Result<SchedulerConfig> {
+    let read = || SchedulerConfig::parse(&trireme_text::read_file(path)?).map_err(Error::msg);
+    read().with_context(|| format!("--scheduler-config {}", path.display()))
+}
+
+impl MasterSettings {
+    pub fn pod_cidrs(&self) -> Result<Vec<IpCidr>> {
+        self.pod_cidr.split(',').map(|range| IpCidr::from_first(range.trim())).collect::<Result<_, _>>().context("--pod-cidr")
+    }
+
+    /// The address at which clients reach the etcd API: the one that it listens on or, if it listens on all, the host of the
+    /// Kubernetes API. `port` is the bound port.
+    pub fn advertised_client(&self, port: u16) -> SocketAddr {
+        let own = self.listen_client.ip();
+        SocketAddr::new(if own.is_unspecified() { self.advertise_api.ip() } else { own }, port)
+    }
+}
+
+/// The settings of `trireme node`.
+#[derive(Clone, Debug, Args, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct NodeSettings {
+    /// This node's name, unique in the cluster.
+    #[arg(long, env = "TRIREME_NAME", value_name = "NAME")]
+    pub name: String,
+    /// The availability zone that this node is in.
+    #[arg(long, env = "TRIREME_ZONE", value_name = "ZONE")]
+    pub zone: String,
+    /// The folder for the volumes, logs and containers of pods.
+    #[arg(long, env = "TRIREME_DATA_DIR", value_name = "DIR")]
+    pub data_dir: PathBuf,
+    /// The masters' API addresses, `host:port`, separated by commas. The node uses the first that answers.
+    #[arg(long, env = "TRIREME_MASTERS", value_name = "ADDRESSES", value_delimiter = ',', required = true)]
+    pub masters: Vec<String>,
+    /// The folder with `ca.crt`, `node.crt` and `node.key`.
+    #[arg(long, env = "TRIREME_PKI_DIR", value_name = "DIR")]
+    pub pki_dir: PathBuf,
+    /// The folder with the authority's key, if it is on this machine. The node then renews its own certificate.
+    #[arg(long, env = "TRIREME_AUTHORITY_DIR", value_name = "DIR")]
+    pub authority_dir: Option<PathBuf>,
+    /// The address at which masters and other nodes reach this node.
+    #[arg(long, env = "TRIREME_ADDRESS", value_name = "IP")]
+    pub address: IpAddr,
+    /// The node's address of the other IP version. With it, NodePorts and load balancers work with both.
+    #[arg(long, env = "TRIREME_SECOND_ADDRESS", value_name = "IP")]
+    pub second_address: Option<IpAddr>,
+    /// The port of the agent's own API (logs).
+    #[arg(long, env = "TRIREME_PORT", value_name = "PORT", default_value_t = 10250)]
+    pub port: u16,
+    /// The container runtime.
+    #[arg(long, env = "TRIREME_RUNTIME", value_enum, default_value_t = RuntimeChoice::Auto)]
+    pub runtime: RuntimeChoice,
+    /// The socket of containerd or CRI-O.
+    #[arg(long, env = "TRIREME_CRI_SOCKET", value_name = "SOCKET", default_value = CONTAINERD_SOCKET)]
+    pub cri_socket: PathBuf,
+    /// The image store of the embedded runtime. Nodes on one machine may share it [default: `images` in the data folder].
+    #[arg(long, env = "TRIREME_IMAGE_DIR", value_name = "DIR")]
+    pub image_dir: Option<PathBuf>,
+    /// Registries that the embedded runtime reaches with unverified HTTPS or else with plain HTTP, separated by commas.
+    #[arg(long, env = "TRIREME_INSECURE_REGISTRIES", value_name = "HOST[:PORT]", value_delimiter = ',')]
+    pub insecure_registries: Vec<String>,
+    /// Mirrors that the embedded runtime asks before a registry, separated by commas. They get the credentials for the registry.
+    #[arg(long, env = "TRIREME_REGISTRY_MIRRORS", value_name = "REGISTRY=MIRROR", value_delimiter = ',', value_parser = mirror)]
+    pub registry_mirrors: Vec<(String, String)>,
+    /// Folders with a folder for each registry, as containerd and Docker have them: `hosts.toml`, authorities and client certificates.
+    #[arg(long, env = "TRIREME_REGISTRY_CONFIG_DIRS", value_name = "DIRS", value_delimiter = ',', default_values = CONFIG_FOLDERS)]
+    pub registry_config_dirs: Vec<PathBuf>,
+    /// The network namespace in which the embedded runtime pulls images, such as `/run/netns/NAME` [default: the node's own].
+    #[arg(long, env = "TRIREME_PULL_NETWORK_NAMESPACE", value_name = "FILE")]
+    pub pull_network_namespace: Option<PathBuf>,
+    /// A kubelet's CredentialProviderConfig, or a folder of them: the programs that return credentials for private registries.
+    #[arg(long, env = "TRIREME_IMAGE_CREDENTIAL_PROVIDER_CONFIG", value_name = "PATH")]
+    pub image_credential_provider_config: Option<PathBuf>,
+    /// The folder of the credential providers' programs.
+    #[arg(long, env = "TRIREME_IMAGE_CREDENTIAL_PROVIDER_BIN_DIR", value_name = "DIR")]
+    pub image_credential_provider_bin_dir: Option<PathBuf>,
+    /// A folder of CNI configurations [default: use the built-in network].
+    #[arg(long, env = "TRIREME_CNI_CONF_DIR", value_name = "DIR")]
+    pub cni_conf_dir: Option<PathBuf>,
+    /// Encrypt the traffic of pods to nodes that have this setting too, with WireGuard. Needs the built-in network.
+    #[arg(long, env = "TRIREME_ENCRYPT_PODS", conflicts_with = "cni_conf_dir")]
+    pub encrypt_pods: bool,
+    /// Labels of the Node, `key=value`, separated by commas. Of Kubernetes' own labels, only those that a kubelet may set.
+    #[arg(long, env = "TRIREME_LABELS", value_name = "LABELS", value_delimiter = ',')]
+    pub labels: Vec<NodeLabel>,
+    /// How many pods the node may run.
+    #[arg(long, env = "TRIREME_MAX_PODS", value_name = "COUNT", default_value_t = 110)]
+    pub max_pods: u32,
+    /// The size of the node, as in `cpu=2,memory=25%,ephemeral-storage=50Gi` [default: the whole machine].
+    #[arg(long, env = "TRIREME_CAPACITY", value_name = "AMOUNTS")]
+    pub capacity: Option<ResourceAmounts>,
+    /// What pods must leave to the agent and the container runtime, as in `cpu=100m,memory=256Mi`.
+    #[arg(long, env = "TRIREME_KUBE_RESERVED", value_name = "AMOUNTS")]
+    pub kube_reserved: Option<ResourceAmounts>,
+    /// What pods must leave to the operating system and other programs, as in `cpu=500m,memory=1Gi`.
+    #[arg(long, env = "TRIREME_SYSTEM_RESERVED", value_name = "AMOUNTS")]
+    pub system_reserved: Option<ResourceAmounts>,
+    /// How long the pods may take to stop when the machine shuts down, as in `30s` [default: the agent does not stop them].
+    #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD", value_name = "DURATION", value_parser = duration_flag::parse)]
+    pub shutdown_grace_period: Option<SignedDuration>,
+    /// The last part of that time, in which the critical pods stop [default: 0s].
+    #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD_CRITICAL_PODS", value_name = "DURATION",
+          value_parser = duration_flag::parse)]
+    pub shutdown_grace_period_critical_pods: Option<SignedDuration>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub eviction: Box<EvictionSettings>,
+    /// Kernel parameters that pods may set in addition to the safe ones, separated by commas. `net.core.*` allows all that start
+    /// with `net.core.`. Use them at your own risk: they may disturb other pods.
+    #[arg(long, env = "TRIREME_ALLOWED_UNSAFE_SYSCTLS", value_name = "PATTERNS", value_delimiter = ',')]
+    pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// Built-in parts that another program replaces, such as `dns`. The same as on the masters.
+    #[arg(long, env = "TRIREME_DISABLE", value_name = "PARTS", value_delimiter = ',')]
+    pub disable: Vec<Part>,
+    /// How often the node renews its Lease, in seconds.
+    #[arg(long, env = "TRIREME_HEARTBEAT_SECONDS", value_name = "SECONDS", default_value_t = 10,
+          value_parser = clap::value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
+    pub heartbeat_seconds: u64,
+}
+
+fn mirror(text: &str) -> Result<(String, String), &'static str> {
+    let hosts =
+        text.split_once('=').filter(|(registry, mirror)| !registry.is_empty() && !mirror.is_empty() && !text.contains('/'));
+    hosts
+        .map(|(registry, mirror)| (registry.to_owned(), mirror.to_owned()))
+        .ok_or("expected two hosts, as in docker.io=cache:5000")
+}
+
+/// A label that a node registers itself with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeLabel {
+    pub key: String,
+    pub value: String,
+}
+
+impl std::str::FromStr for NodeLabel {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (key, value) = text.split_once('=').ok_or_else(|| format!("`{text}` is not of the form key=value"))?;
+        if !trireme_primitives::node_labels::is_settable_by_node(key) {
+            return Err(format!("a node may not give itself the label `{key}`: set it with `kubectl label node`"));
+        }
+        Ok(Self { key: key.to_owned(), value: value.to_owned() })
+    }
+}
+
+impl std::fmt::Display for NodeLabel {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}={}", self.key, self.value)
+    }
+}
+
+impl Serialize for NodeLabel {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
