@@ -1,4 +1,4 @@
-# What each target does: `make help`. Longer chores are in xtask/ (`cargo xtask --help`).
+# What each target does: `make help`. Longer chores are in tools/xtask/ (`cargo xtask --help`).
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := help

@@ -133,6 +133,32 @@ async fn a_replica_set_keeps_its_count_through_failures() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn scaling_down_leaves_a_pod_in_each_zone() {
+    let cluster = start();
+    let api = &cluster.api;
+    // The nodes with the most pods are the only ones of their zones.
+    let nodes = [("a1", "a", 1), ("a2", "a", 1), ("a3", "a", 1), ("b1", "b", 2), ("c1", "c", 2)];
+    api.add(replica_set("web", 7));
+    cluster.wait_until("seven", |api| api.get("replicasets", "web").unwrap()["status"]["readyReplicas"] == 7).await;
+    let mut pods = api.list("pods").into_iter();
+    for (name, zone, count) in nodes {
+        api.add(crate::testing::node(name, json!({"metadata": {"labels": {"topology.kubernetes.io/zone": zone}}})));
+        for pod in pods.by_ref().take(count) {
+            api.edit("pods", pod["metadata"]["name"].as_str().unwrap(), |pod| pod["spec"]["nodeName"] = json!(name));
+        }
+    }
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+
+    api.edit("replicasets", "web", |set| set["spec"]["replicas"] = json!(3));
+    cluster.wait_until("three", |api| api.get("replicasets", "web").unwrap()["status"]["replicas"] == 3).await;
+    let staying = api.list("pods").into_iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_null());
+    let mut zones: Vec<String> = staying.map(|pod| pod["spec"]["nodeName"].as_str().unwrap()[..1].to_owned()).collect();
+    zones.sort();
+    assert_eq!(zones, ["a", "b", "c"]);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_slow_cache_never_leads_to_duplicate_pods() {
     let cluster = start();
     let api = &cluster.api;

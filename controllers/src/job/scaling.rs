@@ -1,9 +1,6 @@
 //! Which pods a Job without a verdict lacks, and which it no longer needs.
 
-use std::{
-    collections::{HashMap, HashSet},
-    sync::Arc,
-};
+use std::{collections::HashSet, sync::Arc};
 
 use jiff::Timestamp;
 use trireme_placement::pod_summary::PodSummary;
@@ -14,7 +11,10 @@ use super::{
     pods::{IndexFailures, NewPod, is_tracked},
     progress::Progress,
 };
-use crate::{pod_control::BURST_PODS, replica_set::rank_for_deletion};
+use crate::{
+    pod_control::BURST_PODS,
+    replica_set::{Spread, rank_for_deletion},
+};
 
 fn wanted_active(progress: &Progress) -> usize {
     let parallelism = i64::from(progress.spec.parallelism.unwrap_or(1));
@@ -30,7 +30,7 @@ fn wanted_active(progress: &Progress) -> usize {
 /// The active pods to delete: those whose index needs no pod or has a better one, and those above the wanted number.
 pub fn surplus(progress: &Progress, now: Timestamp) -> Vec<Arc<PodSummary>> {
     let mut pods: Vec<Arc<PodSummary>> = progress.active.iter().copied().cloned().collect();
-    rank_for_deletion(&mut pods, &HashMap::new(), now);
+    rank_for_deletion(&mut pods, &Spread::default(), now);
     // An earlier pass has begun to delete the pods without a finalizer.
     pods.sort_by_key(|pod| is_tracked(pod));
     let mut taken = HashSet::new();

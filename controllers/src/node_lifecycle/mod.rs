@@ -19,3 +19,4 @@ mod tests;
 pub use controller::{NAME, start};
 pub use health::is_ready;
 pub use pod_index::node_of;
+pub use zones::{ZoneKey, zone_of};

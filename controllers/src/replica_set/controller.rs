@@ -3,11 +3,12 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
+use k8s_openapi::api::core::v1::Node;
 use kube::{Api, api::PostParams};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use trireme_controlloop::{
-    ControllerError, Next, ObjectKey, WorkQueue,
+    ControllerError, Informer, Next, ObjectKey, WorkQueue,
     claim::selector_is_empty,
     error::{Doing, is_conflict, is_not_found},
     meta::{controller_of, is_deleting, name, uid},
@@ -18,12 +19,13 @@ use trireme_primitives::clock::Clock;
 use super::{
     owner::{Counts, ReplicaOwner},
     plan::{Plan, decide},
-    ranking::count_by_node,
+    ranking::Spread,
     status::{ReplicaFailure, conditions, count},
 };
 use crate::{
     context::ControllerContext,
     control_loop::ControlLoop,
+    node_lifecycle::zone_of,
     pod_control::{PodControl, next_availability, pod_from_template},
     pod_status,
 };
@@ -33,6 +35,7 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 
 struct Controller<O> {
     control: Arc<PodControl<O>>,
+    nodes: Arc<Informer<Node>>,
     clock: Arc<dyn Clock>,
     /// When the status of each owner was last written, and what it said.
     status_writes: Mutex<HashMap<ObjectKey, (Instant, Counts)>>,
@@ -43,12 +46,14 @@ pub fn start<O: ReplicaOwner>(context: ControllerContext) -> BoxFuture<'static, 
     let queue = WorkQueue::new(O::CONTROLLER_NAME, context.seed);
     let controller = Arc::new(Controller::<O> {
         control: PodControl::new(&context, &queue),
+        nodes: context.informers.get(),
         clock: context.clock.clone(),
         status_writes: Mutex::default(),
     });
     ControlLoop::new(&context, &controller, &queue)
         .reads(&controller.control.owners)
         .reads(&controller.control.pods)
+        .reads(&controller.nodes)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
@@ -84,21 +89,21 @@ impl<O: ReplicaOwner> Controller<O> {
 
     /// Creates or deletes pods; returns why it failed.
     async fn manage_replicas(&self, owner: &O, active: &[Arc<PodSummary>]) -> Option<ReplicaFailure> {
-        let related = || {
-            let parent = controller_of(owner.meta()).map(|parent| parent.uid.as_str());
-            let siblings = parent.map(|parent| self.control.owners.controlled_by(parent)).unwrap_or_default();
-            let of_siblings = siblings.iter().filter(|sibling| uid(sibling.meta()) != uid(owner.meta()));
-            let theirs: Vec<Arc<PodSummary>> =
-                of_siblings.flat_map(|sibling| self.control.pods.controlled_by(uid(sibling.meta()))).collect();
-            count_by_node(theirs.iter().filter(|pod| pod_status::is_active(pod)).chain(active))
-        };
-        let wanted = usize::try_from(owner.replicas()).unwrap_or(0);
-        let related = if active.len() > wanted { related() } else { Default::default() };
-        match decide(owner.replicas(), active, &related, self.clock.now()) {
+        match decide(owner.replicas(), active, || self.spread(owner, active), self.clock.now()) {
             Plan::Nothing => None,
             Plan::Create(number) => self.create(owner, number).await.map(ReplicaFailure::Create),
             Plan::Delete(victims) => self.control.delete(owner, &victims).await.err().map(ReplicaFailure::Delete),
         }
+    }
+
+    /// Where the `active` pods are, together with those of the other owners of the same parent.
+    fn spread(&self, owner: &O, active: &[Arc<PodSummary>]) -> Spread {
+        let parent = controller_of(owner.meta()).map(|parent| parent.uid.as_str());
+        let siblings = parent.map(|parent| self.control.owners.controlled_by(parent)).unwrap_or_default();
+        let others = siblings.iter().filter(|sibling| uid(sibling.meta()) != uid(owner.meta()));
+        let theirs: Vec<Arc<PodSummary>> = others.flat_map(|other| self.control.pods.controlled_by(uid(other.meta()))).collect();
+        let pods = theirs.iter().filter(|pod| pod_status::is_active(pod)).chain(active);
+        Spread::of(pods, |name| self.nodes.get(&ObjectKey::new("", name)).map(|node| zone_of(&node)))
     }
 
     async fn create(&self, owner: &O, number: usize) -> Option<String> {

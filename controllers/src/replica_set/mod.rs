@@ -1,7 +1,7 @@
 //! Keeps the number of pods running that a ReplicaSet asks for. The controller is generic over the owner: it also runs for
 //! ReplicationControllers (see [`crate::replication_controller`]).
 //!
-//! Watches the owners and Pods. Owns the pods with its controller reference that its selector matches, and its own status.
+//! Watches the owners, Pods and Nodes. Owns the pods with its controller reference that its selector matches, and its own status.
 
 mod controller;
 mod owner;
@@ -11,4 +11,4 @@ mod status;
 
 pub use controller::start;
 pub use owner::{Condition, Counts, ReplicaOwner};
-pub(crate) use ranking::rank_for_deletion;
+pub(crate) use ranking::{Spread, rank_for_deletion};

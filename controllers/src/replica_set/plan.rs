@@ -1,11 +1,11 @@
 //! Decides how many pods to create, or which to delete. No I/O.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use trireme_placement::pod_summary::PodSummary;
 
-use super::ranking::rank_for_deletion;
+use super::ranking::{Spread, rank_for_deletion};
 use crate::pod_control::BURST_PODS;
 
 /// What one reconcile does.
@@ -17,9 +17,8 @@ pub enum Plan {
     Delete(Vec<Arc<PodSummary>>),
 }
 
-/// Compares the desired `replicas` with the `active` pods. `related_on_node` counts, by node name, the active pods of all owners
-/// with the same parent (a Deployment's ReplicaSets): pods on a node with several of them are deleted first.
-pub fn decide(replicas: i32, active: &[Arc<PodSummary>], related_on_node: &HashMap<String, usize>, now: Timestamp) -> Plan {
+/// Compares the desired `replicas` with the `active` pods. `spread` is asked only if some pods go and some stay.
+pub fn decide(replicas: i32, active: &[Arc<PodSummary>], spread: impl FnOnce() -> Spread, now: Timestamp) -> Plan {
     let wanted = usize::try_from(replicas).unwrap_or(0);
     match active.len() {
         have if have < wanted => Plan::Create((wanted - have).min(BURST_PODS)),
@@ -28,7 +27,7 @@ pub fn decide(replicas: i32, active: &[Arc<PodSummary>], related_on_node: &HashM
             // The order does not matter if all pods are deleted.
             let mut candidates = active.to_vec();
             if wanted > 0 {
-                rank_for_deletion(&mut candidates, related_on_node, now);
+                rank_for_deletion(&mut candidates, &spread(), now);
             }
             candidates.truncate(count);
             Plan::Delete(candidates)
@@ -58,7 +57,7 @@ mod tests {
             (-1, 2, "delete 2"),
         ];
         for (replicas, active, expected) in cases {
-            let plan = match decide(replicas, &pods(active), &HashMap::new(), Timestamp::UNIX_EPOCH) {
+            let plan = match decide(replicas, &pods(active), Spread::default, Timestamp::UNIX_EPOCH) {
                 Plan::Nothing => "nothing".to_owned(),
                 Plan::Create(count) => format!("create {count}"),
                 Plan::Delete(pods) => format!("delete {}", pods.len()),
@@ -72,7 +71,7 @@ mod tests {
         fn repeated_reconciles_reach_the_desired_count(replicas in 0_i32..2_000, start in 0_usize..2_000) {
             let mut have = start;
             for _ in 0..5 {
-                match decide(replicas, &pods(have), &HashMap::new(), Timestamp::UNIX_EPOCH) {
+                match decide(replicas, &pods(have), Spread::default, Timestamp::UNIX_EPOCH) {
                     Plan::Nothing => break,
                     Plan::Create(count) => have += count,
                     Plan::Delete(pods) => have -= pods.len(),
