@@ -23,6 +23,13 @@ pub enum ControllerError {
     NotReady(String),
 }
 
+impl ControllerError {
+    /// See [`is_conflict`].
+    pub fn is_conflict(&self) -> bool {
+        matches!(self, ControllerError::Api { source, .. } if is_conflict(source))
+    }
+}
+
 /// Adds the action that failed to an error.
 pub trait Doing<T> {
     fn doing(self, action: impl FnOnce() -> String) -> Result<T, ControllerError>;

@@ -36,6 +36,7 @@ pub struct SpecSummary {
     pub required_node: Option<Box<str>>,
     pub hostname: Option<String>,
     pub subdomain: Option<String>,
+    pub priority: i32,
     pub claims: PodClaims,
     pub resources: ResourcesSummary,
     pub tolerations: Option<Arc<[Toleration]>>,
@@ -115,6 +116,15 @@ impl PodSummary {
         Self { metadata: pod.metadata.clone(), spec, status }
     }
 
+    /// What the running pod requests of `cpu` or `memory`, in thousandths.
+    pub fn request_millis(&self, resource: &str) -> i64 {
+        let Some(spec) = &self.spec else { return 0 };
+        let sidecars = spec.init_containers.iter().flatten().filter(|init| init.restart_policy.as_deref() == Some("Always"));
+        let requests =
+            spec.containers.iter().chain(sidecars).filter_map(|container| container.resources.request_millis(resource));
+        spec.resources.request_millis(resource).unwrap_or_else(|| requests.fold(0, i64::saturating_add))
+    }
+
     /// Merges fields into the pod's status. Conditions are merged by their type.
     ///
     /// # Errors
@@ -143,6 +153,7 @@ impl SpecSummary {
             required_node: names.filter(|names| names.len() == 1).and_then(|mut names| names.pop_first()).map(Box::from),
             hostname: spec.hostname.clone(),
             subdomain: spec.subdomain.clone(),
+            priority: spec.priority.unwrap_or(0),
             claims: PodClaims::of(spec),
             resources: ResourcesSummary::of(spec.resources.as_ref()),
             tolerations: spec.tolerations.as_deref().map(shared_tolerations),

@@ -16,3 +16,4 @@ pub mod node_labels;
 pub mod pod_resources;
 pub mod quantity;
 pub mod selector;
+pub mod zones;

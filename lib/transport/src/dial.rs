@@ -19,7 +19,14 @@ pub const MASTER: &str = "kubernetes";
 /// # Errors
 /// If no server listens there, or if its certificate is not valid for `name`.
 pub async fn dial(address: impl ToSocketAddrs, name: &str, tls: &Arc<ClientConfig>) -> io::Result<TlsStream<TcpConnection>> {
-    let stream = TcpConnection::connect(address).await?;
+    secure(TcpConnection::connect(address).await?, name, tls).await
+}
+
+/// As [`dial`], over a connection that the caller has opened.
+///
+/// # Errors
+/// If the server's certificate is not valid for `name`.
+pub async fn secure(stream: TcpConnection, name: &str, tls: &Arc<ClientConfig>) -> io::Result<TlsStream<TcpConnection>> {
     let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
     TlsConnector::from(Arc::clone(tls)).connect(name, stream).await
 }

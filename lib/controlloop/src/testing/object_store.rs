@@ -59,6 +59,8 @@ impl ObjectStore {
             ("POST", true) => self.create_by_client(path, body),
             ("POST", false) if subresource == "binding" => self.bind(path, &body),
             ("POST", false) if subresource == "token" => self.issue_token(&path, body),
+            ("POST", false) if subresource == "eviction" && body["deleteOptions"]["dryRun"][0] == "All" => self.get(&path),
+            ("POST", false) if subresource == "eviction" => self.delete(&path, &body["deleteOptions"]),
             ("PUT", false) => self.replace(path, &subresource, body),
             ("PATCH", false) => self.patch(path, &body, strategy),
             ("DELETE", false) => self.delete(&path, &body),

@@ -1,0 +1,129 @@
+//! The kind `Drill`, and what the node that observes one reports. The schema is in `controllers/src/zones/definitions.yaml`.
+
+use std::{net::SocketAddr, time::Duration};
+
+use k8s_openapi::{
+    api::coordination::v1::Lease,
+    apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
+};
+use serde::{Deserialize, Serialize};
+use trireme_controlloop::meta::annotation;
+use trireme_primitives::duration;
+
+/// The annotation of the observer's Lease with its [`Observation`].
+pub const OBSERVATION_ANNOTATION: &str = "trireme.io/drill";
+/// The limit keeps a report far below the size of an object.
+pub const MAX_DRILL_DURATION: Duration = Duration::from_secs(3600);
+/// How often the observer connects to each Service.
+pub const CALLS_PER_SECOND: u32 = 10;
+
+/// Cuts a zone off for a while, on purpose.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct Drill {
+    pub metadata: ObjectMeta,
+    pub spec: DrillSpec,
+    pub status: DrillStatus,
+}
+
+impl Drill {
+    /// Whether the nodes of its zone should be cut off now.
+    pub fn is_cutting(&self) -> bool {
+        self.status.phase == DrillPhase::Running && !self.spec.stop && self.metadata.deletion_timestamp.is_none()
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct DrillSpec {
+    pub zone: String,
+    pub duration: String,
+    pub dry_run: bool,
+    pub stop: bool,
+    pub abort_after_failing_seconds: u32,
+    /// As `NAMESPACE/NAME`. If empty, the leader chooses them.
+    pub services: Vec<String>,
+}
+
+impl DrillSpec {
+    /// `None` if it is invalid, zero or too long.
+    pub fn duration(&self) -> Option<Duration> {
+        let duration = Duration::try_from(duration::parse(&self.duration)?).ok()?;
+        (!duration.is_zero() && duration <= MAX_DRILL_DURATION).then_some(duration)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct DrillStatus {
+    pub phase: DrillPhase,
+    pub message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Time>,
+    /// The second in which the zone was connected again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ended_at_second: Option<u32>,
+    /// The phase that follows `Ending`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<DrillPhase>,
+    /// The node in another zone that plays the client.
+    pub observer: String,
+    pub targets: Vec<DrillTarget>,
+    pub observed_seconds: u32,
+    /// In all other observed seconds, every call succeeded.
+    pub failures: Vec<FailedSecond>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DrillPhase {
+    #[default]
+    Pending,
+    Refused,
+    /// A dry run has found nothing against it.
+    Checked,
+    Running,
+    /// The zone is connected again, and the observer watches its return.
+    Ending,
+    Completed,
+    Stopped,
+    Aborted,
+}
+
+impl DrillPhase {
+    pub fn is_observed(self) -> bool {
+        matches!(self, Self::Running | Self::Ending)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DrillTarget {
+    pub service: String,
+    pub address: SocketAddr,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FailedSecond {
+    /// Counted from 0.
+    pub second: u32,
+    /// How many of the calls that began in it failed.
+    pub failed: u32,
+    /// The positions of their Services among the targets.
+    pub targets: Vec<u8>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Observation {
+    /// The UID of the drill.
+    pub drill: String,
+    pub observed_seconds: u32,
+    /// The latest ones.
+    pub failures: Vec<FailedSecond>,
+}
+
+impl Observation {
+    pub fn of(lease: &Lease) -> Option<Observation> {
+        serde_json::from_str(annotation(&lease.metadata, OBSERVATION_ANNOTATION)?).ok()
+    }
+}
