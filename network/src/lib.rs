@@ -1,5 +1,6 @@
 //! Connects pods to the network: the interface and address of each pod, the routes between nodes, the addresses of Services
-//! ([`services`], [`load_balancer`]), the cluster's DNS ([`dns`]), and encryption between nodes ([`encryption`]).
+//! ([`services`], [`load_balancer`]), the cluster's DNS ([`dns`]), encryption between nodes ([`encryption`]), and the probes that
+//! keep traffic away from lost machines ([`reachability`]). It also carries out each [`drill`].
 //!
 //! This crate owns the network configuration in this node's kernel: links, routes and nftables rules. It has two implementations
 //! of [`trireme_containers::network::PodNetwork`]: the built-in [`NodeNetwork`], and [`CniNetwork`], which runs CNI plugins. It
@@ -27,15 +28,18 @@
 //! each change. So queries never wait. The snapshot is also on disk, for a node that starts while no master answers. Each node
 //! has the address of the Service `kube-system/kube-dns` on its loopback interface.
 //!
-//! - **Invariant**: the rules for Services depend on the current objects only, and not on what happened before.
+//! - **Invariant**: the rules for Services depend on the current objects and the avoided machines only, and not on what happened
+//!   before.
 
 #![deny(unsafe_code)]
 
 mod addresses;
 mod allocator;
+mod avoided;
 mod bandwidth;
 mod cni;
 pub mod dns;
+pub mod drill;
 pub mod encryption;
 mod host_ports;
 mod interfaces;
@@ -43,6 +47,7 @@ pub mod load_balancer;
 mod namespace;
 mod netlink;
 mod nft;
+mod node_addresses;
 mod node_network;
 mod node_watch;
 mod packet_rules;
@@ -51,12 +56,14 @@ mod pod_link;
 mod protocol;
 mod public_key;
 mod ranges;
+pub mod reachability;
 mod routes;
 pub mod services;
 mod topology;
 mod tunnel;
 mod uplink;
 
+pub use avoided::{Avoided, AvoidedReceiver};
 pub use cni::{CniConfig, CniNetwork};
 pub use node_network::{NetworkConfig, NodeNetwork};
 pub use node_watch::{ENCRYPTION_KEY, follow_nodes};

@@ -13,7 +13,12 @@ use tokio_util::sync::CancellationToken;
 use trireme_controlloop::{Change, Informer, ObjectKey};
 use trireme_primitives::ip_cidr::IpCidr;
 
-use super::{node_network::NodeNetwork, peer::Peer, public_key::PublicKey};
+use super::{
+    node_addresses::{internal_addresses, pod_ranges},
+    node_network::NodeNetwork,
+    peer::Peer,
+    public_key::PublicKey,
+};
 
 /// The annotation of a Node with its key, if it encrypts the traffic of pods.
 pub const ENCRYPTION_KEY: &str = "trireme.io/wireguard-key";
@@ -66,14 +71,10 @@ pub async fn follow_nodes(nodes: Arc<Informer<Node>>, own_name: String, network:
 
 /// Returns `None` as long as the node has no pod range or no address. Nodes on the loopback address share this node's network.
 fn peer(node: &Node) -> Option<Peer> {
-    let spec = node.spec.as_ref()?;
-    let ranges = spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr);
-    let mut pod_cidrs: Vec<IpCidr> = ranges.filter_map(|range| range.parse().ok()).collect();
+    let mut pod_cidrs: Vec<IpCidr> = pod_ranges(node).collect();
     pod_cidrs.sort();
     pod_cidrs.dedup();
-    let known = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
-    let internal = known.filter(|address| address.type_ == "InternalIP").filter_map(|address| address.address.parse().ok());
-    let mut addresses: Vec<IpAddr> = internal.filter(|address: &IpAddr| !address.is_loopback()).collect();
+    let mut addresses: Vec<IpAddr> = internal_addresses(node).filter(|address| !address.is_loopback()).collect();
     addresses.sort_by_key(IpAddr::is_ipv6);
     addresses.dedup_by_key(|address| address.is_ipv6());
     let annotation = node.metadata.annotations.as_ref().and_then(|annotations| annotations.get(ENCRYPTION_KEY));

@@ -1,8 +1,26 @@
-//! Sets of ranges, as nftables accepts them.
+//! Sets of address ranges.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use trireme_primitives::ip_cidr::IpCidr;
+
+/// Sorted ranges that do not overlap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RangeSet(Vec<IpCidr>);
+
+impl RangeSet {
+    pub fn contains(&self, address: IpAddr) -> bool {
+        let after = self.0.partition_point(|range| range.first() <= address);
+        self.0[..after].last().is_some_and(|range| range.contains(address))
+    }
+}
+
+impl FromIterator<IpCidr> for RangeSet {
+    fn from_iter<I: IntoIterator<Item = IpCidr>>(ranges: I) -> Self {
+        let ranges: BTreeSet<IpCidr> = ranges.into_iter().collect();
+        Self(without_nested(&ranges).into_iter().collect())
+    }
+}
 
 /// Removes ranges that are part of another one, which nftables would refuse.
 pub fn without_nested(ranges: &BTreeSet<IpCidr>) -> BTreeSet<IpCidr> {

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{Service, Taint};
 use tokio::{runtime::Handle, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
@@ -99,7 +100,11 @@ pub struct NodeAgentConfig {
     pub seed: u64,
     /// `None` for an agent that has its process to itself.
     pub shared_pod_work: Option<SharedPodWork>,
+    pub more_counters: Option<MoreCounters>,
 }
+
+/// Reads counters of other parts of the node for `/metrics`: their names, descriptions and values.
+pub type MoreCounters = fn() -> BoxFuture<'static, Vec<(&'static str, &'static str, u64)>>;
 
 /// Keeps the pods of one node from delaying the heartbeats of others in the same process. When a zone returns, all its pods have
 /// work at the same moment, which real nodes would do on their own processors.
@@ -161,6 +166,7 @@ impl NodeAgentConfig {
             sends_events: true,
             seed: 0,
             shared_pod_work: None,
+            more_counters: None,
         }
     }
 

@@ -19,6 +19,7 @@ use super::{
     request::Transport,
     zone::{Effect, Zone},
 };
+use crate::avoided::{Avoided, NodeSet};
 
 const OBJECTS: &str = include_str!("../../tests/dns/objects.yaml");
 const ANSWERS: &str = include_str!("../../tests/dns/answers.txt");
@@ -98,4 +99,23 @@ fn each_question_has_its_answer() {
         assert_eq!(&respond(&handler, name, kind), expected);
     }
     assert!(cases.len() > 50);
+}
+
+#[test]
+fn the_name_of_a_headless_service_avoids_silent_machines() {
+    let addresses = |silent: &str, names_all_pods: bool, name: &str| {
+        let mut zone = zone();
+        let silent = NodeSet { addresses: silent.split(' ').map(|range| range.parse().unwrap()).collect(), ..NodeSet::default() };
+        zone.avoided = Arc::new(Avoided { silent, ..Avoided::default() });
+        let mut service = zone.service("db.shop").unwrap().clone();
+        service.names_all_pods = names_all_pods;
+        let _ = zone.set_service("db.shop", Some(service));
+        let answer = respond(&handler(Some(zone)), &format!("{name}.shop.svc.cluster.local"), "A");
+        answer.lines().skip(1).map(|line| line.rsplit(' ').next().unwrap()).collect::<Vec<_>>().join(" ")
+    };
+    let all = "10.1.0.20 10.1.0.21 10.1.0.22";
+    assert_eq!(addresses("10.1.0.20/31", false, "db"), "10.1.0.22");
+    assert_eq!(addresses("10.1.0.20/31", false, "db-0.db"), "10.1.0.20", "a pod keeps its own name");
+    assert_eq!(addresses("10.1.0.20/31", true, "db"), all);
+    assert_eq!(addresses("10.1.0.0/24 fd00:1::/64", false, "db"), all, "a Service keeps its endpoints if all would go");
 }

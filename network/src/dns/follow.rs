@@ -16,6 +16,7 @@ use super::{
     source::{ServiceSource, SliceSource},
     zone::{Effect, Zone, service_key},
 };
+use crate::avoided::{Avoided, AvoidedReceiver};
 
 /// Builds the zone from changes, and publishes each version of it.
 struct Builder {
@@ -38,14 +39,26 @@ impl Builder {
         }
     }
 
+    fn publish_complete(&self, avoided: Arc<Avoided>) {
+        let mut state = self.state.lock();
+        state.is_complete = true;
+        state.zone.avoided = avoided;
+        self.publish(&mut state);
+    }
+
     fn publish(&self, state: &mut State) {
         state.zone.serial = u32::try_from(self.clock.now().as_second()).unwrap_or_default();
         self.published.send_replace(Some(Arc::new(state.zone.clone())));
     }
 }
 
-/// Publishes the zone after each change, from the moment when all objects are known. Returns then.
-pub async fn follow(informers: &Informers, clock: Arc<dyn Clock>, published: watch::Sender<Option<Arc<Zone>>>) {
+/// Publishes the zone after each change, from the moment when all objects are known.
+pub async fn follow(
+    informers: &Informers,
+    mut avoided: AvoidedReceiver,
+    clock: Arc<dyn Clock>,
+    published: watch::Sender<Option<Arc<Zone>>>,
+) {
     let builder = Arc::new(Builder { state: Mutex::new(State { zone: Zone::default(), is_complete: false }), published, clock });
     let namespaces = informers.get::<Namespace>();
     let services = informers.get::<Service>();
@@ -57,9 +70,12 @@ pub async fn follow(informers: &Informers, clock: Arc<dyn Clock>, published: wat
     let target = builder.clone();
     slices.on_change(move |change| target.change(|zone| change_slice(zone, change)));
     tokio::join!(namespaces.synced(), services.synced(), slices.synced());
-    let mut state = builder.state.lock();
-    state.is_complete = true;
-    builder.publish(&mut state);
+    loop {
+        builder.publish_complete(avoided.borrow_and_update().clone());
+        if avoided.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// The namespace and the name of an object.

@@ -56,6 +56,7 @@ use self::{
     packet_rules::{PORT, set_packet_rules},
     zone::Zone,
 };
+use crate::avoided::{Avoided, AvoidedReceiver};
 
 const DOMAIN: &str = "cluster.local";
 /// How often this node gets its addresses and packet rules again, which other programs may delete: `ip address flush`, or a firewall
@@ -72,11 +73,18 @@ pub struct DnsConfig {
     pub state_file: PathBuf,
     /// For the IDs of queries and the order of answers.
     pub random_seed: [u8; 32],
+    pub avoided: AvoidedReceiver,
 }
 
 impl DnsConfig {
     pub fn new(state_file: PathBuf, random_seed: [u8; 32]) -> DnsConfig {
-        DnsConfig { domain: DOMAIN.to_owned(), resolv_conf: "/etc/resolv.conf".into(), state_file, random_seed }
+        DnsConfig {
+            domain: DOMAIN.to_owned(),
+            resolv_conf: "/etc/resolv.conf".into(),
+            state_file,
+            random_seed,
+            avoided: Avoided::never(),
+        }
     }
 }
 
@@ -94,7 +102,7 @@ pub async fn serve_dns(config: DnsConfig, informers: &Informers, clock: Arc<dyn 
     let handler = Arc::new(Handler::new(domain, zone.clone(), forwarder.clone(), order_seed));
     let work = async {
         tokio::join!(
-            follow::follow(informers, clock, published),
+            follow::follow(informers, config.avoided.clone(), clock, published),
             forwarder.follow_resolv_conf(&config.resolv_conf, || server_addresses(&zone)),
             serve_current_addresses(zone.clone(), handler),
         )

@@ -9,9 +9,10 @@ use hickory_proto::rr::{
 
 use super::{
     domain::{Domain, TTL},
-    source::{Port, Target},
+    source::{Endpoint, Port, Target},
     zone::Zone,
 };
+use crate::avoided::Reach;
 
 /// More records do not fit into the 64 KiB of a response.
 const MAX_RECORDS: usize = 4096;
@@ -80,14 +81,28 @@ fn places<'a>(zone: &'a Zone, key: &'a str, part: Part<'a>) -> Box<dyn Iterator<
                 .iter()
                 .filter_map(move |address| Some(Place { endpoint: None, address: *address, ports: included(ports)? })),
         ),
-        _ => Box::new(zone.slices(key).flat_map(move |slice| {
-            let ports = included(&slice.ports);
-            let endpoints = slice.endpoints.iter().filter(move |endpoint| part.includes_endpoint(&endpoint.name));
-            endpoints.filter_map(move |endpoint| {
-                Some(Place { endpoint: Some(&endpoint.name), address: endpoint.address, ports: ports.clone()? })
-            })
-        })),
+        _ => {
+            let worst_reach = worst_useful_reach(zone, key, part);
+            let is_included = move |endpoint: &&Endpoint| {
+                part.includes_endpoint(&endpoint.name) && zone.avoided.reach(None, endpoint.address) <= worst_reach
+            };
+            Box::new(zone.slices(key).flat_map(move |slice| {
+                let ports = included(&slice.ports);
+                slice.endpoints.iter().filter(is_included).filter_map(move |endpoint| {
+                    Some(Place { endpoint: Some(&endpoint.name), address: endpoint.address, ports: ports.clone()? })
+                })
+            }))
+        }
     }
+}
+
+/// A name that stands for any pod leads only to those that this node reaches best.
+fn worst_useful_reach(zone: &Zone, key: &str, part: Part<'_>) -> Reach {
+    if matches!(part, Part::Endpoint(_)) || zone.service(key).is_some_and(|service| service.names_all_pods) {
+        return Reach::Silent;
+    }
+    let endpoints = zone.slices(key).flat_map(|slice| &slice.endpoints);
+    endpoints.map(|endpoint| zone.avoided.reach(None, endpoint.address)).min().unwrap_or(Reach::Silent)
 }
 
 /// The records of a type for `part` of a Service. `None` if there is no such part. A headless Service without ready endpoints does

@@ -67,6 +67,10 @@ pub struct ServiceSource {
     /// Only those of a Service with cluster IPs. The ports of a headless Service are those of its endpoints.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<Port>,
+    /// Its pods find each other by its name, whatever their state (`publishNotReadyAddresses`). Not on disk, because a node avoids no
+    /// machine before it has reached a master.
+    #[serde(skip)]
+    pub names_all_pods: bool,
 }
 
 impl ServiceSource {
@@ -75,17 +79,18 @@ impl ServiceSource {
         let spec = service.spec.as_ref()?;
         if spec.type_.as_deref() == Some("ExternalName") {
             let name = spec.external_name.clone().filter(|name| name.parse::<IpAddr>().is_err())?;
-            return Some(ServiceSource { target: Target::Name(name), ports: Vec::new() });
+            return Some(ServiceSource { target: Target::Name(name), ports: Vec::new(), names_all_pods: false });
         }
         let listed = spec.cluster_ips.as_deref().unwrap_or_default();
         let all = if listed.is_empty() { spec.cluster_ip.as_slice() } else { listed };
         if all.first().is_some_and(|address| address == "None") {
-            return Some(ServiceSource { target: Target::Endpoints, ports: Vec::new() });
+            let names_all_pods = spec.publish_not_ready_addresses == Some(true);
+            return Some(ServiceSource { target: Target::Endpoints, ports: Vec::new(), names_all_pods });
         }
         let addresses: Vec<IpAddr> = all.iter().filter_map(|address| address.parse().ok()).collect();
         let ports = spec.ports.iter().flatten();
         let ports = ports.filter_map(|port| Port::new(port.name.as_ref(), port.protocol.as_ref(), port.port)).collect();
-        (!addresses.is_empty()).then_some(ServiceSource { target: Target::Addresses(addresses), ports })
+        (!addresses.is_empty()).then_some(ServiceSource { target: Target::Addresses(addresses), ports, names_all_pods: false })
     }
 }
 

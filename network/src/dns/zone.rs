@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::source::{Endpoint, ServiceSource, SliceSource, Target};
+use crate::avoided::Avoided;
 
 /// The Service whose addresses the server has.
 pub const SERVICE_NAMESPACE: &str = "kube-system";
@@ -21,6 +22,8 @@ pub fn service_key(namespace: &str, name: &str) -> String {
 pub struct Zone {
     /// The serial number of the zone's SOA record: the time of the last change, in seconds since 1970, as in CoreDNS.
     pub serial: u32,
+    /// The names of headless Services avoid the pods of these machines.
+    pub avoided: Arc<Avoided>,
     namespaces: imbl::HashSet<String>,
     services: imbl::HashMap<String, Arc<ServiceSource>>,
     /// The slices of each Service, by the slices' names.
@@ -189,7 +192,11 @@ mod tests {
     use super::*;
 
     fn at(address: &str) -> Option<ServiceSource> {
-        Some(ServiceSource { target: Target::Addresses(vec![address.parse().unwrap()]), ports: Vec::new() })
+        Some(ServiceSource {
+            target: Target::Addresses(vec![address.parse().unwrap()]),
+            ports: Vec::new(),
+            names_all_pods: false,
+        })
     }
 
     fn slice(endpoints: &[&str]) -> Option<SliceSource> {

@@ -14,16 +14,16 @@ use trireme_controlloop::{
     Change, Informer, ObjectKey,
     meta::{is_deleting, name, namespace},
 };
-use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily};
+use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily, zones::ZONE_LABEL};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::claim::Rank;
+use crate::node_addresses::internal_addresses;
 
 /// The annotation of Services whose addresses come from the cluster's own pool. Others have their own way to be reached.
 const MANAGED: &str = "trireme.io/load-balancer";
 /// Nodes with this label get no traffic of load balancers.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
-const ZONE: &str = "topology.kubernetes.io/zone";
 const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// What the ranking depends on.
@@ -47,7 +47,7 @@ pub fn is_slice_relevant(change: &Change<EndpointSlice>, services: &Informer<Ser
 /// Whether the ranking may change with this node. Nodes report their state all the time.
 pub fn is_node_relevant(change: &Change<Node>) -> bool {
     let Change::Updated { old, new } = change else { return true };
-    let state = |node: &Node| (is_ready(node), is_deleting(&node.metadata), internal_addresses(node));
+    let state = |node: &Node| (is_ready(node), is_deleting(&node.metadata), internal_addresses(node).collect::<Vec<_>>());
     old.metadata.labels != new.metadata.labels || state(old) != state(new)
 }
 
@@ -143,11 +143,6 @@ fn addresses(service: &Service) -> impl Iterator<Item = IpAddr> {
     ingress.filter_map(|ingress| ingress.ip.as_ref()?.parse().ok())
 }
 
-fn internal_addresses(node: &Node) -> Vec<IpAddr> {
-    let addresses = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
-    addresses.filter(|address| address.type_ == "InternalIP").filter_map(|address| address.address.parse().ok()).collect()
-}
-
 fn is_ready(node: &Node) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
@@ -157,7 +152,7 @@ fn is_ready(node: &Node) -> bool {
 fn candidate(node: &Node, subnet: IpCidr, family: IpFamily) -> Option<Candidate<'_>> {
     let labels = node.metadata.labels.as_ref();
     let is_excluded = labels.and_then(|labels| labels.get(EXCLUDED)).is_some_and(|value| value != "false");
-    let addresses = internal_addresses(node);
+    let addresses: Vec<IpAddr> = internal_addresses(node).collect();
     let is_neighbour = addresses.iter().any(|address| subnet.contains(*address));
     let has_family = addresses.iter().any(|address| IpFamily::of(*address) == family);
     if is_excluded || is_deleting(&node.metadata) || !is_neighbour || !has_family {
@@ -165,7 +160,7 @@ fn candidate(node: &Node, subnet: IpCidr, family: IpFamily) -> Option<Candidate<
     }
     Some(Candidate {
         name: name(&node.metadata),
-        zone: labels.and_then(|labels| labels.get(ZONE)).map(String::as_str),
+        zone: labels.and_then(|labels| labels.get(ZONE_LABEL)).map(String::as_str),
         suitability: if is_ready(node) { Suitability::Good } else { Suitability::NotReady },
     })
 }
@@ -192,7 +187,7 @@ mod tests {
 
     fn node(number: u8, zone: &str, ready: &str) -> Arc<Node> {
         let node = json!({
-            "metadata": {"name": format!("node-{number}"), "labels": {ZONE: zone}},
+            "metadata": {"name": format!("node-{number}"), "labels": {ZONE_LABEL: zone}},
             "status": {"addresses": [{"type": "InternalIP", "address": format!("192.0.2.{number}")}],
                 "conditions": [{"type": "Ready", "status": ready}]},
         });

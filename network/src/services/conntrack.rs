@@ -1,11 +1,11 @@
-//! Ends UDP flows to endpoints that no longer answer.
+//! Ends UDP flows to endpoints that no longer answer, and all flows to endpoints on silent machines.
 //!
 //! The kernel remembers the endpoint of a flow for as long as the client sends, because UDP has no connections that could end. So a
 //! client would send to a dead endpoint until it pauses. The same happens to clients that have sent before the Service had
 //! endpoints.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     io,
     net::SocketAddr,
     os::fd::{AsRawFd, OwnedFd},
@@ -23,7 +23,7 @@ use super::{
     conntrack_message::{Flow, Reply, delete_request, dump_request, replies},
     service_plan::{Answer, PortPlan, ServicePlan},
 };
-use crate::protocol::Protocol;
+use crate::{protocol::Protocol, ranges::RangeSet};
 
 const REPLY_TIMEOUT_SECONDS: i64 = 5;
 /// The kernel sends the flows in parts of at most this size.
@@ -53,30 +53,48 @@ fn forwarded_udp(plan: &ServicePlan) -> impl Iterator<Item = (SocketAddr, &PortP
 
 /// Whether the flow goes to an address of a Service, but to none of its endpoints.
 fn is_stale(flow: &Flow, serving: &Serving) -> bool {
-    serving.get(&flow.destination).is_some_and(|endpoints| !endpoints.contains(&flow.answered_by))
+    let endpoints = serving.get(&flow.destination).filter(|_| flow.protocol == Protocol::Udp);
+    endpoints.is_some_and(|endpoints| !endpoints.contains(&flow.answered_by))
 }
 
 /// Ends the stale flows. Returns how many there were. Blocks the thread.
 pub fn end_stale_flows(serving: &Serving) -> io::Result<usize> {
+    end_flows(serving.keys().map(SocketAddr::is_ipv4).collect(), |flow| is_stale(flow, serving))
+}
+
+/// The addresses of Services that have endpoints outside of `silent`, and use only those.
+pub fn steered_addresses<'a>(plans: impl Iterator<Item = &'a ServicePlan>, silent: &RangeSet) -> HashSet<(Protocol, SocketAddr)> {
+    let is_steered = |port: &&PortPlan| port.cluster_endpoints.iter().all(|endpoint| !silent.contains(endpoint.ip()));
+    let ports = plans.flat_map(|plan| &plan.ports).filter(is_steered);
+    ports.flat_map(|port| port.frontends.iter().map(|frontend| (port.protocol, frontend.address))).collect()
+}
+
+/// Ends the flows from these addresses to `silent` endpoints. A client's next packet then reaches a living endpoint, which completes a
+/// handshake and resets an older connection. Returns how many there were. Blocks the thread.
+pub fn end_silent_flows(steered: &HashSet<(Protocol, SocketAddr)>, silent: &RangeSet) -> io::Result<usize> {
+    let is_silent = |flow: &Flow| silent.contains(flow.answered_by.ip()) && steered.contains(&(flow.protocol, flow.destination));
+    end_flows(steered.iter().map(|(_, address)| address.is_ipv4()).collect(), is_silent)
+}
+
+/// `versions` has `true` for IPv4 and `false` for IPv6.
+fn end_flows(versions: BTreeSet<bool>, must_end: impl Fn(&Flow) -> bool) -> io::Result<usize> {
     let mut ended = 0;
-    for is_ipv4 in [true, false] {
-        if serving.keys().any(|address| address.is_ipv4() == is_ipv4) {
-            let connection = Connection::open()?;
-            let mut stale = Vec::new();
-            connection.request(&dump_request(is_ipv4), |flow| {
-                if is_stale(&flow, serving) {
-                    stale.push(flow);
-                }
-            })?;
-            for flow in &stale {
-                match connection.request(&delete_request(is_ipv4, flow), |_| {}) {
-                    // It has ended by itself.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                    result => result?,
-                }
+    for is_ipv4 in versions {
+        let connection = Connection::open()?;
+        let mut found = Vec::new();
+        connection.request(&dump_request(is_ipv4), |flow| {
+            if must_end(&flow) {
+                found.push(flow);
             }
-            ended += stale.len();
+        })?;
+        for flow in &found {
+            match connection.request(&delete_request(is_ipv4, flow), |_| {}) {
+                // It has ended by itself.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                result => result?,
+            }
         }
+        ended += found.len();
     }
     Ok(ended)
 }

@@ -2,6 +2,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use crate::protocol::Protocol;
+
 // The subsystem of connection tracking, and its messages.
 const SUBSYSTEM: u16 = 1 << 8;
 const NEW: u16 = SUBSYSTEM;
@@ -20,11 +22,10 @@ const ZONE: u16 = 18;
 /// The upper two bits of a type are flags.
 const TYPE_MASK: u16 = 0x3fff;
 
-const UDP: u8 = 17;
-
-/// A UDP flow.
+/// A flow of a protocol with ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Flow {
+    pub protocol: Protocol,
     /// Where the client sends to.
     pub destination: SocketAddr,
     /// Where the answers come from: the endpoint.
@@ -89,13 +90,13 @@ pub fn replies(mut bytes: &[u8]) -> Vec<Reply> {
 }
 
 fn flow(content: &[u8]) -> Option<Flow> {
-    let mut destination = None;
-    let mut answered_by = None;
+    let mut original = None;
+    let mut reply = None;
     let mut identity = Vec::new();
     for attribute in Attributes(content) {
         match attribute.kind {
-            ORIGINAL => destination = Some(udp_ends(attribute.content)?.1),
-            REPLY => answered_by = Some(udp_ends(attribute.content)?.0),
+            ORIGINAL => original = Some(direction(attribute.content)?),
+            REPLY => reply = Some(direction(attribute.content)?),
             _ => {}
         }
         if matches!(attribute.kind, ORIGINAL | ID | ZONE) {
@@ -103,19 +104,29 @@ fn flow(content: &[u8]) -> Option<Flow> {
             identity.resize(aligned(identity.len()), 0);
         }
     }
-    Some(Flow { destination: destination?, answered_by: answered_by?, identity })
+    let Direction { protocol, destination, .. } = original?;
+    Some(Flow { protocol, destination, answered_by: reply?.source, identity })
 }
 
-/// The source and the destination of one direction; `None` if the protocol is not UDP.
-fn udp_ends(content: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
+struct Direction {
+    protocol: Protocol,
+    source: SocketAddr,
+    destination: SocketAddr,
+}
+
+/// `None` if the protocol has no ports.
+fn direction(content: &[u8]) -> Option<Direction> {
     const ADDRESSES: u16 = 1;
     const PORTS: u16 = 2;
     let find = |within, wanted| Attributes(within).find(|attribute| attribute.kind == wanted).map(|attribute| attribute.content);
     let addresses = find(content, ADDRESSES)?;
     let ports = find(content, PORTS)?;
-    if find(ports, 1)?.first() != Some(&UDP) {
-        return None;
-    }
+    let protocol = match i32::from(*find(ports, 1)?.first()?) {
+        libc::IPPROTO_TCP => Protocol::Tcp,
+        libc::IPPROTO_UDP => Protocol::Udp,
+        libc::IPPROTO_SCTP => Protocol::Sctp,
+        _ => return None,
+    };
     let address = |ipv4, ipv6| -> Option<IpAddr> {
         match find(addresses, ipv4) {
             Some(bytes) => Some(Ipv4Addr::from(read::<4>(bytes, 0)?).into()),
@@ -123,7 +134,8 @@ fn udp_ends(content: &[u8]) -> Option<(SocketAddr, SocketAddr)> {
         }
     };
     let port = |kind| Some(u16::from_be_bytes(read::<2>(find(ports, kind)?, 0)?));
-    Some((SocketAddr::new(address(1, 3)?, port(2)?), SocketAddr::new(address(2, 4)?, port(3)?)))
+    let source = SocketAddr::new(address(1, 3)?, port(2)?);
+    Some(Direction { protocol, source, destination: SocketAddr::new(address(2, 4)?, port(3)?) })
 }
 
 struct Attribute<'a> {

@@ -8,7 +8,7 @@ use std::{
 use k8s_openapi::api::discovery::v1::{self as discovery, EndpointSlice};
 
 use super::this_node::ThisNode;
-use crate::protocol::Protocol;
+use crate::{avoided::Reach, protocol::Protocol};
 
 /// An address and port behind a Service. Its conditions are those of Kubernetes.
 #[derive(Debug)]
@@ -19,6 +19,7 @@ pub struct Endpoint<'a> {
     /// It answers, even if it is about to end.
     pub is_serving: bool,
     is_terminating: bool,
+    reach: Reach,
     zones: Vec<&'a str>,
     nodes: Vec<&'a str>,
 }
@@ -59,7 +60,7 @@ pub fn by_port<'a, 'b: 'a>(
                 *remaining -= 1;
                 let Some(address) = usable_address(endpoint, is_ipv4) else { continue };
                 let address = SocketAddr::new(address, number);
-                let endpoint = read(endpoint, node);
+                let endpoint = read(endpoint, address.ip(), node);
                 // While an address passes from one pod to the next, both can be in the slices. Then the new pod counts.
                 if !endpoint.is_terminating || !endpoints.contains_key(&address) {
                     endpoints.insert(address, endpoint);
@@ -82,7 +83,7 @@ fn usable_address(endpoint: &discovery::Endpoint, is_ipv4: bool) -> Option<IpAdd
     (is_usable && address.is_ipv4() == is_ipv4).then_some(address)
 }
 
-fn read<'a>(endpoint: &'a discovery::Endpoint, node: &ThisNode) -> Endpoint<'a> {
+fn read<'a>(endpoint: &'a discovery::Endpoint, address: IpAddr, node: &ThisNode) -> Endpoint<'a> {
     let condition = |read: fn(&discovery::EndpointConditions) -> Option<bool>| endpoint.conditions.as_ref().and_then(read);
     let hints = endpoint.hints.as_ref();
     Endpoint {
@@ -90,6 +91,7 @@ fn read<'a>(endpoint: &'a discovery::Endpoint, node: &ThisNode) -> Endpoint<'a> 
         is_ready: condition(|conditions| conditions.ready).unwrap_or(true),
         is_serving: condition(|conditions| conditions.serving).unwrap_or(true),
         is_terminating: condition(|conditions| conditions.terminating).unwrap_or(false),
+        reach: node.avoided.reach(endpoint.node_name.as_deref(), address),
         zones: hints.and_then(|hints| hints.for_zones.as_ref()).into_iter().flatten().map(|zone| zone.name.as_str()).collect(),
         nodes: hints.and_then(|hints| hints.for_nodes.as_ref()).into_iter().flatten().map(|node| node.name.as_str()).collect(),
     }
@@ -100,17 +102,19 @@ pub fn any_usable(endpoints: &Endpoints<'_>) -> bool {
     endpoints.values().any(|endpoint| endpoint.is_ready || endpoint.is_draining())
 }
 
-/// The endpoints for traffic with the policy `Cluster`: those that are near, if the hints say so, or else all ready ones.
+/// The endpoints for traffic with the policy `Cluster`: the ready ones that this node reaches best, and of these the near ones, if the
+/// hints say so.
 pub fn for_cluster_policy(endpoints: &Endpoints<'_>, node: &ThisNode) -> Vec<SocketAddr> {
-    let nearness = Nearness::from_hints(endpoints, node);
+    let best_reach = endpoints.values().filter(|endpoint| endpoint.is_ready).map(|endpoint| endpoint.reach).min();
+    let Some(best_reach) = best_reach else { return addresses(endpoints.iter(), Endpoint::is_draining) };
+    let is_usable = |endpoint: &Endpoint<'_>| endpoint.is_ready && endpoint.reach == best_reach;
+    let nearness = Nearness::from_hints(endpoints.values().filter(|endpoint| is_usable(endpoint)), node);
     let is_near = |endpoint: &Endpoint<'_>| match nearness {
         Nearness::SameNode => endpoint.nodes.iter().any(|hint| *hint == node.name),
         Nearness::SameZone => endpoint.zones.iter().any(|hint| *hint == node.zone),
         Nearness::Any => true,
     };
-    let ready = addresses(endpoints.iter(), |endpoint| endpoint.is_ready && is_near(endpoint));
-    // Hints count only if they leave a ready endpoint. So if there is none here, none is ready anywhere.
-    if ready.is_empty() { addresses(endpoints.iter(), Endpoint::is_draining) } else { ready }
+    addresses(endpoints.iter(), |endpoint| is_usable(endpoint) && is_near(endpoint))
 }
 
 /// The endpoints for traffic with the policy `Local`.
@@ -137,11 +141,10 @@ enum Nearness {
 impl Nearness {
     /// Hints count only if all ready endpoints have them, and one of these is for this node or zone. Otherwise some endpoints
     /// would get no traffic, or this node would reach none (`topologyModeFromHints` in kube-proxy).
-    fn from_hints(endpoints: &Endpoints<'_>, node: &ThisNode) -> Nearness {
-        let ready = || endpoints.values().filter(|endpoint| endpoint.is_ready);
-        if all_have_hints(ready().map(|endpoint| &endpoint.nodes), &node.name) {
+    fn from_hints<'a, 'b: 'a>(ready: impl Iterator<Item = &'a Endpoint<'b>> + Clone, node: &ThisNode) -> Nearness {
+        if all_have_hints(ready.clone().map(|endpoint| &endpoint.nodes), &node.name) {
             Nearness::SameNode
-        } else if all_have_hints(ready().map(|endpoint| &endpoint.zones), &node.zone) {
+        } else if all_have_hints(ready.map(|endpoint| &endpoint.zones), &node.zone) {
             Nearness::SameZone
         } else {
             Nearness::Any

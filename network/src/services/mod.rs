@@ -18,7 +18,6 @@ mod node_health;
 mod objects;
 #[cfg(test)]
 mod plan_tests;
-mod protected;
 mod ruleset;
 mod script;
 mod service_plan;
@@ -34,7 +33,7 @@ use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 
 pub(crate) use self::conntrack::{Serving, end_stale_flows};
 use self::{
-    conntrack::{former_addresses, serving_endpoints},
+    conntrack::{end_silent_flows, former_addresses, serving_endpoints, steered_addresses},
     health_checks::HealthChecks,
     kernel::Kernel,
     node_health::NodeHealth,
@@ -47,7 +46,7 @@ pub use self::{
     service_plan::{Answer, Frontend, FrontendKind, HealthCheck, PortPlan, TrafficPolicy, plan},
     this_node::ThisNode,
 };
-use crate::interfaces::set_parameter;
+use crate::{avoided::AvoidedReceiver, interfaces::set_parameter};
 
 /// The least time between two transactions. Changes that come faster share one.
 const MIN_PAUSE: Duration = Duration::from_millis(200);
@@ -67,6 +66,7 @@ pub struct ServicesConfig {
     pub pod_interface_prefix: Option<String>,
     /// Where this node reaches the masters. No Service may take these addresses.
     pub masters: Vec<IpAddr>,
+    pub avoided: AvoidedReceiver,
 }
 
 /// Keeps the rules up to date until `shutdown`. They stay after that.
@@ -86,6 +86,8 @@ pub async fn run(
             ..ThisNode::default()
         },
         masters: config.masters,
+        avoided: config.avoided,
+        has_flows_to_silent: false,
         ruleset: Ruleset::default(),
         kernel: Kernel::default(),
         health_checks: HealthChecks::new(),
@@ -108,6 +110,9 @@ pub async fn run(
 struct Services {
     node: ThisNode,
     masters: Vec<IpAddr>,
+    avoided: AvoidedReceiver,
+    /// Machines have become silent, and the connections to them have not been ended yet.
+    has_flows_to_silent: bool,
     ruleset: Ruleset,
     kernel: Kernel,
     health_checks: HealthChecks,
@@ -133,6 +138,7 @@ impl Services {
             let next_deletion = self.kernel.next_deletion();
             tokio::select! {
                 () = objects.changed() => {}
+                Ok(()) = self.avoided.changed() => {}
                 () = sleep_until(next_deletion.unwrap_or(next_check)), if next_deletion.is_some() => {
                     if let Err(error) = self.kernel.delete_unused_chains().await {
                         tracing::debug!(%error, "failed to delete unused chains; retrying");
@@ -161,6 +167,12 @@ impl Services {
             services.extend(objects.all_services());
             self.kernel.distrust();
         }
+        let avoided = self.avoided.borrow_and_update().clone();
+        if !Arc::ptr_eq(&avoided, &self.node.avoided) {
+            self.has_flows_to_silent |= !avoided.silent.names.is_subset(&self.node.avoided.silent.names);
+            self.node.avoided = avoided;
+            services.extend(objects.all_services());
+        }
         let plans: Vec<(String, ServicePlan)> =
             services.iter().map(|service| (service.to_string(), objects.plan(service, &self.node))).collect();
         let former = plans.iter().filter_map(|(service, _)| self.ruleset.plan(service));
@@ -175,6 +187,7 @@ impl Services {
         self.node_health.listen(&self.node.addresses).await;
         self.update_health_checks(objects).await;
         if applied.is_ok() {
+            self.end_flows_to_silent_machines().await;
             self.end_stale_flows().await;
         }
         applied.is_ok()
@@ -215,6 +228,22 @@ impl Services {
                 let message = format!("node {} failed to start healthcheck {service:?} on port {port}: {error}", self.node.name);
                 self.recorder.event(&*object, EventKind::Warning, "FailedToStartServiceHealthcheck", message);
             }
+        }
+    }
+
+    async fn end_flows_to_silent_machines(&mut self) {
+        if !self.has_flows_to_silent {
+            return;
+        }
+        let avoided = self.node.avoided.clone();
+        let steered = steered_addresses(self.ruleset.plans().map(|(_, plan)| plan), &avoided.silent.addresses);
+        match tokio::task::spawn_blocking(move || end_silent_flows(&steered, &avoided.silent.addresses)).await {
+            Ok(Ok(ended)) => {
+                self.has_flows_to_silent = false;
+                tracing::debug!(ended, "ended connections to machines that do not answer");
+            }
+            Ok(Err(error)) => tracing::warn!(%error, "failed to end connections to machines that do not answer; retrying"),
+            Err(panicked) => tracing::error!(%panicked, "ending connections panicked"),
         }
     }
 

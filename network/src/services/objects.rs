@@ -18,6 +18,7 @@ use super::{
     service_plan::{OTHER_PROXY_LABEL, ServicePlan, plan},
     this_node::ThisNode,
 };
+use crate::node_addresses::pod_ranges;
 
 const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 /// Headless Services have no address, so nothing is forwarded to their endpoints.
@@ -154,11 +155,6 @@ impl Objects {
 
 fn api_service() -> ObjectKey {
     ObjectKey::new("default", "kubernetes")
-}
-
-fn pod_ranges(node: &Node) -> impl Iterator<Item = IpCidr> {
-    let texts = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr));
-    texts.filter_map(|range| range.parse().ok())
 }
 
 /// The Service of an EndpointSlice, and the slice's name. `None` if its traffic is not forwarded here.

@@ -1,6 +1,6 @@
 //! Compares plans with `tests/services/plans.yaml`.
 
-use std::{collections::BTreeMap, fmt::Write, net::IpAddr};
+use std::{collections::BTreeMap, fmt::Write, net::IpAddr, sync::Arc};
 
 use k8s_openapi::api::{
     core::v1::{Service, ServicePort},
@@ -14,6 +14,7 @@ use super::{
     service_plan::{Answer, Frontend, PortPlan, ServicePlan, TrafficPolicy, plan},
     this_node::ThisNode,
 };
+use crate::avoided::{Avoided, NodeSet};
 
 const CASES: &str = include_str!("../../tests/services/plans.yaml");
 
@@ -55,7 +56,12 @@ pub fn node() -> ThisNode {
             .iter()
             .map(|it| it.parse().unwrap())
             .collect(),
+        avoided: Arc::new(Avoided { silent: nodes("silent", "10.1.8.0/24"), returning: nodes("returning", "10.1.9.0/24") }),
     }
+}
+
+fn nodes(name: &str, range: &str) -> NodeSet {
+    NodeSet { names: [name.to_owned()].into(), addresses: std::iter::once(range.parse().unwrap()).collect() }
 }
 
 /// One slice for each endpoint, as the rules may not depend on how they are divided. An endpoint is `ADDRESS on NODE, DETAIL, …`.

@@ -1,13 +1,12 @@
 //! What the rules for Services depend on besides the Services and their endpoints.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
 
 use k8s_openapi::api::core::v1::Node;
 use trireme_controlloop::ObjectKey;
+use trireme_placement::zones::zone_label;
 
-use super::protected::ProtectedAddresses;
-
-const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+use crate::{avoided::Avoided, ranges::RangeSet};
 
 /// The node on which this process runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,13 +20,14 @@ pub struct ThisNode {
     pub answered_here: BTreeSet<ObjectKey>,
     /// How the names of pods' interfaces start. `None` if nothing is known about them, because another program connects the pods.
     pub pod_interface_prefix: Option<String>,
-    pub protected: ProtectedAddresses,
+    /// The addresses that no Service may take with an external IP: those of pods and of masters (CVE-2020-8554).
+    pub protected: RangeSet,
+    pub avoided: Arc<Avoided>,
 }
 
 impl ThisNode {
     /// Takes the zone and the addresses from the Node object. Returns whether they were different before.
     pub fn update(&mut self, node: &Node) -> bool {
-        let zone = node.metadata.labels.iter().flatten().find(|(key, _)| *key == ZONE_LABEL);
         let reported = || node.status.iter().flat_map(|status| status.addresses.iter().flatten());
         let of_type = |kind: &'static str| reported().filter(move |address| address.type_ == kind);
         let mut addresses = Vec::new();
@@ -37,7 +37,7 @@ impl ThisNode {
                 _ => {}
             }
         }
-        let updated = ThisNode { zone: zone.map(|(_, zone)| zone.clone()).unwrap_or_default(), addresses, ..self.clone() };
+        let updated = ThisNode { zone: zone_label(node).to_owned(), addresses, ..self.clone() };
         let is_different = updated != *self;
         *self = updated;
         is_different

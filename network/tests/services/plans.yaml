@@ -212,6 +212,28 @@
     - "tcp [2001:db8::9]:80: [fd00:1::2]:80, as node"
     - "tcp [fd00::1]:30080: [fd00:1::2]:80, as node"
 
+# The machine "silent" does not answer, and "returning" did not a moment ago. Their pods are in 10.1.8.0/24 and 10.1.9.0/24.
+
+- case: machines that are away get no connections
+  spec: {clusterIP: 10.96.0.7, ports: [{port: 80}]}
+  endpoints: [10.1.1.2 on other, 10.7.0.1 on silent, 10.1.9.2 on returning, 10.1.8.3]
+  then: ["tcp 10.96.0.7:80: 10.1.1.2:80"]
+
+- case: a returning machine is better than a silent one
+  spec: {clusterIP: 10.96.0.7, ports: [{port: 80}]}
+  endpoints: [10.1.8.2 on silent, 10.1.9.2 on returning, "10.1.1.2 on other, not ready"]
+  then: ["tcp 10.96.0.7:80: 10.1.9.2:80"]
+
+- case: a Service keeps its endpoints if all would go
+  spec: {clusterIP: 10.96.0.7, ports: [{port: 80}]}
+  endpoints: [10.1.8.2 on silent]
+  then: ["tcp 10.96.0.7:80: 10.1.8.2:80"]
+
+- case: traffic leaves its zone if the endpoints there are silent
+  spec: {clusterIP: 10.96.0.7, ports: [{port: 80}]}
+  endpoints: ["10.1.8.2 on silent, hint zone east", "10.1.1.2 on other, hint zone west"]
+  then: ["tcp 10.96.0.7:80: 10.1.1.2:80"]
+
 # Services without rules
 
 - case: nothing is forwarded for a headless Service

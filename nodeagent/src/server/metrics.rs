@@ -11,7 +11,10 @@ use axum::{
 };
 use http::{StatusCode, header};
 use k8s_openapi::api::core::v1::Pod;
-use prometheus_client::{encoding::text::encode, metrics::gauge::Gauge};
+use prometheus_client::{
+    encoding::text::encode,
+    metrics::{counter::ConstCounter, gauge::Gauge},
+};
 use serde_json::{Value, json};
 use trireme_containers::runtime::{ContainerState, ContainerStatus, PodIdentity};
 
@@ -58,6 +61,11 @@ pub(super) async fn metrics(State(agent): State<Arc<AgentContext>>) -> Response 
     add("kubelet_running_containers", "Number of containers currently running", running.len());
     add("kubelet_desired_pods", "The number of pods the kubelet is being instructed to run", agent.pods.read().len());
     agent.terminations.register(&mut registry);
+    if let Some(read) = agent.config.more_counters {
+        for (name, help, value) in read().await {
+            registry.register(name, help, ConstCounter::new(value));
+        }
+    }
     let mut text = String::new();
     match encode(&mut text, &registry) {
         Ok(()) => ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], text).into_response(),

@@ -13,7 +13,7 @@ use rustls::ServerConfig;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_containers::{choice::RuntimeChoice, mounts::unmount_under, runtime::RuntimeKind};
 use trireme_controlloop::{Informers, client};
-use trireme_network::ENCRYPTION_KEY;
+use trireme_network::{ENCRYPTION_KEY, reachability};
 use trireme_nodeagent::{NodeAgentConfig, capacity::machine, registry::provider::CredentialProvider, volume::pods_directory};
 use trireme_primitives::clock::SystemClock;
 use trireme_transport::{
@@ -33,7 +33,8 @@ pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> 
     let paths = TlsPaths::in_folder(&settings.pki_dir, "node");
     let certificate = LiveCertificate::load(&paths)?;
     let serving_tls = certificate.server(ClientCertificates::Optional)?;
-    let client = client::connect(settings.masters.clone(), certificate.client()?)?;
+    let client_tls = certificate.client()?;
+    let client = client::connect(settings.masters.clone(), client_tls.clone())?;
     let OpenRuntime { runtime, network, .. } = open_runtime(&settings).await?;
     // One for the whole process: every part of the node gets a clone.
     let informers = Informers::new(client.clone(), TaskTracker::new(), shutdown.clone(), short_seed());
@@ -50,6 +51,7 @@ pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> 
     let has_real_pods = runtime.kind() == RuntimeKind::Real;
     if has_real_pods {
         config.services = Some(informers.get());
+        config.more_counters = Some(|| Box::pin(reachability::crossing_counters()));
     }
     let agent = trireme_nodeagent::run(client.clone(), config, runtime, Arc::new(SystemClock), shutdown.clone());
     // If the agent fails, the other tasks stop too.
@@ -61,7 +63,7 @@ pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> 
     let networking = async {
         // Simulated pods have no traffic.
         if has_real_pods {
-            networking::run(client, &informers, &settings, network, &shutdown).await;
+            networking::run(client, client_tls, &informers, &settings, network, &shutdown).await;
         }
     };
     let reloading = reload_changed(vec![certificate.watched(&paths)], shutdown.clone());

@@ -1,29 +1,36 @@
-//! The parts of a node that carry traffic to pods: routes, the rules for Services, load balancer addresses and the cluster's DNS.
+//! The parts of a node that carry traffic to pods: routes, the rules for Services, load balancer addresses, the cluster's DNS, and
+//! the probes that find lost machines.
 
 use std::{net::SocketAddr, sync::Arc};
 
+use futures::future::join;
 use kube::Client;
+use rustls::ClientConfig;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informers, ObjectKey, RecorderSink};
 use trireme_network::{
     NodeNetwork, VETH_PREFIX,
     dns::{self, DnsConfig, SERVICE_NAME, SERVICE_NAMESPACE, serve_dns},
+    drill::{self, DrillConfig},
     follow_nodes, load_balancer,
+    reachability::{self, ReachabilityConfig},
     services::{self, ServicesConfig},
 };
-use trireme_primitives::clock::SystemClock;
+use trireme_primitives::{clock::SystemClock, zones::FAILOVER_PART};
 
 use super::firewall;
 use crate::{
     parts::{DNS, LOAD_BALANCERS, SERVICES, is_enabled},
-    random_seed::random_seed,
+    random_seed::{random_seed, short_seed},
     settings::NodeSettings,
 };
 
 /// Runs all of them until `shutdown`, except the disabled ones. `network` is the built-in pod network, if the node uses it.
 pub async fn run(
     client: Client,
+    tls: ClientConfig,
     informers: &Informers,
     settings: &NodeSettings,
     network: Option<Arc<NodeNetwork>>,
@@ -32,6 +39,19 @@ pub async fn run(
     let pod_interface_prefix = network.is_some().then(|| VETH_PREFIX.to_owned());
     let enabled = |part| is_enabled(&settings.disable, part);
     let has_built_in_network = network.is_some();
+    let (avoid, avoided) = watch::channel(Arc::default());
+    let probing = async {
+        if enabled(FAILOVER_PART) {
+            let is_ipv4 = settings.address.is_ipv4();
+            let config = ReachabilityConfig { node_name: settings.name.clone(), is_ipv4, token: short_seed() as u32 };
+            let probes = reachability::run(config, informers.get(), client.clone(), Arc::new(SystemClock), avoid);
+            let config = DrillConfig { node_name: settings.name.clone(), masters: settings.masters.clone(), tls };
+            let drills = drill::run(config, informers, client.clone());
+            shutdown.run_until_cancelled(join(probes, drills)).await;
+        } else if let Err(error) = reachability::remove_crossing_rules().await {
+            tracing::warn!(%error, "failed to remove the counters of traffic to other zones");
+        }
+    };
     let opening = async {
         if has_built_in_network {
             firewall::warn_of_obstacles().await;
@@ -51,11 +71,17 @@ pub async fn run(
             let answered_here = dns.into_iter().collect();
             let masters =
                 settings.masters.iter().filter_map(|master| master.parse().ok()).map(|it: SocketAddr| it.ip()).collect();
-            let config = ServicesConfig { node_name: settings.name.clone(), answered_here, pod_interface_prefix, masters };
+            let config = ServicesConfig {
+                node_name: settings.name.clone(),
+                answered_here,
+                pod_interface_prefix,
+                masters,
+                avoided: avoided.clone(),
+            };
             let events = RecorderSink::new(Arc::new(SystemClock));
             let recorder = events.recorder("kube-proxy").on_host(&settings.name);
             let rules = services::run(informers, config, recorder, Arc::new(SystemClock), shutdown.clone());
-            tokio::join!(rules, events.run(client, shutdown.clone()));
+            tokio::join!(rules, events.run(client.clone(), shutdown.clone()));
         } else if let Err(error) = services::remove_rules().await {
             tracing::warn!(%error, "failed to remove the former rules for Services");
         }
@@ -69,18 +95,21 @@ pub async fn run(
     };
     let naming = async {
         if enabled(DNS) {
-            let config = DnsConfig::new(settings.data_dir.join("dns.json"), random_seed());
+            let config =
+                DnsConfig { avoided: avoided.clone(), ..DnsConfig::new(settings.data_dir.join("dns.json"), random_seed()) };
             serve_dns(config, informers, Arc::new(SystemClock), shutdown.clone()).await;
         } else if let Err(error) = dns::prepare_node(&[]).await {
             tracing::warn!(%error, "pods on this node may not reach the cluster's DNS server");
         }
     };
-    tokio::join!(routes, forwarding, balancing, naming, opening);
+    tokio::join!(routes, forwarding, balancing, naming, opening, probing);
 }
 
 /// Removes what these parts have set in the kernel. It stays when an agent stops, so that traffic goes on.
 pub async fn remove(settings: &NodeSettings, network: Option<Arc<NodeNetwork>>) -> Result<(), NetworkError> {
     services::remove_rules().await?;
+    reachability::remove_crossing_rules().await?;
+    drill::end_isolation().await?;
     load_balancer::withdraw_all(settings.address).await?;
     dns::prepare_node(&[]).await?;
     firewall::close_for_dns().await?;

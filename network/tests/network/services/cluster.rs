@@ -12,11 +12,12 @@ use std::{
 
 use nix::sched::{CloneFlags, setns};
 use serde_json::{Value, json};
+use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_containers::testing::namespace::{Namespace, ip};
 use trireme_controlloop::{Informers, ObjectKey, RecorderSink, testing::FakeApi};
 use trireme_network::{
-    VETH_PREFIX,
+    Avoided, AvoidedReceiver, VETH_PREFIX,
     services::{ServicesConfig, run},
 };
 use trireme_primitives::clock::SystemClock;
@@ -34,6 +35,7 @@ pub struct Cluster {
     pub nodes: [Node; 2],
     pub outside: Namespace,
     agents: Vec<Agent>,
+    avoided: watch::Sender<Arc<Avoided>>,
     _switch: Namespace,
 }
 
@@ -58,7 +60,7 @@ impl Cluster {
             let addresses = json!([{ "type": "InternalIP", "address": node.address }]);
             api.put(json!({ "kind": "Node", "metadata": { "name": name }, "status": { "addresses": addresses } }));
         }
-        let mut cluster = Cluster { api, nodes, outside, agents: Vec::new(), _switch: switch };
+        let mut cluster = Cluster { api, nodes, outside, agents: Vec::new(), avoided: watch::Sender::default(), _switch: switch };
         cluster.start_agents();
         cluster
     }
@@ -66,12 +68,24 @@ impl Cluster {
     /// Starts the agents, or replaces them by new ones.
     pub fn start_agents(&mut self) {
         self.stop_agents();
-        self.agents =
-            self.nodes.iter().zip(["first", "second"]).map(|(node, name)| Agent::start(node, name, &self.api)).collect();
+        self.agents = self
+            .nodes
+            .iter()
+            .zip(["first", "second"])
+            .map(|(node, name)| Agent::start(node, name, &self.api, self.avoided.subscribe()))
+            .collect();
     }
 
     pub fn stop_agents(&mut self) {
         self.agents.clear();
+    }
+
+    /// Makes the agents believe that the second node does not answer.
+    pub fn silence_second(&self) {
+        let mut avoided = Avoided::default();
+        avoided.silent.names.insert("second".to_owned());
+        avoided.silent.addresses = std::iter::once("10.244.2.0/24".parse().unwrap()).collect();
+        self.avoided.send_replace(Arc::new(avoided));
     }
 
     /// Creates or changes a Service and its endpoints.
@@ -110,10 +124,11 @@ struct Agent {
 }
 
 impl Agent {
-    fn start(node: &Node, name: &str, api: &FakeApi) -> Agent {
+    fn start(node: &Node, name: &str, api: &FakeApi, avoided: AvoidedReceiver) -> Agent {
         let (namespace, api, stop) = (node.machine.path(), api.clone(), CancellationToken::new());
         let config = ServicesConfig {
             masters: Vec::new(),
+            avoided,
             node_name: name.to_owned(),
             answered_here: vec![ObjectKey::new("default", "kube-dns")],
             pod_interface_prefix: Some(VETH_PREFIX.to_owned()),

@@ -319,3 +319,22 @@ fn a_node_has_the_health_port_and_the_timeouts_of_kube_proxy() {
     eventually("the node is healthy", |answer: Option<String>| answer.is_some_and(|answer| answer.contains(" 200 OK")), health);
     assert_eq!(output(&first.machine, "sysctl -n net.netfilter.nf_conntrack_tcp_timeout_close_wait"), "3600\n");
 }
+
+#[test]
+fn connections_to_a_silent_machine_are_reset_unless_their_service_has_no_other_endpoint() {
+    let cluster = Cluster::start(false);
+    let (client, near, far) = (cluster.nodes[0].add_pod("client"), server(&cluster, 0, "near"), server(&cluster, 1, "far"));
+    let [mut only_far, mut spread] = [("only-far", "10.96.0.7"), ("spread", "10.96.0.8")].map(|(name, address)| {
+        cluster.set_service(name, &tcp(address), &[&far]);
+        eventually("the Service works", answered_by(&far), || ask(&client.namespace, &format!("{address}:80")));
+        open(&client.namespace, &format!("{address}:80")).1.unwrap()
+    });
+    cluster.set_service("spread", &tcp("10.96.0.8"), &[&near, &far]);
+    eventually("the second endpoint is used", answered_by(&near), || ask(&client.namespace, "10.96.0.8:80"));
+    assert!(is_alive(&mut spread));
+
+    cluster.silence_second();
+    eventually("the connection is reset", |is_alive: bool| !is_alive, || is_alive(&mut spread.try_clone().unwrap()));
+    assert!((0..20).all(|_| answered_by(&near)(ask(&client.namespace, "10.96.0.8:80"))));
+    assert!(is_alive(&mut only_far));
+}

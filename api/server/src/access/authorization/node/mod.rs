@@ -21,6 +21,8 @@ const RULES: &[(&str, &str, &str, &[&str])] = &[
     ("", "nodes", "", READ),
     ("", "namespaces", "", READ),
     ("discovery.k8s.io", "endpointslices", "", READ),
+    // Nor do they take part in drills.
+    ("trireme.io", "drills", "", READ),
     ("", "nodes", "", WRITE),
     ("", "nodes", "status", &["update", "patch"]),
     ("", "pods", "", &["create", "delete"]),

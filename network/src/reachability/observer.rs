@@ -1,0 +1,230 @@
+//! Decides which probes to send, and what their answers say about machines and zones. No I/O and no clock.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    net::{IpAddr, SocketAddr},
+};
+
+use super::machines::{Machine, Machines};
+
+/// A machine is silent after this many rounds without an answer.
+const SILENT_AFTER_ROUNDS: u32 = 5;
+/// How many echo requests a machine gets in each round after it has missed one. With a tenth of all answers lost, a living machine
+/// then seems silent once in 10^13 rounds.
+const ECHOES_IN_DOUBT: usize = 3;
+/// After this many rounds, a TCP handshake tells a firewall that drops echoes from a machine that is gone.
+const HANDSHAKE_AFTER_ROUNDS: u32 = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Health {
+    /// It answers, or it is too early to tell.
+    Alive,
+    /// It has answered, and no longer does.
+    Silent,
+    /// It has never answered. It may be behind a firewall.
+    Unanswered,
+    /// It is there, but does not answer echo requests.
+    Blocked,
+}
+
+#[derive(Debug, Default)]
+struct Probed {
+    /// The rounds that have begun since its last answer.
+    open_rounds: u32,
+    has_answered: bool,
+    has_shaken_hands: bool,
+}
+
+impl Probed {
+    /// The newest round is still open.
+    fn missed_rounds(&self) -> u32 {
+        self.open_rounds.saturating_sub(1)
+    }
+
+    fn health(&self) -> Health {
+        if self.missed_rounds() < SILENT_AFTER_ROUNDS {
+            Health::Alive
+        } else if self.has_shaken_hands {
+            Health::Blocked
+        } else if self.has_answered {
+            Health::Silent
+        } else {
+            Health::Unanswered
+        }
+    }
+}
+
+/// The probes to send.
+#[derive(Debug, Default)]
+pub struct Round {
+    pub echoes: Vec<IpAddr>,
+    pub handshakes: Vec<SocketAddr>,
+}
+
+/// What this node sees.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct View {
+    pub silent: BTreeSet<String>,
+    /// Never this node's own zone.
+    pub silent_zones: BTreeSet<String>,
+    /// The machines about which probes tell nothing, outside of the silent zones.
+    pub blocked: BTreeSet<String>,
+    /// Machines have become silent, and none is left that answers.
+    pub is_isolated: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Observer {
+    probed: HashMap<IpAddr, Probed>,
+}
+
+impl Observer {
+    pub fn hear_echo(&mut self, from: IpAddr) {
+        if let Some(probed) = self.probed.get_mut(&from) {
+            *probed = Probed { open_rounds: 0, has_answered: true, has_shaken_hands: false };
+        }
+    }
+
+    pub fn hear_handshake(&mut self, from: IpAddr) {
+        // After an echo, the handshake says nothing about a firewall.
+        if let Some(probed) = self.probed.get_mut(&from).filter(|probed| probed.missed_rounds() >= HANDSHAKE_AFTER_ROUNDS) {
+            probed.has_shaken_hands = true;
+        }
+    }
+
+    /// Ends a round, after all its answers were heard, and begins the next one.
+    pub fn next_round(&mut self, machines: &Machines) -> Round {
+        let mut targets: Vec<&Machine> = Vec::new();
+        for zone in machines.by_zone.keys() {
+            targets.extend(machines.usual_targets(zone));
+            let has_missed =
+                |machine: &Machine| self.probed.get(&machine.agent.ip()).is_some_and(|probed| probed.open_rounds > 0);
+            if *zone != machines.own_zone && machines.usual_targets(zone).any(has_missed) {
+                targets.extend(machines.further_targets(zone));
+            }
+        }
+        let mut former = std::mem::take(&mut self.probed);
+        let mut round = Round::default();
+        for target in targets {
+            let address = target.agent.ip();
+            // Several agents may share a machine.
+            if self.probed.contains_key(&address) {
+                continue;
+            }
+            let mut probed = former.remove(&address).unwrap_or_default();
+            probed.open_rounds = probed.open_rounds.saturating_add(1);
+            let is_in_doubt = (1..SILENT_AFTER_ROUNDS).contains(&probed.missed_rounds());
+            round.echoes.extend(std::iter::repeat_n(address, if is_in_doubt { ECHOES_IN_DOUBT } else { 1 }));
+            if probed.missed_rounds() == HANDSHAKE_AFTER_ROUNDS {
+                round.handshakes.push(target.agent);
+            }
+            self.probed.insert(address, probed);
+        }
+        round
+    }
+
+    pub fn view(&self, machines: &Machines) -> View {
+        let mut view = View::default();
+        if self.probed.values().all(|probed| probed.health() == Health::Alive) {
+            return view;
+        }
+        let mut is_anyone_there = false;
+        for zone in machines.by_zone.keys() {
+            let is_other_zone = *zone != machines.own_zone;
+            let targets = machines.usual_targets(zone).chain(machines.further_targets(zone).filter(|_| is_other_zone));
+            let seen: Vec<(&Machine, Health)> =
+                targets.filter_map(|machine| Some((machine, self.probed.get(&machine.agent.ip())?.health()))).collect();
+            let names = |wanted: &'static [Health]| {
+                seen.iter().filter(move |(_, health)| wanted.contains(health)).map(|(machine, _)| machine.name.clone())
+            };
+            let has_silent = names(&[Health::Silent]).next().is_some();
+            let has_living = names(&[Health::Alive, Health::Blocked]).next().is_some();
+            is_anyone_there |= has_living;
+            view.silent.extend(names(&[Health::Silent]));
+            if is_other_zone && has_silent && !has_living {
+                view.silent_zones.insert(zone.clone());
+            } else {
+                view.blocked.extend(names(&[Health::Unanswered, Health::Blocked]));
+            }
+        }
+        view.is_isolated = !view.silent.is_empty() && !is_anyone_there;
+        view
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::{RngExt, SeedableRng, rngs::SmallRng};
+
+    use super::{super::machines::tests::cluster, *};
+
+    /// The view of `a0` after rounds in which the machines answer as the functions say.
+    fn run(
+        observer: &mut Observer,
+        machines: &Machines,
+        rounds: u32,
+        mut echoes: impl FnMut(&str) -> bool,
+        shakes_hands: impl Fn(&str) -> bool,
+    ) -> View {
+        let name = |address: IpAddr| &machines.by_zone.values().flatten().find(|it| it.agent.ip() == address).unwrap().name;
+        let mut view = View::default();
+        for _ in 0..rounds {
+            let round = observer.next_round(machines);
+            view = observer.view(machines);
+            for address in round.echoes.into_iter().filter(|address| echoes(name(*address))) {
+                observer.hear_echo(address);
+            }
+            for address in round.handshakes.into_iter().filter(|address| shakes_hands(name(address.ip()))) {
+                observer.hear_handshake(address.ip());
+            }
+        }
+        view
+    }
+
+    fn describe(view: &View) -> String {
+        let list = |names: &BTreeSet<String>| names.iter().cloned().collect::<Vec<_>>().join(" ");
+        let isolated = if view.is_isolated { "; isolated" } else { "" };
+        format!("silent {}; zones {}; blocked {}{isolated}", list(&view.silent), list(&view.silent_zones), list(&view.blocked))
+    }
+
+    #[test]
+    fn faults_are_seen_within_seven_rounds_and_end_with_the_first_answer() {
+        type Case = (&'static [u8], fn(&str) -> bool, bool, &'static str);
+        let cases: [Case; 7] = [
+            (&[3, 3, 3], |name| name == "b1", false, "silent b1; zones ; blocked "),
+            (&[3, 3, 3], |name| name.starts_with('b'), false, "silent b0 b1 b2; zones b; blocked "),
+            (&[3, 10, 3], |name| name.starts_with('b'), false, "silent b0 b1 b2; zones b; blocked "),
+            // One rack of a large zone.
+            (&[3, 10, 3], |name| ["b0", "b1", "b2"].contains(&name), false, "silent b0 b1 b2; zones ; blocked "),
+            (&[3, 1, 1], |name| name.starts_with('a'), false, "silent a1 a2; zones ; blocked "),
+            (&[1, 1, 1], |_| true, false, "silent b0 c0; zones b c; blocked ; isolated"),
+            // A firewall begins to drop echoes.
+            (&[1, 1, 1], |_| true, true, "silent ; zones ; blocked b0 c0"),
+        ];
+        for (sizes, is_mute, shakes_hands, expected) in cases {
+            let machines = Machines::new(&cluster(sizes), "a0");
+            let mut observer = Observer::default();
+            assert_eq!(run(&mut observer, &machines, 3, |_| true, |_| true), View::default());
+            assert_eq!(run(&mut observer, &machines, 5, |name| !is_mute(name), |_| shakes_hands), View::default(), "{expected}");
+            assert_eq!(describe(&run(&mut observer, &machines, 2, |name| !is_mute(name), |_| shakes_hands)), expected);
+            assert_eq!(run(&mut observer, &machines, 2, |_| true, |_| true), View::default(), "{expected}");
+        }
+    }
+
+    #[test]
+    fn a_machine_that_never_answered_is_not_silent() {
+        let machines = Machines::new(&cluster(&[1, 1, 1]), "a0");
+        let view = run(&mut Observer::default(), &machines, 50, |_| false, |_| false);
+        assert_eq!(describe(&view), "silent ; zones ; blocked b0 c0");
+    }
+
+    #[test]
+    fn an_hour_in_which_a_tenth_of_the_answers_is_lost_has_no_alarm() {
+        let machines = Machines::new(&cluster(&[3, 3, 3]), "a0");
+        let mut observer = Observer::default();
+        let mut random = SmallRng::seed_from_u64(1);
+        for _ in 0..18_000 {
+            assert_eq!(run(&mut observer, &machines, 1, |_| random.random_bool(0.9), |_| false), View::default());
+        }
+    }
+}

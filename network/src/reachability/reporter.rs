@@ -1,0 +1,71 @@
+//! Writes what this node sees into its Lease. Each report also counts as a heartbeat.
+
+use std::{sync::Arc, time::Duration};
+
+use k8s_openapi::{api::coordination::v1::Lease, apimachinery::pkg::apis::meta::v1::MicroTime};
+use kube::{
+    Api, Client,
+    api::{Patch, PatchParams},
+};
+use serde_json::json;
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+use trireme_controlloop::Lean;
+use trireme_placement::zones::{NODE_LEASE_NAMESPACE, ProbeReport, REPORT_ANNOTATION};
+use trireme_primitives::clock::Clock;
+
+use super::{machines::Machines, observer::View};
+
+/// Longer than a client needs to give up a master that does not answer.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
+/// Shorter than the time for which the leader waits for a sign of life.
+const REPEAT_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Testimony {
+    report: ProbeReport,
+    /// The others probably accuse this node or its zone. If it still reaches a master, it must keep showing that it is alive.
+    is_repeated: bool,
+}
+
+impl Testimony {
+    pub fn of(view: View, machines: &Machines) -> Testimony {
+        if view.is_isolated {
+            return Testimony { report: ProbeReport { isolated: true, ..ProbeReport::default() }, is_repeated: true };
+        }
+        let reaches_no_other_zone = view.silent_zones.len() + 1 == machines.by_zone.len();
+        let View { silent, silent_zones, blocked, .. } = view;
+        let report = ProbeReport { silent, silent_zones, blocked, isolated: false };
+        Testimony { report, is_repeated: reaches_no_other_zone && machines.is_among_first() }
+    }
+}
+
+/// Writes the newest testimony after each change. `None` means that this node has nothing to probe.
+pub async fn report(client: Client, node_name: &str, clock: Arc<dyn Clock>, mut testimony: watch::Receiver<Option<Testimony>>) {
+    let leases: Api<Lean<Lease>> = Api::namespaced(client, NODE_LEASE_NAMESPACE);
+    let mut pause = None;
+    loop {
+        match pause {
+            Some(pause) => sleep(pause).await,
+            None if testimony.changed().await.is_err() => return,
+            None => {}
+        }
+        let current = testimony.borrow_and_update().clone();
+        let text = current.as_ref().map(|current| json!(current.report).to_string());
+        let patch = Patch::Merge(json!({
+            "metadata": { "annotations": { REPORT_ANNOTATION: text } },
+            "spec": { "renewTime": MicroTime(clock.now()) },
+        }));
+        pause = match timeout(REQUEST_TIMEOUT, leases.patch(node_name, &PatchParams::default(), &patch)).await {
+            Ok(Ok(_)) => current.is_some_and(|current| current.is_repeated).then_some(REPEAT_INTERVAL),
+            // The agent's heartbeats warn of masters that do not answer.
+            failed => {
+                tracing::debug!(error = ?failed.map(Result::err), "failed to report what the probes have found; retrying");
+                Some(RETRY_PAUSE)
+            }
+        };
+    }
+}

@@ -1,0 +1,124 @@
+//! Decides which machines new connections avoid. No I/O and no clock.
+//!
+//! A machine that answers again may have lost its pods, or may be about to stop them, because they were replaced. So the side that
+//! was away stays avoided for as long as it was away, up to a limit. That side is this node's own zone if it reached no other one.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use trireme_primitives::ip_cidr::IpCidr;
+
+use super::{
+    machines::{Machine, Machines},
+    observer::View,
+};
+use crate::avoided::{Avoided, NodeSet};
+
+/// Long enough for a node to reconnect to a master, and for the EndpointSlices to follow.
+const MAX_RETURNING_ROUNDS: u32 = 50;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Place {
+    Zone(String),
+    Machine(String),
+}
+
+#[derive(Debug, Default)]
+pub struct Steering {
+    /// For how many more rounds each place would be avoided if it answered now.
+    remaining: BTreeMap<Place, u32>,
+    /// The same for this node's own zone.
+    own_remaining: u32,
+    /// The silent and the returning places of the last round.
+    places: [BTreeSet<Place>; 2],
+    machines: Arc<Machines>,
+    avoided: Avoided,
+}
+
+impl Steering {
+    /// Returns the machines to avoid, if they have changed.
+    pub fn next_round(&mut self, view: &View, machines: &Arc<Machines>) -> Option<Avoided> {
+        let zones = view.silent_zones.iter().cloned().map(Place::Zone);
+        let silent: BTreeSet<Place> = zones.chain(view.silent.iter().cloned().map(Place::Machine)).collect();
+        // With two zones, neither can tell which of them is away.
+        let other_zones = machines.by_zone.len().saturating_sub(1);
+        let is_cut_off = other_zones >= 2 && view.silent_zones.len() == other_zones;
+        self.own_remaining = count(self.own_remaining, is_cut_off);
+        for place in &silent {
+            self.remaining.entry(place.clone()).or_default();
+        }
+        self.remaining.retain(|place, rounds| {
+            *rounds = count(*rounds, silent.contains(place));
+            *rounds > 0
+        });
+        let mut returning: BTreeSet<Place> = BTreeSet::new();
+        if self.own_remaining > 0 && !is_cut_off {
+            self.remaining.retain(|place, _| silent.contains(place));
+            returning.insert(Place::Zone(machines.own_zone.clone()));
+        }
+        returning.extend(self.remaining.keys().filter(|place| !silent.contains(place)).cloned());
+
+        let places = [silent, returning];
+        if places == self.places && Arc::ptr_eq(machines, &self.machines) {
+            return None;
+        }
+        let [silent, returning] = places.each_ref().map(|places| nodes_in(places, machines));
+        self.places = places;
+        self.machines = machines.clone();
+        let avoided = Avoided { silent, returning };
+        (std::mem::replace(&mut self.avoided, avoided.clone()) != avoided).then_some(avoided)
+    }
+}
+
+fn count(rounds: u32, is_away: bool) -> u32 {
+    if is_away { (rounds + 1).min(MAX_RETURNING_ROUNDS) } else { rounds.saturating_sub(1) }
+}
+
+fn nodes_in(places: &BTreeSet<Place>, machines: &Machines) -> NodeSet {
+    let is_in = |machine: &&Machine| {
+        places.iter().any(|place| match place {
+            Place::Zone(zone) => *zone == machine.zone,
+            Place::Machine(name) => *name == machine.name,
+        })
+    };
+    let found = || machines.by_zone.values().flatten().filter(is_in);
+    let addresses = found().flat_map(|machine| &machine.addresses).copied().map(IpCidr::single);
+    NodeSet {
+        names: found().map(|machine| machine.name.clone()).collect(),
+        addresses: found().flat_map(|machine| &machine.pod_ranges).copied().chain(addresses).collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::machines::tests::cluster, *};
+
+    /// Each step has the zones that `a0` does not reach, for how many rounds, and then the silent and the returning machines.
+    fn check(sizes: &[u8], steps: &[(&str, u32, &str)]) {
+        let machines = Arc::new(Machines::new(&cluster(sizes), "a0"));
+        let mut steering = Steering::default();
+        let mut avoided = Avoided::default();
+        for (zones, rounds, expected) in steps {
+            let view = View { silent_zones: zones.split_whitespace().map(str::to_owned).collect(), ..View::default() };
+            for _ in 0..*rounds {
+                avoided = steering.next_round(&view, &machines).unwrap_or(avoided);
+            }
+            let list = |nodes: &NodeSet| nodes.names.iter().cloned().collect::<Vec<_>>().join(" ");
+            assert_eq!(format!("{}|{}", list(&avoided.silent), list(&avoided.returning)), *expected, "{zones:?} for {rounds}");
+        }
+    }
+
+    #[test]
+    fn a_zone_stays_avoided_for_as_long_as_it_was_away() {
+        check(&[1, 2, 1], &[("", 3, "|"), ("b", 5, "b0 b1|"), ("", 4, "|b0 b1"), ("", 1, "|")]);
+        check(&[1, 2, 1], &[("b", 1000, "b0 b1|"), ("", 49, "|b0 b1"), ("", 1, "|")]);
+        check(&[1, 1], &[("b", 100, "b0|"), ("", 1, "|b0")]);
+    }
+
+    #[test]
+    fn a_zone_that_was_cut_off_uses_its_own_pods_and_then_avoids_them() {
+        check(&[2, 1, 1], &[("b c", 100, "b0 c0|"), ("c", 1, "c0|a0 a1"), ("", 48, "|a0 a1"), ("", 1, "|")]);
+    }
+}
