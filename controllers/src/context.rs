@@ -1,13 +1,13 @@
 //! What the controllers are configured with, and what each of them is started with.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use kube::Client;
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::{Informers, Recorder};
 use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 
-use crate::address_pool::AddressPool;
+use crate::{address_pool::AddressPool, held_pods::HeldPods, zone_metrics::ZoneMetrics};
 
 /// How the controllers run.
 #[derive(Clone, Debug)]
@@ -46,6 +46,31 @@ pub struct ControllersConfig {
     pub terminated_pod_threshold: usize,
     /// The certificate of the CA that signs the API server's certificate, as PEM, for `kube-root-ca.crt` (`--root-ca-file`).
     pub root_ca: Option<String>,
+    pub masters: Masters,
+    pub zone_metrics: ZoneMetrics,
+}
+
+/// A master that votes.
+#[derive(Clone, Debug)]
+pub struct Master {
+    pub name: String,
+    pub zone: String,
+}
+
+/// Knows the current masters, which are no objects of the API.
+#[derive(Clone)]
+pub struct Masters(pub Arc<dyn Fn() -> Vec<Master> + Send + Sync>);
+
+impl Masters {
+    pub fn list(&self) -> Vec<Master> {
+        (self.0)()
+    }
+}
+
+impl fmt::Debug for Masters {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.list().fmt(formatter)
+    }
 }
 
 impl Default for ControllersConfig {
@@ -68,6 +93,8 @@ impl Default for ControllersConfig {
             secondary_node_eviction_rate: 0.01,
             terminated_pod_threshold: 12_500,
             root_ca: None,
+            masters: Masters(Arc::new(Vec::new)),
+            zone_metrics: ZoneMetrics::default(),
         }
     }
 }
@@ -88,6 +115,7 @@ pub struct ControllerContext {
     pub recorder: Recorder,
     pub config: ControllersConfig,
     pub clock: Arc<dyn Clock>,
+    pub(crate) held_pods: HeldPods,
     /// Cancelled when all controllers have to stop.
     pub shutdown: CancellationToken,
     /// The controller's own seed.

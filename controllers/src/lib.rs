@@ -37,10 +37,12 @@ pub mod endpoints;
 pub mod ephemeral_volume;
 pub mod event_ttl;
 pub mod garbage_collector;
+mod held_pods;
 mod int_or_percent;
 pub mod job;
 pub mod load_balancer;
 pub mod local_provisioner;
+mod moving;
 pub mod namespace;
 pub mod node_ipam;
 pub mod node_lifecycle;
@@ -60,6 +62,8 @@ mod template_hash;
 pub mod ttl_after_finished;
 pub mod volume_binding;
 mod volume_step;
+mod zone_metrics;
+pub mod zones;
 
 #[cfg(test)]
 mod convergence;
@@ -72,8 +76,9 @@ mod volume_tests;
 
 use std::sync::Arc;
 
-pub use context::{AccountClients, ControllerContext, ControllersConfig};
+pub use context::{AccountClients, ControllerContext, ControllersConfig, Master, Masters};
 use futures::future::BoxFuture;
+use held_pods::HeldPods;
 use k8s_openapi::api::{apps::v1::ReplicaSet, core::v1::ReplicationController};
 use kube::Client;
 use replica_set::ReplicaOwner;
@@ -82,6 +87,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info};
 use trireme_controlloop::{Informers, RecorderSink};
 use trireme_primitives::clock::Clock;
+pub use zone_metrics::ZoneMetrics;
 
 /// One row of the table of controllers.
 struct ControllerEntry {
@@ -100,6 +106,7 @@ const CONTROLLERS: &[ControllerEntry] = &[
         account: "replicaset-controller",
         start: replica_set::start::<ReplicaSet>,
     },
+    ControllerEntry { name: zones::NAME, account: "zone-failover", start: zones::start },
     ControllerEntry { name: stateful_set::NAME, account: "statefulset-controller", start: stateful_set::start },
     ControllerEntry { name: daemon_set::NAME, account: "daemon-set-controller", start: daemon_set::start },
     ControllerEntry { name: autoscaler::NAME, account: "horizontal-pod-autoscaler", start: autoscaler::start },
@@ -197,11 +204,16 @@ pub async fn run(
     let tasks = TaskTracker::new();
     let sink = RecorderSink::new(clock.clone());
     let mut controllers = JoinSet::new();
+    let held_pods = HeldPods::default();
     for (position, entry) in CONTROLLERS.iter().enumerate() {
-        if config.disabled.contains(entry.name) {
-            info!(controller = entry.name, "disabled by the settings");
-            continue;
-        }
+        let start = match entry.name {
+            name if !config.disabled.contains(name) => entry.start,
+            zones::NAME => zones::clean_up,
+            name => {
+                info!(controller = name, "disabled by the settings");
+                continue;
+            }
+        };
         let context = ControllerContext {
             client: client_of(entry.account),
             client_of: client_of.clone(),
@@ -209,11 +221,12 @@ pub async fn run(
             recorder: sink.recorder(entry.name),
             config: config.clone(),
             clock: clock.clone(),
+            held_pods: held_pods.clone(),
             shutdown: shutdown.clone(),
             seed: config.seed.wrapping_mul(31).wrapping_add(position as u64),
         };
         info!(controller = entry.name, "starting");
-        controllers.spawn((entry.start)(context));
+        controllers.spawn(start(context));
         // So it waits only for its own and earlier handlers to get the objects that were cached on standby.
         tokio::task::yield_now().await;
     }

@@ -64,6 +64,7 @@ impl RunningController {
             recorder: sink.recorder(name),
             config,
             clock,
+            held_pods: Default::default(),
             shutdown: shutdown.clone(),
             seed: 1,
         };

@@ -39,6 +39,7 @@ built_in! {
     IngressClasses = "networking.k8s.io" "ingressclasses",
     Ingresses = "networking.k8s.io" "ingresses",
     IpAddresses = "networking.k8s.io" "ipaddresses",
+    Leases = "coordination.k8s.io" "leases",
     LimitRanges = "" "limitranges",
     Namespaces = "" "namespaces",
     Nodes = "" "nodes",

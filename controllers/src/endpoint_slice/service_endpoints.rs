@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     endpoints::backends::{Terminating, address, families, hostname, labels, publishes_not_ready, target, target_ports},
+    moving::is_draining,
     node_lifecycle::node_of,
     pod_status::is_ready,
 };
@@ -56,7 +57,7 @@ fn desired_in(
         let mut ports = target_ports(service, pod);
         ports.sort();
         let serving = is_ready(pod);
-        let terminating = is_deleting(&pod.metadata);
+        let terminating = is_deleting(&pod.metadata) || is_draining(pod);
         let ready = publishes_not_ready(service) || (serving && !terminating);
         let mut endpoint = Endpoint {
             addresses: vec![ip.clone()],

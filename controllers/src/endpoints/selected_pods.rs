@@ -18,6 +18,7 @@ use trireme_placement::pod_summary::PodSummary;
 
 use super::backends::{matches, selector};
 use crate::{
+    moving::is_draining,
     node_lifecycle::node_of,
     pod_status::{is_finished, is_ready},
 };
@@ -91,7 +92,7 @@ impl Selections {
 /// Whether both versions of a pod have the same endpoints. Most changes of a pod are of no interest to its Services.
 fn has_same_endpoints(old: &PodSummary, new: &PodSummary) -> bool {
     let addresses = |pod: &PodSummary| pod.status.as_ref().map(|status| (status.pod_ip.clone(), status.pod_ips.clone()));
-    let state = |pod: &PodSummary| (is_ready(pod), is_deleting(&pod.metadata), is_finished(pod));
+    let state = |pod: &PodSummary| (is_ready(pod), is_deleting(&pod.metadata), is_draining(pod), is_finished(pod));
     old.metadata.uid == new.metadata.uid
         && state(old) == state(new)
         && node_of(old) == node_of(new)

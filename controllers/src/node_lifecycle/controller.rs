@@ -1,6 +1,9 @@
 //! Starts the node lifecycle controller: the heartbeat monitor, and the workers that set taints.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Node;
@@ -9,6 +12,7 @@ use trireme_controlloop::{Change, EventKind, WorkQueue, meta::name};
 use trireme_placement::pod_summary::PodSummary;
 
 use super::{
+    health::is_unknown,
     monitor::{Monitor, State},
     pod_index::PodIndex,
     zones::{Rates, Zones},
@@ -34,9 +38,11 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         grace: config.node_grace,
         startup_grace: config.node_startup_grace,
         state: Mutex::new(State::new(Zones::new(rates))),
+        must_check: AtomicBool::new(false),
     });
     let taint = ControlLoop::new(&context, &monitor, &monitor.queue)
         .on_later(&monitor.nodes, record_node_event)
+        .on_later(&monitor.nodes, check_soon)
         .reconciles(&monitor.nodes)
         .reads(&monitor.leases)
         .reads(&pods)
@@ -48,6 +54,12 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         tokio::join!(taint, watch);
     })
+}
+
+fn check_soon(monitor: &Monitor, change: &Change<Node>) {
+    if matches!(change, Change::Updated { old, new } if is_unknown(old) != is_unknown(new)) {
+        monitor.must_check.store(true, Ordering::Relaxed);
+    }
 }
 
 /// Records the event that a node was added or deleted.

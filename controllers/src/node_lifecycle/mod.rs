@@ -17,6 +17,8 @@ mod zones;
 mod tests;
 
 pub use controller::{NAME, start};
-pub use health::is_ready;
+pub use health::{is_ready, is_unknown};
+pub use monitor::mark_unknown;
 pub use pod_index::node_of;
+pub use taints::UNREACHABLE;
 pub use zones::{ZoneKey, zone_of};

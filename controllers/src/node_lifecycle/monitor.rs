@@ -3,11 +3,15 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use futures::StreamExt;
+use jiff::Timestamp;
 use k8s_openapi::{
     api::{
         coordination::v1::Lease,
@@ -28,7 +32,7 @@ use trireme_controlloop::{
     error::{Doing, is_conflict, is_not_found},
     meta::{name, uid},
 };
-use trireme_placement::pod_summary::PodSummary;
+use trireme_placement::{pod_summary::PodSummary, zones::NODE_LEASE_NAMESPACE};
 use trireme_primitives::clock::Clock;
 
 use super::{
@@ -43,9 +47,6 @@ use crate::pod_status;
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
 const CONCURRENT_REQUESTS: usize = 16;
 
-/// The namespace of the Leases that nodes renew.
-const LEASE_NAMESPACE: &str = "kube-node-lease";
-
 pub struct Monitor {
     pub client: Client,
     pub nodes: Arc<Informer<Node>>,
@@ -58,6 +59,8 @@ pub struct Monitor {
     pub grace: Duration,
     pub startup_grace: Duration,
     pub state: Mutex<State>,
+    /// A node has become Unknown, or no longer is. Its pods must not wait for the next period.
+    pub must_check: AtomicBool,
 }
 
 /// What the monitor remembers between checks.
@@ -94,7 +97,7 @@ impl Monitor {
             let now = Instant::now();
             self.extend_heartbeats(now.saturating_duration_since(last_check));
             last_check = now;
-            if now >= next_check {
+            if self.must_check.swap(false, Ordering::Relaxed) || now >= next_check {
                 unreachable.send_replace(self.check_heartbeats(now).await);
                 next_check = now + self.period();
             }
@@ -126,7 +129,11 @@ impl Monitor {
         let nodes = self.nodes.list();
         let unresponsive = self.update_heartbeats(&nodes, now);
         futures::stream::iter(nodes.iter().filter(|node| unresponsive.contains(name(&node.metadata))))
-            .for_each_concurrent(CONCURRENT_REQUESTS, |node| self.mark_unknown(node))
+            .for_each_concurrent(CONCURRENT_REQUESTS, |node| async {
+                if mark_unknown(&self.client, &self.recorder, node, self.clock.now()).await {
+                    info!(node = name(&node.metadata), "node stopped posting its status");
+                }
+            })
             .await;
         let unknown = nodes.iter().filter(|node| unresponsive.contains(name(&node.metadata)) || is_unknown(node));
         unknown.map(|node| name(&node.metadata).to_owned()).collect()
@@ -154,7 +161,7 @@ impl Monitor {
         let mut counts: BTreeMap<ZoneKey, NodeCounts> = BTreeMap::new();
         for node in nodes {
             let node_name = name(&node.metadata);
-            let lease = self.leases.get(&ObjectKey::new(LEASE_NAMESPACE, node_name));
+            let lease = self.leases.get(&ObjectKey::new(NODE_LEASE_NAMESPACE, node_name));
             let current = Heartbeat::observe(node, lease.as_deref(), now);
             let heartbeat = state.heartbeats.entry(node_name.to_owned()).or_insert_with(|| current.clone());
             heartbeat.update(current);
@@ -190,26 +197,6 @@ impl Monitor {
             }
         }
         unresponsive
-    }
-
-    async fn mark_unknown(&self, node: &Node) {
-        let Some(conditions) = unknown_conditions(node, self.clock.now()) else { return };
-        let node_name = name(&node.metadata);
-        let was_ready = is_ready(node);
-        let api: Api<Node> = Api::all(self.client.clone());
-        match api.replace_status(node_name, &PostParams::default(), &with_conditions(node, conditions)).await {
-            Ok(_) => {
-                info!(node = node_name, "node stopped posting its status");
-                if was_ready {
-                    let text = format!("Node {node_name} status is now: NodeNotReady");
-                    self.recorder.event(node, EventKind::Normal, "NodeNotReady", text);
-                }
-            }
-            Err(failure) if is_conflict(&failure) || is_not_found(&failure) => {
-                debug!(node = node_name, "the node was changed or deleted")
-            }
-            Err(failure) => warn!(node = node_name, error = %failure, "failed to write the node's status; retrying"),
-        }
     }
 
     /// This removes the pod from Endpoints. The node agent reports the true state when it is back.
@@ -259,6 +246,25 @@ impl Monitor {
             Eviction::Waiting
         }
     }
+}
+
+/// Sets the conditions of a node to Unknown, unless it has changed meanwhile. Returns whether that was written.
+pub async fn mark_unknown(client: &Client, recorder: &Recorder, node: &Node, now: Timestamp) -> bool {
+    let Some(conditions) = unknown_conditions(node, now) else { return false };
+    let node_name = name(&node.metadata);
+    let api: Api<Node> = Api::all(client.clone());
+    let written = api.replace_status(node_name, &PostParams::default(), &with_conditions(node, conditions)).await;
+    match &written {
+        Ok(_) if is_ready(node) => {
+            recorder.event(node, EventKind::Normal, "NodeNotReady", format!("Node {node_name} status is now: NodeNotReady"));
+        }
+        Ok(_) => {}
+        Err(failure) if is_conflict(failure) || is_not_found(failure) => {
+            debug!(node = node_name, "the node was changed or deleted")
+        }
+        Err(failure) => warn!(node = node_name, error = %failure, "failed to write the node's status; retrying"),
+    }
+    written.is_ok()
 }
 
 /// Whether the node has a Ready condition that is not True.

@@ -5,17 +5,13 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use k8s_openapi::api::core::v1::{Node, Taint};
-use kube::{
-    Api, Client,
-    api::{DeleteParams, Preconditions},
-};
+use k8s_openapi::api::core::v1::{Node, Taint, Toleration};
+use kube::Client;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::info;
 use trireme_controlloop::{
     Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
-    error::{Doing, is_conflict, is_not_found},
     meta::{is_deleting, name, uid},
 };
 use trireme_placement::pod_summary::PodSummary;
@@ -23,14 +19,17 @@ use trireme_primitives::clock::Clock;
 
 use super::{
     pod_index::{PodIndex, node_of},
+    taints::UNREACHABLE,
     tolerations::{TolerationTime, toleration_time},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop, disruption::disruption};
+use crate::{context::ControllerContext, control_loop::ControlLoop, disruption::delete_disrupted, held_pods::HeldPods};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "taint-eviction-controller";
 
 const REASON: &str = "TaintManagerEviction";
+/// How often to ask whether a pod is still held.
+const HOLD_RECHECK_DELAY: Duration = Duration::from_secs(5);
 
 struct Controller {
     client: Client,
@@ -40,6 +39,7 @@ struct Controller {
     queue: Arc<WorkQueue<ObjectKey>>,
     /// The UID of each pod that will be evicted, and since when its toleration time runs.
     timers: Mutex<HashMap<ObjectKey, (String, Instant)>>,
+    held: HeldPods,
     recorder: Recorder,
     clock: Arc<dyn Clock>,
 }
@@ -54,6 +54,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         pods,
         queue: WorkQueue::new(NAME, context.seed),
         timers: Mutex::default(),
+        held: context.held_pods.clone(),
         recorder: context.recorder.clone(),
         clock: context.clock.clone(),
     });
@@ -104,6 +105,9 @@ impl Controller {
         if !remaining.is_zero() {
             return Ok(Next::After(remaining));
         }
+        if self.is_held(&pod) {
+            return Ok(Next::After(HOLD_RECHECK_DELAY));
+        }
         self.evict(key, &pod).await?;
         self.timers.lock().remove(key);
         Ok(Next::Done)
@@ -112,11 +116,10 @@ impl Controller {
     /// How long the pod may still stay; `None` if there is no limit.
     fn remaining(&self, key: &ObjectKey, pod: &PodSummary) -> Option<Duration> {
         let taints = self.taints_for(pod);
-        let tolerations = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
         let now = Instant::now();
         let pod_uid = uid(&pod.metadata);
         let mut timers = self.timers.lock();
-        match toleration_time(&taints, tolerations) {
+        match toleration_time(&taints, tolerations(pod)) {
             TolerationTime::Unlimited => {
                 if timers.remove(key).is_some() {
                     self.recorder.event(pod, EventKind::Normal, REASON, format!("Cancelling deletion of Pod {key}"));
@@ -134,19 +137,22 @@ impl Controller {
         }
     }
 
-    async fn evict(&self, key: &ObjectKey, pod: &PodSummary) -> Result<(), ControllerError> {
-        let api: Api<PodSummary> = Api::namespaced(self.client.clone(), &key.namespace);
-        info!(pod = %key, "evicting a pod from a tainted node");
-        let status = disruption("DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint", self.clock.now());
-        match pod.patch_status(&self.client, status).await {
-            Err(failure) if is_not_found(&failure) => return Ok(()),
-            outcome => outcome.doing(|| format!("marking pod {key} as disrupted"))?,
-        }
-        self.recorder.event(pod, EventKind::Normal, REASON, format!("Marking for deletion Pod {key}"));
-        let only_this_one = Preconditions { uid: Some(uid(&pod.metadata).to_owned()), resource_version: None };
-        match api.delete(&key.name, &DeleteParams::default().preconditions(only_this_one)).await {
-            Err(failure) if is_not_found(&failure) || is_conflict(&failure) => Ok(()),
-            outcome => outcome.map(drop).doing(|| format!("deleting pod {key}")),
-        }
+    /// Whether the pod stays because of its zone's policy. That does not protect it from other taints.
+    fn is_held(&self, pod: &PodSummary) -> bool {
+        let mut taints = self.taints_for(pod);
+        taints.retain(|taint| taint.key != UNREACHABLE);
+        self.held.contains(uid(&pod.metadata)) && toleration_time(&taints, tolerations(pod)) == TolerationTime::Unlimited
     }
+
+    async fn evict(&self, key: &ObjectKey, pod: &PodSummary) -> Result<(), ControllerError> {
+        info!(pod = %key, "evicting a pod from a tainted node");
+        let message = "Taint manager: deleting due to NoExecute taint";
+        delete_disrupted(&self.client, pod, "DeletionByTaintManager", message, self.clock.now()).await?;
+        self.recorder.event(pod, EventKind::Normal, REASON, format!("Marking for deletion Pod {key}"));
+        Ok(())
+    }
+}
+
+fn tolerations(pod: &PodSummary) -> &[Toleration] {
+    pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default()
 }

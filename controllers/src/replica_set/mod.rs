@@ -11,4 +11,4 @@ mod status;
 
 pub use controller::start;
 pub use owner::{Condition, Counts, ReplicaOwner};
-pub(crate) use ranking::{Spread, rank_for_deletion};
+pub(crate) use ranking::{DELETION_COST, Spread, rank_for_deletion};

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use trireme_placement::pod_summary::PodSummary;
 
 use super::ranking::{Spread, rank_for_deletion};
-use crate::pod_control::BURST_PODS;
+use crate::{moving::MoveStep, pod_control::BURST_PODS};
 
 /// What one reconcile does.
 #[derive(Debug)]
@@ -20,12 +20,13 @@ pub enum Plan {
 /// Compares the desired `replicas` with the `active` pods. `spread` is asked only if some pods go and some stay.
 pub fn decide(replicas: i32, active: &[Arc<PodSummary>], spread: impl FnOnce() -> Spread, now: Timestamp) -> Plan {
     let wanted = usize::try_from(replicas).unwrap_or(0);
+    let active = if wanted == 0 { active.to_vec() } else { without_moving(active) };
     match active.len() {
         have if have < wanted => Plan::Create((wanted - have).min(BURST_PODS)),
         have if have > wanted => {
             let count = (have - wanted).min(BURST_PODS);
             // The order does not matter if all pods are deleted.
-            let mut candidates = active.to_vec();
+            let mut candidates = active;
             if wanted > 0 {
                 rank_for_deletion(&mut candidates, &spread(), now);
             }
@@ -34,6 +35,12 @@ pub fn decide(replicas: i32, active: &[Arc<PodSummary>], spread: impl FnOnce() -
         }
         _ => Plan::Nothing,
     }
+}
+
+/// A pod that moves to another zone runs beside its replacement. There is one such pod at a time.
+fn without_moving(active: &[Arc<PodSummary>]) -> Vec<Arc<PodSummary>> {
+    let moving = active.iter().filter(|pod| MoveStep::of(pod).is_some()).min_by_key(|pod| &pod.metadata.name);
+    active.iter().filter(|pod| moving.is_none_or(|moving| !Arc::ptr_eq(moving, pod))).cloned().collect()
 }
 
 #[cfg(test)]

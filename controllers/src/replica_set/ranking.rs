@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Pods with a lower cost are deleted first. A 32-bit integer; 0 if it is absent or malformed.
-const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
+pub const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
 /// Where the pods of a workload are. For a Deployment, those are the active pods of all its ReplicaSets.
 #[derive(Debug, Default)]

@@ -8,7 +8,7 @@ use trireme_controlloop::claim::selector_matches;
 use trireme_placement::pod_summary::PodSummary;
 
 use super::owner::{Condition, Counts, ReplicaOwner};
-use crate::{pod_control::status_count, pod_status};
+use crate::{moving::MoveStep, pod_control::status_count, pod_status};
 
 /// The only condition type that a replica owner has.
 const REPLICA_FAILURE: &str = "ReplicaFailure";
@@ -20,13 +20,15 @@ pub enum ReplicaFailure {
     Delete(String),
 }
 
-/// Counts the active pods.
+/// Counts the active pods. A pod that moves and its replacement count as one, or a rollout would rely on a pod that is about to go.
 pub fn count<O: ReplicaOwner>(owner: &O, active: &[Arc<PodSummary>], terminating: usize, now: Timestamp) -> Counts {
     let labels = owner.template().and_then(|template| template.metadata.as_ref()).and_then(|meta| meta.labels.clone());
     let template = LabelSelector { match_labels: labels, match_expressions: None };
-    let of = |matches: &dyn Fn(&PodSummary) -> bool| status_count(active.iter().filter(|pod| matches(pod)).count());
+    let has_pair = status_count(active.len()) > owner.replicas() && active.iter().any(|pod| MoveStep::of(pod).is_some());
+    let most = active.len() - usize::from(has_pair);
+    let of = |matches: &dyn Fn(&PodSummary) -> bool| status_count(active.iter().filter(|pod| matches(pod)).count().min(most));
     Counts {
-        replicas: status_count(active.len()),
+        replicas: status_count(most),
         fully_labeled: of(&|pod| selector_matches(&template, pod.metadata.labels.as_ref())),
         ready: of(&pod_status::is_ready),
         available: of(&|pod| pod_status::is_available(pod, owner.min_ready_seconds(), now)),

@@ -30,6 +30,8 @@ struct Pod {
     is_stopping: bool,
     /// It succeeded or failed, so it does not count towards the capacity of its node.
     has_finished: bool,
+    /// It moves to a zone that has returned, or it was started for a move that failed. A ReplicaSet may have one such pod more.
+    is_surplus: bool,
 }
 
 impl Pod {
@@ -38,6 +40,8 @@ impl Pod {
         let conditions = object["status"]["conditions"].as_array().into_iter().flatten();
         let is_ready = conditions.into_iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
         let has_finished = ["Succeeded", "Failed"].contains(&object["status"]["phase"].as_str().unwrap_or_default());
+        let annotations = &object["metadata"]["annotations"];
+        let is_discarded = annotations["controller.kubernetes.io/pod-deletion-cost"] == i32::MIN.to_string().as_str();
         Self {
             node: object["spec"]["nodeName"].as_str().filter(|node| !node.is_empty()).map(str::to_owned),
             replica_set: owners.into_iter().find_map(|owner| owner["uid"].as_str()).map(str::to_owned),
@@ -46,6 +50,7 @@ impl Pod {
             was_unready: before.is_some_and(|before| before.was_unready || before.was_ready && !is_ready),
             is_stopping: !object["metadata"]["deletionTimestamp"].is_null() || has_finished,
             has_finished,
+            is_surplus: is_discarded || annotations["trireme.io/moving"].is_string(),
         }
     }
 
@@ -86,8 +91,9 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
         if let Some(owner) = &now.replica_set
             && let Some(wanted) = wanted.get(owner)
         {
-            let count = pods.values().filter(|pod| pod.replica_set.as_ref() == Some(owner) && !pod.is_stopping).count();
-            if count > *wanted && reported.insert(owner.clone()) {
+            let active = || pods.values().filter(|pod| pod.replica_set.as_ref() == Some(owner) && !pod.is_stopping);
+            let count = active().count();
+            if count > wanted + usize::from(active().any(|pod| pod.is_surplus)) && reported.insert(owner.clone()) {
                 find(format!("the ReplicaSet of {} has {count} pods and never wanted more than {wanted}", change.name));
             }
         }
@@ -168,6 +174,14 @@ mod tests {
         );
         let found = check(3, 2, None);
         assert_eq!(found, ["the ReplicaSet of pod-2 has 3 pods and never wanted more than 2, at revision 12"]);
+        let mut moving = pod("node-0", true, false);
+        moving["metadata"]["annotations"] = json!({ "trireme.io/moving": "replacing/uid" });
+        let set = json!({ "metadata": { "uid": "set" }, "spec": { "replicas": 1 } });
+        let mut records = vec![round(), change("apps/replicasets", "set", 4, Some(set), None)];
+        for (number, expected) in [(0, 0), (1, 0), (2, 1)] {
+            records.push(change("core/pods", &format!("pod-{number}"), 10 + number, Some(moving.clone()), None));
+            assert_eq!(findings(&records).len(), expected, "one pod may move at a time");
+        }
         let crowded = check(PODS_PER_NODE, 20, Some(pod("node-0", true, false)));
         assert_eq!(crowded, [""; 0]);
     }

@@ -1,4 +1,5 @@
-//! A zone loses its power. Its pods are replaced in the other two zones, and no pod runs twice when the zone returns.
+//! A zone loses its power, in a cluster that behaves as Kubernetes does. Its pods are replaced in the other two zones, and
+//! no pod runs twice when the zone returns.
 
 use std::{fs, time::Duration};
 
@@ -25,7 +26,7 @@ fn count_shims(cluster: &Cluster, node: &str) -> usize {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pods_of_a_dead_zone_are_replaced_and_run_only_once_when_it_returns() {
-    let cluster = Cluster::start_with(Pods::Real, 3, &["--node-grace-seconds", "6"]);
+    let cluster = Cluster::start_with(Pods::Real, 3, &["--node-grace-seconds", "6", "--disable", "zone-failover"]);
     image::load(&cluster);
     let kubectl = cluster.kubectl();
     kubectl.ok_with_input(&["apply", "-f", "-"], &web(REPLICAS, "one").to_string());

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use trireme_apiserver::{ApiServer, CONTROLLER_MANAGER, RequestContext};
 use trireme_consensus::{Consensus, Leadership};
-use trireme_controllers::{ControllersConfig, address_pool::AddressPool};
+use trireme_controllers::{ControllersConfig, Master, Masters, ZoneMetrics, address_pool::AddressPool};
 use trireme_controlloop::Informers;
 use trireme_kinds::features::Gate;
 use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
@@ -57,6 +57,7 @@ pub struct Leader {
     pub default_storage_class: bool,
     /// The parts that another program replaces.
     pub disabled: Vec<Part>,
+    pub zone_metrics: ZoneMetrics,
     pub clock: Arc<dyn Clock>,
 }
 
@@ -238,6 +239,8 @@ impl Leader {
             node_grace: self.node_grace,
             default_storage_class: self.default_storage_class,
             root_ca: Some(self.root_ca.clone()),
+            masters: voters(self.consensus.clone()),
+            zone_metrics: self.zone_metrics.clone(),
             // `load-balancers` is no controller's name. That controller runs without a pool, because existing Services have its
             // finalizer.
             disabled: self.disabled.iter().map(|part| part.name().to_owned()).collect(),
@@ -257,6 +260,13 @@ impl Leader {
         }
         loops
     }
+}
+
+fn voters(consensus: Arc<Consensus>) -> Masters {
+    Masters(Arc::new(move || {
+        let voters = consensus.status().members.into_iter().filter(|member| member.voter);
+        voters.map(|voter| Master { name: voter.member.name, zone: voter.member.zone }).collect()
+    }))
 }
 
 /// Creates the cluster's first objects, and restores those that were deleted: without `kube-node-lease` no node could report.

@@ -19,6 +19,7 @@ use tokio::{runtime::Handle, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 use trireme_consensus::{Consensus, Role};
+use trireme_controllers::ZoneMetrics;
 use trireme_primitives::clock::SystemClock;
 use trireme_scheduler::SchedulerConfig;
 use trireme_transport::tasks::TaskPanic;
@@ -116,6 +117,8 @@ impl ControlLoops {
         let stop = CancellationToken::new();
         let api_server = servers.api_server.clone();
         let is_ready = move || api_server.is_serving();
+        let zone_metrics = ZoneMetrics::default();
+        servers.api_server.register_metrics(|registry| zone_metrics.register(registry));
         let leader = Leader {
             api_server: servers.api_server.clone(),
             consensus: consensus.clone(),
@@ -126,6 +129,7 @@ impl ControlLoops {
             node_grace: Duration::from_secs(settings.node_grace_seconds),
             default_storage_class: settings.default_storage_class,
             disabled: settings.disable.clone(),
+            zone_metrics,
             clock: Arc::new(SystemClock),
         };
         Self {

@@ -1,20 +1,27 @@
 //! `pods/eviction`: a deletion that the server may refuse to protect an application.
 //!
-//! Invariant: the pod's deletion begins in the transaction that charges its disruption budget, and only if neither has changed
-//! since it was checked.
+//! Invariant: the pod's deletion begins in the transaction that charges its budgets, and only if neither the pod nor a budget has
+//! changed since it was checked.
 
 use async_trait::async_trait;
 use serde_json::Value;
 use trireme_kinds::{
+    cells::true_conditions,
     conditions::set_condition,
     names::BuiltIn,
     status::{Reason, Status},
 };
-use trireme_primitives::selector::LabelSelector;
+use trireme_primitives::{
+    selector::LabelSelector,
+    zones::{BUDGET_LEASE, BUDGET_NAMESPACE},
+};
 use trireme_schema::json::Json;
 use trireme_storage::model::{Compare, Operation};
 
-use super::disruption_budget::{charge, is_free, is_protected};
+use super::{
+    disruption_budget::{charge, is_free, is_protected},
+    zone_budget,
+};
 use crate::{
     ApiServer,
     admission::node_restriction,
@@ -35,7 +42,7 @@ use crate::{
 /// Evicts a pod: deletes it with the options in the body, if its disruption budget allows that.
 ///
 /// # Errors
-/// 400, 403, 404, 409, 429 if the budget refuses, 500 if the pod has several budgets, and errors of the store.
+/// 400, 403, 404, 409, 429 if a budget refuses, 500 if the pod has several budgets, and errors of the store.
 pub async fn evict(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
     let from_query = request.persistence()?;
     let eviction = decode_body::document(request, "policy/v1", "Eviction")?;
@@ -66,6 +73,7 @@ impl Modification for Eviction {
         let mut plan = self.0.plan(write, current).await?;
         if let Some(pod) = current.filter(|pod| is_protected(&pod.value)) {
             plan.extras.extend(charge_budget(write, &pod.value).await?);
+            plan.extras.extend(charge_zone_budget(write, &pod.value)?);
         }
         if let Change::Put(pod) = &mut plan.change {
             let condition = ["True", "EvictionByEvictionAPI", "Eviction API: evicting"];
@@ -103,6 +111,20 @@ async fn charge_budget(write: &Write<'_>, pod: &Value) -> Result<TransactionExtr
     if !is_free(&budget, pod) {
         charge(&mut budget, &target.name, objects.now())?;
         extras.operations.push(Operation::put(key, to_stored(resource, budget)?));
+    }
+    Ok(extras)
+}
+
+fn charge_zone_budget(write: &Write<'_>, pod: &Value) -> Result<TransactionExtras, Status> {
+    let objects = write.objects();
+    let mut extras = TransactionExtras::default();
+    let lease = objects.cached(BuiltIn::Leases, &keys::object_path(Some(BUDGET_NAMESPACE), BUDGET_LEASE));
+    let node = objects.cached(BuiltIn::Nodes, pod.at("spec.nodeName").text()).filter(|_| true_conditions(pod).contains("Ready"));
+    let (Some(lease), Some(node), Some(resource)) = (lease, node, objects.resource(BuiltIn::Leases)) else { return Ok(extras) };
+    let key = keys::object_key(resource, lease.namespace(), lease.name());
+    extras.compares.push(Compare::mod_revision(key.clone(), lease.revision));
+    if let Some(taken) = zone_budget::charge(&lease.value(), &node.value(), objects.now())? {
+        extras.operations.push(Operation::put(key, to_stored(resource, taken)?));
     }
     Ok(extras)
 }

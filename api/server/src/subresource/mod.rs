@@ -11,3 +11,4 @@ mod proxy;
 pub mod scale;
 pub mod table;
 mod token;
+mod zone_budget;

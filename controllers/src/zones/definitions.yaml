@@ -1,0 +1,202 @@
+# The kinds of the group trireme.io. The leader creates them. `lib/placement/src/zones/objects.rs` has their types.
+- metadata: {name: zones.trireme.io}
+  spec:
+    group: trireme.io
+    scope: Cluster
+    names: {kind: Zone, listKind: ZoneList, plural: zones, singular: zone}
+    versions:
+      - name: v1alpha1
+        served: true
+        storage: true
+        additionalPrinterColumns:
+          - {name: State, type: string, jsonPath: .status.state}
+          - {name: Since, type: date, jsonPath: .status.since}
+          - {name: Nodes, type: integer, jsonPath: .status.nodes}
+          - {name: Ready, type: integer, jsonPath: .status.readyNodes}
+          - {name: Pods, type: integer, jsonPath: .status.pods}
+          - {name: Master, type: string, jsonPath: ".status.masters[0]"}
+          - {name: Fast-Failover, type: string, jsonPath: '.status.conditions[?(@.type=="FastFailover")].reason'}
+        schema:
+          openAPIV3Schema:
+            description: The nodes and masters with one zone label. The leader creates, updates and deletes these objects.
+            type: object
+            properties:
+              status:
+                type: object
+                properties:
+                  label: {type: string, description: The value of topology.kubernetes.io/zone. Empty for nodes without one.}
+                  state:
+                    description: >-
+                      Healthy; Degraded if some nodes are not ready; Unreachable if no node sends heartbeats; Lost if the other zones
+                      also confirm that; Recovering until pods have moved back.
+                    type: string
+                    enum: [Healthy, Degraded, Unreachable, Lost, Recovering]
+                  since: {type: string, format: date-time, description: When the state began.}
+                  nodes: {type: integer, minimum: 0, maximum: 4294967295}
+                  readyNodes: {type: integer, minimum: 0, maximum: 4294967295}
+                  pods: {type: integer, minimum: 0, maximum: 4294967295, description: The pods on its nodes that have not finished.}
+                  masters: {type: array, items: {type: string}, description: The masters in this zone that vote.}
+                  recentLosses:
+                    description: How often the zone was down with less than an hour in between. Each loss doubles the wait for its pods.
+                    type: integer
+                    minimum: 0
+                    maximum: 4294967295
+                  lastLoss: {type: string, format: date-time}
+                  awaitsPods: {type: boolean, description: "The zone was down, and workloads have not spread over it again."}
+                  conditions:
+                    description: FastFailover says whether the loss of this zone would be noticed within seconds, or why not.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        type: {type: string}
+                        status: {type: string}
+                        reason: {type: string}
+                        message: {type: string}
+
+- metadata: {name: zonepolicies.trireme.io}
+  spec:
+    group: trireme.io
+    scope: Cluster
+    names: {kind: ZonePolicy, listKind: ZonePolicyList, plural: zonepolicies, singular: zonepolicy}
+    versions:
+      - name: v1alpha1
+        served: true
+        storage: true
+        additionalPrinterColumns:
+          - {name: On-Loss, type: string, jsonPath: .spec.onLoss}
+          - {name: When-Full, type: string, jsonPath: .spec.whenFull}
+          - {name: On-Return, type: string, jsonPath: .spec.onReturn}
+        schema:
+          openAPIV3Schema:
+            description: How the cluster handles the loss and the return of a zone. Its name must be "default".
+            type: object
+            properties:
+              metadata:
+                type: object
+                properties:
+                  name: {type: string, pattern: ^default$}
+              spec:
+                type: object
+                properties:
+                  onLoss:
+                    description: >-
+                      What happens to the pods of a lost zone: "replace" them at once, "hold" them, or hold them for a time such as
+                      "10m". The annotation trireme.io/on-zone-loss overrides it.
+                    type: string
+                    default: replace
+                    pattern: ^(replace|hold|([0-9]{1,5}[smh]){1,3})$
+                  whenFull:
+                    description: >-
+                      If the other zones are too small: "preempt" pods of a lower priority, or "wait" and replace only the pods that
+                      fit. The annotation trireme.io/when-zones-are-full overrides it.
+                    type: string
+                    default: preempt
+                    enum: [preempt, wait]
+                  onReturn:
+                    description: Whether pods "move" back or "stay". The annotation trireme.io/on-zone-return overrides it.
+                    type: string
+                    default: move
+                    enum: [move, stay]
+                  settleSeconds:
+                    description: How long a zone must be back before pods move there.
+                    type: integer
+                    default: 30
+                    minimum: 0
+                    maximum: 86400
+                  movesPerMinute:
+                    description: How many moves may begin in a minute, in the whole cluster.
+                    type: integer
+                    default: 60
+                    minimum: 1
+                    maximum: 6000
+                  disruptionBudget:
+                    description: Whether evictions in a zone wait while another zone is down or is being drained.
+                    type: boolean
+                    default: true
+
+- metadata: {name: drills.trireme.io}
+  spec:
+    group: trireme.io
+    scope: Cluster
+    names: {kind: Drill, listKind: DrillList, plural: drills, singular: drill}
+    versions:
+      - name: v1alpha1
+        served: true
+        storage: true
+        subresources: {status: {}}
+        additionalPrinterColumns:
+          - {name: Zone, type: string, jsonPath: .spec.zone}
+          - {name: Phase, type: string, jsonPath: .status.phase}
+          - {name: Message, type: string, jsonPath: .status.message}
+          - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+        schema:
+          openAPIV3Schema:
+            description: Cuts a zone off from the others for a while, and records what clients see. Deleting it ends the cut.
+            type: object
+            required: [spec]
+            properties:
+              spec:
+                type: object
+                required: [zone, duration]
+                properties:
+                  zone:
+                    type: string
+                    minLength: 1
+                    maxLength: 63
+                    x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
+                  duration:
+                    description: How long the zone is cut off, such as "10m". At most an hour.
+                    type: string
+                    maxLength: 32
+                    x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
+                  dryRun:
+                    description: Only check whether the drill could run.
+                    type: boolean
+                    default: false
+                    x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
+                  stop:
+                    description: Ends the cut, and keeps the report.
+                    type: boolean
+                    default: false
+                    x-kubernetes-validations: [{rule: self || !oldSelf, message: a drill that was stopped cannot go on}]
+                  abortAfterFailingSeconds:
+                    description: The drill ends when calls have failed in this many seconds in a row.
+                    type: integer
+                    default: 15
+                    minimum: 1
+                    maximum: 3600
+                  services:
+                    description: The Services to call, as NAMESPACE/NAME. By default, the first 20 with a ready endpoint in the zone.
+                    type: array
+                    default: []
+                    maxItems: 20
+                    items: {type: string, maxLength: 127}
+                    x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
+              status:
+                type: object
+                properties:
+                  phase: &phase {type: string, enum: [Pending, Refused, Checked, Running, Ending, Completed, Stopped, Aborted]}
+                  message: {type: string}
+                  startedAt: {type: string, format: date-time}
+                  endedAtSecond: &count {type: integer, minimum: 0, maximum: 4294967295}
+                  outcome: *phase
+                  observer: {type: string, description: The node in another zone that connects to each target ten times a second.}
+                  targets:
+                    type: array
+                    items:
+                      type: object
+                      required: [service, address]
+                      properties:
+                        service: {type: string}
+                        address: {type: string}
+                  observedSeconds: *count
+                  failures:
+                    description: The seconds in which calls failed, how many did, and the positions of their targets.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        second: *count
+                        failed: *count
+                        targets: {type: array, items: {type: integer, minimum: 0, maximum: 255}}

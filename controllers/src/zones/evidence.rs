@@ -1,0 +1,297 @@
+//! Decides from the reports of nodes which machines and zones are gone. No I/O and no clock.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+use trireme_placement::zones::{MAX_PROBED_ZONES, ProbeReport, ZoneCondition};
+
+/// One node can be stolen or wrong.
+const MIN_WITNESSES: usize = 2;
+/// How long an accused node has to show that it is alive. It notices a broken network when its witnesses do, and reports that.
+const DEFENCE_TIME: Duration = Duration::from_secs(1);
+/// A heartbeat that came at most this long before the accusation also counts. The witnesses have waited longer than this.
+const EARLY_DEFENCE: Duration = Duration::from_millis(500);
+/// How late the next heartbeat of a node that has defended itself may be.
+const HEARTBEAT_MARGIN: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Debug)]
+pub struct NodeFacts<'a> {
+    pub name: &'a str,
+    /// Empty if it has none.
+    pub zone: &'a str,
+    pub is_ready: bool,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Verdict {
+    pub suspects: BTreeSet<String>,
+    /// All their nodes are suspects.
+    pub lost_zones: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Heard {
+    at: Instant,
+    /// When the next heartbeat is due, counted from this one.
+    interval: Duration,
+}
+
+#[derive(Debug, Default)]
+pub struct Evidence {
+    reports: HashMap<String, ProbeReport>,
+    /// Only the heartbeats that arrived while this process watched.
+    heard: HashMap<String, Heard>,
+    nodes_accused_since: HashMap<String, Instant>,
+    zones_accused_since: HashMap<String, Instant>,
+}
+
+impl Evidence {
+    /// Returns whether the report has changed.
+    pub fn set_report(&mut self, node: &str, report: Option<ProbeReport>) -> bool {
+        if self.reports.get(node) == report.as_ref() {
+            return false;
+        }
+        match report {
+            Some(report) => self.reports.insert(node.to_owned(), report),
+            None => self.reports.remove(node),
+        };
+        true
+    }
+
+    pub fn has_report(&self, node: &str) -> bool {
+        self.reports.contains_key(node)
+    }
+
+    pub fn hear(&mut self, node: &str, at: Instant, interval: Duration) {
+        self.heard.insert(node.to_owned(), Heard { at, interval });
+    }
+
+    pub fn forget(&mut self, node: &str) {
+        self.reports.remove(node);
+        self.heard.remove(node);
+    }
+
+    /// Whether time alone can change the verdict.
+    pub fn has_accusations(&self) -> bool {
+        !self.nodes_accused_since.is_empty() || !self.zones_accused_since.is_empty()
+    }
+
+    pub fn judge(&mut self, nodes: &[NodeFacts<'_>], now: Instant) -> Verdict {
+        let zones = by_zone(nodes);
+        let (accused_nodes, accused_zones) = self.accused(nodes, &zones);
+        let since = |known: &HashMap<String, Instant>, accused: Vec<&str>| -> HashMap<String, Instant> {
+            accused.into_iter().map(|name| (name.to_owned(), known.get(name).copied().unwrap_or(now))).collect()
+        };
+        self.nodes_accused_since = since(&self.nodes_accused_since, accused_nodes);
+        self.zones_accused_since = since(&self.zones_accused_since, accused_zones);
+
+        let mut verdict = Verdict::default();
+        for (node, since) in &self.nodes_accused_since {
+            if self.is_mute(node, *since, now) {
+                verdict.suspects.insert(node.clone());
+            }
+        }
+        for (zone, since) in &self.zones_accused_since {
+            let members = &zones[zone.as_str()];
+            if members.iter().all(|node| self.is_mute(node.name, *since, now)) {
+                verdict.suspects.extend(members.iter().map(|node| node.name.to_owned()));
+                verdict.lost_zones.insert(zone.clone());
+            }
+        }
+        verdict
+    }
+
+    /// The nodes and the zones against which there are enough witnesses. A zone needs the majority of those outside of it.
+    fn accused<'a>(&self, nodes: &[NodeFacts<'a>], zones: &NodesByZone<'a>) -> (Vec<&'a str>, Vec<&'a str>) {
+        // A node that misses most zones is itself the one that is cut off.
+        let is_credible = |report: &ProbeReport| !report.isolated && report.silent_zones.len() * 2 <= zones.len();
+        let witnesses: Vec<_> = self.probing(nodes).filter(|(_, report)| is_credible(report)).collect();
+        let mut votes: HashMap<&str, usize> = HashMap::new();
+        for (witness, report) in &witnesses {
+            for accused in report.silent.iter().filter(|accused| *accused != witness.name) {
+                *votes.entry(accused).or_default() += 1;
+            }
+        }
+        let accused_nodes = zones.values().flatten().map(|node| node.name);
+        let accused_nodes = accused_nodes.filter(|name| votes.get(name).is_some_and(|votes| *votes >= MIN_WITNESSES));
+        let is_accused = |zone: &&str| {
+            let outside = witnesses.iter().filter(|(witness, _)| witness.zone != *zone);
+            let votes = outside.clone().filter(|(_, report)| report.silent_zones.contains(*zone)).count();
+            votes >= MIN_WITNESSES && votes * 2 > outside.count()
+        };
+        (accused_nodes.collect(), zones.keys().copied().filter(is_accused).collect())
+    }
+
+    /// The ready nodes that probe, with their reports.
+    fn probing<'a, 'b>(&'b self, nodes: &'b [NodeFacts<'a>]) -> impl Iterator<Item = (NodeFacts<'a>, &'b ProbeReport)> {
+        let ready = nodes.iter().filter(|node| node.is_ready && !node.zone.is_empty());
+        ready.filter_map(|node| Some((*node, self.reports.get(node.name)?)))
+    }
+
+    /// Whether the node has failed to defend itself.
+    fn is_mute(&self, node: &str, accused_since: Instant, now: Instant) -> bool {
+        let is_stale = |heard: &Heard| {
+            heard.at + EARLY_DEFENCE < accused_since
+                || now.saturating_duration_since(heard.at) > heard.interval + HEARTBEAT_MARGIN
+        };
+        now >= accused_since + DEFENCE_TIME && self.heard.get(node).is_none_or(is_stale)
+    }
+
+    /// The condition that says whether the loss of a zone would be noticed by probes.
+    pub fn fast_failover(&self, nodes: &[NodeFacts<'_>], zone: &str) -> ZoneCondition {
+        let zones = by_zone(nodes);
+        let ready: BTreeSet<&str> =
+            nodes.iter().filter(|node| node.zone == zone && node.is_ready).map(|node| node.name).collect();
+        let outside: Vec<&ProbeReport> = self.probing(nodes).filter(|(node, _)| node.zone != zone).map(|(_, it)| it).collect();
+        let is_blind =
+            |report: &&&ProbeReport| report.isolated || report.blocked.iter().any(|node| ready.contains(node.as_str()));
+        let obstacle = if zone.is_empty() {
+            Some(("NoZone", "These nodes have no label topology.kubernetes.io/zone.".to_owned()))
+        } else if !zones.contains_key(zone) {
+            Some(("NoNodes", "The zone has no nodes.".to_owned()))
+        } else if zones.len() < 2 {
+            Some(("SingleZone", "No other zone has nodes.".to_owned()))
+        } else if zones.len() > MAX_PROBED_ZONES {
+            Some(("TooManyZones", format!("Nodes do not probe each other in more than {MAX_PROBED_ZONES} zones.")))
+        } else if outside.len() < MIN_WITNESSES {
+            let why = "Fewer than two ready nodes in other zones send probes. Kubelets and nodes with simulated pods do not.";
+            Some(("TooFewWitnesses", why.to_owned()))
+        } else if outside.iter().filter(is_blind).count() * 2 >= outside.len() {
+            Some(("ProbesBlocked", "Probes get no answer from this zone. Allow ICMP echo between the nodes.".to_owned()))
+        } else {
+            None
+        };
+        let (status, reason, message) = match obstacle {
+            Some((reason, why)) => ("False", reason, format!("{why} Kubernetes' times apply.")),
+            None => ("True", "Active", "Nodes in other zones probe this one.".to_owned()),
+        };
+        ZoneCondition { type_: "FastFailover".to_owned(), status: status.to_owned(), reason: reason.to_owned(), message }
+    }
+}
+
+type NodesByZone<'a> = BTreeMap<&'a str, Vec<NodeFacts<'a>>>;
+
+/// Leaves out the nodes without a zone.
+fn by_zone<'a>(nodes: &[NodeFacts<'a>]) -> NodesByZone<'a> {
+    let mut zones = NodesByZone::new();
+    for node in nodes.iter().filter(|node| !node.zone.is_empty()) {
+        zones.entry(node.zone).or_default().push(*node);
+    }
+    zones
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const NODES: [&str; 6] = ["a1", "a2", "b1", "b2", "c1", "c2"];
+    const INTERVAL: Duration = Duration::from_secs(10);
+
+    fn nodes() -> Vec<NodeFacts<'static>> {
+        NODES.iter().map(|name| NodeFacts { name, zone: &name[..1], is_ready: true }).collect()
+    }
+
+    /// Words of one letter are zones.
+    fn report(silent: &str) -> ProbeReport {
+        let (silent_zones, silent) = silent.split_whitespace().map(str::to_owned).partition(|word| word.len() == 1);
+        ProbeReport { silent, silent_zones, ..ProbeReport::default() }
+    }
+
+    fn evidence(reports: &[(&str, &str)]) -> Evidence {
+        let mut evidence = Evidence::default();
+        for node in NODES {
+            let silent = reports.iter().find(|(witnesses, _)| witnesses.contains(node)).map_or("", |(_, silent)| silent);
+            evidence.set_report(node, Some(report(silent)));
+        }
+        evidence
+    }
+
+    fn describe(verdict: Verdict) -> String {
+        verdict.suspects.into_iter().chain(verdict.lost_zones).collect::<Vec<_>>().join(" ")
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn witnesses_must_agree() {
+        let cases: [(&[(&str, &str)], &str); 8] = [
+            (&[("b1", "a1 a2 a")], ""),
+            (&[("b1 a2", "a1")], "a1"),
+            (&[("a1 b1", "a1")], ""),
+            (&[("b1 b2 c1", "a")], "a1 a2 a"),
+            // The link between two zones is broken.
+            (&[("b1 b2", "a"), ("a1 a2", "b")], ""),
+            // A zone is cut off, and still reaches a master.
+            (&[("a1 a2", "b1 b2 c1 c2 b c")], ""),
+            (&[("a1 a2 b1", "a")], ""),
+            (&[("b1 b2 c1 c2", "nobody z")], ""),
+        ];
+        for (reports, expected) in cases {
+            let mut evidence = evidence(reports);
+            let start = Instant::now();
+            assert_eq!(evidence.judge(&nodes(), start), Verdict::default(), "the accused gets time");
+            assert_eq!(describe(evidence.judge(&nodes(), start + DEFENCE_TIME)), expected, "{reports:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_heartbeat_protects_a_node_and_its_zone_until_the_next_one_is_late() {
+        let start = Instant::now();
+        let at = |millis| start + Duration::from_millis(millis);
+        for (heartbeat, now, expected) in
+            [(900, 3_000, "a1 a2 a"), (1_600, 3_000, "a2"), (2_500, 14_500, "a2"), (2_500, 14_600, "a1 a2 a")]
+        {
+            let mut evidence = evidence(&[("b1 b2 c1 c2", "a1 a2 a")]);
+            evidence.judge(&nodes(), at(2_000));
+            evidence.hear("a1", at(heartbeat), INTERVAL);
+            assert_eq!(describe(evidence.judge(&nodes(), at(now))), expected, "heard at {heartbeat}, judged at {now}");
+        }
+    }
+
+    #[test]
+    fn the_condition_says_why_probes_do_not_help() {
+        let reason = |evidence: &Evidence, nodes: &[NodeFacts<'_>], zone| evidence.fast_failover(nodes, zone).reason;
+        let mut probing = evidence(&[]);
+        assert_eq!(reason(&probing, &nodes(), "a"), "Active");
+        assert_eq!(reason(&probing, &nodes(), ""), "NoZone");
+        assert_eq!(reason(&probing, &nodes()[..2], "a"), "SingleZone");
+        assert_eq!(reason(&probing, &nodes()[..3], "a"), "TooFewWitnesses");
+        assert_eq!(reason(&Evidence::default(), &nodes(), "a"), "TooFewWitnesses");
+        for witness in ["b1", "c1"] {
+            probing.set_report(witness, Some(ProbeReport { blocked: ["a1".to_owned()].into(), ..ProbeReport::default() }));
+        }
+        assert_eq!(["a", "b"].map(|zone| reason(&probing, &nodes(), zone)), ["ProbesBlocked", "Active"]);
+    }
+
+    fn any_report() -> impl Strategy<Value = ProbeReport> {
+        let words = prop::sample::subsequence([&NODES[..], &["a", "b", "c"]].concat(), 0..9);
+        (words, any::<bool>()).prop_map(|(words, isolated)| ProbeReport { isolated, ..report(&words.join(" ")) })
+    }
+
+    proptest! {
+        #[test]
+        fn one_liar_changes_nothing(liar in prop::sample::select(&NODES[..]), lie in any_report()) {
+            let mut evidence = evidence(&[]);
+            evidence.set_report(liar, Some(lie));
+            let start = Instant::now();
+            evidence.judge(&nodes(), start);
+            prop_assert_eq!(evidence.judge(&nodes(), start + INTERVAL), Verdict::default());
+        }
+
+        #[test]
+        fn a_node_that_is_heard_is_no_suspect(reports in prop::collection::vec(any_report(), 6)) {
+            let mut evidence = Evidence::default();
+            for (node, report) in NODES.iter().zip(reports) {
+                evidence.set_report(node, Some(report));
+            }
+            let start = Instant::now();
+            evidence.judge(&nodes(), start);
+            evidence.hear("a1", start + DEFENCE_TIME, INTERVAL);
+            let verdict = evidence.judge(&nodes(), start + INTERVAL);
+            prop_assert!(!verdict.suspects.contains("a1") && !verdict.lost_zones.contains("a"));
+        }
+    }
+}

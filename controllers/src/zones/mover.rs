@@ -1,0 +1,205 @@
+//! Finds the workloads that have too few pods in a zone that has returned, and starts their moves: one at a time for each workload.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
+use tokio::time::{Instant, MissedTickBehavior, interval};
+use trireme_controlloop::{
+    Change, ObjectKey,
+    meta::{controller_of, uid},
+};
+use trireme_placement::{
+    pod_summary::PodSummary,
+    zones::{Demand, Room, ZoneStatus},
+};
+
+use super::{
+    budget::Budget,
+    controller::Controller,
+    one_move::{self, Outcome},
+    policy::OnReturn,
+    spread::PodsByZone,
+    state::has_settled,
+    workloads::Workload,
+};
+use crate::{
+    moving::MoveStep,
+    node_lifecycle::zone_of,
+    pod_status,
+    replica_set::{Spread, rank_for_deletion},
+};
+
+const PASS_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a zone waits for workloads that are in a rollout or have pods that are not ready.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+/// What a workload needs for one zone.
+enum Need {
+    Nothing,
+    /// It has too few pods there, but must not move one now.
+    Later,
+    Move(Arc<PodSummary>),
+}
+
+/// Workloads are known by the UIDs of the pods' owners.
+struct Mover<'a> {
+    controller: &'a Controller,
+    /// The pods with the mark of a move, also those that an earlier leader has marked.
+    marked: Arc<Mutex<BTreeSet<ObjectKey>>>,
+    moving: HashSet<String>,
+    /// Their last move has failed. They try again after the next loss of a zone.
+    given_up: HashSet<String>,
+    /// How many moves the rate allows now.
+    allowance: f64,
+    last_progress: Instant,
+}
+
+/// Runs until it is dropped.
+pub async fn run(controller: &Controller, budget: &Budget) {
+    let mut mover = Mover {
+        controller,
+        marked: follow_marks(controller),
+        moving: HashSet::new(),
+        given_up: HashSet::new(),
+        allowance: 1.0,
+        last_progress: Instant::now(),
+    };
+    controller.pods.synced().await;
+    let mut moves = FuturesUnordered::new();
+    let mut passes = interval(PASS_INTERVAL);
+    passes.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            Some((owner, outcome)) = moves.next() => mover.end(owner, outcome),
+            _ = passes.tick() => {
+                for (owner, pod) in mover.pass(budget) {
+                    moves.push(async move { (owner, one_move::carry_out(controller, pod).await) });
+                }
+            }
+        }
+    }
+}
+
+fn follow_marks(controller: &Controller) -> Arc<Mutex<BTreeSet<ObjectKey>>> {
+    let marked: Arc<Mutex<BTreeSet<ObjectKey>>> = Arc::default();
+    let followed = marked.clone();
+    controller.pods.on_change(move |change| {
+        let pod = change.object();
+        let mut marked = followed.lock();
+        if MoveStep::of(pod).is_some() && pod_status::is_active(pod) && !matches!(change, Change::Deleted(_)) {
+            marked.insert(ObjectKey::of(&**pod));
+        } else if !marked.is_empty() {
+            marked.remove(&ObjectKey::of(&**pod));
+        }
+    });
+    marked
+}
+
+impl Mover<'_> {
+    fn end(&mut self, owner: String, outcome: Outcome) {
+        self.moving.remove(&owner);
+        if outcome == Outcome::Failed {
+            self.given_up.insert(owner);
+        }
+    }
+
+    /// Returns the moves that begin now.
+    fn pass(&mut self, budget: &Budget) -> Vec<(String, Arc<PodSummary>)> {
+        let mut begun = self.adopt_marked();
+        let controller = self.controller;
+        let policy = controller.workloads.cluster_policy();
+        let per_pass = f64::from(policy.moves_per_minute) * PASS_INTERVAL.as_secs_f64() / 60.0;
+        self.allowance = (self.allowance + per_pass).min(per_pass.max(1.0));
+        let zones = controller.zones.borrow().clone();
+        let settled: Vec<&ZoneStatus> =
+            zones.values().filter(|zone| has_settled(zone, policy.settle, controller.now())).collect();
+        if settled.is_empty() {
+            self.given_up.clear();
+        }
+        if settled.is_empty() || budget.is_in_use(controller) || !self.moving.is_empty() {
+            self.last_progress = Instant::now();
+        }
+        if budget.is_in_use(controller) {
+            return begun;
+        }
+        for zone in settled {
+            if self.plan_for(zone, &mut begun)
+                && let Some(since) = &zone.since
+            {
+                controller.spread_zones.send_modify(|spread| {
+                    spread.insert(zone.label.clone(), since.0);
+                });
+            }
+        }
+        begun
+    }
+
+    fn adopt_marked(&mut self) -> Vec<(String, Arc<PodSummary>)> {
+        let keys = self.marked.lock().clone();
+        let mut adopted = Vec::new();
+        for pod in keys.iter().filter_map(|key| self.controller.pods.get(key)) {
+            let owner = controller_of(&pod.metadata).map_or(uid(&pod.metadata), |owner| &owner.uid).to_owned();
+            if self.moving.insert(owner.clone()) {
+                adopted.push((owner, pod));
+            }
+        }
+        adopted
+    }
+
+    /// Adds moves into the zone to `begun`. Returns whether nothing is left to do for it.
+    fn plan_for(&mut self, zone: &ZoneStatus, begun: &mut Vec<(String, Arc<PodSummary>)>) -> bool {
+        let mut is_done = self.moving.is_empty();
+        let mut room = None;
+        for workload in self.controller.workloads.replicated() {
+            let owner = uid(workload.owner());
+            if self.moving.contains(owner) || self.given_up.contains(owner) {
+                continue;
+            }
+            match self.need(&workload, &zone.label, &mut room) {
+                Need::Nothing => {}
+                Need::Later => is_done &= self.last_progress.elapsed() >= PATIENCE,
+                Need::Move(_) if self.allowance < 1.0 => {
+                    self.last_progress = Instant::now();
+                    return false;
+                }
+                Need::Move(pod) => {
+                    self.allowance -= 1.0;
+                    self.moving.insert(owner.to_owned());
+                    begun.push((owner.to_owned(), pod));
+                    is_done = false;
+                }
+            }
+        }
+        is_done
+    }
+
+    /// `room` is computed when it is first needed.
+    fn need(&self, workload: &Workload, target: &str, room: &mut Option<Room>) -> Need {
+        let controller = self.controller;
+        let mut pods = controller.pods.controlled_by(uid(workload.owner()));
+        pods.retain(|pod| pod_status::is_active(pod));
+        let by_zone: PodsByZone = pods.iter().filter_map(|pod| controller.zone_of(pod)).collect();
+        let (Some(fullest), Some(template)) = (by_zone.fullest_beyond(target), workload.pod_spec()) else { return Need::Nothing };
+        let may_move = |pod: &Arc<PodSummary>| {
+            controller.zone_of(pod).as_deref() == Some(fullest)
+                && workload.may_run_twice(pod)
+                && controller.workloads.policy(pod, Some(workload)).on_return == OnReturn::Move
+        };
+        let mut candidates: Vec<Arc<PodSummary>> = pods.iter().filter(|pod| may_move(pod)).cloned().collect();
+        let spread = Spread::of(&pods, |node| controller.nodes.get(&ObjectKey::new("", node)).map(|node| zone_of(&node)));
+        let now = controller.now();
+        rank_for_deletion(&mut candidates, &spread, now);
+        let Some(pod) = candidates.into_iter().next().filter(|_| workload.may_surge()) else { return Need::Nothing };
+        if !room.get_or_insert_with(|| controller.room()).take(&Demand::of(&pod, template), |zone| zone == target) {
+            return Need::Nothing;
+        }
+        let is_complete = pods.len() == workload.replicas()
+            && pods.iter().all(|pod| pod_status::is_available(pod, workload.min_ready_seconds(), now));
+        if is_complete && !workload.is_rolling_out() { Need::Move(pod) } else { Need::Later }
+    }
+}

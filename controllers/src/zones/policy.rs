@@ -1,0 +1,227 @@
+//! What users want for their pods when a zone is lost or returns, and what follows from it for one pod. No I/O.
+
+use std::time::Duration;
+
+use k8s_openapi::{
+    api::core::v1::{Taint, Toleration},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
+use trireme_controlloop::meta::annotation;
+use trireme_placement::{
+    nodes,
+    zones::{ZonePolicySpec, ZoneState},
+};
+use trireme_primitives::duration;
+
+use crate::node_lifecycle::UNREACHABLE;
+
+const ON_LOSS: &str = "trireme.io/on-zone-loss";
+const WHEN_FULL: &str = "trireme.io/when-zones-are-full";
+const ON_RETURN: &str = "trireme.io/on-zone-return";
+/// The toleration that admission gives a pod without one of its own.
+const ADMITTED_TOLERATION_SECONDS: i64 = 300;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnLoss {
+    ReplaceAfter(Duration),
+    Hold,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WhenFull {
+    Preempt,
+    Wait,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnReturn {
+    Move,
+    Stay,
+}
+
+fn on_loss(text: &str) -> Option<OnLoss> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "replace" => Some(OnLoss::ReplaceAfter(Duration::ZERO)),
+        "hold" => Some(OnLoss::Hold),
+        time => duration::parse(time)?.try_into().ok().map(OnLoss::ReplaceAfter),
+    }
+}
+
+fn when_full(text: &str) -> Option<WhenFull> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "preempt" => Some(WhenFull::Preempt),
+        "wait" => Some(WhenFull::Wait),
+        _ => None,
+    }
+}
+
+fn on_return(text: &str) -> Option<OnReturn> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "move" => Some(OnReturn::Move),
+        "stay" => Some(OnReturn::Stay),
+        _ => None,
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Policy {
+    pub on_loss: OnLoss,
+    pub when_full: WhenFull,
+    pub on_return: OnReturn,
+}
+
+impl Policy {
+    /// The policy with the valid annotations of a namespace, a workload or a pod in place of its own values.
+    pub fn with(self, object: &ObjectMeta) -> Policy {
+        Policy {
+            on_loss: annotation(object, ON_LOSS).and_then(on_loss).unwrap_or(self.on_loss),
+            when_full: annotation(object, WHEN_FULL).and_then(when_full).unwrap_or(self.when_full),
+            on_return: annotation(object, ON_RETURN).and_then(on_return).unwrap_or(self.on_return),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterPolicy {
+    pub for_pods: Policy,
+    pub settle: Duration,
+    pub moves_per_minute: u32,
+    pub has_disruption_budget: bool,
+}
+
+impl ClusterPolicy {
+    /// The defaults are those of `definitions.yaml`, for a cluster without a ZonePolicy.
+    pub fn of(spec: &ZonePolicySpec) -> ClusterPolicy {
+        ClusterPolicy {
+            for_pods: Policy {
+                on_loss: spec.on_loss.as_deref().and_then(on_loss).unwrap_or(OnLoss::ReplaceAfter(Duration::ZERO)),
+                when_full: spec.when_full.as_deref().and_then(when_full).unwrap_or(WhenFull::Preempt),
+                on_return: spec.on_return.as_deref().and_then(on_return).unwrap_or(OnReturn::Move),
+            },
+            settle: Duration::from_secs(spec.settle_seconds.unwrap_or(30).into()),
+            moves_per_minute: spec.moves_per_minute.unwrap_or(60),
+            has_disruption_budget: spec.disruption_budget.unwrap_or(true),
+        }
+    }
+}
+
+/// A message for each annotation whose value means nothing.
+pub fn complaints(object: &ObjectMeta) -> Vec<String> {
+    type IsValid = fn(&str) -> bool;
+    let rules: [(&str, IsValid, &str); 3] = [
+        (ON_LOSS, |text| on_loss(text).is_some(), "replace, hold, or a time such as 10m"),
+        (WHEN_FULL, |text| when_full(text).is_some(), "preempt or wait"),
+        (ON_RETURN, |text| on_return(text).is_some(), "move or stay"),
+    ];
+    let complain = |(key, is_valid, expected): (&str, IsValid, &str)| {
+        let text: String = annotation(object, key).filter(|text| !is_valid(text))?.chars().take(40).collect();
+        Some(format!("The annotation {key} has no effect: {text:?} must be {expected}"))
+    };
+    rules.into_iter().filter_map(complain).collect()
+}
+
+/// Whether somebody has said how long the pod stays on an unreachable node. Without its template, a user's 300 s cannot be told from
+/// those of admission.
+pub fn has_own_toleration(of_pod: &[Toleration], of_template: &[Toleration]) -> bool {
+    let taint = Taint { key: UNREACHABLE.to_owned(), effect: "NoExecute".to_owned(), ..Taint::default() };
+    let taint = nodes::Taint::new(&taint);
+    let applies = |toleration: &&Toleration| {
+        nodes::Toleration::new(toleration).zip(taint.as_ref()).is_some_and(|(toleration, taint)| toleration.tolerates(taint))
+    };
+    let seconds: Vec<Option<i64>> = of_pod.iter().filter(applies).map(|toleration| toleration.toleration_seconds).collect();
+    seconds != [Some(ADMITTED_TOLERATION_SECONDS)] || of_template.iter().any(|toleration| applies(&toleration))
+}
+
+/// What happens now to a pod in a zone that is down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    Replace,
+    /// It stays, even if its toleration has ended.
+    Hold,
+    /// It goes when its toleration ends.
+    AsInKubernetes,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct PodInDownZone {
+    pub on_loss: OnLoss,
+    pub has_own_toleration: bool,
+    /// A zone that is only cut off keeps running its pods.
+    pub may_run_twice: bool,
+    pub zone: ZoneState,
+    pub down_for: Duration,
+}
+
+impl PodInDownZone {
+    pub fn fate(self) -> Fate {
+        match self.on_loss {
+            _ if self.has_own_toleration => Fate::AsInKubernetes,
+            OnLoss::Hold => Fate::Hold,
+            OnLoss::ReplaceAfter(wait) if self.down_for < wait => Fate::Hold,
+            OnLoss::ReplaceAfter(_) if self.may_run_twice && self.zone == ZoneState::Lost => Fate::Replace,
+            OnLoss::ReplaceAfter(_) => Fate::AsInKubernetes,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn annotated(annotations: Value) -> ObjectMeta {
+        serde_json::from_value(json!({ "annotations": annotations })).unwrap()
+    }
+
+    #[test]
+    fn the_nearest_valid_annotation_counts() {
+        let cluster = ClusterPolicy::of(&ZonePolicySpec { on_return: Some("stay".to_owned()), ..ZonePolicySpec::default() });
+        let namespace = annotated(json!({ ON_LOSS: "hold", WHEN_FULL: "wait" }));
+        let workload = annotated(json!({ ON_LOSS: " 1m30s\n", WHEN_FULL: "sometimes", ON_RETURN: "Move" }));
+        let on_loss = OnLoss::ReplaceAfter(Duration::from_secs(90));
+        let expected = Policy { on_loss, when_full: WhenFull::Wait, on_return: OnReturn::Move };
+        assert_eq!(cluster.for_pods.with(&namespace).with(&workload), expected);
+        let complaint = r#"The annotation trireme.io/when-zones-are-full has no effect: "sometimes" must be preempt or wait"#;
+        assert_eq!(complaints(&workload), [complaint]);
+        for invalid in ["", "-1s", "10", "99999999999h"] {
+            assert_eq!(complaints(&annotated(json!({ ON_LOSS: invalid }))).len(), 1, "{invalid:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_toleration_of_admission_is_not_the_users() {
+        let seconds = |seconds: i64| json!({ "key": UNREACHABLE, "operator": "Exists", "tolerationSeconds": seconds });
+        let other = json!({ "key": "gpu", "operator": "Exists" });
+        for (of_pod, of_template, expected) in [
+            (json!([seconds(300)]), json!([]), false),
+            (json!([other, seconds(300)]), json!([other]), false),
+            (json!([seconds(300)]), json!([seconds(300)]), true),
+            (json!([seconds(60)]), json!([]), true),
+            (json!([seconds(300), { "operator": "Exists" }]), json!([]), true),
+        ] {
+            let parse = |list: &Value| serde_json::from_value::<Vec<Toleration>>(list.clone()).unwrap();
+            assert_eq!(has_own_toleration(&parse(&of_pod), &parse(&of_template)), expected, "{of_pod} {of_template}");
+        }
+    }
+
+    #[test]
+    fn a_pod_is_replaced_only_if_everything_allows_it() {
+        let after = |seconds| OnLoss::ReplaceAfter(Duration::from_secs(seconds));
+        let down_for = Duration::from_secs(10);
+        let usual =
+            PodInDownZone { on_loss: after(0), has_own_toleration: false, may_run_twice: true, zone: ZoneState::Lost, down_for };
+        for (pod, expected) in [
+            (usual, Fate::Replace),
+            (PodInDownZone { on_loss: after(10), ..usual }, Fate::Replace),
+            (PodInDownZone { on_loss: after(11), ..usual }, Fate::Hold),
+            (PodInDownZone { on_loss: OnLoss::Hold, may_run_twice: false, ..usual }, Fate::Hold),
+            (PodInDownZone { on_loss: OnLoss::Hold, has_own_toleration: true, ..usual }, Fate::AsInKubernetes),
+            (PodInDownZone { has_own_toleration: true, ..usual }, Fate::AsInKubernetes),
+            (PodInDownZone { may_run_twice: false, ..usual }, Fate::AsInKubernetes),
+            (PodInDownZone { zone: ZoneState::Unreachable, ..usual }, Fate::AsInKubernetes),
+        ] {
+            assert_eq!(pod.fate(), expected, "{pod:?}");
+        }
+    }
+}
