@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
-use tokio::sync::Mutex;
+use anyhow::{Context, Result, ensure};
+use tokio::{sync::Mutex, time::sleep};
 
 use crate::{
     access::Access,
@@ -13,12 +13,14 @@ use crate::{
     history::{HistoryWriter, Record},
     wait::within,
     watch::{
-        history::{Keys, Revision},
+        history::{Event, Keys, Revision},
         recorder::{WatchOptions, read_changes},
     },
 };
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Masters keep five minutes of history. On a busy machine, a round can take longer than that.
+const READ_INTERVAL: Duration = Duration::from_secs(100);
 
 /// Reads the changes of one store.
 pub struct Changes {
@@ -69,9 +71,41 @@ impl Changes {
         let newest = newest_revision(&self.access, member).await?;
         if newest > known {
             let changes = read_changes(&self.access, member, all_changes_from(known + 1), newest).await?;
+            check_none_is_missing(known, changes.first().map(Event::revision))?;
             changes.into_iter().for_each(|event| self.history.write(Record::Change(event)));
         }
         *state = (newest, member + 1);
         i64::try_from(newest).context("revisions are small")
+    }
+
+    /// Runs `work`, and reads meanwhile before the masters compact their history by themselves.
+    pub async fn read_during(&self, work: impl Future<Output = ()>) {
+        let reading = async {
+            loop {
+                sleep(READ_INTERVAL).await;
+                // A fault may be in the way. The read at the end of the round reports what stays missing.
+                let _ = self.read().await;
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            () = reading => {}
+        }
+    }
+}
+
+/// A watch goes on after a compaction. Without the changes in between, every checker would report writes as lost.
+fn check_none_is_missing(known: Revision, first_read: Option<Revision>) -> Result<()> {
+    ensure!(first_read == Some(known + 1), "the changes after revision {known} were compacted before they were recorded");
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_in_the_changes_is_an_error() {
+        assert_eq!([Some(8), Some(9), None].map(|first| check_none_is_missing(7, first).is_ok()), [true, false, false]);
     }
 }

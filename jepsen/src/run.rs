@@ -155,7 +155,7 @@ async fn round(
         turns: Arc::default(),
         findings: Arc::default(),
     };
-    inject_faults(&context, steps, config.round).await;
+    changes.read_during(inject_faults(&context, steps, config.round)).await;
     let mut findings = std::mem::take(&mut *context.findings.lock());
     match nemeses::exited_members(cluster).await {
         Ok(dead) => findings.extend(dead.into_iter().map(|what| Finding::new("processes", what))),
