@@ -44,7 +44,7 @@ up: announce-first-build packages-up build ## Install what is missing, build, st
 
 .PHONY: announce-first-build
 announce-first-build:
-	@[ -x bin/trireme ] || echo "The first build takes about 11 minutes on two cores: packages, RocksDB, then some 500 crates."
+	@[ -x bin/trireme ] || echo "The first build takes about 18 minutes on two cores: packages, RocksDB, then some 500 crates."
 
 .PHONY: down
 down: ## Stop the cluster that `make up` started
@@ -122,8 +122,13 @@ test-upgrade: packages-test build ## Upgrade running clusters of the releases; b
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored released::long::
 
+.PHONY: test-zones
+test-zones: packages-test build ## Cut zones off and run drills, with real containers
+	@$(if $(AS_ROOT),sudo -v)
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e zone_failover::long::
+
 .PHONY: test-long
-test-long: test-apps test-kubelet test-upgrade jepsen ## Run test-apps, test-kubelet and test-upgrade, then break a cluster for half an hour and check that it keeps its promises
+test-long: test-apps test-kubelet test-upgrade test-zones jepsen ## Run test-apps, test-kubelet, test-upgrade and test-zones, then break a cluster for half an hour and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 
@@ -167,6 +172,11 @@ bench-pull: dist packages-test ## Measure the pull of an image of 500 MB side by
 bench-services: build packages-bench ## Measure how soon a ready pod is reachable, and what a Service costs
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme bench services
+
+.PHONY: bench-zones
+bench-zones: build packages-bench ## Measure what clients see when a zone or a machine is lost; ARGS go to `trireme bench zones`
+	@$(if $(AS_ROOT),sudo -v)
+	$(if $(AS_ROOT),sudo) bin/trireme bench zones $(ARGS)
 
 .PHONY: bench-dns
 bench-dns: dist packages-bench ## Measure the DNS server side by side with dnsmasq, with the release binary

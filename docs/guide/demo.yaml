@@ -1,4 +1,4 @@
-# Six small web servers that leave a dead node sooner than the default five minutes.
+# Six small web servers behind a load balancer and a headless name. Nothing here is special to Trireme.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -12,15 +12,30 @@ spec:
       labels: {app: demo}
     spec:
       terminationGracePeriodSeconds: 2
-      tolerations:
-        - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 10}
-        - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute, tolerationSeconds: 10}
       containers:
         - name: web
           image: demo:1
-          command: [httpd, -f, -p, "8080", -h, /etc]
+          command: [sh, -c, "hostname > /tmp/index.html && exec httpd -f -p 8080 -h /tmp"]
           readinessProbe:
             tcpSocket: {port: 8080}
             periodSeconds: 1
           resources:
             requests: {cpu: 10m, memory: 16Mi}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: demo
+spec:
+  type: LoadBalancer
+  selector: {app: demo}
+  ports: [{port: 80, targetPort: 8080}]
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: demo-pods
+spec:
+  clusterIP: None
+  selector: {app: demo}
+  ports: [{port: 8080}]

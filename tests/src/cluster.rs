@@ -87,7 +87,11 @@ impl Cluster {
             Pods::Containerd => &["--runtime", "cri"],
             Pods::Real => {
                 assert!(nix::unistd::geteuid().is_root(), "real containers need root; run this test as root");
-                &["--runtime", "embedded", "--netns", "nodes"]
+                if more_flags.contains(&"--netns") {
+                    &["--runtime", "embedded"]
+                } else {
+                    &["--runtime", "embedded", "--netns", "nodes"]
+                }
             }
         };
         let mut flags: Vec<String> = kind.iter().chain(more_flags).map(|flag| (*flag).to_owned()).collect();

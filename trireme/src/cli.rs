@@ -9,9 +9,10 @@ use trireme_admin::{
     pki::PkiArgs,
     snapshot::SnapshotArgs,
     store::StoreArgs,
+    zones::{ZonesArgs, drill::DrillArgs},
 };
 use trireme_bench::BenchArgs;
-use trireme_localcluster::{args::DataDirArgs, start::UpArgs};
+use trireme_localcluster::{args::DataDirArgs, control::Direction, start::UpArgs};
 use trireme_output::OutputFormat;
 
 use crate::{
@@ -38,7 +39,7 @@ pub enum Command {
     },
     /// Stop the local cluster.
     Down(DownArgs),
-    /// Show every master and node of the local cluster.
+    /// Show every master, node and zone of the local cluster.
     Status(StatusArgs),
     /// Stop a process of the local cluster, or every process of a zone, cleanly (SIGTERM).
     Stop(ProcessArgs),
@@ -50,6 +51,14 @@ pub enum Command {
     Pause(ProcessArgs),
     /// Resume a frozen process, or every frozen process of a zone (SIGCONT).
     Resume(ProcessArgs),
+    /// Break the network between a zone or a machine of the local cluster and all others.
+    Cut(CutArgs),
+    /// Repair the network after `cut`.
+    Heal(HealArgs),
+    /// Check what the loss of a zone would do.
+    Zones(ZonesArgs),
+    /// Cut a zone of any cluster off for a while, and report what clients see.
+    Drill(DrillArgs),
     /// Show and change the group of masters.
     Member(MemberArgs),
     /// Move the leadership to another master.
@@ -116,6 +125,32 @@ pub struct ProcessArgs {
     /// Masters (`master-1`), nodes (`node-1`) or zones (`zone-a`).
     #[arg(required = true, value_name = "NAME")]
     pub names: Vec<String>,
+    #[command(flatten)]
+    pub folder: DataDirArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct CutArgs {
+    /// A zone (`zone-a`), a node (`node-1`) or a master (`master-1`).
+    pub name: String,
+    /// Lose only the packets in one direction.
+    #[arg(long, value_enum, value_name = "DIRECTION")]
+    pub one_way: Option<Direction>,
+    /// Lose only this share of the packets.
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
+    pub loss: Option<u8>,
+    /// Lose nothing, but make each round trip longer by this time.
+    #[arg(long, value_name = "MILLISECONDS", conflicts_with_all = ["one_way", "loss"],
+          value_parser = clap::value_parser!(u64).range(1..=60_000))]
+    pub delay_ms: Option<u64>,
+    #[command(flatten)]
+    pub folder: DataDirArgs,
+}
+
+#[derive(Debug, Args)]
+pub struct HealArgs {
+    /// What was cut [default: everything].
+    pub name: Option<String>,
     #[command(flatten)]
     pub folder: DataDirArgs,
 }

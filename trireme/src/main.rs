@@ -16,6 +16,7 @@ mod fail_points;
 mod image;
 mod logging;
 mod master;
+mod network_faults;
 mod node;
 mod parts;
 mod process_control;
@@ -37,7 +38,7 @@ use std::{ffi::OsString, process::ExitCode};
 
 use anyhow::{Context, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, error::ErrorKind};
-use trireme_admin::{certs, members, pki, snapshot, store};
+use trireme_admin::{certs, members, pki, snapshot, store, zones};
 use trireme_containers::embedded::{SHIM, shim_main};
 use trireme_localcluster::control::Action;
 use trireme_network::encryption::user_space::encrypt;
@@ -118,6 +119,10 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::Kill(args) => process_control::run(args, Action::Kill).await,
         Command::Pause(args) => process_control::run(args, Action::Pause).await,
         Command::Resume(args) => process_control::run(args, Action::Resume).await,
+        Command::Cut(args) => network_faults::cut(args).await,
+        Command::Heal(args) => network_faults::heal(args).await,
+        Command::Zones(args) => zones::run(args).await,
+        Command::Drill(args) => zones::drill::run(args).await,
         Command::Member(args) => members::run(args).await,
         Command::Leader(args) => members::run_leader(args).await,
         Command::Image(args) => match args.command {

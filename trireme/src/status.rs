@@ -1,4 +1,4 @@
-//! `trireme status`: shows every master and node of the local cluster.
+//! `trireme status`: shows every master, node and zone of the local cluster.
 
 use std::{collections::BTreeMap, io::IsTerminal, path::Path, sync::Arc, time::Duration};
 
@@ -6,19 +6,20 @@ use anyhow::Result;
 use comfy_table::{Table, presets};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Node;
-use kube::{Api, api::ListParams};
+use kube::{Api, Client, api::ListParams};
 use rustls::ClientConfig;
 use serde::Serialize;
 use serde_json::Value;
-use trireme_controlloop::client;
+use trireme_controlloop::{client, informer::Watched};
 use trireme_localcluster::{
-    control::{self, Process, Request},
+    control::{self, Cut, Process, Request},
     layout::Layout,
     probe,
     process::{ProcessId, ProcessState},
     spec::{ClusterSpec, MasterSpec},
 };
 use trireme_output::{OutputFormat, say};
+use trireme_placement::zones::{Zone, ZoneStatus};
 use trireme_transport::{
     certificates::{self, TlsPaths},
     tls,
@@ -32,6 +33,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 struct Status {
     masters: Vec<MasterStatus>,
     nodes: Vec<NodeStatus>,
+    /// Empty if the API does not answer.
+    zones: Vec<ZoneStatus>,
+    /// The faults of `trireme cut`, by process.
+    cuts: BTreeMap<String, Cut>,
 }
 
 #[derive(Serialize)]
@@ -110,16 +115,26 @@ async fn collect(layout: &Layout, spec: &ClusterSpec) -> Result<Status> {
     let admin = certificates::admin_paths(&layout.pki());
     let probing = Arc::new(tls::client(&admin)?);
     let members = join_all(spec.masters.iter().map(|master| fetch_member(master, &probing))).await;
+    // A master that is paused or without power would use up the time for the answer.
+    let answering = spec.masters.iter().zip(&members).filter(|(_, member)| member.is_some());
+    let client = client::connect(answering.map(|(master, _)| master.api.to_string()).collect(), tls::client(&admin)?).ok();
+    let (nodes, zones) = tokio::join!(fetch_all::<Node>(client.clone()), fetch_all::<Zone>(client));
+    let ready = ready_conditions(nodes);
     let masters = spec.masters.iter().zip(members).map(|(master, member)| {
         let (state, pid) = process(&master.name);
         MasterStatus { name: master.name.clone(), zone: master.zone.clone(), state, pid, api: master.api.to_string(), member }
     });
-    let ready = fetch_ready_conditions(spec, tls::client(&admin)?).await;
     let nodes = spec.nodes.iter().map(|node| {
         let (state, pid) = process(&node.name);
         NodeStatus { name: node.name.clone(), zone: node.zone.clone(), state, pid, ready: ready.get(&node.name).cloned() }
     });
-    Ok(Status { masters: masters.collect(), nodes: nodes.collect() })
+    let cuts = processes.values().filter_map(|process| Some((process.name.clone(), process.cut?))).collect();
+    Ok(Status {
+        masters: masters.collect(),
+        nodes: nodes.collect(),
+        zones: zones.into_iter().map(|zone| zone.status).collect(),
+        cuts,
+    })
 }
 
 /// Asks the supervisor for the processes, or reads the pid files if none runs.
@@ -130,7 +145,7 @@ async fn fetch_processes(layout: &Layout, spec: &ClusterSpec) -> Result<Vec<Proc
     let found = spec.process_names().filter_map(|name| {
         let id = ProcessId::load(&layout.process_pid(name))?;
         let state = id.state();
-        Some(Process { name: name.to_owned(), state, pid: (state != ProcessState::Stopped).then_some(id.pid()) })
+        Some(Process { name: name.to_owned(), state, pid: (state != ProcessState::Stopped).then_some(id.pid()), cut: None })
     });
     Ok(found.collect())
 }
@@ -152,14 +167,15 @@ async fn fetch_member(master: &MasterSpec, tls: &Arc<ClientConfig>) -> Option<Me
     })
 }
 
-/// The Ready condition of each Node; empty if the API does not answer.
-async fn fetch_ready_conditions(spec: &ClusterSpec, tls: ClientConfig) -> BTreeMap<String, String> {
-    let masters = spec.masters.iter().map(|master| master.api.to_string()).collect();
-    let Ok(client) = client::connect(masters, tls) else { return BTreeMap::new() };
-    let nodes: Api<Node> = Api::all(client);
-    let listed = tokio::time::timeout(ANSWER_TIMEOUT, nodes.list(&ListParams::default())).await;
-    let Ok(Ok(listed)) = listed else { return BTreeMap::new() };
-    let conditions = listed.into_iter().filter_map(|node| {
+/// Empty if the API does not answer.
+async fn fetch_all<K: Watched>(client: Option<Client>) -> Vec<K> {
+    let Some(client) = client else { return Vec::new() };
+    let listed = tokio::time::timeout(ANSWER_TIMEOUT, Api::<K>::all(client).list(&ListParams::default())).await;
+    listed.ok().and_then(Result::ok).map(|list| list.items).unwrap_or_default()
+}
+
+fn ready_conditions(nodes: Vec<Node>) -> BTreeMap<String, String> {
+    let conditions = nodes.into_iter().filter_map(|node| {
         let conditions = node.status?.conditions?;
         let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready")?;
         Some((node.metadata.name?, ready.status))
@@ -199,12 +215,31 @@ fn print(status: &Status) {
         ]);
     }
     say!("{masters}\n\n{nodes}");
+    print_zones(&status.zones);
+    if !status.cuts.is_empty() {
+        say!("");
+    }
+    for (process, cut) in &status.cuts {
+        say!("{process} {cut}");
+    }
     for (master, member) in status.masters.iter().filter_map(|master| Some((master, master.member.as_ref()?))) {
         if let Some(reason) = &member.corrupt {
             let serves = if member.diverged { " does not serve" } else { "'s data may be wrong" };
             say!("\n{}{serves}: {reason}", master.name);
         }
     }
+}
+
+fn print_zones(zones: &[ZoneStatus]) {
+    if zones.is_empty() {
+        return;
+    }
+    let mut rows = table(["ZONE", "STATE", "READY NODES", "PODS", "MASTERS"]);
+    for zone in zones {
+        let nodes = format!("{}/{}", zone.ready_nodes, zone.nodes);
+        rows.add_row([zone.label.clone(), format!("{:?}", zone.state), nodes, zone.pods.to_string(), zone.masters.join(",")]);
+    }
+    say!("\n{rows}");
 }
 
 fn table<const COLUMNS: usize>(header: [&str; COLUMNS]) -> Table {

@@ -1,12 +1,10 @@
-//! Delays the packets that a machine sends. The machine routes them into a TUN device. This process reads them there, and returns
-//! them to the kernel later, in the same order. (The usual tool for this, the queueing discipline `netem`, is missing in many
-//! kernels.)
+//! Delays the packets that a machine sends. The machine routes them into a TUN device, from which this process returns them later.
 
 use std::{net::IpAddr, path::PathBuf, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use tokio::time::{Instant, sleep_until};
+use trireme_localcluster::delay_line;
 use tun_rs::DeviceBuilder;
 
 use crate::cluster::{Launch, Machine, Process};
@@ -14,9 +12,6 @@ use crate::cluster::{Launch, Machine, Process};
 const DEVICE: &str = "slow0";
 /// Packets from the device use this routing table, which does not lead back to it.
 const TABLE: &str = "77";
-const PACKET_BYTES: usize = 65_536;
-/// The queue's limit. More packets are lost, as in a real network.
-const MAX_QUEUED_PACKETS: usize = 8192;
 
 /// Delay packets. The fault `delay` runs this on the machine of a victim.
 #[derive(Debug, Args)]
@@ -73,24 +68,5 @@ pub async fn run(args: RelayArgs) -> Result<()> {
     let device = DeviceBuilder::new().name(DEVICE).build_async().context("cannot create a TUN device")?;
     let delay = Duration::from_millis(args.delay_ms);
     route(&args.to)?;
-    let (line, mut arrivals) = tokio::sync::mpsc::channel::<(Instant, Vec<u8>)>(MAX_QUEUED_PACKETS);
-    let receive = async {
-        let mut buffer = vec![0; PACKET_BYTES];
-        loop {
-            let size = device.recv(&mut buffer).await?;
-            // A full queue loses packets.
-            let _ = line.try_send((Instant::now() + delay, buffer[..size].to_vec()));
-        }
-    };
-    let deliver = async {
-        while let Some((due, packet)) = arrivals.recv().await {
-            sleep_until(due).await;
-            device.send(&packet).await?;
-        }
-        Ok(())
-    };
-    tokio::select! {
-        result = receive => result,
-        result = deliver => result,
-    }
+    Ok(delay_line::run(&device, delay).await?)
 }

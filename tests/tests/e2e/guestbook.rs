@@ -136,12 +136,11 @@ async fn visit_while_a_node_dies(flags: &[&str]) {
     let entries = sign(&cluster, &urls).await;
     read_everywhere(&cluster, &NODES, &urls, &entries, TIMEOUT).await;
 
-    // A zone without Redis' leader loses its power. The kernel of its node would still answer, so the node also loses its network.
+    // A zone without Redis' leader loses its power.
     let pods: Api<Pod> = Api::default_namespaced(client);
     let leader = pods.list(&ListParams::default().labels("role=leader")).await.expect("the pods can be listed");
     let leader_node = node_of(leader.items.first().expect("Redis has a leader"));
     let (dying, zone) = if leader_node == "node-1" { ("node-2", "zone-b") } else { ("node-1", "zone-a") };
-    isolated_network::configure(&format!("nsenter --net --target {} ip link set eth0 down", cluster.pid(dying)));
     cluster.trireme(&["kill", zone]);
     urls.retain(|(way, _)| !way.ends_with(dying));
     let survivors: Vec<&str> = NODES.into_iter().filter(|node| *node != dying).collect();

@@ -36,4 +36,5 @@ mod streams;
 mod watch;
 mod watch_properties;
 mod workloads;
+mod zone_failover;
 mod zone_loss;

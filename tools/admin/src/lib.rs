@@ -1,4 +1,4 @@
-//! The commands that administer a cluster: its masters, its store, snapshots and certificates.
+//! The commands that administer a cluster: its masters, its store, snapshots, certificates and zones.
 //!
 //! Each works on the local cluster or, with `--endpoints`, on masters anywhere. This crate owns the commands' arguments, what
 //! they print, and the one client of the masters' etcd API. It never runs a master itself, and reads a data folder only if its
@@ -14,3 +14,4 @@ pub mod members;
 pub mod pki;
 pub mod snapshot;
 pub mod store;
+pub mod zones;

@@ -25,6 +25,7 @@ mod scheduler;
 mod services;
 mod stopwatch;
 mod store;
+mod zones;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use crate::{bare_write, cluster, compare_etcd, dns, growth, pods, pull, services};
+use crate::{bare_write, cluster, compare_etcd, dns, growth, pods, pull, services, zones};
 
 #[derive(Debug, Subcommand)]
 pub enum LocalBenchmark {
@@ -28,6 +28,8 @@ pub enum LocalBenchmark {
     /// Run only the DNS server, for `dns`.
     #[command(hide = true)]
     ServeNames(dns::ServeNamesArgs),
+    /// Measure what clients see when a zone or a machine is lost, and how soon pods leave and return. Needs root.
+    Zones(zones::ZonesArgs),
 }
 
 impl LocalBenchmark {
@@ -47,6 +49,7 @@ impl LocalBenchmark {
             Self::PullOnce(args) => pull::pull_once(args),
             Self::Services(args) => services::run(args),
             Self::ServeNames(args) => dns::serve_names(args),
+            Self::Zones(args) => zones::run(args),
         }
     }
 }

@@ -77,9 +77,15 @@ impl MeasuredCluster {
 
     /// A client with the administrator's rights.
     pub async fn client(&self) -> Result<Client> {
+        self.client_of("trireme").await
+    }
+
+    /// The same for one master, or with `trireme` for the balancer.
+    pub async fn client_of(&self, context: &str) -> Result<Client> {
         install_provider();
+        let options = KubeConfigOptions { context: Some(context.to_owned()), ..KubeConfigOptions::default() };
         let kubeconfig = Kubeconfig::read_from(self.local.layout().kubeconfig())?;
-        Ok(Client::try_from(Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?)?)
+        Ok(Client::try_from(Config::from_custom_kubeconfig(kubeconfig, &options).await?)?)
     }
 
     /// Waits until every master answers and one of them leads.

@@ -1,6 +1,6 @@
 //! The protocol between commands and the supervisor: one JSON line in each direction, over a Unix socket in the cluster's folder.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,10 @@ pub enum Request {
     List,
     /// Do something to a process, or to all processes of a zone.
     Act { name: String, action: Action },
+    /// Break the network between a process or a zone, and all others.
+    Cut { name: String, cut: Cut },
+    /// Repair what was cut under this name, or everything.
+    Heal { name: Option<String> },
     /// Start a master that the Raft group has admitted. `ids` are the member ids of the whole group.
     AddMaster { master: MasterSpec, ids: BTreeMap<String, MemberId> },
     /// Stop a master that the Raft group has removed, and delete its data.
@@ -54,6 +58,42 @@ impl Action {
     }
 }
 
+/// A fault of a machine's network.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Cut {
+    /// Packets get lost, in one direction or in both.
+    Lossy { percent: u8, only: Option<Direction> },
+    /// What it sends arrives later.
+    Slow { millis: u64 },
+}
+
+impl Cut {
+    pub const WHOLE: Cut = Cut::Lossy { percent: 100, only: None };
+}
+
+/// What follows the name of a machine in a sentence.
+impl fmt::Display for Cut {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Cut::WHOLE => write!(formatter, "is cut off"),
+            Cut::Lossy { percent, only: None } => write!(formatter, "loses {percent}% of its packets"),
+            Cut::Lossy { percent, only: Some(Direction::In) } => write!(formatter, "loses {percent}% of the packets to it"),
+            Cut::Lossy { percent, only: Some(Direction::Out) } => write!(formatter, "loses {percent}% of the packets from it"),
+            Cut::Slow { millis } => write!(formatter, "sends its packets {millis} ms late"),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Direction {
+    /// The packets that it should receive.
+    In,
+    /// The packets that it sends.
+    Out,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Answer {
@@ -67,6 +107,8 @@ pub struct Process {
     pub name: String,
     pub state: ProcessState,
     pub pid: Option<i32>,
+    #[serde(default)]
+    pub cut: Option<Cut>,
 }
 
 /// Sends a request to the supervisor. `None` when none is running.

@@ -1,6 +1,9 @@
 //! The names of a local cluster's network namespaces, and work inside them.
 
-use std::{fs::File, path::PathBuf};
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, Result};
 use nix::sched::{CloneFlags, setns};
@@ -31,13 +34,16 @@ pub(crate) fn path(spec: &ClusterSpec, process: &str) -> Option<PathBuf> {
     has_own.then(|| file(&name(spec, process)))
 }
 
+/// Moves this thread into a network namespace.
+pub(crate) fn enter(namespace: &Path) -> Result<()> {
+    let entered = File::open(namespace).and_then(|file| Ok(setns(file, CloneFlags::CLONE_NEWNET)?));
+    entered.with_context(|| format!("cannot enter {}", namespace.display()))
+}
+
 /// Runs blocking work in a network namespace. A socket stays in the namespace in which it was created.
 pub(crate) async fn run_in<T: Send + 'static>(namespace: PathBuf, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     let (sender, receiver) = tokio::sync::oneshot::channel();
     // Not a thread of the pool, which would stay in the namespace.
-    std::thread::Builder::new().spawn(move || {
-        let entered = File::open(&namespace).and_then(|file| Ok(setns(file, CloneFlags::CLONE_NEWNET)?));
-        drop(sender.send(entered.with_context(|| format!("cannot enter {}", namespace.display())).map(|()| work())));
-    })?;
+    std::thread::Builder::new().spawn(move || drop(sender.send(enter(&namespace).map(|()| work()))))?;
     receiver.await?
 }

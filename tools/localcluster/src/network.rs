@@ -2,17 +2,18 @@
 //!
 //! Every step can be repeated: what exists already is kept.
 
-use std::{collections::BTreeSet, net::IpAddr, path::PathBuf, process::Stdio};
+use std::{collections::BTreeSet, net::IpAddr, path::PathBuf};
 
 use anyhow::{Context, Result, bail};
-use tokio::process::Command;
 use tracing::warn;
 use trireme_primitives::ip_cidr::IpCidr;
 
 use crate::{
     firewall,
     ip::ip,
-    namespaces, routes,
+    namespaces,
+    nft::{delete_table, nft},
+    routes,
     spec::{ClusterSpec, NetworkMode},
 };
 
@@ -42,6 +43,25 @@ fn own_namespaces(spec: &ClusterSpec) -> Vec<Namespace<'_>> {
         NetworkMode::Nodes => nodes.collect(),
         NetworkMode::Masters => masters.chain(nodes).collect(),
     }
+}
+
+/// The port of the bridge to which a process is connected, if it has a network of its own.
+pub(crate) fn port_of(spec: &ClusterSpec, process: &str) -> Option<String> {
+    own_namespaces(spec).iter().find(|namespace| namespace.process == process).map(|namespace| namespace.outer_interface(spec))
+}
+
+/// Without power, a machine's kernel answers nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Power {
+    On,
+    Off,
+}
+
+pub(crate) async fn set_power(spec: &ClusterSpec, process: &str, power: Power) -> Result<()> {
+    if let Some(port) = port_of(spec, process) {
+        ip(&["link", "set", &port, if power == Power::On { "up" } else { "down" }]).await?;
+    }
+    Ok(())
 }
 
 /// Finds a subnet `100.64.<n>.0/24` that no interface of this machine uses, starting at `first`. With a random `first`, clusters
@@ -160,13 +180,7 @@ pub async fn remove(spec: &ClusterSpec) -> Result<()> {
         ip(&["link", "delete", &bridge]).await?;
     }
     firewall::close(spec).await?;
-    // The table may not exist, because some machines have no `nft`.
-    let removed = Command::new("nft").args(["delete", "table", "ip", &bridge]).stderr(Stdio::null()).status().await;
-    if let Ok(status) = removed
-        && !status.success()
-    {
-        tracing::debug!("there was no table {bridge} to delete");
-    }
+    delete_table("ip", &bridge).await;
     Ok(())
 }
 
@@ -190,21 +204,7 @@ async fn masquerade(spec: &ClusterSpec, bridge: &str) -> Result<()> {
         subnet = spec.subnet,
         services = IpCidr::SERVICES,
     );
-    let mut nft = Command::new("nft")
-        .args(["-f", "-"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .context("cannot run nft (package nftables)")?;
-    if let Some(mut stdin) = nft.stdin.take() {
-        tokio::io::AsyncWriteExt::write_all(&mut stdin, rules.as_bytes()).await?;
-    }
-    let output = nft.wait_with_output().await?;
-    if !output.status.success() {
-        bail!("nft: {}", String::from_utf8_lossy(&output.stderr).trim());
-    }
-    Ok(())
+    nft(&rules).await
 }
 
 fn interface_exists(name: &str) -> bool {

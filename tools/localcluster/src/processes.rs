@@ -15,6 +15,7 @@ use crate::{
     control::{Action, Process},
     launch,
     layout::Layout,
+    network::{self, Power},
     process::{ProcessId, ProcessState},
     spec::ClusterSpec,
 };
@@ -44,7 +45,7 @@ impl Processes {
                 let id = ids.get(&name);
                 let state = id.map_or(ProcessState::Stopped, ProcessId::state);
                 let pid = id.filter(|_| state != ProcessState::Stopped).map(ProcessId::pid);
-                Process { name, state, pid }
+                Process { name, state, pid, cut: None }
             })
             .collect()
     }
@@ -72,6 +73,7 @@ impl Processes {
         if ids.get(name).is_some_and(ProcessId::is_running) {
             return Ok(());
         }
+        network::set_power(spec, name, Power::On).await?;
         let mut command = launch::command_for(spec, &self.program, name);
         command.args(process_arguments(&self.layout, spec, name)?);
         let log_path = self.layout.process_log(name);

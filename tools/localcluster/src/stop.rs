@@ -15,11 +15,11 @@ use trireme_containers::{
 use crate::{
     command_line::process_arguments,
     control::{Request, ask},
-    launch,
+    cuts, launch,
     layout::Layout,
     network,
     processes::Processes,
-    spec::ClusterSpec,
+    spec::{ClusterSpec, NetworkMode},
     supervisor::Lock,
 };
 
@@ -41,6 +41,9 @@ pub async fn clear(layout: &Layout, spec: &ClusterSpec) -> Result<()> {
             let cgroup = cgroup_root(&layout.process(name), name);
             remove_node_cgroup(&cgroup).with_context(|| format!("cannot remove the cgroup {}", cgroup.display()))?;
         }
+    }
+    if spec.network != NetworkMode::Shared {
+        cuts::remove_rules(spec).await;
     }
     network::remove(spec).await
 }

@@ -13,6 +13,7 @@ use nix::fcntl::{Flock, FlockArg};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, UnixListener, UnixStream},
+    sync::Mutex,
     time::sleep,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -27,10 +28,13 @@ use trireme_transport::{
 use crate::{
     balancer,
     control::{Action, Answer, Process, Request},
+    cuts::{self, Cuts},
     layout::Layout,
-    machine, network, pki, power, routes,
+    machine,
+    network::{self, Power},
+    pki, power, routes,
     running_cluster::RunningCluster,
-    spec::ClusterSpec,
+    spec::{ClusterSpec, NetworkMode},
 };
 
 /// The pause after a failure to accept a connection.
@@ -63,12 +67,13 @@ impl Lock {
 /// Runs one cluster.
 pub struct Supervisor {
     cluster: RunningCluster,
+    cuts: Mutex<Cuts>,
 }
 
 impl Supervisor {
     /// Finds the processes that an earlier supervisor left running.
     pub fn new(layout: Layout, spec: ClusterSpec) -> Result<Self> {
-        Ok(Self { cluster: RunningCluster::new(layout, spec)? })
+        Ok(Self { cluster: RunningCluster::new(layout, spec)?, cuts: Mutex::default() })
     }
 
     /// Starts every process that is not running, serves the balancer and the control socket until `shutdown` or a `Down`
@@ -120,6 +125,9 @@ impl Supervisor {
     async fn start_all(&self) -> Result<()> {
         let spec = self.cluster.spec();
         network::ensure(&spec).await?;
+        if spec.network != NetworkMode::Shared {
+            cuts::remove_rules(&spec).await;
+        }
         for name in spec.process_names() {
             self.cluster.processes.start(&spec, name).await?;
         }
@@ -160,7 +168,12 @@ impl Supervisor {
         let request: Request = serde_json::from_str(&line)?;
         info!(?request, "command");
         let answer = match self.execute(&request).await {
-            Ok(processes) => Answer::Processes(processes),
+            Ok(processes) => {
+                let cuts = self.cuts.lock().await;
+                Answer::Processes(
+                    processes.into_iter().map(|process| Process { cut: cuts.of(&process.name), ..process }).collect(),
+                )
+            }
             Err(error) => Answer::Refused(format!("{error:#}")),
         };
         let mut line = serde_json::to_string(&answer)?;
@@ -186,14 +199,27 @@ impl Supervisor {
                 self.cluster.remove_master(name, ids).await?;
                 Ok(Vec::new())
             }
+            Request::Cut { name, cut } => {
+                self.cuts.lock().await.cut(&spec, processes, name, *cut).await?;
+                Ok(processes.list(spec.processes_named(name)?.into_iter()).await)
+            }
+            Request::Heal { name } => {
+                let healed = self.cuts.lock().await.heal(&spec, processes, name.as_deref()).await?;
+                Ok(processes.list(healed.into_iter()).await)
+            }
             Request::Act { name, action } => {
                 let names = spec.processes_named(name)?;
+                // Killing a zone is a power failure, which ends its containers too. Killing one process is only a crash.
+                let is_power_failure = *action == Action::Kill && !spec.process_names().any(|process| process == name);
+                // First, so that no peer hears that connections have ended.
+                for name in names.iter().filter(|_| is_power_failure) {
+                    network::set_power(&spec, name, Power::Off).await?;
+                }
                 for name in &names {
                     let done = processes.act(&spec, name, *action).await;
                     done.with_context(|| format!("cannot {action:?} {name}").to_lowercase())?;
                 }
-                // Killing a zone is a power failure, which ends its containers too. Killing one process is only a crash.
-                if *action == Action::Kill && !spec.process_names().any(|process| process == name) {
+                if is_power_failure {
                     self.cut_power(&spec, &names).await?;
                 }
                 Ok(processes.list(names.into_iter()).await)

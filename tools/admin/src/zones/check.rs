@@ -1,0 +1,98 @@
+//! `trireme zones check`: says what would not survive the loss of each zone. It only reads.
+
+use std::fmt::Debug;
+
+use anyhow::{Context, Result, bail};
+use clap::{Args, Subcommand};
+use kube::{Api, Client, Resource, api::ListParams};
+use serde::de::DeserializeOwned;
+use trireme_controlloop::Lean;
+use trireme_output::{OutputFormat, counted, say};
+
+use super::{
+    api_args::ApiArgs,
+    risks::{Cluster, ZoneReport},
+};
+
+const OBJECTS_PER_PAGE: u32 = 500;
+
+#[derive(Debug, Args)]
+pub struct ZonesArgs {
+    #[command(subcommand)]
+    pub command: ZonesCommand,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ZonesCommand {
+    /// Say what would not survive the loss of each zone. The exit code is 1 if there is anything.
+    Check(CheckArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct CheckArgs {
+    #[command(flatten)]
+    pub api: ApiArgs,
+    #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
+    pub output: OutputFormat,
+}
+
+/// # Errors
+/// When the cluster cannot be read, or something would not survive.
+pub async fn run(args: ZonesArgs) -> Result<()> {
+    let ZonesCommand::Check(args) = args.command;
+    let reports = read_cluster(&args.api.connect().await?).await?.reports();
+    match args.output {
+        OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&reports)?),
+        OutputFormat::Table => reports.iter().for_each(print),
+    }
+    if reports.is_empty() {
+        bail!("no node and no master has a zone");
+    }
+    match reports.iter().filter(|report| !report.risks.is_empty()).count() {
+        0 => Ok(()),
+        zones => bail!("the loss of {} would cause an outage", counted(zones, "zone")),
+    }
+}
+
+/// Prints what would not survive the loss of one zone.
+pub async fn print_zone(client: &Client, zone: &str) -> Result<()> {
+    read_cluster(client).await?.reports().iter().filter(|report| report.zone == zone).for_each(print);
+    Ok(())
+}
+
+async fn read_cluster(client: &Client) -> Result<Cluster> {
+    Ok(Cluster {
+        nodes: list(client).await?,
+        pods: list(client).await?,
+        claims: list(client).await?,
+        volumes: list(client).await?,
+        zones: list(client).await.context("the masters keep no zones if `zone-failover` is disabled")?,
+    })
+}
+
+async fn list<K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned>(client: &Client) -> Result<Vec<K>> {
+    let api: Api<Lean<K>> = Api::all(client.clone());
+    let mut params = ListParams::default().limit(OBJECTS_PER_PAGE);
+    let mut objects = Vec::new();
+    loop {
+        let page = api.list(&params).await.with_context(|| format!("cannot list the {}", K::plural(&())))?;
+        objects.extend(page.items.into_iter().map(|Lean(object)| object));
+        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if params.continue_token.is_none() {
+            return Ok(objects);
+        }
+    }
+}
+
+fn print(report: &ZoneReport) {
+    match report.risks.len() {
+        0 => say!("{}: everything survives its loss", report.zone),
+        risks => say!("{}: {} if it is lost", report.zone, counted(risks, "problem")),
+    }
+    for risk in &report.risks {
+        say!("  {}: {}", risk.subject, risk.message);
+    }
+    if let Some(why) = &report.slow_failover {
+        say!("  note: {why}");
+    }
+}

@@ -1,0 +1,141 @@
+//! A client of an application in a local cluster, for tests and benchmarks. It makes a hundred HTTP requests a second, each on a new
+//! connection, whether or not the earlier ones have ended.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use hickory_proto::{
+    op::{Message, MessageType, OpCode, Query},
+    rr::{Name, RData, RecordType},
+};
+use parking_lot::Mutex;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpStream, UdpSocket},
+    time::{Instant, MissedTickBehavior, interval, timeout},
+};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::{layout::Layout, namespaces, spec::ClusterSpec};
+
+const INTERVAL: Duration = Duration::from_millis(10);
+/// Shorter than TCP's first retransmission, so a lost packet is a failed request.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(900);
+/// Where each node of a local cluster serves its DNS.
+const NAME_SERVER: (Ipv4Addr, u16) = (Ipv4Addr::new(10, 96, 0, 10), 53);
+
+#[derive(Clone, Debug)]
+pub enum Destination {
+    Address(SocketAddr),
+    /// Each request asks the cluster's DNS for this full name, and takes the first address.
+    Name(String, u16),
+}
+
+/// What the requests have seen so far.
+#[derive(Clone, Debug, Default)]
+pub struct Calls {
+    pub failed: usize,
+    /// When the last failure was known, and what it was.
+    pub last_failure: Option<(Instant, String)>,
+    /// The successful requests that began after that.
+    pub streak: usize,
+}
+
+/// Calls until it is dropped.
+pub struct Caller {
+    destination: Destination,
+    calls: Arc<Mutex<Calls>>,
+    _stop: DropGuard,
+}
+
+impl Caller {
+    /// Calls from the network of a node, or with `None` from this machine.
+    ///
+    /// # Errors
+    /// When the cluster or the node has no such network.
+    pub fn start(layout: &Layout, node: Option<&str>, destination: Destination) -> Result<Caller> {
+        let spec = ClusterSpec::load_existing(layout)?;
+        let namespace =
+            node.map(|node| namespaces::path(&spec, node).context("the node has no network of its own")).transpose()?;
+        let calls: Arc<Mutex<Calls>> = Arc::default();
+        let stop = CancellationToken::new();
+        let calling = stop.clone().run_until_cancelled_owned(keep_calling(destination.clone(), calls.clone()));
+        let (entered, has_entered) = std::sync::mpsc::channel();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        std::thread::spawn(move || {
+            let result = namespace.as_deref().map_or(Ok(()), namespaces::enter);
+            let is_inside = result.is_ok();
+            if entered.send(result).is_ok() && is_inside {
+                runtime.block_on(calling);
+            }
+        });
+        has_entered.recv()??;
+        Ok(Caller { destination, calls, _stop: stop.drop_guard() })
+    }
+
+    pub fn destination(&self) -> &Destination {
+        &self.destination
+    }
+
+    pub fn calls(&self) -> Calls {
+        self.calls.lock().clone()
+    }
+
+    /// Returns the calls so far, and counts from zero again.
+    pub fn take_calls(&self) -> Calls {
+        std::mem::take(&mut self.calls.lock())
+    }
+}
+
+async fn keep_calling(destination: Destination, calls: Arc<Mutex<Calls>>) {
+    let mut ticks = interval(INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    loop {
+        ticks.tick().await;
+        let destination = destination.clone();
+        let calls = calls.clone();
+        tokio::spawn(async move {
+            let began = Instant::now();
+            let result = timeout(REQUEST_TIMEOUT, call(&destination)).await.context("no answer").flatten();
+            let mut calls = calls.lock();
+            match result {
+                Ok(()) if calls.last_failure.as_ref().is_some_and(|(at, _)| *at > began) => {}
+                Ok(()) => calls.streak += 1,
+                Err(error) => {
+                    let last_failure = Some((Instant::now(), format!("{error:#}")));
+                    *calls = Calls { failed: calls.failed + 1, last_failure, streak: 0 };
+                }
+            }
+        });
+    }
+}
+
+async fn call(destination: &Destination) -> Result<()> {
+    let address = match destination {
+        Destination::Address(address) => *address,
+        Destination::Name(name, port) => SocketAddr::new(resolve(name).await?, *port),
+    };
+    let mut connection = TcpStream::connect(address).await?;
+    connection.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
+    let mut answer = Vec::new();
+    connection.read_to_end(&mut answer).await?;
+    ensure!(answer.starts_with(b"HTTP/"), "the answer is no HTTP");
+    Ok(())
+}
+
+async fn resolve(name: &str) -> Result<IpAddr> {
+    let mut query = Message::new(1, MessageType::Query, OpCode::Query);
+    query.add_query(Query::query(Name::from_ascii(format!("{name}."))?, RecordType::A));
+    let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
+    socket.send_to(&query.to_vec()?, NAME_SERVER).await?;
+    let mut answer = [0; 512];
+    let length = socket.recv(&mut answer).await?;
+    let records = Message::from_vec(&answer[..length])?.answers;
+    let mut addresses =
+        records.iter().filter_map(|record| if let RData::A(address) = record.data { Some(address.0) } else { None });
+    Ok(addresses.next().with_context(|| format!("{name} has no address"))?.into())
+}
