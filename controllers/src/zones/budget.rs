@@ -4,7 +4,11 @@
 //! (`api/server/src/subresource/zone_budget.rs`). This loop renews it until the evicted pods are replaced, and takes it for a zone
 //! that is down.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use jiff::SignedDuration;
 use k8s_openapi::{
@@ -126,7 +130,7 @@ impl Budget {
         let owners: Vec<String> = self.evicted.lock().keys().cloned().collect();
         let is_ready =
             |pod: &Arc<PodSummary>| pod_status::is_finished(pod) || (pod_status::is_ready(pod) && pod_status::is_active(pod));
-        let complete: Vec<&String> =
+        let complete: HashSet<&String> =
             owners.iter().filter(|owner| controller.pods.controlled_by(owner).iter().all(is_ready)).collect();
         let holder = self.holder(controller).map(|(holder, _)| holder);
         let mut evicted = self.evicted.lock();

@@ -140,35 +140,41 @@ impl Evidence {
         now >= accused_since + DEFENCE_TIME && self.heard.get(node).is_none_or(is_stale)
     }
 
-    /// The condition that says whether the loss of a zone would be noticed by probes.
-    pub fn fast_failover(&self, nodes: &[NodeFacts<'_>], zone: &str) -> ZoneCondition {
+    /// For each label, the condition that says whether probes would notice the loss of that zone.
+    pub fn fast_failover<'a>(&self, nodes: &[NodeFacts<'_>], labels: impl Iterator<Item = &'a str>) -> Vec<ZoneCondition> {
         let zones = by_zone(nodes);
-        let ready: BTreeSet<&str> =
-            nodes.iter().filter(|node| node.zone == zone && node.is_ready).map(|node| node.name).collect();
+        let condition = |label: &str| {
+            let (status, reason, message) = match self.obstacle(nodes, &zones, label) {
+                Some((reason, why)) => ("False", reason, format!("{why} Kubernetes' times apply.")),
+                None => ("True", "Active", "Nodes in other zones probe this one.".to_owned()),
+            };
+            ZoneCondition { type_: "FastFailover".to_owned(), status: status.to_owned(), reason: reason.to_owned(), message }
+        };
+        labels.map(condition).collect()
+    }
+
+    /// The reason and the message. Visits all nodes only if there are few zones: each node can claim a zone of its own.
+    fn obstacle(&self, nodes: &[NodeFacts<'_>], zones: &NodesByZone<'_>, zone: &str) -> Option<(&'static str, String)> {
+        if zone.is_empty() {
+            return Some(("NoZone", "These nodes have no label topology.kubernetes.io/zone.".to_owned()));
+        }
+        let Some(members) = zones.get(zone) else { return Some(("NoNodes", "The zone has no nodes.".to_owned())) };
+        if zones.len() < 2 {
+            return Some(("SingleZone", "No other zone has nodes.".to_owned()));
+        }
+        if zones.len() > MAX_PROBED_ZONES {
+            return Some(("TooManyZones", format!("Nodes do not probe each other in more than {MAX_PROBED_ZONES} zones.")));
+        }
         let outside: Vec<&ProbeReport> = self.probing(nodes).filter(|(node, _)| node.zone != zone).map(|(_, it)| it).collect();
-        let is_blind =
-            |report: &&&ProbeReport| report.isolated || report.blocked.iter().any(|node| ready.contains(node.as_str()));
-        let obstacle = if zone.is_empty() {
-            Some(("NoZone", "These nodes have no label topology.kubernetes.io/zone.".to_owned()))
-        } else if !zones.contains_key(zone) {
-            Some(("NoNodes", "The zone has no nodes.".to_owned()))
-        } else if zones.len() < 2 {
-            Some(("SingleZone", "No other zone has nodes.".to_owned()))
-        } else if zones.len() > MAX_PROBED_ZONES {
-            Some(("TooManyZones", format!("Nodes do not probe each other in more than {MAX_PROBED_ZONES} zones.")))
-        } else if outside.len() < MIN_WITNESSES {
+        if outside.len() < MIN_WITNESSES {
             let why = "Fewer than two ready nodes in other zones send probes. Kubelets and nodes with simulated pods do not.";
-            Some(("TooFewWitnesses", why.to_owned()))
-        } else if outside.iter().filter(is_blind).count() * 2 >= outside.len() {
-            Some(("ProbesBlocked", "Probes get no answer from this zone. Allow ICMP echo between the nodes.".to_owned()))
-        } else {
-            None
-        };
-        let (status, reason, message) = match obstacle {
-            Some((reason, why)) => ("False", reason, format!("{why} Kubernetes' times apply.")),
-            None => ("True", "Active", "Nodes in other zones probe this one.".to_owned()),
-        };
-        ZoneCondition { type_: "FastFailover".to_owned(), status: status.to_owned(), reason: reason.to_owned(), message }
+            return Some(("TooFewWitnesses", why.to_owned()));
+        }
+        let ready: BTreeSet<&str> = members.iter().filter(|node| node.is_ready).map(|node| node.name).collect();
+        let is_blind = |report: &ProbeReport| report.isolated || report.blocked.iter().any(|node| ready.contains(node.as_str()));
+        let blind = outside.iter().filter(|report| is_blind(report)).count();
+        let why = "Probes get no answer from this zone. Allow ICMP echo between the nodes.";
+        (blind * 2 >= outside.len()).then(|| ("ProbesBlocked", why.to_owned()))
     }
 }
 
@@ -253,7 +259,9 @@ mod tests {
 
     #[test]
     fn the_condition_says_why_probes_do_not_help() {
-        let reason = |evidence: &Evidence, nodes: &[NodeFacts<'_>], zone| evidence.fast_failover(nodes, zone).reason;
+        let reason = |evidence: &Evidence, nodes: &[NodeFacts<'_>], zone| {
+            evidence.fast_failover(nodes, [zone].into_iter()).remove(0).reason
+        };
         let mut probing = evidence(&[]);
         assert_eq!(reason(&probing, &nodes(), "a"), "Active");
         assert_eq!(reason(&probing, &nodes(), ""), "NoZone");

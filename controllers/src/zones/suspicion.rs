@@ -123,8 +123,8 @@ impl Suspicion {
         self.evidence.lock().has_report(node)
     }
 
-    pub fn fast_failover(&self, nodes: &[Arc<Node>], zone: &str) -> ZoneCondition {
-        self.evidence.lock().fast_failover(&facts(nodes), zone)
+    pub fn fast_failover<'a>(&self, nodes: &[Arc<Node>], labels: impl Iterator<Item = &'a str>) -> Vec<ZoneCondition> {
+        self.evidence.lock().fast_failover(&facts(nodes), labels)
     }
 }
 

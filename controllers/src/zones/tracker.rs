@@ -131,7 +131,8 @@ fn observe(controller: &Controller, suspicion: &Suspicion, before: &Zones, pods_
         members.entry(master.zone).or_default().masters.push(master.name);
     }
     let mut zones = Zones::new();
-    for (label, Members { mut observed, pods, mut masters }) in members {
+    let fast_failover = suspicion.fast_failover(&nodes, members.keys().map(String::as_str));
+    for ((label, Members { mut observed, pods, mut masters }), condition) in members.into_iter().zip(fast_failover) {
         let former = before.get(&label).cloned().unwrap_or_default();
         let since = former.since.as_ref().map(|since| since.0);
         observed.is_confirmed_lost = suspicion.lost_zones.borrow().contains(&label);
@@ -139,7 +140,7 @@ fn observe(controller: &Controller, suspicion: &Suspicion, before: &Zones, pods_
         observed.is_spread =
             label.is_empty() || controller.spread_zones.borrow().get(&label).is_some_and(|of| Some(*of) == since);
         masters.sort();
-        let conditions = vec![suspicion.fast_failover(&nodes, &label)];
+        let conditions = vec![condition];
         let status = state::next(&former, observed, controller.now());
         zones.insert(label.clone(), ZoneStatus { label, pods, masters, conditions, ..status });
     }
