@@ -28,6 +28,7 @@ use trireme_localcluster::{
 };
 use trireme_nodeagent::config::ResourceAmounts;
 use trireme_output::{counted, say, shell_word};
+use trireme_placement::nodes::is_ready;
 use trireme_transport::{
     certificates::{self, Certificate, KeyFolder},
     tls,
@@ -248,9 +249,4 @@ async fn pause_or_fail(layout: &Layout, name: &str, deadline: Instant, reason: E
     }
     sleep(POLL_INTERVAL).await;
     Ok(())
-}
-
-fn is_ready(node: &Node) -> bool {
-    let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.into_iter().any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }

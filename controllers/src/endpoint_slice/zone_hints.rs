@@ -7,9 +7,8 @@ use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::{Endpoint, EndpointHints, ForZone},
 };
+use trireme_placement::nodes::is_ready;
 use trireme_primitives::quantity::Quantity;
-
-use crate::node_lifecycle::is_ready;
 
 /// An endpoint may get this much of its even share of the traffic.
 const MAX_LOAD: f64 = 1.2;

@@ -17,7 +17,7 @@ mod zones;
 mod tests;
 
 pub use controller::{NAME, start};
-pub use health::{is_ready, is_unknown};
+pub use health::is_unknown;
 pub use monitor::mark_unknown;
 pub use pod_index::node_of;
 pub use taints::UNREACHABLE;

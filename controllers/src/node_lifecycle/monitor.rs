@@ -32,11 +32,11 @@ use trireme_controlloop::{
     error::{Doing, is_conflict, is_not_found},
     meta::{name, uid},
 };
-use trireme_placement::{pod_summary::PodSummary, zones::NODE_LEASE_NAMESPACE};
+use trireme_placement::{nodes::is_ready, pod_summary::PodSummary, zones::NODE_LEASE_NAMESPACE};
 use trireme_primitives::clock::Clock;
 
 use super::{
-    health::{Heartbeat, condition, grace_period, is_ready, is_unknown, unknown_conditions},
+    health::{Heartbeat, condition, grace_period, is_unknown, unknown_conditions},
     pod_index::PodIndex,
     taints::{Eviction, desired, is_evicting},
     zones::{ClusterHealth, NodeCounts, ZoneKey, Zones, zone_of},

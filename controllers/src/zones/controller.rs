@@ -10,16 +10,13 @@ use k8s_openapi::api::core::v1::Node;
 use tokio::sync::watch;
 use trireme_controlloop::{Informer, ObjectKey};
 use trireme_placement::{
+    nodes::is_ready,
     pod_summary::PodSummary,
     zones::{Room, ZoneStatus, zone_label},
 };
 
 use super::workloads::Workloads;
-use crate::{
-    context::ControllerContext,
-    node_lifecycle::{is_ready, node_of},
-    pod_status,
-};
+use crate::{context::ControllerContext, node_lifecycle::node_of, pod_status};
 
 /// By their labels.
 pub type Zones = BTreeMap<String, ZoneStatus>;

@@ -14,14 +14,17 @@ use trireme_controlloop::{
     EventKind, Informer, ObjectKey,
     meta::{name, namespace, uid},
 };
-use trireme_placement::zones::{Drill, DrillPhase, DrillStatus, DrillTarget, NODE_LEASE_NAMESPACE, Observation, zone_label};
+use trireme_placement::{
+    nodes::is_ready,
+    zones::{Drill, DrillPhase, DrillStatus, DrillTarget, NODE_LEASE_NAMESPACE, Observation, zone_label},
+};
 
 use super::{
     controller::{Controller, Zones},
     drill_plan::{Situation, advance, begin},
     suspicion::Suspicion,
 };
-use crate::{endpoint_slice::plan::SERVICE_NAME, node_lifecycle::is_ready};
+use crate::endpoint_slice::plan::SERVICE_NAME;
 
 /// Every node watches the drills, so their status is not written more often.
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
@@ -97,7 +100,10 @@ impl Drills<'_> {
         nodes.sort_by(|one, other| one.metadata.name.cmp(&other.metadata.name));
         let first = |is_inside: bool, takes_part: bool| {
             let on_side = nodes.iter().filter(|node| (zone_label(node) == drill.spec.zone) == is_inside);
-            on_side.map(|node| name(&node.metadata)).find(|node| self.suspicion.is_probing(node) == takes_part).map(str::to_owned)
+            on_side
+                .map(|node| name(&node.metadata))
+                .find(|node| self.suspicion.takes_part_in_drills(node) == takes_part)
+                .map(str::to_owned)
         };
         Situation {
             zones,

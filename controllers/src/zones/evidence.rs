@@ -61,8 +61,8 @@ impl Evidence {
         true
     }
 
-    pub fn has_report(&self, node: &str) -> bool {
-        self.reports.contains_key(node)
+    pub fn report(&self, node: &str) -> Option<&ProbeReport> {
+        self.reports.get(node)
     }
 
     pub fn hear(&mut self, node: &str, at: Instant, interval: Duration) {
@@ -167,7 +167,7 @@ impl Evidence {
         }
         let outside: Vec<&ProbeReport> = self.probing(nodes).filter(|(node, _)| node.zone != zone).map(|(_, it)| it).collect();
         if outside.len() < MIN_WITNESSES {
-            let why = "Fewer than two ready nodes in other zones send probes. Kubelets and nodes with simulated pods do not.";
+            let why = "Fewer than two ready nodes in other zones send probes. Kubelets and nodes with a loopback address do not.";
             return Some(("TooFewWitnesses", why.to_owned()));
         }
         let ready: BTreeSet<&str> = members.iter().filter(|node| node.is_ready).map(|node| node.name).collect();

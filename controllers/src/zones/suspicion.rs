@@ -14,14 +14,13 @@ use trireme_controlloop::{
     Change, Informer, ObjectKey,
     meta::{name, namespace},
 };
-use trireme_placement::zones::{NODE_LEASE_NAMESPACE, ProbeReport, ZoneCondition, zone_label};
+use trireme_placement::{
+    nodes::is_ready,
+    zones::{NODE_LEASE_NAMESPACE, ProbeReport, ZoneCondition, zone_label},
+};
 
 use super::evidence::{Evidence, NodeFacts};
-use crate::{
-    context::ControllerContext,
-    control_loop::weak_handler,
-    node_lifecycle::{is_ready, mark_unknown},
-};
+use crate::{context::ControllerContext, control_loop::weak_handler, node_lifecycle::mark_unknown};
 
 const JUDGE_INTERVAL: Duration = Duration::from_millis(100);
 const CONCURRENT_REQUESTS: usize = 16;
@@ -118,9 +117,8 @@ impl Suspicion {
         }
     }
 
-    /// Such a node also takes part in drills.
-    pub fn is_probing(&self, node: &str) -> bool {
-        self.evidence.lock().has_report(node)
+    pub fn takes_part_in_drills(&self, node: &str) -> bool {
+        self.evidence.lock().report(node).is_some_and(|report| !report.hollow)
     }
 
     pub fn fast_failover<'a>(&self, nodes: &[Arc<Node>], labels: impl Iterator<Item = &'a str>) -> Vec<ZoneCondition> {

@@ -19,6 +19,7 @@ use trireme_controlloop::{
     meta::name,
 };
 use trireme_placement::{
+    nodes::is_ready,
     pod_summary::PodSummary,
     zones::{Zone, ZoneState, ZoneStatus, zone_label},
 };
@@ -31,7 +32,7 @@ use super::{
     suspicion::Suspicion,
 };
 use crate::{
-    node_lifecycle::{is_ready, is_unknown, node_of},
+    node_lifecycle::{is_unknown, node_of},
     pod_status,
 };
 

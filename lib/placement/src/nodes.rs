@@ -227,3 +227,9 @@ pub fn host_ports(spec: &core::PodSpec) -> Vec<HostPort> {
         })
         .collect()
 }
+
+/// Whether the node's condition `Ready` is true.
+pub fn is_ready(node: &core::Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}

@@ -14,6 +14,7 @@ use trireme_controlloop::{
     Change, Informer, ObjectKey,
     meta::{is_deleting, name, namespace},
 };
+use trireme_placement::nodes::is_ready;
 use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily, zones::ZONE_LABEL};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -141,11 +142,6 @@ fn addresses(service: &Service) -> impl Iterator<Item = IpAddr> {
     let status = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     let ingress = status.into_iter().flat_map(|balancer| balancer.ingress.iter().flatten());
     ingress.filter_map(|ingress| ingress.ip.as_ref()?.parse().ok())
-}
-
-fn is_ready(node: &Node) -> bool {
-    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 /// A node needs an address of the same family, with which it passes connections on.

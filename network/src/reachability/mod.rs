@@ -16,6 +16,7 @@ mod steering;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use tokio::{
@@ -27,7 +28,10 @@ use tokio::{
 use trireme_controlloop::Informer;
 use trireme_primitives::clock::Clock;
 
-pub use self::crossing::{crossing_counters, remove_crossing_rules};
+pub use self::{
+    crossing::{crossing_counters, remove_crossing_rules},
+    reporter::write_report,
+};
 use self::{echo::EchoSocket, machines::Machines, observer::Observer, reporter::Testimony, steering::Steering};
 use crate::avoided::Avoided;
 
@@ -42,6 +46,8 @@ pub struct ReachabilityConfig {
     pub is_ipv4: bool,
     /// A random number, by which this node knows the answers to its own probes.
     pub token: u32,
+    /// A node with simulated pods is a witness like any other, but changes nothing in its kernel.
+    pub is_hollow: bool,
 }
 
 /// Probes, publishes the machines to avoid, and reports to the masters. Runs until it is dropped.
@@ -54,9 +60,10 @@ pub async fn run(
 ) {
     let (found, machines) = watch::channel(Arc::default());
     let (testify, testimony) = watch::channel(None);
+    let counting = OptionFuture::from((!config.is_hollow).then(|| crossing::keep_counting(machines.clone())));
     tokio::join!(
         machines::follow(nodes, &config.node_name, config.is_ipv4, found),
-        crossing::keep_counting(machines.clone()),
+        counting,
         probe(&config, machines, avoided, testify),
         reporter::report(client, &config.node_name, clock, testimony),
     );
@@ -94,7 +101,7 @@ async fn probe(
             log(&changed);
             avoided.send_replace(Arc::new(changed));
         }
-        let current = known.has_targets().then(|| Testimony::of(view, &known));
+        let current = known.has_targets().then(|| Testimony::of(view, &known, config.is_hollow));
         testimony.send_if_modified(|last| std::mem::replace(last, current.clone()) != current);
         if known.has_targets() {
             sleep(ROUND).await;

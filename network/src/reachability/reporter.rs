@@ -32,20 +32,19 @@ pub struct Testimony {
 }
 
 impl Testimony {
-    pub fn of(view: View, machines: &Machines) -> Testimony {
+    pub fn of(view: View, machines: &Machines, hollow: bool) -> Testimony {
         if view.is_isolated {
-            return Testimony { report: ProbeReport { isolated: true, ..ProbeReport::default() }, is_repeated: true };
+            return Testimony { report: ProbeReport { isolated: true, hollow, ..ProbeReport::default() }, is_repeated: true };
         }
         let reaches_no_other_zone = view.silent_zones.len() + 1 == machines.by_zone.len();
         let View { silent, silent_zones, blocked, .. } = view;
-        let report = ProbeReport { silent, silent_zones, blocked, isolated: false };
+        let report = ProbeReport { silent, silent_zones, blocked, isolated: false, hollow };
         Testimony { report, is_repeated: reaches_no_other_zone && machines.is_among_first() }
     }
 }
 
 /// Writes the newest testimony after each change. `None` means that this node has nothing to probe.
 pub async fn report(client: Client, node_name: &str, clock: Arc<dyn Clock>, mut testimony: watch::Receiver<Option<Testimony>>) {
-    let leases: Api<Lean<Lease>> = Api::namespaced(client, NODE_LEASE_NAMESPACE);
     let mut pause = None;
     loop {
         match pause {
@@ -54,13 +53,9 @@ pub async fn report(client: Client, node_name: &str, clock: Arc<dyn Clock>, mut 
             None => {}
         }
         let current = testimony.borrow_and_update().clone();
-        let text = current.as_ref().map(|current| json!(current.report).to_string());
-        let patch = Patch::Merge(json!({
-            "metadata": { "annotations": { REPORT_ANNOTATION: text } },
-            "spec": { "renewTime": MicroTime(clock.now()) },
-        }));
-        pause = match timeout(REQUEST_TIMEOUT, leases.patch(node_name, &PatchParams::default(), &patch)).await {
-            Ok(Ok(_)) => current.is_some_and(|current| current.is_repeated).then_some(REPEAT_INTERVAL),
+        let written = write_report(&client, node_name, current.as_ref().map(|current| &current.report), clock.as_ref());
+        pause = match timeout(REQUEST_TIMEOUT, written).await {
+            Ok(Ok(())) => current.is_some_and(|current| current.is_repeated).then_some(REPEAT_INTERVAL),
             // The agent's heartbeats warn of masters that do not answer.
             failed => {
                 tracing::debug!(error = ?failed.map(Result::err), "failed to report what the probes have found; retrying");
@@ -68,4 +63,17 @@ pub async fn report(client: Client, node_name: &str, clock: Arc<dyn Clock>, mut 
             }
         };
     }
+}
+
+/// Writes a node's report once, or removes it.
+///
+/// # Errors
+/// When the request fails.
+pub async fn write_report(client: &Client, node_name: &str, report: Option<&ProbeReport>, clock: &dyn Clock) -> kube::Result<()> {
+    let leases: Api<Lean<Lease>> = Api::namespaced(client.clone(), NODE_LEASE_NAMESPACE);
+    let patch = Patch::Merge(json!({
+        "metadata": { "annotations": { REPORT_ANNOTATION: report.map(|report| json!(report).to_string()) } },
+        "spec": { "renewTime": MicroTime(clock.now()) },
+    }));
+    leases.patch(node_name, &PatchParams::default(), &patch).await.map(drop)
 }

@@ -13,17 +13,16 @@ use kube::{
 };
 use serde_json::json;
 use trireme_controlloop::Lean;
+use trireme_placement::zones::NODE_LEASE_NAMESPACE;
 
 use crate::config::NodeAgentConfig;
 
-/// The namespace of node leases.
-pub const NAMESPACE: &str = "kube-node-lease";
 /// At how many moments of each interval the nodes renew their Leases.
 const SLOTS_PER_INTERVAL: u32 = 100;
 
 /// Renews the node's Lease with the time `now`. Creates the Lease if it does not exist.
 pub async fn renew(client: &Client, config: &NodeAgentConfig, node_uid: Option<&str>, now: Timestamp) -> Result<(), kube::Error> {
-    let leases: Api<Lean<Lease>> = Api::namespaced(client.clone(), NAMESPACE);
+    let leases: Api<Lean<Lease>> = Api::namespaced(client.clone(), NODE_LEASE_NAMESPACE);
     let wanted = lease(config, node_uid, now);
     let mut patch = json!({ "spec": wanted.spec });
     if let Some(owners) = &wanted.metadata.owner_references {
@@ -62,7 +61,7 @@ fn lease(config: &NodeAgentConfig, node_uid: Option<&str>, now: Timestamp) -> Le
     Lease {
         metadata: ObjectMeta {
             name: Some(config.name.clone()),
-            namespace: Some(NAMESPACE.to_owned()),
+            namespace: Some(NODE_LEASE_NAMESPACE.to_owned()),
             owner_references: owner.map(|owner| vec![owner]),
             ..ObjectMeta::default()
         },

@@ -61,9 +61,10 @@ pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> 
         ended
     };
     let networking = async {
-        // Simulated pods have no traffic.
         if has_real_pods {
             networking::run(client, client_tls, &informers, &settings, network, &shutdown).await;
+        } else {
+            networking::run_hollow(client, &informers, &settings, &shutdown).await;
         }
     };
     let reloading = reload_changed(vec![certificate.watched(&paths)], shutdown.clone());

@@ -42,9 +42,7 @@ pub async fn run(
     let (avoid, avoided) = watch::channel(Arc::default());
     let probing = async {
         if enabled(FAILOVER_PART) {
-            let is_ipv4 = settings.address.is_ipv4();
-            let config = ReachabilityConfig { node_name: settings.name.clone(), is_ipv4, token: short_seed() as u32 };
-            let probes = reachability::run(config, informers.get(), client.clone(), Arc::new(SystemClock), avoid);
+            let probes = reachability::run(probe_config(settings), informers.get(), client.clone(), Arc::new(SystemClock), avoid);
             let config = DrillConfig { node_name: settings.name.clone(), masters: settings.masters.clone(), tls };
             let drills = drill::run(config, informers, client.clone());
             shutdown.run_until_cancelled(join(probes, drills)).await;
@@ -103,6 +101,20 @@ pub async fn run(
         }
     };
     tokio::join!(routes, forwarding, balancing, naming, opening, probing);
+}
+
+/// Simulated pods have no traffic. Their node only probes, and only if it has a machine that others could miss.
+pub async fn run_hollow(client: Client, informers: &Informers, settings: &NodeSettings, shutdown: &CancellationToken) {
+    if is_enabled(&settings.disable, FAILOVER_PART) && !settings.address.is_loopback() {
+        let config = ReachabilityConfig { is_hollow: true, ..probe_config(settings) };
+        let probes = reachability::run(config, informers.get(), client, Arc::new(SystemClock), watch::Sender::default());
+        shutdown.run_until_cancelled(probes).await;
+    }
+}
+
+fn probe_config(settings: &NodeSettings) -> ReachabilityConfig {
+    let is_ipv4 = settings.address.is_ipv4();
+    ReachabilityConfig { node_name: settings.name.clone(), is_ipv4, token: short_seed() as u32, is_hollow: false }
 }
 
 /// Removes what these parts have set in the kernel. It stays when an agent stops, so that traffic goes on.

@@ -27,6 +27,9 @@ pub struct ProbeReport {
     /// No machine answers, so the fault is probably this node's. It accuses nobody.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub isolated: bool,
+    /// The node simulates its pods, and takes no part in drills.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub hollow: bool,
 }
 
 impl ProbeReport {

@@ -14,7 +14,7 @@ use trireme_controlloop::{
 };
 use trireme_output::counted;
 use trireme_placement::{
-    nodes::NodeTerm,
+    nodes::{NodeTerm, is_ready},
     pod_claims::PodClaims,
     pod_summary::PodSummary,
     zones::{Demand, Room, Zone, ZoneStatus, zone_label},
@@ -194,11 +194,6 @@ fn place<'a>(pod: &'a Pod, zone_of_node: &HashMap<&str, &'a str>) -> Option<Plac
 
 fn phase(pod: &Pod) -> &str {
     pod.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default()
-}
-
-fn is_ready(node: &Node) -> bool {
-    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
 }
 
 #[cfg(test)]
