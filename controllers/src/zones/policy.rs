@@ -105,6 +105,11 @@ impl ClusterPolicy {
     }
 }
 
+/// The keys of those that the object has.
+pub fn policy_annotations(object: &ObjectMeta) -> Vec<&'static str> {
+    [ON_LOSS, WHEN_FULL, ON_RETURN].into_iter().filter(|key| annotation(object, key).is_some()).collect()
+}
+
 /// A message for each annotation whose value means nothing.
 pub fn complaints(object: &ObjectMeta) -> Vec<String> {
     type IsValid = fn(&str) -> bool;

@@ -199,6 +199,11 @@ async fn policies_claims_and_own_tolerations_keep_pods_in_a_lost_zone() {
     world.pass(12).await;
     assert_eq!(left(&world), [0; 5]);
     assert_eq!(world.events("InvalidZonePolicy").len(), 1);
+
+    let metadata = json!({ "name": "once", "namespace": "n", "annotations": { "trireme.io/on-zone-loss": "hold" } });
+    world.api.add(json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata }));
+    world.pass(2).await;
+    assert!(world.events("InvalidZonePolicy").iter().any(|message| message.ends_with("set it in the template of the pods")));
     world.running.stop().await;
 }
 

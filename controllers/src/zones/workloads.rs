@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use k8s_openapi::{
     api::{
-        apps::v1::{Deployment, ReplicaSet, StatefulSet},
+        apps::v1::{DaemonSet, Deployment, ReplicaSet, StatefulSet},
+        batch::v1::{CronJob, Job},
         core::v1::{Namespace, PodSpec, PodTemplateSpec, ReplicationController},
     },
     apimachinery::pkg::{apis::meta::v1::ObjectMeta, util::intstr::IntOrString},
@@ -16,7 +17,7 @@ use trireme_controlloop::{
 };
 use trireme_placement::{pod_summary::PodSummary, zones::ZonePolicy};
 
-use super::policy::{ClusterPolicy, Policy, complaints};
+use super::policy::{ClusterPolicy, Policy, complaints, policy_annotations};
 use crate::{context::ControllerContext, replica_set::ReplicaOwner};
 
 /// The owner of pods.
@@ -124,6 +125,9 @@ impl Workloads {
         warn_of_annotations(&workloads.replication_controllers, recorder, ReplicationController::template);
         warn_of_annotations(&workloads.stateful_sets, recorder, |set| Some(&set.spec.as_ref()?.template));
         warn_of_annotations(&informers.get::<PodSummary>(), recorder, |_| None);
+        warn_of_unread_annotations(&informers.get::<DaemonSet>(), recorder);
+        warn_of_unread_annotations(&informers.get::<Job>(), recorder);
+        warn_of_unread_annotations(&informers.get::<CronJob>(), recorder);
         workloads
     }
 
@@ -198,6 +202,23 @@ fn warn_of_annotations<K: Watched>(informer: &Informer<K>, recorder: &Recorder, 
         };
         for complaint in all_complaints(object).into_iter().filter(|complaint| !known.contains(complaint)) {
             recorder.event(&**object, EventKind::Warning, "InvalidZonePolicy", complaint);
+        }
+    });
+}
+
+/// For the kinds that are no [`Workload`].
+fn warn_of_unread_annotations<K: Watched>(informer: &Informer<K>, recorder: &Recorder) {
+    let recorder = recorder.clone();
+    informer.on_later_change(move |change| {
+        let known = match change {
+            Change::Deleted(_) => return,
+            Change::Added(_) => Vec::new(),
+            Change::Updated { old, .. } => policy_annotations(old.meta()),
+        };
+        let object = change.object();
+        for key in policy_annotations(object.meta()).into_iter().filter(|key| !known.contains(key)) {
+            let message = format!("The annotation {key} has no effect here: set it in the template of the pods");
+            recorder.event(&**object, EventKind::Warning, "InvalidZonePolicy", message);
         }
     });
 }
