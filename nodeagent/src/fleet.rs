@@ -63,10 +63,14 @@ pub async fn run_hollow_fleet<E: From<NodeAgentError>>(
     Ok(())
 }
 
+pub fn fleet_node_name(number: u32) -> String {
+    format!("hollow-{number}")
+}
+
 fn node_config(fleet: &FleetConfig, number: u32) -> NodeAgentConfig {
     // Nothing listens at these addresses. They are on the loopback interface, so that a call to a node never leaves the machine.
     let address = IpAddr::V4((0x7F40_0001 + (number & 0x1F_FFFF)).into());
-    let mut config = NodeAgentConfig::new(format!("hollow-{number}"), address);
+    let mut config = NodeAgentConfig::new(fleet_node_name(number), address);
     config.zone.clone_from(&fleet.zone);
     config.capacity = Some(CAPACITY);
     config.lease_renew_interval = fleet.heartbeat;

@@ -63,4 +63,4 @@ pub mod worker;
 
 pub use agent::{NodeAgentError, run};
 pub use config::NodeAgentConfig;
-pub use fleet::{FleetConfig, run_hollow_fleet};
+pub use fleet::{FleetConfig, fleet_node_name, run_hollow_fleet};

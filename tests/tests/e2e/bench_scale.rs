@@ -22,10 +22,11 @@ fn bench_scale_runs_every_phase_and_reports_it() {
     // A busy machine may miss the SLO. The exit code must say the same as the report.
     let page = std::fs::read_to_string(folder.path().join("run.html")).unwrap();
     assert_eq!(page.contains("The SLO held"), run.status.success(), "{run:?}");
-    let [_, fill, _, update, killed, zone] = &report["phases"].as_array().unwrap()[..] else { panic!("{report}") };
+    let [_, fill, _, update, killed, zone, replaced] = &report["phases"].as_array().unwrap()[..] else { panic!("{report}") };
     assert_eq!(fill["latencies"]["created → running"]["count"], 60);
     assert_eq!(update["latencies"]["created → running"]["count"], 30);
     assert!(zone["lost_nodes"].as_u64() >= Some(4), "{zone}");
+    assert!(replaced["latencies"]["created → running"]["count"].as_u64() >= Some(10), "{replaced}");
     // The masters make their first lists in their first seconds, which are over after the churn.
     assert!(update["full_lists"] == 0 && killed["full_lists"].as_u64() > Some(0), "only a new leader lists: {update} {killed}");
     assert!(!folder.path().join("cluster").exists());

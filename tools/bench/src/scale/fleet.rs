@@ -1,15 +1,20 @@
 //! `trireme bench fleet`: the hollow nodes of one zone, in one process. Each has its own certificate and its own connection.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{cell::RefCell, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use clap::Args;
+use futures::future::join_all;
+use kube::Client;
 use tokio::{
-    io,
+    io::{self, AsyncBufReadExt, BufReader},
     runtime::{Builder, Handle},
+    time::sleep,
 };
 use trireme_controlloop::client;
+use trireme_network::reachability::write_report;
 use trireme_nodeagent::{FleetConfig, run_hollow_fleet};
+use trireme_placement::zones::ProbeReport;
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_transport::{
     certificates::{Authority, Lifetime, Subject},
@@ -18,6 +23,7 @@ use trireme_transport::{
 
 /// The nodes of a zone start one after the other, with this pause.
 const START_PAUSE: Duration = Duration::from_millis(10);
+const REPORT_RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Args)]
 pub struct FleetArgs {
@@ -39,7 +45,8 @@ pub struct FleetArgs {
     events: bool,
 }
 
-/// Runs until the standard input is closed, so that no fleet outlives its benchmark.
+/// Runs until the standard input is closed, so that no fleet outlives its benchmark. Each line of it is a report of probes,
+/// which every node writes.
 pub async fn run(args: FleetArgs) -> Result<()> {
     let authority = Authority::load(&args.authority_dir)?;
     let threads = Handle::current().metrics().num_workers();
@@ -51,17 +58,39 @@ pub async fn run(args: FleetArgs) -> Result<()> {
         sends_events: args.events,
         pod_threads: pod_threads.handle().clone(),
     };
+    let clients = RefCell::new(Vec::new());
     let connect = |name: &str| {
         let credentials = authority.issue(&Subject::node(name, Vec::new()), Lifetime::days(365), SystemClock.now())?;
-        client::connect(args.masters.clone(), LiveCertificate::new(authority.certificate(), &credentials)?.client()?)
+        let client =
+            client::connect(args.masters.clone(), LiveCertificate::new(authority.certificate(), &credentials)?.client()?)?;
+        clients.borrow_mut().push((name.to_owned(), client.clone()));
+        Ok(client)
     };
     let numbers = args.first..args.first.saturating_add(args.nodes);
-    let mut input = io::stdin();
-    let mut nowhere = io::sink();
     let ended = tokio::select! {
         ended = run_hollow_fleet(numbers, &fleet, connect, Arc::new(SystemClock)) => ended,
-        _ = io::copy(&mut input, &mut nowhere) => Ok(()),
+        ended = write_reports(&clients) => ended,
     };
     pod_threads.shutdown_background();
     ended
+}
+
+/// Returns at the end of the standard input. A new report takes the place of one that is not yet written.
+async fn write_reports(clients: &RefCell<Vec<(String, Client)>>) -> Result<()> {
+    let mut lines = BufReader::new(io::stdin()).lines();
+    let mut line = lines.next_line().await?;
+    while let Some(text) = line {
+        let report: ProbeReport = serde_json::from_str(&text)?;
+        let nodes = clients.borrow().clone();
+        let writing = join_all(nodes.iter().map(async |(name, client)| {
+            while write_report(client, name, Some(&report), &SystemClock).await.is_err() {
+                sleep(REPORT_RETRY_PAUSE).await;
+            }
+        }));
+        line = tokio::select! {
+            next = lines.next_line() => next?,
+            _ = writing => lines.next_line().await?,
+        };
+    }
+    Ok(())
 }

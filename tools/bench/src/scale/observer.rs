@@ -65,6 +65,8 @@ pub struct Observed {
     pub measured: Measured,
     /// When each pod was created, and how far it has come, by uid.
     pods: HashMap<String, (Instant, Stage)>,
+    /// The nodes of the pods that have started, by uid.
+    nodes: HashMap<String, String>,
     pub running_pods: u32,
     /// How many pods have reached `Running`, including those that are gone.
     pub started_pods: u32,
@@ -83,6 +85,16 @@ impl Observed {
     pub fn take_oldest_pod(&mut self) -> Option<ObjectKey> {
         let is_running = |uid: &String| self.pods.get(uid).is_some_and(|(_, stage)| *stage == Stage::Running);
         std::iter::from_fn(|| self.oldest_pods.pop_front()).find(|(_, uid)| is_running(uid)).map(|(key, _)| key)
+    }
+
+    /// The pods of these nodes no longer count as running, whatever the API says.
+    pub fn lose_nodes(&mut self, lost: &HashSet<String>) {
+        for (uid, (_, stage)) in &mut self.pods {
+            if *stage == Stage::Running && self.nodes.get(uid).is_some_and(|node| lost.contains(node)) {
+                *stage = Stage::Terminating;
+                self.running_pods -= 1;
+            }
+        }
     }
 
     fn set_pod(&mut self, pod: &PodSummary) {
@@ -107,12 +119,14 @@ impl Observed {
             self.measured.record(TO_RUNNING, created.elapsed());
             self.running_pods += 1;
             self.started_pods += 1;
+            self.nodes.insert(uid.clone(), pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default());
             self.oldest_pods.push_back((ObjectKey::of(pod), uid));
         }
         self.running_pods -= u32::from(earlier == Stage::Running && stage == Stage::Terminating);
     }
 
     fn remove_pod(&mut self, uid: &str) {
+        self.nodes.remove(uid);
         self.running_pods -= u32::from(self.pods.remove(uid).is_some_and(|(_, stage)| stage == Stage::Running));
     }
 

@@ -8,8 +8,9 @@ use http::Request;
 use kube::{Api, Client, api::DeleteParams};
 use nix::sys::signal::Signal;
 use tokio::time::{Instant, interval, sleep};
+use trireme_nodeagent::fleet_node_name;
 use trireme_output::remark;
-use trireme_placement::pod_summary::PodSummary;
+use trireme_placement::{pod_summary::PodSummary, zones::ProbeReport};
 
 use super::{
     args::ScaleArgs,
@@ -32,6 +33,8 @@ const MAX_STARTING_PODS: u32 = 300;
 /// The churn before a fault, and at least as long after the repair.
 const CHURN_AROUND_FAULT: Duration = Duration::from_secs(2);
 const MAX_DELETIONS_IN_FLIGHT: usize = 100;
+/// How long probes take to find that a zone is silent.
+const PROBE_TIME: Duration = Duration::from_millis(1400);
 
 pub struct Run<'a> {
     args: &'a ScaleArgs,
@@ -72,6 +75,9 @@ impl<'a> Run<'a> {
     }
 
     async fn measure(&self, kind: PhaseKind, results: &RefCell<&mut Results>) -> Result<()> {
+        if kind == PhaseKind::ZoneReplaced {
+            self.make_nodes_witnesses().await?;
+        }
         remark!("Phase: {}", kind.name());
         let start = self.started.elapsed().as_secs_f64();
         let lists_before = self.full_lists().await;
@@ -82,6 +88,7 @@ impl<'a> Run<'a> {
             PhaseKind::RollingUpdate => self.rolling_update().await,
             PhaseKind::LeaderKilled => self.with_churn(self.kill_leader()).await,
             PhaseKind::ZoneLost => self.with_churn(self.lose_zone()).await,
+            PhaseKind::ZoneReplaced => self.replace_zone().await,
         };
         let lists = self.full_lists().await.into_iter().zip(lists_before);
         let mut measured = std::mem::take(&mut self.observed.borrow_mut().measured);
@@ -233,5 +240,23 @@ impl<'a> Run<'a> {
         self.testbed.signal_fleet(0, Signal::SIGCONT)?;
         self.wait_for_ready_nodes(self.args.nodes).await?;
         self.pause(CHURN_AROUND_FAULT).await
+    }
+
+    /// The nodes of a fleet have no machines to probe, so they report what they are told.
+    async fn make_nodes_witnesses(&self) -> Result<()> {
+        self.wait_for_ready_masters().await?;
+        self.testbed.let_fleets_report(0, &ProbeReport { hollow: true, ..ProbeReport::default() })?;
+        self.pause(CHURN_AROUND_FAULT).await
+    }
+
+    /// The zone is lost for good, and the nodes of the others report that. Ends when all its pods run elsewhere.
+    async fn replace_zone(&self) -> Result<()> {
+        let zone = &self.testbed.zones[0];
+        self.testbed.signal_fleet(0, Signal::SIGSTOP)?;
+        self.observed.borrow_mut().lose_nodes(&(0..self.args.nodes_in_zone(0)).map(fleet_node_name).collect());
+        tokio::try_join!(self.testbed.control("kill", zone), self.pause(PROBE_TIME))?;
+        let report = ProbeReport { silent_zones: [zone.clone()].into(), hollow: true, ..ProbeReport::default() };
+        self.testbed.let_fleets_report(1, &report)?;
+        self.wait_for("pods that are missing", |observed| self.args.pods.saturating_sub(observed.running_pods) as usize).await
     }
 }

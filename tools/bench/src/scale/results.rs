@@ -24,10 +24,12 @@ pub enum PhaseKind {
     RollingUpdate,
     LeaderKilled,
     ZoneLost,
+    ZoneReplaced,
 }
 
 impl PhaseKind {
-    pub const ALL: [Self; 6] = [Self::Register, Self::Fill, Self::Churn, Self::RollingUpdate, Self::LeaderKilled, Self::ZoneLost];
+    pub const ALL: [Self; 7] =
+        [Self::Register, Self::Fill, Self::Churn, Self::RollingUpdate, Self::LeaderKilled, Self::ZoneLost, Self::ZoneReplaced];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -37,12 +39,17 @@ impl PhaseKind {
             Self::RollingUpdate => "rolling update",
             Self::LeaderKilled => "leader killed",
             Self::ZoneLost => "zone lost",
+            Self::ZoneReplaced => "zone replaced",
         }
     }
 
     /// The SLO for latencies does not apply during a fault.
     pub fn has_fault(self) -> bool {
-        matches!(self, Self::LeaderKilled | Self::ZoneLost)
+        self == Self::LeaderKilled || self.loses_zone()
+    }
+
+    fn loses_zone(self) -> bool {
+        matches!(self, Self::ZoneLost | Self::ZoneReplaced)
     }
 }
 
@@ -182,7 +189,7 @@ impl Results {
         let mut violations = Vec::new();
         for phase in &self.phases {
             let mut add = |text: String| violations.push(format!("{}: {text}", phase.kind.name()));
-            let expected = if phase.kind == PhaseKind::ZoneLost { self.nodes_to_lose } else { 0 };
+            let expected = if phase.kind.loses_zone() { self.nodes_to_lose } else { 0 };
             if phase.lost_nodes > expected {
                 add(format!("{} working nodes became not ready", phase.lost_nodes - expected));
             }

@@ -3,6 +3,7 @@
 use std::{
     cell::RefCell,
     fs::File,
+    io::Write,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
@@ -19,6 +20,7 @@ use trireme_localcluster::{
     launch::own_path,
     layout::last_line,
 };
+use trireme_placement::zones::ProbeReport;
 use trireme_transport::{certificates::admin_paths, tls};
 
 use super::args::ScaleArgs;
@@ -151,6 +153,14 @@ impl Testbed {
     async fn refresh(&self) -> Result<()> {
         let local = self.cluster.local.clone();
         self.masters.replace(tokio::task::spawn_blocking(move || local.masters()).await??);
+        Ok(())
+    }
+
+    /// Makes every node in the zones from `first_zone` on write the report.
+    pub fn let_fleets_report(&self, first_zone: usize, report: &ProbeReport) -> Result<()> {
+        for fleet in self.fleets.borrow_mut().iter_mut().skip(first_zone) {
+            writeln!(fleet.stdin.as_mut().context("a fleet has no input")?, "{}", serde_json::to_string(report)?)?;
+        }
         Ok(())
     }
 
