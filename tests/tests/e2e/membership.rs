@@ -3,11 +3,16 @@
 use std::{collections::BTreeMap, fs, time::Duration};
 
 use serde_json::Value;
+use trireme_admin::{
+    etcd_client::{Endpoint, EtcdClient},
+    members::{MemberList, remove_member},
+};
 use trireme_tests::{
     cluster::{Cluster, Pods},
     config_maps::{Writers, assert_no_write_lost},
     wait::until,
 };
+use trireme_transport::certificates::admin_paths;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of acknowledged writes between two changes.
@@ -85,6 +90,9 @@ async fn masters_are_added_and_removed_while_clients_write() {
     })
     .await;
     assert_eq!(cluster.leader().await, "master-1");
+    let endpoint = Endpoint::parse(grown["master-3"]["client_url"].as_str().unwrap()).unwrap();
+    let client = EtcdClient::new(vec![endpoint], &admin_paths(&cluster.layout().pki())).unwrap();
+    let all_five = MemberList::fetch(&client).await.unwrap();
     for leaving in ["master-1", "master-4", "master-2", "master-5"] {
         cluster.trireme(&["member", "remove", leaving]);
         assert!(!members(&cluster).contains_key(leaving));
@@ -92,6 +100,10 @@ async fn masters_are_added_and_removed_while_clients_write() {
         writers.wait_for_writes(WRITES, TIMEOUT).await;
     }
     assert_eq!(members(&cluster).into_keys().collect::<Vec<_>>(), ["master-3"]);
+    // The masters refuse a removal that is repeated after a lost answer. The command succeeds all the same.
+    let gone = all_five.find("master-5").unwrap();
+    assert!(client.remove_member(gone.id.0).await.is_err());
+    remove_member(&client, &all_five, gone.id.0, &gone.name).await.unwrap();
     let contexts = cluster.kubectl().ok(&["config", "get-contexts", "--output", "name"]);
     assert_eq!(contexts.lines().collect::<Vec<_>>(), ["master-3", "trireme"], "the contexts of removed masters are removed");
     assert!(refused(&cluster, &["member", "remove", "master-3"]).contains("is the last voter"));

@@ -12,9 +12,10 @@ mod remote;
 use anyhow::{Context, Result, bail};
 use trireme_output::{OutputFormat, say};
 
-pub use self::args::{LeaderArgs, MemberArgs};
-use self::{
-    args::{LeaderCommand, MemberCommand},
+use self::args::{LeaderCommand, MemberCommand};
+pub use self::{
+    args::{LeaderArgs, MemberArgs},
+    changes::remove_member,
     member_list::MemberList,
 };
 use crate::{cluster_args::SelectedCluster, etcd_client::Endpoint};
