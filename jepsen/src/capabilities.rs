@@ -10,7 +10,7 @@ use crate::fault::{Fault, Requirement};
 /// The store to test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Store {
-    /// Three masters and three nodes with simulated pods.
+    /// Three masters and nodes with simulated pods.
     Trireme,
     /// Three members of etcd, for comparison.
     Etcd,

@@ -14,7 +14,7 @@ use trireme_storage::planted_bug;
 use crate::{
     access::{Access, Files},
     capabilities::{Capabilities, Store},
-    cluster::{Clocks, Cluster, Disks, Placement, Shape, Software, fake_time_library},
+    cluster::{Clocks, Cluster, Disks, Placement, Pool, Shape, Software, fake_time_library},
     fault::{Fault, Requirement},
     history,
     history::{FORMAT, Record, Run},
@@ -33,7 +33,6 @@ const POWER_CUTS: &str = "TRIREME_POWER_CUTS";
 const INTERRUPTED_EXIT_CODE: u8 = 130;
 const SNAPSHOT_ENTRIES: u64 = 200;
 const KEPT_ENTRIES: u64 = 50;
-const NODES: usize = 3;
 
 /// Break a cluster on purpose and check that it keeps its promises.
 #[derive(Debug, Parser)]
@@ -56,7 +55,7 @@ enum Commands {
 /// How long a run takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Profile {
-    /// Less than a minute: each fault once.
+    /// Less than a minute: each short fault once.
     Smoke,
     /// Half an hour.
     Standard,
@@ -193,7 +192,7 @@ impl RunArgs {
         })
     }
 
-    fn cluster(&self, capabilities: Capabilities, faults: &[Fault]) -> Result<(Cluster, String)> {
+    fn cluster(&self, capabilities: Capabilities, faults: &[Fault], workloads: &[Workload]) -> Result<(Cluster, String)> {
         if !capabilities.is_ours {
             return Ok((Cluster::elsewhere(self.access()?)?, self.endpoints.join(", ")));
         }
@@ -201,7 +200,10 @@ impl RunArgs {
         let version = version(&software)?;
         let needs = |requirement: Requirement| faults.iter().any(|fault| fault.requirement() == requirement);
         let mut environment = Vec::new();
+        let mut pools = Vec::new();
         if self.store == Store::Trireme {
+            pools.push(Pool::Pods);
+            pools.extend(workloads.contains(&Workload::Zones).then_some(Pool::Zones));
             if has_fail_points(&software)? {
                 // With simulated power cuts, a member keeps unsynced data in memory. A full disk would lose this data, too, so
                 // the state engine cannot have both faults.
@@ -216,7 +218,7 @@ impl RunArgs {
             placement: if capabilities.is_root { Placement::Machines } else { Placement::Loopback },
             disks: if needs(Requirement::Disks) { Disks::Own } else { Disks::Shared },
             clocks: if needs(Requirement::Clocks) { Clocks::Own } else { Clocks::Shared },
-            nodes: if self.store == Store::Trireme { NODES } else { 0 },
+            pools,
             snapshot_entries: SNAPSHOT_ENTRIES,
             kept_entries: KEPT_ENTRIES,
             environment,
@@ -235,8 +237,8 @@ impl RunArgs {
         };
         let mut faults = if self.no_faults { Vec::new() } else { capabilities.choose_faults(&self.faults)? };
         if self.faults.is_empty() && self.profile == Profile::Smoke {
-            // They would take half of its time.
-            faults.retain(|fault| !fault.damages_data());
+            // They would take most of its time.
+            faults.retain(|fault| !fault.damages_data() && !fault.partitions_zones());
         }
         let has_kubernetes = capabilities.is_ours && self.store == Store::Trireme;
         if let Some(workload) = self.workloads.iter().find(|workload| workload.needs_kubernetes() && !has_kubernetes) {
@@ -250,7 +252,7 @@ impl RunArgs {
         let seed = self.seed.unwrap_or_else(new_seed);
         let output = self.output.clone().unwrap_or_else(|| format!("trireme-jepsen-{seed}").into());
         std::fs::create_dir_all(&output).with_context(|| format!("cannot create {}", output.display()))?;
-        let (cluster, software) = self.cluster(capabilities, &faults)?;
+        let (cluster, software) = self.cluster(capabilities, &faults, &workloads)?;
         let settings = self.profile.settings(self.time);
         let config = RunConfig {
             run: Run { format: FORMAT, seed, command: command_with_seed(seed), software },

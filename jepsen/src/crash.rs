@@ -379,7 +379,7 @@ fn shape() -> Result<Shape> {
         placement: Placement::Loopback,
         disks: Disks::Shared,
         clocks: Clocks::Shared,
-        nodes: 0,
+        pools: Vec::new(),
         snapshot_entries: SNAPSHOT_ENTRIES,
         kept_entries: KEPT_ENTRIES,
         // If a member hangs, its log should contain as much as possible.

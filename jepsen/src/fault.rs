@@ -48,6 +48,12 @@ pub enum Fault {
     Snapshot,
     /// Cut node agents off from the masters.
     CutOffNodes,
+    /// Cut the connections between the machines of one zone and all others, for long enough that its pods are replaced.
+    ZonePartition,
+    /// Like a zone partition, but only packets in one direction are lost.
+    OneWayZonePartition,
+    /// Cut the connections between two zones only.
+    PartialZonePartition,
 }
 
 /// Which members or nodes a fault affects.
@@ -102,7 +108,9 @@ impl Fault {
             Self::FullDisk => Requirement::Disks,
             Self::TornWrite | Self::FlipLog | Self::FlipState | Self::FlipSnapshot => Requirement::DataFolders,
             Self::FailingSync => Requirement::Tracing,
-            Self::CutOffNodes => Requirement::Nodes,
+            Self::CutOffNodes | Self::ZonePartition | Self::OneWayZonePartition | Self::PartialZonePartition => {
+                Requirement::Nodes
+            }
             Self::MoveLeader | Self::Compact => Requirement::Api,
         }
     }
@@ -110,6 +118,15 @@ impl Fault {
     /// Such a fault runs alone, in a sound cluster. Beside another one, it could cost a majority its data.
     pub fn damages_data(self) -> bool {
         matches!(self.requirement(), Requirement::DataFolders | Requirement::Tracing)
+    }
+
+    pub fn partitions_zones(self) -> bool {
+        matches!(self, Self::ZonePartition | Self::OneWayZonePartition | Self::PartialZonePartition)
+    }
+
+    /// Whether the nodes among its victims look like lost machines.
+    pub fn cuts_nodes(self) -> bool {
+        self.partitions_zones() || matches!(self, Self::CutOff | Self::CutOffNodes)
     }
 
     /// The possible choices of victims. One that is listed twice is twice as likely.
@@ -126,6 +143,7 @@ impl Fault {
             Self::Snapshot => &[Minority],
             Self::AddMember | Self::MoveLeader | Self::Compact => &[All],
             Self::CutOffNodes => &[Nodes],
+            Self::ZonePartition | Self::OneWayZonePartition | Self::PartialZonePartition => &[Zone],
         }
     }
 }

@@ -132,6 +132,9 @@ async fn round(
         }
         create_namespace(&kubernetes, &namespace).await?;
     }
+    if config.workloads.contains(&Workload::Zones) {
+        workloads::zones::prepare(&kubernetes[0], cluster.nodes.len()).await?;
+    }
     history.write(Record::Round { number, began_us: history.now_us(), prefix: prefix.clone() });
     let changes = Arc::new(Changes::begin(cluster.access.clone(), history.clone()).await?);
     let stop = CancellationToken::new();
@@ -191,6 +194,7 @@ fn start(workloads: &[Workload], round: &Round) -> JoinSet<(Workload, Result<()>
                 Workload::Objects => workloads::objects::run(round).await,
                 Workload::ObjectWatches => workloads::object_watches::run(round).await,
                 Workload::Pods => workloads::pods::run(round).await,
+                Workload::Zones => workloads::zones::run(round).await,
             };
             (workload, done)
         });

@@ -14,6 +14,7 @@ mod registers;
 mod sets;
 mod state;
 mod watches;
+mod zones;
 
 pub use finding::Finding;
 
@@ -27,7 +28,8 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     let by_answers: [Checker; 6] =
         [registers::findings, sets::findings, locks::findings, leases::findings, state::findings, availability::findings];
     // These need all changes of the store. They are recorded at the end of a round, before the members are compared.
-    let by_changes: [Checker; 4] = [watches::findings, objects::findings, object_watches::findings, pods::findings];
+    let by_changes: [Checker; 5] =
+        [watches::findings, objects::findings, object_watches::findings, pods::findings, zones::findings];
     let is_complete = records.iter().any(|record| matches!(record, Record::State { .. }));
     let checkers = by_answers.iter().chain(by_changes.iter().filter(|_| is_complete));
     checkers.flat_map(|check| check(records)).collect()

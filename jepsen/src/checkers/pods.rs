@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     finding::Finding,
-    object_changes::{Change, changes},
+    object_changes::{Change, changes, is_ready},
 };
 use crate::{
     cluster::PODS_PER_NODE,
@@ -37,8 +37,7 @@ struct Pod {
 impl Pod {
     fn of(object: &Value, before: Option<&Self>) -> Self {
         let owners = object["metadata"]["ownerReferences"].as_array().into_iter().flatten();
-        let conditions = object["status"]["conditions"].as_array().into_iter().flatten();
-        let is_ready = conditions.into_iter().any(|one| one["type"] == "Ready" && one["status"] == "True");
+        let is_ready = is_ready(object);
         let has_finished = ["Succeeded", "Failed"].contains(&object["status"]["phase"].as_str().unwrap_or_default());
         let annotations = &object["metadata"]["annotations"];
         let is_discarded = annotations["controller.kubernetes.io/pod-deletion-cost"] == i32::MIN.to_string().as_str();

@@ -12,6 +12,7 @@ use trireme_primitives::member::MemberId;
 
 use super::{
     member::{Addresses, Member},
+    pool::Pool,
     shape::Shape,
     software::Software,
 };
@@ -92,6 +93,7 @@ pub fn joining_member(software: &Software, id: u64, members: &[&Member]) -> Vec<
 pub fn node(
     name: &str,
     zone: &str,
+    pool: Pool,
     data_dir: PathBuf,
     pki_dir: PathBuf,
     address: SocketAddr,
@@ -108,5 +110,6 @@ pub fn node(
         heartbeat_seconds: Some(HEARTBEAT_SECONDS),
         disabled: Vec::new(),
     };
-    Ok([node.arguments()?, flags([("--max-pods", PODS_PER_NODE.to_string())]), vec!["--shared-machine".into()]].concat())
+    let more = flags([("--max-pods", PODS_PER_NODE.to_string()), ("--labels", pool.label())]);
+    Ok([node.arguments()?, more, vec!["--shared-machine".into()]].concat())
 }

@@ -10,6 +10,7 @@ mod leftovers;
 mod member;
 mod network;
 mod pki;
+mod pool;
 mod process;
 mod shape;
 mod software;
@@ -33,6 +34,7 @@ pub use self::{
     leftovers::remove as remove_leftovers,
     member::{Addresses, Member},
     network::Machine,
+    pool::Pool,
     process::{Death, FailPoints, Launch, Process},
     shape::{Clocks, Disks, Placement, Shape},
     software::Software,
@@ -101,7 +103,8 @@ impl Cluster {
         let folder = tempfile::Builder::new().prefix(&prefix).tempdir().context("cannot make a temporary folder")?;
         let layout = Layout::at(folder.path());
         let mut network = (shape.placement == Placement::Machines).then(Network::new).transpose()?;
-        let mut ports = free_ports((MEMBERS + 1) * 3 + shape.nodes)?.into_iter();
+        let node_count = shape.pools.len() * MEMBERS;
+        let mut ports = free_ports((MEMBERS + 1) * 3 + node_count)?.into_iter();
         let mut members = Vec::new();
         for number in 1..=MEMBERS + 1 {
             members.push(prepare_member(shape, &layout, network.as_mut(), &mut ports, number)?);
@@ -119,7 +122,7 @@ impl Cluster {
             member.process.relaunch_with(|launch| launch.arguments = arguments);
         }
         let mut nodes = Vec::new();
-        for number in 1..=shape.nodes {
+        for number in 1..=node_count {
             let pki = pki.as_ref().context("etcd has no nodes")?;
             nodes.push(prepare_node(shape, &layout, network.as_mut(), pki, &members, &mut ports, number)?);
         }
@@ -316,14 +319,20 @@ fn prepare_node(
     let port = ports.next().context("this machine has too few free ports")?;
     let certificates = pki.authority.issue_node(&name, address)?;
     let address = SocketAddr::new(address, port);
+    let pool = shape.pools[(number - 1) / MEMBERS];
     let launch = Launch {
         program: shape.software.program().to_owned(),
-        arguments: command_line::node(&name, &zone, folder.join("data"), certificates, address, members)?,
+        arguments: command_line::node(&name, &zone, pool, folder.join("data"), certificates, address, members)?,
         environment: shape.environment.clone(),
         namespace: machine.as_ref().map(|machine| machine.namespace.clone()),
     };
     let process = Process::new(name.clone(), layout.process_log(&name), launch);
     Ok(Node { zone, process, machine, name })
+}
+
+/// The zone of a node that this program has started.
+pub fn zone_of_node(name: &str) -> Option<String> {
+    name.strip_prefix("node-")?.parse().ok().map(zone)
 }
 
 fn zone(number: usize) -> String {

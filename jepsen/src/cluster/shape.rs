@@ -1,6 +1,6 @@
 //! The choices for a new cluster.
 
-use super::software::Software;
+use super::{pool::Pool, software::Software};
 
 /// Where the members run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,8 +36,8 @@ pub struct Shape {
     pub placement: Placement,
     pub disks: Disks,
     pub clocks: Clocks,
-    /// The number of node agents, which simulate their pods. Trireme only.
-    pub nodes: usize,
+    /// The groups of node agents, which simulate their pods. Trireme only.
+    pub pools: Vec<Pool>,
     /// The number of log entries after which a snapshot is taken, and the number of entries before it that are kept.
     pub snapshot_entries: u64,
     pub kept_entries: u64,

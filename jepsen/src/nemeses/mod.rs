@@ -81,6 +81,9 @@ async fn run_step(context: &FaultContext, step: &Step, time_limit: Duration) {
             Fault::Compact => storms::compact(fault).await,
             Fault::Snapshot => storms::snapshot(&fault).await,
             Fault::CutOffNodes => network::cut_off(&fault).await,
+            Fault::ZonePartition => network::zone_partition(&fault).await,
+            Fault::OneWayZonePartition => network::one_way_zone_partition(fault).await,
+            Fault::PartialZonePartition => network::partial_zone_partition(fault).await,
         }
     };
     let done = match tokio::time::timeout(time_limit, at_work).await {

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, time::Duration};
 
 use anyhow::{Context, Result};
-use rand::RngExt;
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::{active_fault::ActiveFault, relay};
 use crate::cluster::{FailPoints, Machine};
@@ -68,6 +68,25 @@ impl ActiveFault<'_> {
     fn machines_with_other_members(&self) -> Result<Vec<(&Machine, Vec<IpAddr>)>> {
         Ok(self.machines()?.into_iter().map(|machine| (machine, self.other_members(machine))).collect())
     }
+
+    /// The addresses of the members and nodes in each zone that is not affected.
+    fn other_zones(&self) -> Vec<Vec<IpAddr>> {
+        let cluster = &self.context.cluster;
+        let others = cluster.all().filter(|position| !self.victims.members.contains(position));
+        let addresses = others.map(|position| &cluster.members[position]).map(|member| {
+            let nodes = cluster.nodes.iter().filter(|node| node.zone == member.zone).map(|node| &node.machine);
+            nodes.chain([&member.machine]).flatten().map(|machine| machine.address).collect()
+        });
+        addresses.collect()
+    }
+
+    fn machines_with(&self, others: &[IpAddr]) -> Result<Vec<(&Machine, Vec<IpAddr>)>> {
+        Ok(self.machines()?.into_iter().map(|machine| (machine, others.to_vec())).collect())
+    }
+
+    fn one_way(&mut self) -> Direction {
+        if self.random.random_bool(0.5) { Direction::Sent } else { Direction::Received }
+    }
 }
 
 pub async fn partition(fault: &ActiveFault<'_>, direction: Direction) -> Result<()> {
@@ -75,7 +94,7 @@ pub async fn partition(fault: &ActiveFault<'_>, direction: Direction) -> Result<
 }
 
 pub async fn one_way_partition(mut fault: ActiveFault<'_>) -> Result<()> {
-    let direction = if fault.random.random_bool(0.5) { Direction::Sent } else { Direction::Received };
+    let direction = fault.one_way();
     filter(&fault, "one_way", fault.machines_with_other_members()?, direction, "drop").await
 }
 
@@ -89,8 +108,23 @@ pub async fn partial_partition(mut fault: ActiveFault<'_>) -> Result<()> {
     filter(&fault, "partial", machines, Direction::Both, "drop").await
 }
 
+pub async fn zone_partition(fault: &ActiveFault<'_>) -> Result<()> {
+    filter(fault, "zone", fault.machines_with(&fault.other_zones().concat())?, Direction::Both, "drop").await
+}
+
+pub async fn one_way_zone_partition(mut fault: ActiveFault<'_>) -> Result<()> {
+    let direction = fault.one_way();
+    filter(&fault, "one_way_zone", fault.machines_with(&fault.other_zones().concat())?, direction, "drop").await
+}
+
+pub async fn partial_zone_partition(mut fault: ActiveFault<'_>) -> Result<()> {
+    let zones = fault.other_zones();
+    let other = zones.choose(&mut fault.random).context("there is no other zone")?;
+    filter(&fault, "partial_zone", fault.machines_with(other)?, Direction::Both, "drop").await
+}
+
 pub async fn cut_off(fault: &ActiveFault<'_>) -> Result<()> {
-    let machines = fault.machines()?.into_iter().map(|machine| (machine, Vec::new())).collect();
+    let machines = fault.machines_with(&[])?;
     let name = if fault.victims.members.is_empty() { "nodes_cut_off" } else { "cut_off" };
     filter(fault, name, machines, Direction::Both, "drop").await
 }

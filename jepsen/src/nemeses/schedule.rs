@@ -8,6 +8,8 @@ use crate::fault::{Fault, Target};
 
 /// The duration of a fault in seconds, at pace 1.
 const DURATION_SECONDS: Range<f64> = 1.5..7.0;
+/// What a partition of zones lasts longer, at any pace: the cluster replaces pods only after about five seconds.
+const ZONE_SECONDS: f64 = 4.0;
 /// How many seconds after another fault an overlapping one starts.
 const OVERLAP_DELAY_SECONDS: Range<f64> = 0.2..1.5;
 /// The pause between faults that do not overlap, in seconds at pace 1.
@@ -56,7 +58,8 @@ impl Schedule {
         let mut steps: Vec<Step> = Vec::new();
         let mut at = self.pace * self.random.random_range(PAUSE_SECONDS);
         while let Some(fault) = self.next_fault() {
-            let duration = self.pace * self.random.random_range(DURATION_SECONDS);
+            let longer = if fault.partitions_zones() { ZONE_SECONDS } else { 0.0 };
+            let duration = longer + self.pace * self.random.random_range(DURATION_SECONDS);
             if at + duration > end {
                 // The fault keeps its turn for the next round.
                 self.next.push(fault);

@@ -9,13 +9,17 @@ pub mod pods;
 pub mod registers;
 pub mod sets;
 pub mod watches;
+pub mod zones;
 
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Result;
 use clap::ValueEnum;
+use k8s_openapi::NamespaceResourceScope;
+use kube::{Api, Resource, api::PostParams};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::Value;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
@@ -24,10 +28,12 @@ use crate::{
     access::Access,
     client::Client,
     history::{HistoryWriter, Operation, OperationOutcome, Record},
+    wait::within,
 };
 
 /// The timeout of a request. After it, the result is unknown.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const CREATE_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
@@ -49,12 +55,14 @@ pub enum Workload {
     ObjectWatches,
     /// Scale and roll out a Deployment on nodes that are nearly full.
     Pods,
+    /// Drain nodes in two zones at once, under a Deployment with a disruption budget and a StatefulSet.
+    Zones,
 }
 
 impl Workload {
     /// Whether it uses the Kubernetes API, which etcd does not have.
     pub fn needs_kubernetes(self) -> bool {
-        matches!(self, Self::Objects | Self::ObjectWatches | Self::Pods)
+        matches!(self, Self::Objects | Self::ObjectWatches | Self::Pods | Self::Zones)
     }
 }
 
@@ -115,6 +123,30 @@ impl Round {
             })
         };
         (0..count).map(worker).collect()
+    }
+
+    /// The objects of one kind in this round's namespace.
+    pub fn api<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>>(&self, master: &kube::Client) -> Api<K> {
+        Api::namespaced(master.clone(), &self.namespace)
+    }
+
+    /// Creates an object in this round's namespace.
+    ///
+    /// # Errors
+    /// When that does not succeed within a minute.
+    pub async fn create<K>(&self, object: &Value) -> Result<()>
+    where
+        K: Resource<Scope = NamespaceResourceScope, DynamicType = ()> + Clone + Serialize + DeserializeOwned + std::fmt::Debug,
+    {
+        let object: &K = &serde_json::from_value(object.clone())?;
+        within(CREATE_TIMEOUT, "an object is created", || async move {
+            match self.api::<K>(&self.kubernetes[0]).create(&PostParams::default(), object).await {
+                // An earlier attempt created it, but the answer was lost.
+                Err(kube::Error::Api(status)) if status.code == 409 => Ok(()),
+                created => created.map(drop),
+            }
+        })
+        .await
     }
 
     /// Random numbers that are the same in every run with this seed.

@@ -1,0 +1,30 @@
+//! The groups of nodes. Each has one node in every zone, and the pods of one workload.
+
+use serde_json::{Value, json};
+
+const LABEL: &str = "pool";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pool {
+    Pods,
+    Zones,
+}
+
+impl Pool {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Pods => "pods",
+            Self::Zones => "zones",
+        }
+    }
+
+    /// As `key=value`.
+    pub fn label(self) -> String {
+        format!("{LABEL}={}", self.name())
+    }
+
+    /// The `nodeSelector` of a pod.
+    pub fn selector(self) -> Value {
+        json!({ LABEL: self.name() })
+    }
+}
