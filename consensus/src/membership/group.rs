@@ -56,7 +56,7 @@ impl GroupObserver {
         let voters = membership.get_joint_config().last().cloned().unwrap_or_default();
         Ok(Group {
             voters,
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             alive: answers.iter().map(|(id, _)| *id).collect(),
             current: answers.iter().filter(|(_, keeps_up)| *keeps_up).map(|(id, _)| *id).collect(),
         })

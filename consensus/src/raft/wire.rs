@@ -1,7 +1,7 @@
 //! The protocol between members: the generated messages, and their conversion from and to openraft's types.
 
 use openraft::{
-    raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse},
+    raft::{AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse},
     vote::RaftVote,
 };
 use trireme_primitives::member::MemberId;
@@ -107,22 +107,27 @@ pub fn parse_append_request(request: proto::AppendRequest) -> Result<AppendEntri
     })
 }
 
-pub fn append_response(result: &StreamAppendResult<TypeConfig>) -> proto::AppendResponse {
+pub fn append_response(result: &AppendResult<TypeConfig>) -> proto::AppendResponse {
     use proto::append_response::Outcome;
     let outcome = match result {
         Ok(matched) => Outcome::Matched(proto::Matched { log_id: optional_log_id(matched.as_ref()) }),
-        Err(StreamAppendError::Conflict(id)) => Outcome::Conflict(id.into()),
-        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(vote.into()),
+        Err(AppendError::Conflict { log_id, .. }) => Outcome::Conflict(log_id.into()),
+        Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(vote.into()),
     };
     proto::AppendResponse { outcome: Some(outcome) }
 }
 
-pub fn parse_append_response(response: proto::AppendResponse) -> Result<StreamAppendResult<TypeConfig>, WireError> {
+/// The protocol has no hint of where the logs agree, so the leader searches for that.
+pub fn conflict(log_id: LogId) -> AppendError<TypeConfig> {
+    AppendError::Conflict { log_id, hint: None }
+}
+
+pub fn parse_append_response(response: proto::AppendResponse) -> Result<AppendResult<TypeConfig>, WireError> {
     use proto::append_response::Outcome;
     Ok(match response.outcome.ok_or(WireError::Missing("outcome"))? {
         Outcome::Matched(matched) => Ok(matched.log_id.map(LogId::from)),
-        Outcome::Conflict(id) => Err(StreamAppendError::Conflict(id.into())),
-        Outcome::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+        Outcome::Conflict(id) => Err(conflict(id.into())),
+        Outcome::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
     })
 }
 
@@ -130,13 +135,14 @@ pub fn vote_request(request: &VoteRequest<TypeConfig>) -> proto::VoteRequest {
     proto::VoteRequest {
         vote: Some((&request.vote).into()),
         last_log: optional_log_id(request.last_log_id.as_ref()),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
+        transfer_from: request.leadership_transfer_from.as_ref().map(Into::into),
     }
 }
 
 pub fn parse_vote_request(request: proto::VoteRequest) -> Result<VoteRequest<TypeConfig>, WireError> {
     let mut parsed = VoteRequest::new(required_vote(request.vote)?, request.last_log.map(LogId::from));
-    parsed.leadership_transfer = request.leadership_transfer;
+    parsed.leadership_transfer_from = request.transfer_from.map(Vote::from);
     Ok(parsed)
 }
 
@@ -234,13 +240,14 @@ mod tests {
         for result in [
             Ok(None),
             Ok(Some(log_id(1, 2))),
-            Err(StreamAppendError::Conflict(log_id(4, 5))),
-            Err(StreamAppendError::HigherVote(Vote::new(9, MemberId(2)))),
+            Err(conflict(log_id(4, 5))),
+            Err(AppendError::HigherVote(Vote::new(9, MemberId(2)))),
         ] {
             assert_eq!(parse_append_response(append_response(&result)).unwrap(), result);
         }
         let mut vote = VoteRequest::new(Vote::new(9, MemberId(2)), Some(log_id(1, 1)));
-        vote.leadership_transfer = true;
+        vote.leadership_transfer_from = Some(Vote::new_committed(1, MemberId(3)));
+        assert!(vote_request(&vote).leadership_transfer, "released masters read only this");
         assert_eq!(parse_vote_request(vote_request(&vote)).unwrap(), vote);
         let answer = VoteResponse::new(Vote::new(9, MemberId(2)), None, true);
         assert_eq!(parse_vote_response(vote_response(&answer)).unwrap(), answer);

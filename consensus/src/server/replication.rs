@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use futures::StreamExt;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::AppendError;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
@@ -36,19 +36,16 @@ impl ReplicationService {
             return Err(no_space());
         }
         let is_heartbeat = request.entries.is_empty();
-        let previous = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
         self.contact.record(request.vote.leader_id.voted_for);
         self.watchdog.record_heartbeat();
         let answer = self.context.raft.append_entries(request).await.map_err(stopped)?;
         self.watchdog.record_answer();
-        // A heartbeat names the last entry that this member has acknowledged to this leader. openraft (0.10.0-alpha.37) relies on
-        // that entry.
-        if is_heartbeat && matches!(answer, AppendEntriesResponse::Conflict) {
+        // A heartbeat names the last entry that this member has acknowledged to this leader. openraft relies on that entry.
+        if is_heartbeat && matches!(answer, Err(AppendError::Conflict { .. })) {
             self.removal.end_member(RemovalReason::RolledBack(self.context.id)).await;
             return Err(Status::data_loss("this member has lost entries that it had acknowledged"));
         }
-        Ok(wire::append_response(&answer.into_stream_result(previous, last)))
+        Ok(wire::append_response(&answer))
     }
 
     pub fn append_stream(&self, incoming: Streaming<proto::AppendRequest>) -> AnswerStream<proto::AppendResponse> {

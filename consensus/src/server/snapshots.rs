@@ -57,13 +57,7 @@ impl SnapshotService {
 
     /// Returns this member's vote. If that is `vote`, the snapshot is on the disk.
     async fn install_copy(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
-        let last_index = snapshot.meta.last_log_id.map(|id| id.index);
-        let answer = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?;
-        // openraft before 0.10.2 answers a second copy at once, while the first one may still be on its way to the disk.
-        if answer.vote == vote {
-            self.raft.wait(None).applied_index_at_least(last_index, "a snapshot is installed").await.map_err(stopped)?;
-        }
-        Ok(answer.vote)
+        Ok(self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?.vote)
     }
 }
 

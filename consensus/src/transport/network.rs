@@ -14,8 +14,8 @@ use openraft::{
     metrics::RaftServerMetrics,
     network::{Backoff, RPCOption, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-        TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::{
         alias::{SnapshotOf, WatchReceiverOf},
@@ -158,13 +158,10 @@ fn stop_when_purged(
 
 /// Records what a member has acknowledged. Returns an error if it lacks an entry that it had acknowledged: openraft
 /// (0.10.0-alpha.37) relies on such entries. The member notices the loss at the next heartbeat, and ends.
-fn check_progress(
-    acknowledged: &mut Option<LogId>,
-    answer: StreamAppendResult<TypeConfig>,
-) -> RpcResult<StreamAppendResult<TypeConfig>> {
+fn check_progress(acknowledged: &mut Option<LogId>, answer: AppendResult<TypeConfig>) -> RpcResult<AppendResult<TypeConfig>> {
     match &answer {
         Ok(matched) => *acknowledged = (*acknowledged).max(*matched),
-        Err(StreamAppendError::Conflict(at)) if Some(*at) <= *acknowledged => {
+        Err(AppendError::Conflict { log_id: at, .. }) if Some(*at) <= *acknowledged => {
             return Err(rpc_error(&Status::failed_precondition(format!(
                 "it has lost entry {}, which it had acknowledged",
                 at.index
@@ -197,24 +194,18 @@ impl RaftNetworkV2<TypeConfig> for Network {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         let request = wire::append_request(&rpc).map_err(malformed)?;
-        let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
         let mut client = self.client(self.lane);
         let response = self.with_timeout(RPCTypes::AppendEntries, &option, client.append(request)).await?;
-        Ok(match wire::parse_append_response(response).map_err(malformed)? {
-            Ok(matched) if matched == last => AppendEntriesResponse::Success,
-            Ok(matched) => AppendEntriesResponse::PartialSuccess(matched),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+        wire::parse_append_response(response).map_err(malformed)
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -225,7 +216,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
             // openraft pauses between attempts before it gives the first request. Connecting earlier would retry without a pause
             // while the member does not run.
             let Some(first) = input.next().await else {
-                let nothing: BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>> = Box::pin(futures::stream::empty());
+                let nothing: BoxStream<'s, RpcResult<AppendResult<TypeConfig>>> = Box::pin(futures::stream::empty());
                 return Ok(nothing);
             };
             let log = self.log.clone();
@@ -251,7 +242,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
                 Ok(answer) => check_progress(acknowledged, wire::parse_append_response(answer).map_err(malformed)?),
                 Err(status) => Err(rpc_error(&status)),
             });
-            let answers: BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>> = Box::pin(answers);
+            let answers: BoxStream<'s, RpcResult<AppendResult<TypeConfig>>> = Box::pin(answers);
             Ok(answers)
         })
     }
@@ -338,12 +329,12 @@ mod tests {
         let mut acknowledged = None;
         let mut check = |answer| check_progress(&mut acknowledged, answer);
         // The leader searches for the last entry that both logs have.
-        for answer in [Err(StreamAppendError::Conflict(log_id(1, 9))), Ok(None), Ok(Some(log_id(1, 5))), Ok(Some(log_id(1, 4)))] {
+        for answer in [Err(wire::conflict(log_id(1, 9))), Ok(None), Ok(Some(log_id(1, 5))), Ok(Some(log_id(1, 4)))] {
             assert_eq!(check(answer.clone()).unwrap(), answer);
         }
-        assert!(check(Err(StreamAppendError::Conflict(log_id(1, 6)))).is_ok());
-        assert!(check(Err(StreamAppendError::Conflict(log_id(1, 5)))).is_err());
-        assert!(check(Err(StreamAppendError::HigherVote(Vote::new(2, MemberId(2))))).is_ok());
+        assert!(check(Err(wire::conflict(log_id(1, 6)))).is_ok());
+        assert!(check(Err(wire::conflict(log_id(1, 5)))).is_err());
+        assert!(check(Err(AppendError::HigherVote(Vote::new(2, MemberId(2))))).is_ok());
     }
 
     #[test]
