@@ -29,6 +29,13 @@ impl Group {
         let logs: BTreeMap<MemberId, Arc<MemoryEngine>> = (1..=3).map(|number| (id(number), Arc::default())).collect();
         let disk = |member_id| Disk { log: logs[&member_id].clone(), ..Disk::in_memory() };
         let cluster = Cluster::start_with(3, test_timing(), limits, disk).await;
+        // Members register in the background. One whose disk is full by then would miss such an entry, and stay behind.
+        eventually("all members have registered", || async {
+            let statuses: Vec<_> = cluster.members.values().map(|member| member.status()).collect();
+            let mut records = statuses.iter().flat_map(|status| &status.members);
+            records.all(|record| record.member.folder.is_some()).then_some(())
+        })
+        .await;
         Self { cluster, logs }
     }
 

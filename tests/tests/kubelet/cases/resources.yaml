@@ -20,7 +20,7 @@ limits-tiny-cpu:
   slow: true
   run: exec pause
   container: { resources: { limits: { cpu: 5m } } }
-  steps: [{ until: running }, { node: "cat $(find /sys/fs/cgroup -path \"*$NODE*$(kubectl get pod app -o 'jsonpath={..containerID}' | sed 's|.*/||')*\" \\( -name cpu.max -o -name cpu.cfs_quota_us \\)) | cut -d ' ' -f 1" }]
+  steps: [{ until: running }, { node: "cat $(find /sys/fs/cgroup -path \"*$NODE*$(kubectl get pod app -o 'jsonpath={..containerID}' | sed 's|.*/||')*\" \\( -name cpu.max -o -name cpu.cfs_quota_us \\) 2>/dev/null) | cut -d ' ' -f 1" }]
   show: []
 limits-of-the-pod:
   run: limits
