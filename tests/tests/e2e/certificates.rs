@@ -11,6 +11,7 @@ use std::{
 use nix::unistd::Pid;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
+use trireme_jepsen::cluster::fake_time_library;
 use trireme_tests::{
     cluster::{Cluster, Pods},
     config_maps::Writers,
@@ -181,4 +182,18 @@ fn check_status(cluster: &Cluster) {
             assert_eq!(metadata.permissions().mode() & 0o777, 0o600, "{}", key_file.display());
         }
     }
+}
+
+#[test]
+fn a_cluster_that_was_made_while_the_clock_was_ahead_starts_with_its_node() {
+    let cluster = Cluster::start_with(Pods::Hollow, 1, &["--masters", "1"]);
+    cluster.trireme(&["down", "--purge"]);
+    let line = format!("up --detach --masters 1 --nodes 1 --runtime hollow --netns none --port-base {}", cluster.port_base());
+    let mut up = cluster.command(&line.split(' ').collect::<Vec<_>>());
+    up.env("LD_PRELOAD", fake_time_library().expect("libfaketime is installed"));
+    let ahead = up.envs([("FAKETIME", "+12h"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")]).output().unwrap();
+    assert!(ahead.status.success(), "{ahead:?}");
+    cluster.trireme(&["down"]);
+    cluster.up();
+    assert_eq!(cluster.status()["nodes"][0]["ready"], "True");
 }

@@ -84,6 +84,7 @@ async fn open_runtime(settings: &NodeSettings) -> Result<OpenRuntime> {
     if found.is_none() {
         node_folder::claim(data_dir, &cluster, name, opened.choice)?;
     }
+    node_folder::record_key(data_dir, &runtime::authority(settings)?)?;
     Ok(opened)
 }
 

@@ -7,24 +7,59 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+use rustls::{
+    pki_types::{CertificateDer, pem::PemObject},
+    server::ParsedCertificate,
+};
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use trireme_containers::choice::RuntimeChoice;
 use trireme_transport::certificates::write_private;
 
 /// The version of `node.json` that this binary writes and the newest that it reads.
 const FORMAT: u32 = 1;
 const FILE_NAME: &str = "node.json";
+/// Has a digest of the public key of the cluster's authority. A folder may lack it.
+const KEY_FILE_NAME: &str = "authority-key";
 
 /// The content of `node.json`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct NodeFolder {
     format: u32,
-    /// A digest of the certificate of the cluster's authority.
+    /// A digest of the certificate of the cluster's authority, as it was at the first start.
     cluster: String,
     node: String,
     /// The runtime that runs the containers; never [`RuntimeChoice::Auto`].
     pub runtime: RuntimeChoice,
+}
+
+/// Identifies the cluster whose authority has this certificate, PEM. A new certificate for the same key is of the same cluster.
+pub fn cluster_id(folder: &Path, authority: &str) -> Result<String> {
+    Ok(match read(folder)? {
+        Some(found) if has_key(folder, &key_digest(authority)?) => found.cluster,
+        _ => short_digest(authority.as_bytes()),
+    })
+}
+
+/// Call it only for a folder that belongs to this authority's cluster.
+pub fn record_key(folder: &Path, authority: &str) -> Result<()> {
+    let digest = key_digest(authority)?;
+    if has_key(folder, &digest) { Ok(()) } else { write_private(&folder.join(KEY_FILE_NAME), digest.as_bytes()) }
+}
+
+fn has_key(folder: &Path, digest: &str) -> bool {
+    std::fs::read(folder.join(KEY_FILE_NAME)).is_ok_and(|recorded| recorded == digest.as_bytes())
+}
+
+fn key_digest(authority: &str) -> Result<String> {
+    let certificate = CertificateDer::from_pem_slice(authority.as_bytes()).context("ca.crt has no certificate")?;
+    let parsed = ParsedCertificate::try_from(&certificate).context("ca.crt has no usable certificate")?;
+    Ok(short_digest(&parsed.subject_public_key_info()))
+}
+
+fn short_digest(bytes: &[u8]) -> String {
+    Sha256::digest(bytes).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Checks that the folder belongs to this node, or to none yet (`None`).
@@ -95,7 +130,23 @@ fn name(runtime: RuntimeChoice) -> String {
 
 #[cfg(test)]
 mod tests {
+    use trireme_transport::certificates::Authority;
+
     use super::*;
+
+    #[test]
+    fn the_cluster_stays_the_same_while_the_key_of_its_authority_does() {
+        let [folder, own, other] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let open = |pki: &Path, now: &str| Authority::open(pki, now.parse().unwrap()).unwrap().certificate().to_owned();
+        let first = open(own.path(), "2030-01-02T00:00:00Z");
+        let cluster = cluster_id(folder.path(), &first).unwrap();
+        claim(folder.path(), &cluster, "node-1", RuntimeChoice::Hollow).unwrap();
+        record_key(folder.path(), &first).unwrap();
+        let [replaced, foreign] = [&own, &other].map(|pki| open(pki.path(), "2030-01-01T00:00:00Z"));
+        assert_ne!(replaced, first);
+        assert_eq!(cluster_id(folder.path(), &replaced).unwrap(), cluster);
+        assert_ne!(cluster_id(folder.path(), &foreign).unwrap(), cluster);
+    }
 
     #[test]
     fn a_folder_is_refused_to_other_nodes_and_runtimes() {

@@ -8,7 +8,6 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use nix::unistd::geteuid;
-use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 use tracing::info;
 use trireme_containers::{
@@ -26,6 +25,7 @@ use trireme_network::{CniConfig, CniNetwork, NetworkConfig, NodeNetwork, encrypt
 use trireme_primitives::clock::SystemClock;
 use trireme_transport::certificates::TlsPaths;
 
+use super::node_folder::cluster_id;
 use crate::settings::NodeSettings;
 
 /// How long the socket of a runtime may take to answer when the runtime is chosen automatically.
@@ -70,16 +70,15 @@ pub async fn open(settings: &NodeSettings, choice: RuntimeChoice) -> Result<Open
     }
 }
 
-/// Who owns this node's containers on a socket that nodes share. The cluster is identified by its authority's certificate.
+/// Who owns this node's containers on a socket that nodes share.
 pub fn owner(settings: &NodeSettings) -> Result<Owner> {
-    let ca = TlsPaths::in_folder(&settings.pki_dir, "node").ca;
-    let certificate =
-        trireme_text::read_file(&ca).map(String::into_bytes).with_context(|| format!("cannot read {}", ca.display()))?;
-    Ok(Owner { cluster: short_digest(&certificate), node: settings.name.clone() })
+    Ok(Owner { cluster: cluster_id(&settings.data_dir, &authority(settings)?)?, node: settings.name.clone() })
 }
 
-fn short_digest(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+/// The certificate of the cluster's authority, PEM.
+pub fn authority(settings: &NodeSettings) -> Result<String> {
+    let ca = TlsPaths::in_folder(&settings.pki_dir, "node").ca;
+    trireme_text::read_file(&ca).with_context(|| format!("cannot read {}", ca.display()))
 }
 
 async fn probe_cri(settings: &NodeSettings) -> Result<CriRuntime> {
