@@ -79,6 +79,11 @@ impl Budget {
         spec.holder_identity.zip(Some(age).filter(|age| age.as_secs() < BUDGET_LEASE_SECONDS.into()))
     }
 
+    /// Whether a master whose clock was ahead has renewed the Lease. It would then last for that much longer.
+    fn is_from_future(&self, controller: &Controller) -> bool {
+        self.holder(controller).is_some_and(|(_, age)| -age.as_secs() > BUDGET_LEASE_SECONDS.into())
+    }
+
     /// Whether some zone is disrupted, and so the others must not be.
     pub fn is_in_use(&self, controller: &Controller) -> bool {
         self.holder(controller).is_some()
@@ -108,6 +113,10 @@ impl Budget {
                 api(client).create(&PostParams::default(), &Lease { metadata, spec: None }).await
             }
             (Some(_), _) if !is_wanted => return delete_lease(client).await,
+            (Some(lease), _) if self.is_from_future(controller) => {
+                let released = Lease { metadata: lease.metadata.clone(), spec: None };
+                api(client).replace(BUDGET_LEASE, &PostParams::default(), &released).await
+            }
             (Some(lease), Some(zone))
                 if self.holder(controller).is_none_or(|(holder, age)| holder != zone || age >= RENEW_AFTER) =>
             {

@@ -38,7 +38,8 @@ pub fn next(before: &ZoneStatus, observed: Observed, now: Timestamp) -> ZoneStat
     };
     let mut status = ZoneStatus { state, nodes, ready_nodes: ready, awaits_pods, ..before.clone() };
     let continues = state == before.state || (is_down && before.state.is_down());
-    if !continues || status.since.is_none() {
+    // A time in the future is from a clock that was ahead.
+    if !continues || status.since.as_ref().is_none_or(|since| since.0 > now) {
         status.since = Some(Time(now));
     }
     if is_down && !continues {
@@ -102,6 +103,9 @@ mod tests {
             (5000, lost, Lost, 5000, false),
             (5010, of(3, 0), Recovering, 5010, false),
             (5040, of(3, 0), Recovering, 5010, true),
+            // The clock is set back.
+            (200, of(3, 0), Recovering, 200, false),
+            (230, of(3, 0), Recovering, 200, true),
         ];
         let mut zone = ZoneStatus::default();
         for (second, observed, state, since, is_settled) in steps {

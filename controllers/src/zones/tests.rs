@@ -246,3 +246,13 @@ async fn a_move_waits_for_its_budget_and_survives_a_new_leader() {
     assert_eq!((world.spread("web"), world.state("c"), world.fewest_ready), ([2, 2, 2], "Healthy".to_owned(), 6));
     world.running.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_budget_from_a_clock_that_was_ahead_is_released() {
+    let mut world = World::with(&[]).await;
+    let spec = json!({ "holderIdentity": "a", "renewTime": "2100-01-01T00:00:00.000000Z" });
+    world.api.edit("leases", "trireme-disrupted-zone", |lease| lease["spec"] = spec.clone());
+    world.pass(3).await;
+    assert_eq!(text(&world.api.get("leases", "trireme-disrupted-zone").unwrap(), "/spec/holderIdentity"), "");
+    world.running.stop().await;
+}
