@@ -249,7 +249,7 @@ impl<'a> Run<'a> {
         self.pause(CHURN_AROUND_FAULT).await
     }
 
-    /// The zone is lost for good, and the nodes of the others report that. Ends when all its pods run elsewhere.
+    /// The zone does not return, and the nodes of the others report its loss. Ends when all its pods run elsewhere.
     async fn replace_zone(&self) -> Result<()> {
         let zone = &self.testbed.zones[0];
         self.testbed.signal_fleet(0, Signal::SIGSTOP)?;
