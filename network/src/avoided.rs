@@ -32,6 +32,8 @@ impl NodeSet {
 pub struct Avoided {
     pub silent: NodeSet,
     pub returning: NodeSet,
+    /// This node's own zone is cut off, or is returning.
+    pub is_away: bool,
 }
 
 /// Sees each change of the avoided machines.

@@ -22,12 +22,13 @@ use trireme_controlloop::{Informer, Informers};
 use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
+    arp::MacAddress,
     candidates::{Cluster, is_node_relevant, is_service_relevant, is_slice_relevant},
-    claim::{Action, Claim, Rank, TICK},
+    claim::{Action, Claim, Place, TICK},
     interface::{Interface, node_is_protected, protect_node},
     neighbours::{Holder, Neighbours},
 };
-use crate::{addresses, netlink::Netlink, nft};
+use crate::{addresses, avoided::AvoidedReceiver, netlink::Netlink, nft};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// How long an address or rule that another program has removed may be missing.
@@ -35,11 +36,23 @@ const REPAIR_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to collect changes before the nodes are ranked again.
 const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// This node's rank for each address; `None` until the cluster's objects are known.
-type Ranks = Option<BTreeMap<IpAddr, Rank>>;
+/// This node's place for each address; `None` until the cluster's objects are known.
+type Ranks = Option<BTreeMap<IpAddr, Place>>;
+
+/// The value of [`HARDWARE_ADDRESS`](super::HARDWARE_ADDRESS) for the node with the address `own`. `None` if it cannot answer for
+/// addresses; [`announce`] logs why.
+pub async fn hardware_address(own: IpAddr) -> Option<MacAddress> {
+    Interface::with_address(own).await.ok().map(|interface| interface.mac)
+}
 
 /// Answers for addresses of Services as the cluster's objects say, until `shutdown`. Works on while no master answers.
-pub async fn follow_services(informers: Informers, node: String, own: IpAddr, shutdown: CancellationToken) {
+pub async fn follow_services(
+    informers: Informers,
+    node: String,
+    own: IpAddr,
+    avoided: AvoidedReceiver,
+    shutdown: CancellationToken,
+) {
     if own.is_loopback() {
         // All nodes of the cluster are processes on this machine, and nobody else can reach them.
         return;
@@ -47,7 +60,7 @@ pub async fn follow_services(informers: Informers, node: String, own: IpAddr, sh
     let (sender, ranks) = watch::channel(None);
     let ranking = async {
         let Some(subnet) = subnet_of(own, &shutdown).await else { return };
-        rank_nodes(&informers, &node, subnet, &sender).await;
+        rank_nodes(&informers, &node, subnet, avoided, &sender).await;
     };
     tokio::select! {
         () = ranking => {}
@@ -66,7 +79,13 @@ async fn subnet_of(own: IpAddr, shutdown: &CancellationToken) -> Option<IpCidr> 
 }
 
 /// Ranks the nodes after each change.
-async fn rank_nodes(informers: &Informers, node: &str, subnet: IpCidr, ranks: &watch::Sender<Ranks>) {
+async fn rank_nodes(
+    informers: &Informers,
+    node: &str,
+    subnet: IpCidr,
+    mut avoided: AvoidedReceiver,
+    ranks: &watch::Sender<Ranks>,
+) {
     let services: Arc<Informer<Service>> = informers.get();
     let slices: Arc<Informer<EndpointSlice>> = informers.get();
     let nodes: Arc<Informer<Node>> = informers.get();
@@ -88,13 +107,18 @@ async fn rank_nodes(informers: &Informers, node: &str, subnet: IpCidr, ranks: &w
     tokio::join!(services.synced(), slices.synced(), nodes.synced());
     loop {
         let cluster = Cluster { services: services.list(), slices: slices.list(), nodes: nodes.list() };
-        let ranked = Some(cluster.ranks(node, subnet));
+        let is_away = avoided.borrow_and_update().is_away;
+        let places = cluster.places(node, subnet).into_iter();
+        let ranked = Some(places.map(|(address, place)| (address, Place { is_away, ..place })).collect());
         ranks.send_if_modified(|ranks| {
             let is_new = *ranks != ranked;
             *ranks = ranked;
             is_new
         });
-        changed.notified().await;
+        tokio::select! {
+            () = changed.notified() => {}
+            Ok(()) = avoided.changed() => {}
+        }
         sleep(BATCH_INTERVAL).await;
     }
 }
@@ -190,20 +214,19 @@ impl Announcer {
         }
     }
 
-    async fn set_ranks(&mut self, ranks: &BTreeMap<IpAddr, Rank>) -> Result<(), NetworkError> {
+    async fn set_ranks(&mut self, ranks: &BTreeMap<IpAddr, Place>) -> Result<(), NetworkError> {
         let held = self.interface.service_addresses().await?;
         for address in held.iter().filter(|address| !ranks.contains_key(address)) {
             self.give_up(*address).await?;
         }
         self.claims.retain(|address, _| ranks.contains_key(address));
-        for (address, rank) in ranks {
+        for (address, place) in ranks {
             let own = self.interface.mac;
             let now = self.started.elapsed();
-            let claim = self
-                .claims
-                .entry(*address)
-                .or_insert_with(|| if held.contains(address) { Claim::resumed(own, *rank, now) } else { Claim::new(own, *rank) });
-            claim.set_rank(*rank);
+            let claim = self.claims.entry(*address).or_insert_with(|| {
+                if held.contains(address) { Claim::resumed(own, place.clone(), now) } else { Claim::new(own, place.clone()) }
+            });
+            claim.set_place(place.clone());
         }
         // The rules contain every address that this node may ever take, so that taking one needs no other program.
         let addresses: BTreeSet<IpAddr> = ranks.keys().copied().collect();

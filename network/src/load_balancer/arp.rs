@@ -9,9 +9,21 @@ pub struct MacAddress(pub [u8; 6]);
 impl MacAddress {
     pub const BROADCAST: MacAddress = MacAddress([0xff; 6]);
     const UNKNOWN: MacAddress = MacAddress([0; 6]);
+
+    /// `None` unless the text has six hexadecimal numbers with colons between them.
+    pub fn parse(text: &str) -> Option<MacAddress> {
+        let bytes: Option<Vec<u8>> = text.split(':').map(|byte| u8::from_str_radix(byte, 16).ok()).collect();
+        bytes?.try_into().ok().map(MacAddress)
+    }
 }
 
 impl fmt::Debug for MacAddress {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, formatter)
+    }
+}
+
+impl fmt::Display for MacAddress {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [a, b, c, d, e, f] = self.0;
         write!(formatter, "{a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{f:02x}")

@@ -18,9 +18,11 @@ use trireme_placement::nodes::is_ready;
 use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily, zones::ZONE_LABEL};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::claim::Rank;
+use super::{arp::MacAddress, claim::Place};
 use crate::node_addresses::internal_addresses;
 
+/// The annotation of a Node with the hardware address of its interface. By this, others know which node answers for an address.
+pub const HARDWARE_ADDRESS: &str = "trireme.io/hardware-address";
 /// The annotation of Services whose addresses come from the cluster's own pool. Others have their own way to be reached.
 const MANAGED: &str = "trireme.io/load-balancer";
 /// Nodes with this label get no traffic of load balancers.
@@ -49,7 +51,7 @@ pub fn is_slice_relevant(change: &Change<EndpointSlice>, services: &Informer<Ser
 pub fn is_node_relevant(change: &Change<Node>) -> bool {
     let Change::Updated { old, new } = change else { return true };
     let state = |node: &Node| (is_ready(node), is_deleting(&node.metadata), internal_addresses(node).collect::<Vec<_>>());
-    old.metadata.labels != new.metadata.labels || state(old) != state(new)
+    old.metadata.labels != new.metadata.labels || state(old) != state(new) || interface_of(old) != interface_of(new)
 }
 
 /// How suitable a node is, best first. Unsuitable nodes are left out.
@@ -62,40 +64,42 @@ enum Suitability {
     NotReady,
 }
 
+#[derive(Clone, Copy)]
 struct Candidate<'a> {
     name: &'a str,
+    interface: Option<MacAddress>,
     zone: Option<&'a str>,
     suitability: Suitability,
 }
 
 impl Cluster {
-    /// The position of the node `own` in the line for each address. Addresses for which it can never answer are left out. Only nodes
+    /// The place of the node `own` in the line for each address. Addresses for which it can never answer are left out. Only nodes
     /// in `subnet` hear each other.
-    pub fn ranks(&self, own: &str, subnet: IpCidr) -> BTreeMap<IpAddr, Rank> {
+    pub fn places(&self, own: &str, subnet: IpCidr) -> BTreeMap<IpAddr, Place> {
         let of_family = |family| self.nodes.iter().filter_map(|node| candidate(node, subnet, family)).collect::<Vec<_>>();
         let ipv4_nodes = of_family(IpFamily::V4);
         let ipv6_nodes = of_family(IpFamily::V6);
         let node_addresses: BTreeSet<IpAddr> = self.nodes.iter().flat_map(|node| internal_addresses(node)).collect();
         let local = self.local_endpoints();
-        let mut ranks = BTreeMap::new();
+        let mut places = BTreeMap::new();
         for service in self.services.iter().filter(|service| is_managed(service)) {
             let endpoints = local.get(&ObjectKey::of(&**service));
             for address in addresses(service).filter(|address| !node_addresses.contains(address)) {
                 let nodes = if address.is_ipv4() { &ipv4_nodes } else { &ipv6_nodes };
                 let suitable = nodes.iter().filter_map(|node| match (is_local(service), endpoints) {
-                    (false, _) => Some(Candidate { ..*node }),
+                    (false, _) => Some(*node),
                     (true, Some(endpoints)) => {
                         let suitability = node.suitability.max(*endpoints.get(node.name)?);
                         Some(Candidate { suitability, ..*node })
                     }
                     (true, None) => None,
                 });
-                if let Some(rank) = line(address, suitable.collect()).iter().position(|name| *name == own) {
-                    ranks.insert(address, rank);
+                if let Some(place) = place_in(&line(address, suitable.collect()), own) {
+                    places.insert(address, place);
                 }
             }
         }
-        ranks
+        places
     }
 
     /// For each Service with `externalTrafficPolicy: Local`: the nodes that have endpoints of it.
@@ -144,6 +148,10 @@ fn addresses(service: &Service) -> impl Iterator<Item = IpAddr> {
     ingress.filter_map(|ingress| ingress.ip.as_ref()?.parse().ok())
 }
 
+fn interface_of(node: &Node) -> Option<MacAddress> {
+    MacAddress::parse(node.metadata.annotations.as_ref()?.get(HARDWARE_ADDRESS)?)
+}
+
 /// A node needs an address of the same family, with which it passes connections on.
 fn candidate(node: &Node, subnet: IpCidr, family: IpFamily) -> Option<Candidate<'_>> {
     let labels = node.metadata.labels.as_ref();
@@ -156,34 +164,44 @@ fn candidate(node: &Node, subnet: IpCidr, family: IpFamily) -> Option<Candidate<
     }
     Some(Candidate {
         name: name(&node.metadata),
+        interface: interface_of(node),
         zone: labels.and_then(|labels| labels.get(ZONE_LABEL)).map(String::as_str),
         suitability: if is_ready(node) { Suitability::Good } else { Suitability::NotReady },
     })
 }
 
-/// The names of the candidates in their order. It changes little when a node comes or goes (rendezvous hashing). The best node of
+/// The candidates in their order. It changes little when a node comes or goes (rendezvous hashing). The best node of
 /// each zone comes before all others, so that the next in line survives the failure of a zone.
-fn line(address: IpAddr, mut candidates: Vec<Candidate<'_>>) -> Vec<&str> {
+fn line(address: IpAddr, mut candidates: Vec<Candidate<'_>>) -> Vec<Candidate<'_>> {
     let score = |node: &str| xxh3_64(format!("{address} {node}").as_bytes());
     candidates.sort_by_cached_key(|node| (node.suitability, score(node.name), node.name.to_owned()));
     let mut zones = BTreeSet::new();
-    let mut ranked: Vec<(Suitability, bool, &str)> =
-        candidates.iter().map(|node| (node.suitability, !zones.insert(node.zone), node.name)).collect();
-    ranked.sort_by_key(|(suitability, is_zone_taken, _)| (*suitability, *is_zone_taken));
-    ranked.into_iter().map(|(_, _, name)| name).collect()
+    let mut ranked: Vec<(Candidate<'_>, bool)> = candidates.into_iter().map(|node| (node, !zones.insert(node.zone))).collect();
+    ranked.sort_by_key(|(node, is_zone_taken)| (node.suitability, *is_zone_taken));
+    ranked.into_iter().map(|(node, _)| node).collect()
+}
+
+fn place_in(line: &[Candidate<'_>], own: &str) -> Option<Place> {
+    let (first, others) = line.split_first()?;
+    if first.name == own {
+        let equals = others.iter().filter(|node| node.suitability == first.suitability).filter_map(|node| node.interface);
+        return Some(Place { equals: equals.collect(), ..Place::default() });
+    }
+    Some(Place { rank: line.iter().position(|node| node.name == own)?, ..Place::default() })
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
 
-    use super::*;
+    use super::{super::Rank, *};
 
     const ADDRESS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 200));
 
     fn node(number: u8, zone: &str, ready: &str) -> Arc<Node> {
         let node = json!({
-            "metadata": {"name": format!("node-{number}"), "labels": {ZONE_LABEL: zone}},
+            "metadata": {"name": format!("node-{number}"), "labels": {ZONE_LABEL: zone},
+                "annotations": {HARDWARE_ADDRESS: MacAddress([2, 0xab, 0, 0, 0, number]).to_string()}},
             "status": {"addresses": [{"type": "InternalIP", "address": format!("192.0.2.{number}")}],
                 "conditions": [{"type": "Ready", "status": ready}]},
         });
@@ -211,7 +229,7 @@ mod tests {
     /// The numbers of the nodes, in line.
     fn line_of(cluster: &Cluster) -> Vec<u8> {
         let subnet = "192.0.2.0/24".parse().unwrap();
-        let rank = |number: u8| cluster.ranks(&format!("node-{number}"), subnet).get(&ADDRESS).copied();
+        let rank = |number: u8| cluster.places(&format!("node-{number}"), subnet).get(&ADDRESS).map(|place| place.rank);
         let mut line: Vec<(Rank, u8)> = (1..100).filter_map(|number| Some((rank(number)?, number))).collect();
         line.sort_unstable();
         assert!(line.iter().enumerate().all(|(position, (rank, _))| position == *rank), "each rank has one node: {line:?}");
@@ -243,6 +261,17 @@ mod tests {
         let zones: BTreeSet<&str> = line[..3].iter().map(|number| zone(*number)).collect();
         assert_eq!(zones.len(), 3, "{line:?}");
         assert_eq!(line[9..].iter().copied().collect::<BTreeSet<u8>>(), BTreeSet::from([1, 11, 21]), "{line:?}");
+    }
+
+    #[test]
+    fn the_first_in_line_knows_the_interfaces_of_its_equals() {
+        let mut nodes: Vec<_> = (1..=4).map(|number| node(number, "zone-a", "True")).collect();
+        let line = line_of(&cluster(nodes.clone()));
+        nodes[usize::from(line[1]) - 1] = node(line[1], "zone-a", "Unknown");
+        let unreadable = BTreeMap::from([(HARDWARE_ADDRESS.to_owned(), "02:ab".to_owned())]);
+        Arc::make_mut(&mut nodes[usize::from(line[2]) - 1]).metadata.annotations = Some(unreadable);
+        let places = cluster(nodes).places(&format!("node-{}", line[0]), "192.0.2.0/24".parse().unwrap());
+        assert_eq!(places[&ADDRESS].equals, BTreeSet::from([MacAddress([2, 0xab, 0, 0, 0, line[3]])]));
     }
 
     #[test]
@@ -280,8 +309,8 @@ mod tests {
         let mut cluster = cluster(vec![node(1, "zone-a", "True"), Arc::new(dual_stack)]);
         Arc::make_mut(&mut cluster.services[0]).status =
             serde_json::from_value(json!({"loadBalancer": {"ingress": [{"ip": "fd00::200"}]}})).unwrap();
-        let ranks = |node| cluster.ranks(node, "192.0.2.0/24".parse().unwrap());
-        assert_eq!(ranks("node-1"), BTreeMap::new());
-        assert_eq!(ranks("node-2"), BTreeMap::from([("fd00::200".parse().unwrap(), 0)]));
+        let places = |node| cluster.places(node, "192.0.2.0/24".parse().unwrap());
+        assert_eq!(places("node-1"), BTreeMap::new());
+        assert_eq!(places("node-2"), BTreeMap::from([("fd00::200".parse().unwrap(), Place::default())]));
     }
 }

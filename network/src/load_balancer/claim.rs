@@ -1,29 +1,45 @@
 //! Decides when this node answers for one address. No I/O and no clock: events and times come in, actions go out.
 //!
-//! The first in line takes the address when nobody else has it. The next two watch it, and take it after a few unanswered probes.
-//! Nodes that were separated may have it at the same time. When they hear each other again, the one that is later in line gives it
-//! up. If both believe to be the first, the higher hardware address does.
+//! The first three in line watch the address, and take it after a few unanswered probes. Only the node that has it knows the open
+//! connections, so each move breaks them. That is why the first in line takes it only from a node that is less suitable.
+//!
+//! Nodes that were separated may have it at the same time. When they hear each other again, the one that was cut off gives it up, or
+//! else the one that is later in line. If both believe to be the first, the higher hardware address does.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use super::arp::MacAddress;
 
 /// The position of a node in the line for an address, from 0.
 pub type Rank = usize;
 
+/// Where this node stands in the line for an address.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Place {
+    pub rank: Rank,
+    /// For the first in line: the interfaces of the nodes that are as suitable as this one.
+    pub equals: BTreeSet<MacAddress>,
+    /// This node's zone is cut off, or was a moment ago. So the clients are with another node.
+    pub is_away: bool,
+}
+
 /// How often [`Claim::tick`] must be called.
 pub const TICK: Duration = Duration::from_millis(200);
 /// After how many unanswered probes each rank takes the address. Later ranks only wait for a new ranking.
 const UNANSWERED_PROBES: [u32; 3] = [1, 3, 6];
-/// How long the first in line leaves the address to another node that answers. So a node that restarts again and again does not
-/// interrupt connections each time.
+/// How long the first in line leaves the address to a less suitable node that answers. That one may be suitable again soon.
 const PREEMPT_DELAY: Duration = Duration::from_secs(10);
 /// When to announce the address after taking it. An announcement may get lost.
 const ANNOUNCE_AFTER: [Duration; 4] =
     [Duration::ZERO, Duration::from_millis(200), Duration::from_secs(1), Duration::from_secs(3)];
+/// How often a node that finds the address on its interface asks for another holder before it announces the address. The machine
+/// may have been away together with its agent.
+const PROBES_AFTER_RESTART: u32 = 4;
 /// How often to look for another node that has the address too.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the second in line keeps an address that another node has too. Nodes later in line give it up in this time.
+/// How long nodes from the third in line on keep an address that another node has too. One that was cut off gives it up in this time.
+const LATER_YIELD_AFTER: Duration = Duration::from_millis(100);
+/// How long the second in line keeps it. Nodes later in line give it up in this time.
 const SECOND_YIELDS_AFTER: Duration = Duration::from_millis(400);
 /// How long the first in line keeps it before hardware addresses decide.
 const FIRST_YIELDS_AFTER: Duration = Duration::from_secs(3);
@@ -46,7 +62,7 @@ pub enum Action {
 #[derive(Debug)]
 pub struct Claim {
     own: MacAddress,
-    rank: Rank,
+    place: Place,
     state: State,
 }
 
@@ -63,6 +79,7 @@ struct Watch {
     /// A probe that nobody has answered yet.
     is_pending: bool,
     unanswered: u32,
+    /// Since when a node answers that is not known to be as suitable as this one.
     answered_since: Option<Duration>,
     /// Another node that believes to be the first in line has won.
     has_lost: bool,
@@ -73,6 +90,8 @@ struct Watch {
 struct Hold {
     since: Duration,
     announcements: usize,
+    /// While there are any, the clients are probably with any other node that has the address.
+    probes_left: u32,
     next_check: Duration,
     conflict: Option<Conflict>,
 }
@@ -95,13 +114,13 @@ impl Conflict {
 
 impl Claim {
     /// `own` is the hardware address of this node's interface.
-    pub fn new(own: MacAddress, rank: Rank) -> Self {
-        Self { own, rank, state: State::Watching(Watch::default()) }
+    pub fn new(own: MacAddress, place: Place) -> Self {
+        Self { own, place, state: State::Watching(Watch::default()) }
     }
 
     /// The claim to an address that this node has already, from before a restart.
-    pub fn resumed(own: MacAddress, rank: Rank, now: Duration) -> Self {
-        Self { own, rank, state: State::Holding(Hold::new(now)) }
+    pub fn resumed(own: MacAddress, place: Place, now: Duration) -> Self {
+        Self { own, place, state: State::Holding(Hold { probes_left: PROBES_AFTER_RESTART, ..Hold::new(now) }) }
     }
 
     /// Whether this node answers for the address.
@@ -109,27 +128,36 @@ impl Claim {
         matches!(self.state, State::Holding(_))
     }
 
-    pub fn set_rank(&mut self, rank: Rank) {
-        if self.rank != rank {
-            self.rank = rank;
-            if let State::Watching(watch) = &mut self.state {
-                (watch.has_lost, watch.answered_since) = (false, None);
-            }
+    pub fn set_place(&mut self, place: Place) {
+        if self.place.rank != place.rank
+            && let State::Watching(watch) = &mut self.state
+        {
+            (watch.has_lost, watch.answered_since) = (false, None);
         }
+        self.place = place;
     }
 
     /// To be called every [`TICK`], after all packets that have arrived.
     pub fn tick(&mut self, now: Duration) -> Vec<Action> {
         match &mut self.state {
             State::Watching(watch) => {
-                let Some(limit) = UNANSWERED_PROBES.get(self.rank) else { return Vec::new() };
-                if watch.next_probe_is_due(*limit) && !(self.rank == 0 && watch.can_preempt(now)) {
+                // One lost packet must not move the address, so the first in line is as patient with its equal as the second.
+                let watches_equal = watch.holder.is_some_and(|holder| self.place.equals.contains(&holder));
+                let rank = if watches_equal { 1 } else { self.place.rank };
+                let Some(limit) = UNANSWERED_PROBES.get(rank) else { return Vec::new() };
+                if watch.next_probe_is_due(*limit) && !(rank == 0 && watch.can_preempt(now)) {
                     return vec![Action::Probe(watch.holder.filter(|_| watch.unanswered == 0))];
                 }
                 self.state = State::Holding(Hold { announcements: 1, ..Hold::new(now) });
                 vec![Action::Take, Action::Announce]
             }
-            State::Holding(hold) => hold.tick(now),
+            State::Holding(hold) => {
+                if self.place.is_away {
+                    // It looks out for the node that the clients use, and no longer draws them away from it.
+                    (hold.next_check, hold.announcements) = (now, ANNOUNCE_AFTER.len());
+                }
+                hold.tick(now)
+            }
         }
     }
 
@@ -137,19 +165,20 @@ impl Claim {
     pub fn hear(&mut self, from: MacAddress, now: Duration) -> Vec<Action> {
         match &mut self.state {
             State::Watching(watch) => {
-                watch.answered_since.get_or_insert(now);
+                let is_equal = self.place.equals.contains(&from);
+                watch.answered_since = if is_equal { None } else { watch.answered_since.or(Some(now)) };
                 (watch.holder, watch.is_pending, watch.unanswered) = (Some(from), false, 0);
                 Vec::new()
             }
             State::Holding(hold) => {
                 let contested = hold.contest(from, now);
-                let gives_up = match self.rank {
+                let is_outranked = match self.place.rank {
                     0 => contested >= FIRST_YIELDS_AFTER && from < self.own,
                     1 => contested >= SECOND_YIELDS_AFTER,
-                    _ => true,
+                    _ => contested >= LATER_YIELD_AFTER,
                 };
-                if gives_up {
-                    let watch = Watch { holder: Some(from), has_lost: self.rank == 0, ..Watch::default() };
+                if is_outranked || self.place.is_away || hold.probes_left > 0 {
+                    let watch = Watch { holder: Some(from), has_lost: is_outranked && self.place.rank == 0, ..Watch::default() };
                     self.state = State::Watching(watch);
                     return vec![Action::GiveUp];
                 }
@@ -177,10 +206,14 @@ impl Watch {
 
 impl Hold {
     fn new(now: Duration) -> Self {
-        Self { since: now, announcements: 0, next_check: now + CHECK_INTERVAL, conflict: None }
+        Self { since: now, announcements: 0, probes_left: 0, next_check: now + CHECK_INTERVAL, conflict: None }
     }
 
     fn tick(&mut self, now: Duration) -> Vec<Action> {
+        if self.probes_left > 0 {
+            (self.probes_left, self.since) = (self.probes_left - 1, now);
+            return vec![Action::Probe(None)];
+        }
         let mut actions = Vec::new();
         if ANNOUNCE_AFTER.get(self.announcements).is_some_and(|after| now.saturating_sub(self.since) >= *after) {
             self.announcements += 1;

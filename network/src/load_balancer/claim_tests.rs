@@ -21,6 +21,8 @@ struct Network {
     nodes: Vec<Node>,
     now: Duration,
     packets: usize,
+    /// The nodes to which clients were told to turn.
+    announced: BTreeSet<usize>,
 }
 
 impl Network {
@@ -28,10 +30,15 @@ impl Network {
     fn new(macs: &[u8]) -> Self {
         let node = |(rank, mac): (usize, &u8)| {
             let mac = MacAddress([2, 0, 0, 0, 0, *mac]);
-            Node { mac, claim: Claim::new(mac, rank), has_address: false, is_running: true, agent_runs: true, part: 0 }
+            Node { mac, claim: Claim::new(mac, place(rank)), has_address: false, is_running: true, agent_runs: true, part: 0 }
         };
         // A clock that starts at zero would hide mistakes.
-        Self { nodes: macs.iter().enumerate().map(node).collect(), now: Duration::from_secs(1000), packets: 0 }
+        Self {
+            nodes: macs.iter().enumerate().map(node).collect(),
+            now: Duration::from_secs(1000),
+            packets: 0,
+            announced: BTreeSet::new(),
+        }
     }
 
     fn hears(&self, listener: usize, speaker: usize) -> bool {
@@ -62,6 +69,7 @@ impl Network {
                     Action::Take => self.nodes[actor].has_address = true,
                     Action::GiveUp => self.nodes[actor].has_address = false,
                     Action::Announce => {
+                        self.announced.insert(actor);
                         for listener in 0..self.nodes.len() {
                             queue.extend(self.hear(listener, actor));
                         }
@@ -100,8 +108,25 @@ impl Network {
         let now = self.now;
         let node = &mut self.nodes[index];
         node.is_running = true;
-        node.claim = if node.has_address { Claim::resumed(node.mac, index, now) } else { Claim::new(node.mac, index) };
+        node.claim =
+            if node.has_address { Claim::resumed(node.mac, place(index), now) } else { Claim::new(node.mac, place(index)) };
     }
+
+    /// Tells the first in line that all others are as suitable.
+    fn make_equal(&mut self) {
+        let equals = self.nodes[1..].iter().map(|node| node.mac).collect();
+        self.nodes[0].claim.set_place(Place { equals, ..place(0) });
+    }
+
+    fn cut_off(&mut self, index: usize) {
+        let node = &mut self.nodes[index];
+        node.part = 1;
+        node.claim.set_place(Place { is_away: true, ..node.claim.place.clone() });
+    }
+}
+
+fn place(rank: Rank) -> Place {
+    Place { rank, ..Place::default() }
 }
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -117,12 +142,84 @@ fn the_next_in_line_takes_over_in_less_than_two_seconds() {
     network.kill(1);
     network.run(Duration::from_millis(1600));
     assert_eq!(network.holders(), [2]);
-    // The first in line comes back, and leaves the address where it is for some time.
+    // The first in line comes back, and leaves the address to a less suitable node for some time.
     network.revive(0);
     network.run(5 * SECOND);
     assert_eq!(network.holders(), [2]);
     network.run(7 * SECOND);
     assert_eq!(network.holders(), [0]);
+}
+
+#[test]
+fn a_node_that_comes_back_leaves_the_address_to_its_equal() {
+    let mut network = Network::new(&[1, 2, 3]);
+    network.run(SECOND);
+    network.kill(0);
+    network.run(5 * SECOND);
+    network.revive(0);
+    network.make_equal();
+    network.announced.clear();
+    network.run(60 * SECOND);
+    // Two probes get lost.
+    network.nodes[0].part = 1;
+    network.run(2 * TICK);
+    network.nodes[0].part = 0;
+    network.run(SECOND);
+    assert_eq!((network.holders(), network.announced.len()), (vec![1], 0));
+
+    // The other one is no longer as suitable.
+    network.nodes[0].claim.set_place(place(0));
+    network.run(9 * SECOND);
+    assert_eq!(network.holders(), [1]);
+    network.run(3 * SECOND);
+    assert_eq!(network.holders(), [0]);
+}
+
+#[test]
+fn the_first_in_line_takes_over_from_an_equal_that_dies() {
+    let mut network = Network::new(&[1, 2]);
+    network.kill(0);
+    network.run(5 * SECOND);
+    network.revive(0);
+    network.make_equal();
+    network.run(5 * SECOND);
+    network.kill(1);
+    network.run(SECOND);
+    assert_eq!(network.holders(), [0]);
+}
+
+#[test]
+fn a_node_that_was_cut_off_draws_no_clients_away_when_it_returns() {
+    for (holder, away, ticks) in (0..3).flat_map(|a| (0..3).flat_map(move |b| (25..50).map(move |ticks| (a, b, ticks)))) {
+        let mut network = Network::new(&[1, 2, 3]);
+        network.nodes[holder].has_address = true;
+        network.revive(holder);
+        network.make_equal();
+        network.run(5 * SECOND);
+        assert_eq!(network.holders(), [holder]);
+        network.cut_off(away);
+        network.run(ticks * TICK);
+        let serving: Vec<usize> = network.holders().into_iter().filter(|node| *node != away).collect();
+        network.nodes[away].part = 0;
+        network.announced.clear();
+        network.run(30 * SECOND);
+        assert_eq!(network.holders(), serving, "{holder} had it, and {away} was away for {ticks} ticks");
+        assert!(!network.announced.contains(&away), "{holder} had it, and {away} was away for {ticks} ticks");
+    }
+}
+
+#[test]
+fn an_agent_that_finds_an_old_address_leaves_it_to_the_node_that_took_over() {
+    let mut network = Network::new(&[1, 2, 3]);
+    network.run(SECOND);
+    network.nodes[0].is_running = false;
+    network.run(10 * SECOND);
+    network.announced.clear();
+    network.revive(0);
+    network.make_equal();
+    network.run(30 * SECOND);
+    assert_eq!(network.holders(), [1]);
+    assert!(!network.announced.contains(&0));
 }
 
 #[test]
@@ -132,7 +229,7 @@ fn the_second_and_the_third_may_die_together_with_the_first() {
     (0..3).for_each(|index| network.kill(index));
     network.run(5 * SECOND);
     assert_eq!(network.holders(), [0; 0], "the fourth waits for a new ranking");
-    network.nodes[3].claim.set_rank(0);
+    network.nodes[3].claim.set_place(place(0));
     network.run(SECOND);
     assert_eq!(network.holders(), [3]);
 }
@@ -145,7 +242,7 @@ fn a_node_keeps_its_address_while_its_agent_restarts() {
     network.run(60 * SECOND);
     assert_eq!(network.holders(), [0]);
     network.nodes[0].agent_runs = true;
-    network.nodes[0].claim = Claim::resumed(network.nodes[0].mac, 0, network.now);
+    network.nodes[0].claim = Claim::resumed(network.nodes[0].mac, place(0), network.now);
     network.run(10 * SECOND);
     assert_eq!(network.holders(), [0]);
 }
@@ -154,7 +251,7 @@ fn a_node_keeps_its_address_while_its_agent_restarts() {
 fn two_nodes_that_both_believe_to_be_first_agree() {
     for macs in [[1, 2], [2, 1]] {
         let mut network = Network::new(&macs);
-        network.nodes[1].claim = Claim::new(network.nodes[1].mac, 0);
+        network.nodes[1].claim = Claim::new(network.nodes[1].mac, place(0));
         network.nodes[1].part = 1;
         network.run(10 * SECOND);
         assert_eq!(network.holders(), [0, 1]);
@@ -171,7 +268,7 @@ fn a_node_without_an_agent_is_not_fought_forever() {
     network.run(SECOND);
     network.nodes[0].agent_runs = false;
     // A new ranking no longer counts on the node.
-    network.nodes[1].claim.set_rank(0);
+    network.nodes[1].claim.set_place(place(0));
     network.run(20 * SECOND);
     network.packets = 0;
     network.run(60 * SECOND);
@@ -183,18 +280,22 @@ proptest! {
     #[test]
     fn nodes_agree_after_faults(
         macs in Just([1_u8, 2, 3, 4]).prop_shuffle(),
-        faults in proptest::collection::vec((0_usize..4, 0_u8..4, 0_u64..15_000), 0..12),
+        faults in proptest::collection::vec((0_usize..4, 0_u8..6, 0_u64..15_000), 0..12),
     ) {
         let mut network = Network::new(&macs);
         for (node, fault, pause) in faults {
             match fault {
                 0 => network.kill(node),
                 1 => network.revive(node),
+                4 => network.cut_off(node),
+                5 => network.make_equal(),
                 part => network.nodes[node].part = usize::from(part) - 2,
             }
             network.run(Duration::from_millis(pause));
         }
         (0..4).for_each(|node| network.nodes[node].part = 0);
+        network.run(SECOND);
+        (0..4).for_each(|node| network.nodes[node].claim.place.is_away = false);
         network.run(30 * SECOND);
         let first = (0..4).find(|node| network.nodes[*node].is_running);
         // The fourth in line takes an address only after a new ranking.

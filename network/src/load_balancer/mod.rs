@@ -1,7 +1,7 @@
 //! Answers for the addresses of Services of type LoadBalancer in the local network.
 //!
 //! One node answers for each address. Every node ranks the nodes in the same way (`candidates.rs`), so they agree without talking to
-//! a master. The second and the third in line ask the network several times a second who has the address (`claim.rs`). When nobody
+//! a master. The first three in line ask the network several times a second who has the address (`claim.rs`). When nobody
 //! answers, they take it over. The answers come from the kernel, so an agent that restarts keeps its addresses.
 //!
 //! Packets that arrive for an address are translated by the rules for Services, which this module does not know.
@@ -14,5 +14,7 @@ mod interface;
 mod ndp;
 mod neighbours;
 
-pub use announcer::{announce, follow_services, withdraw_all};
-pub use claim::Rank;
+pub use announcer::{announce, follow_services, hardware_address, withdraw_all};
+pub use arp::MacAddress;
+pub use candidates::HARDWARE_ADDRESS;
+pub use claim::{Place, Rank};

@@ -67,7 +67,7 @@ impl Steering {
         let [silent, returning] = places.each_ref().map(|places| nodes_in(places, machines));
         self.places = places;
         self.machines = machines.clone();
-        let avoided = Avoided { silent, returning };
+        let avoided = Avoided { silent, returning, is_away: self.own_remaining > 0 };
         (std::mem::replace(&mut self.avoided, avoided.clone()) != avoided).then_some(avoided)
     }
 }
@@ -106,7 +106,9 @@ mod tests {
                 avoided = steering.next_round(&view, &machines).unwrap_or(avoided);
             }
             let list = |nodes: &NodeSet| nodes.names.iter().cloned().collect::<Vec<_>>().join(" ");
-            assert_eq!(format!("{}|{}", list(&avoided.silent), list(&avoided.returning)), *expected, "{zones:?} for {rounds}");
+            let away = if avoided.is_away { " away" } else { "" };
+            let actual = format!("{}|{}{away}", list(&avoided.silent), list(&avoided.returning));
+            assert_eq!(actual, *expected, "{zones:?} for {rounds}");
         }
     }
 
@@ -119,6 +121,6 @@ mod tests {
 
     #[test]
     fn a_zone_that_was_cut_off_uses_its_own_pods_and_then_avoids_them() {
-        check(&[2, 1, 1], &[("b c", 100, "b0 c0|"), ("c", 1, "c0|a0 a1"), ("", 48, "|a0 a1"), ("", 1, "|")]);
+        check(&[2, 1, 1], &[("b c", 100, "b0 c0| away"), ("c", 1, "c0|a0 a1 away"), ("", 48, "|a0 a1 away"), ("", 1, "|")]);
     }
 }

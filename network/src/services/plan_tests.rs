@@ -56,7 +56,11 @@ pub fn node() -> ThisNode {
             .iter()
             .map(|it| it.parse().unwrap())
             .collect(),
-        avoided: Arc::new(Avoided { silent: nodes("silent", "10.1.8.0/24"), returning: nodes("returning", "10.1.9.0/24") }),
+        avoided: Arc::new(Avoided {
+            silent: nodes("silent", "10.1.8.0/24"),
+            returning: nodes("returning", "10.1.9.0/24"),
+            is_away: false,
+        }),
     }
 }
 

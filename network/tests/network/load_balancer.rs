@@ -12,7 +12,7 @@ use std::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use trireme_containers::testing::namespace::{Namespace, ip};
-use trireme_network::load_balancer::{Rank, announce};
+use trireme_network::load_balancer::{Place, Rank, announce};
 use trireme_primitives::ip_cidr::IpCidr;
 
 use crate::support::{output, switch};
@@ -25,7 +25,7 @@ const ADDRESSES: [IpAddr; 2] = [IPV4, IPV6];
 struct Node {
     machine: Namespace,
     number: u8,
-    ranks: watch::Sender<Option<BTreeMap<IpAddr, Rank>>>,
+    ranks: watch::Sender<Option<BTreeMap<IpAddr, Place>>>,
     stop: CancellationToken,
     agent: Option<thread::JoinHandle<()>>,
 }
@@ -67,7 +67,7 @@ impl Node {
     }
 
     fn set_rank(&self, rank: Rank) {
-        self.ranks.send_replace(Some(BTreeMap::from(ADDRESSES.map(|address| (address, rank)))));
+        self.ranks.send_replace(Some(BTreeMap::from(ADDRESSES.map(|address| (address, Place { rank, ..Place::default() })))));
     }
 }
 

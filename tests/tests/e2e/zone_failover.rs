@@ -95,6 +95,9 @@ async fn the_leaders_zone_loses_its_power_and_its_pods_leave_and_come_back() {
     let demo = Demo::start(9).await;
     let cluster = &demo.cluster;
     assert!(cluster.trireme(&["zones", "check"]).contains("zone-b: everything survives its loss"));
+    let interface =
+        cluster.kubectl().ok(&["get", "node/node-2", "-o", r"jsonpath={.metadata.annotations.trireme\.io/hardware-address}"]);
+    assert_eq!(interface.split(':').count(), 6, "other nodes know by {interface:?} that it may keep a load balancer's address");
     if cluster.leader().await != "master-2" {
         cluster.trireme(&["leader", "move", "master-2"]);
     }
@@ -169,10 +172,11 @@ mod long {
         wait_until_served(in_zone).await;
         let demo = Demo { client: demo.cluster.client("master-1").await, ..demo };
         demo.wait_for_pods([3, 0, 3]).await;
+        wait_until_served(&callers[2..]).await;
         sleep(3 * FAULT_TIME).await;
         demo.cluster.trireme(&["heal"]);
         demo.wait_for_pods([2, 2, 2]).await;
-        assert_no_failure(in_zone, "while the zone is cut off, and while it returns");
+        assert_no_failure(&callers, "while the zone is cut off, and while it returns");
     }
 
     #[tokio::test]

@@ -60,6 +60,12 @@ pub(crate) enum Power {
 pub(crate) async fn set_power(spec: &ClusterSpec, process: &str, power: Power) -> Result<()> {
     if let Some(port) = port_of(spec, process) {
         ip(&["link", "set", &port, if power == Power::On { "up" } else { "down" }]).await?;
+        if power == Power::Off {
+            // A machine starts without the addresses of load balancers. Only those have this scope, or this flag.
+            let namespace = namespaces::name(spec, process);
+            ip(&["-n", &namespace, "-4", "addr", "flush", "dev", "eth0", "scope", "host"]).await?;
+            ip(&["-n", &namespace, "-6", "addr", "flush", "dev", "eth0", "deprecated"]).await?;
+        }
     }
     Ok(())
 }

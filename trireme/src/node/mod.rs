@@ -13,7 +13,11 @@ use rustls::ServerConfig;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_containers::{choice::RuntimeChoice, mounts::unmount_under, runtime::RuntimeKind};
 use trireme_controlloop::{Informers, client};
-use trireme_network::{ENCRYPTION_KEY, reachability};
+use trireme_network::{
+    ENCRYPTION_KEY,
+    load_balancer::{HARDWARE_ADDRESS, hardware_address},
+    reachability,
+};
 use trireme_nodeagent::{NodeAgentConfig, capacity::machine, registry::provider::CredentialProvider, volume::pods_directory};
 use trireme_primitives::clock::SystemClock;
 use trireme_transport::{
@@ -50,6 +54,8 @@ pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> 
     config.pull_records = Some(runtime::image_folder(&settings).join("pull-records"));
     let has_real_pods = runtime.kind() == RuntimeKind::Real;
     if has_real_pods {
+        let interface = hardware_address(settings.address).await;
+        config.annotations.insert(HARDWARE_ADDRESS.to_owned(), interface.as_ref().map(ToString::to_string));
         config.services = Some(informers.get());
         config.more_counters = Some(|| Box::pin(reachability::crossing_counters()));
     }

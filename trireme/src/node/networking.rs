@@ -86,7 +86,14 @@ pub async fn run(
     };
     let balancing = async {
         if enabled(LOAD_BALANCERS) {
-            load_balancer::follow_services(informers.clone(), settings.name.clone(), settings.address, shutdown.clone()).await;
+            load_balancer::follow_services(
+                informers.clone(),
+                settings.name.clone(),
+                settings.address,
+                avoided.clone(),
+                shutdown.clone(),
+            )
+            .await;
         } else if let Err(error) = load_balancer::withdraw_all(settings.address).await {
             tracing::warn!(%error, "failed to give up the addresses of load balancers");
         }
