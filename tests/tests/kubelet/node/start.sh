@@ -44,6 +44,8 @@ start_registries() {
 start_containerd() {
   mkdir cni containerd
   fill network.conflist cni/network.conflist
+  # The portmap plug-in fails when the first two pods with host ports both find that its chains are missing.
+  for chain in SETMARK MASQ DNAT; do iptables --table nat --new-chain "CNI-HOSTPORT-$chain"; done
   fill containerd.toml
   PATH=$PEER:$PATH containerd --config containerd.toml > containerd.log 2>&1 &
   until grep -q 'containerd successfully booted' containerd.log; do sleep 0.1; done
