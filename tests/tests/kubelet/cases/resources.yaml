@@ -151,6 +151,8 @@ resize-in-place:
     - patch: { spec: { containers: [{ name: main, resources: { requests: { cpu: 20m }, limits: { cpu: 700m, memory: 96Mi } } }] } }
       part: resize
     - until: ResizeCompleted
+    # A busy kubelet sends that event before the limits have changed.
+    - node: until kubectl get pod app -o 'jsonpath={.status.containerStatuses[0].resources.limits}' | grep -q '700m.*96Mi'; do sleep 0.3; done
     - exec: limits
   show: [status, conditions, status.containerStatuses.0.resources, status.observedGeneration]
 resize-with-restart:
@@ -170,6 +172,7 @@ resize-down:
     - patch: { spec: { containers: [{ name: main, resources: { limits: { cpu: 400m, memory: 48Mi } } }] } }
       part: resize
     - until: ResizeCompleted
+    - node: until kubectl get pod app -o 'jsonpath={.status.containerStatuses[0].resources.limits}' | grep -q '400m.*48Mi'; do sleep 0.3; done
     - exec: limits
   show: [status]
 eviction-empty-dir-too-large:
