@@ -102,7 +102,8 @@ bandwidth:
   run: exec pause
   steps:
     - until: running
-    - node: tc qdisc show dev $(ip -o route get $POD_IP | sed 's/.* dev \([^ ]*\).*/\1/') | grep -o 'rate [^ ]*'
+    # The interfaces of other pods can interrupt the kernel's answer.
+    - node: until tc qdisc show dev $(ip -o route get $POD_IP | sed 's/.* dev \([^ ]*\).*/\1/') 2> /dev/null | grep -o 'rate [^ ]*'; do sleep 0.3; done
 bandwidth-unreasonable:
   metadata: { annotations: { kubernetes.io/egress-bandwidth: "10" } }
   mentions: [bandwidth]
