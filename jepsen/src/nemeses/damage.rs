@@ -25,6 +25,8 @@ use crate::{
 
 /// In every error about a wrong checksum.
 const CORRUPT: &str = "corrupt";
+/// The state ends at a damaged record of its write-ahead log. A member says this if Raft's log cannot restore the rest.
+const STATE_ENDS_EARLY: &str = "the state in the data folder ends before its log starts";
 const REACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 // RocksDB's write-ahead log: blocks of fragments, each with a checksum, a length and a type.
@@ -76,7 +78,8 @@ pub async fn flip_stored_bit(mut fault: ActiveFault<'_>, engine: &str) -> Result
     flip_bit(files.choose(&mut fault.random).context("the member has no data")?, &mut fault.random)?;
     member.process.start(FailPoints::None)?;
     fault.wait(1.0).await;
-    fault.check_last_words(member, CORRUPT);
+    let ends_early = engine == "state" && member.process.current_log().contains(STATE_ENDS_EARLY);
+    fault.check_last_words(member, if ends_early { STATE_ENDS_EARLY } else { CORRUPT });
     replace_damaged(&cluster, position).await
 }
 
