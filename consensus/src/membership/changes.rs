@@ -7,7 +7,7 @@ use std::{
 };
 
 use openraft::{
-    ChangeMembers,
+    ChangeMembers, RaftMetrics,
     errors::{ChangeMembershipError, ClientWriteError, RaftError},
 };
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -21,7 +21,10 @@ use crate::{
     group_rules::{Refusal, group_command_version, updated_member},
     member::Member,
     membership::group::GroupObserver,
-    raft::{types::StoredMembership, wire::proto::JoinRequest},
+    raft::{
+        types::{StoredMembership, TypeConfig},
+        wire::proto::JoinRequest,
+    },
     requests::read_index::OwnReadIndex,
 };
 
@@ -152,6 +155,11 @@ impl MembershipChanges {
             fail_point!("membership/change/before");
             let changed = raft.change_membership(change, retain).await;
             fail_point!("membership/change/after");
+            if let Ok(answer) = &changed {
+                // openraft answers before it publishes the new members. The next change and the caller must not see the old ones.
+                let is_published = |metrics: &RaftMetrics<TypeConfig>| *metrics.membership_config.log_id() >= Some(answer.log_id);
+                let _has_stopped = raft.wait(None).metrics(is_published, "the new members").await;
+            }
             drop(lock);
             changed
         });

@@ -29,7 +29,9 @@ async fn a_member_that_lost_its_data_is_replaced_by_a_new_learner_with_a_snapsho
     cluster.members[&follower].add_learner(new, member).await.unwrap();
     eventually("the learner has caught up and votes", || async { cluster.members[&leader].promote(new).await.ok() }).await;
     converge(&cluster).await;
-    assert!(cluster.members[&new].status().members.iter().any(|one| one.member_id == new && one.voter));
+    // The two others are a quorum for its promotion.
+    let knows_that_it_votes = || cluster.members[&new].status().members.iter().any(|one| one.member_id == new && one.voter);
+    eventually("the new member knows that it votes", || async { knows_that_it_votes().then_some(()) }).await;
     assert_eq!(cluster.members[&new].status().members.len(), 3);
     write(&cluster.members[&new], "from the new member", "yes").await.unwrap();
     for member in cluster.members.values() {
@@ -53,6 +55,35 @@ async fn a_member_that_was_down_for_long_catches_up_by_snapshot() {
     cluster.restart(away).await.unwrap();
     converge(&cluster).await;
     assert_eq!(read(&cluster.members[&away], "before").await.unwrap().as_deref(), Some("yes"));
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_shows_a_change_as_soon_as_it_has_answered() {
+    let mut cluster = Cluster::start_with(1, test_timing(), Limits::default(), |_| Disk::in_memory()).await;
+    let (leader, _) = cluster.leader().await;
+    let learner = cluster.start_new(id(9)).await;
+    cluster.kill(id(9)).await;
+    let leader = &cluster.members[&leader];
+    let is_listed = || leader.status().members.iter().any(|one| one.member_id == id(9));
+    // Writes keep openraft in one round of its loop, at whose end it publishes the members.
+    let writing = futures::future::join_all((0..32).map(|number| async move {
+        loop {
+            write(leader, format!("key/{number}"), "value").await.unwrap();
+        }
+    }));
+    let changing = async {
+        for round in 0..200 {
+            leader.add_learner(id(9), learner.clone()).await.unwrap();
+            assert!(is_listed(), "round {round}");
+            leader.remove(id(9)).await.unwrap();
+            assert!(!is_listed(), "round {round}");
+        }
+    };
+    tokio::select! {
+        _ = writing => unreachable!("the writers never end"),
+        () = changing => {}
+    }
     cluster.shutdown().await;
 }
 
