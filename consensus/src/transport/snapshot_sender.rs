@@ -17,7 +17,7 @@ use super::{answer_deadline::Unanswered, channel::Client};
 use crate::raft::{
     snapshot::{self, SnapshotData},
     types::{TypeConfig, Vote},
-    wire::proto::{BeginSnapshotRequest, InstallSnapshotRequest, SnapshotChunk},
+    wire::proto::{BeginSnapshotRequest, InstallSnapshotRequest, SnapshotChunk, StatusRequest},
 };
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -38,6 +38,7 @@ pub async fn send(
     let SnapshotData::Own(machine) = snapshot.snapshot else {
         return Err(NetworkError::from_string("a received snapshot cannot be sent").into());
     };
+    wait_until_answering(client, answer_timeout).await;
     let source = tokio::task::spawn_blocking(move || machine.begin_snapshot())
         .await
         .map_err(|error| NetworkError::new(&error))?
@@ -70,6 +71,14 @@ pub async fn send(
                 _ => NetworkError::new(&status).into(),
             });
         }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Preparing a snapshot reads the whole state twice. For a member that is down, the leader would do that again and again.
+async fn wait_until_answering(client: &Client, answer_timeout: Duration) {
+    let mut client = client.clone();
+    while with_timeout(answer_timeout, client.status(StatusRequest {})).await.is_err() {
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }

@@ -78,6 +78,11 @@ impl Crashes {
         self.group.cluster.leader().await.0
     }
 
+    async fn wait_purged(&self, member: MemberId, beyond: Option<u64>) {
+        let is_purged = || self.group.log_bounds(member).is_some_and(|bounds| bounds.purged > beyond);
+        eventually("the log is purged", || async { is_purged().then_some(()) }).await;
+    }
+
     fn follower(&self, leader: MemberId) -> MemberId {
         self.group.others(leader)[usize::try_from(self.run % 2).unwrap()]
     }
@@ -292,13 +297,8 @@ async fn power_loss_during_a_snapshot_leaves_the_old_state_or_the_new() {
         crashes.group.cut_power(away);
         crashes.group.stop_after_power_loss(away).await;
         let behind = crashes.group.cluster.members[&leader].status().last_log;
-        // The leader prepares a snapshot while the follower is still down, so it may reach the point before the restart.
         let leader_power_loss = (by == Role::Leader).then(|| crashes.group.arm(leader, point));
-        eventually("the log is purged, or the leader's power is cut", || async {
-            let bounds = crashes.group.log_bounds(leader);
-            bounds.is_none_or(|bounds| bounds.purged > behind).then_some(())
-        })
-        .await;
+        crashes.wait_purged(leader, behind).await;
         match leader_power_loss {
             Some(power_loss) => {
                 crashes.group.restart(away).await;
@@ -315,6 +315,26 @@ async fn power_loss_during_a_snapshot_leaves_the_old_state_or_the_new() {
         }
         crashes.check(point, writers).await;
     }
+    crashes.group.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_prepares_no_snapshot_for_a_member_that_is_down() {
+    const POINT: &str = "snapshot/begin/before";
+    let mut crashes = Crashes::start().await;
+    let leader = crashes.leader().await;
+    let writers = crashes.start_writers();
+    let away = crashes.follower(leader);
+    crashes.members.lock().unwrap().remove(&away);
+    crashes.group.cut_power(away);
+    crashes.group.stop_after_power_loss(away).await;
+    let behind = crashes.group.cluster.members[&leader].status().last_log;
+    let mut begun = Box::pin(crashes.group.arm_action(leader, POINT, || ()).wait(POINT));
+    crashes.wait_purged(leader, behind).await;
+    assert!(tokio::time::timeout(std::time::Duration::from_secs(2), &mut begun).await.is_err());
+    crashes.group.restart(away).await;
+    crashes.use_running_members();
+    crashes.check(POINT, writers).await;
     crashes.group.stop().await;
 }
 
