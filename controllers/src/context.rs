@@ -7,7 +7,11 @@ use tokio_util::sync::CancellationToken;
 use trireme_controlloop::{Informers, Recorder};
 use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 
-use crate::{address_pool::AddressPool, held_pods::HeldPods, zone_metrics::ZoneMetrics};
+use crate::{
+    address_pool::AddressPool,
+    held_pods::{HeldPods, LeavingPods},
+    zone_metrics::ZoneMetrics,
+};
 
 /// How the controllers run.
 #[derive(Clone, Debug)]
@@ -116,6 +120,7 @@ pub struct ControllerContext {
     pub config: ControllersConfig,
     pub clock: Arc<dyn Clock>,
     pub(crate) held_pods: HeldPods,
+    pub(crate) leaving_pods: LeavingPods,
     /// Cancelled when all controllers have to stop.
     pub shutdown: CancellationToken,
     /// The controller's own seed.

@@ -15,21 +15,22 @@ use trireme_placement::pod_summary::PodSummary;
 
 /// A patch for the pod's status.
 pub fn disruption(reason: &str, message: &str, now: Timestamp) -> Value {
-    json!({ "conditions": [
-        { "type": "DisruptionTarget", "status": "True", "reason": reason, "message": message, "lastTransitionTime": Time(now) },
-    ] })
+    json!({ "conditions": [disruption_target(reason, message, now)] })
 }
 
-/// Gives the pod that condition, and deletes it with its own grace period. A pod that is gone already is no error.
-pub async fn delete_disrupted(
-    client: &Client,
-    pod: &PodSummary,
-    reason: &str,
-    message: &str,
-    now: Timestamp,
-) -> Result<(), ControllerError> {
+pub fn disruption_target(reason: &str, message: &str, now: Timestamp) -> Value {
+    json!({ "type": "DisruptionTarget", "status": "True", "reason": reason, "message": message, "lastTransitionTime": Time(now) })
+}
+
+/// The condition that removes a pod from Endpoints.
+pub fn not_ready(now: Timestamp) -> Value {
+    json!({ "type": "Ready", "status": "False", "lastTransitionTime": Time(now) })
+}
+
+/// Patches the pod's status, and deletes the pod with its own grace period. A pod that is gone already is no error.
+pub async fn delete_disrupted(client: &Client, pod: &PodSummary, status: Value) -> Result<(), ControllerError> {
     let key = ObjectKey::of(pod);
-    match pod.patch_status(client, disruption(reason, message, now)).await {
+    match pod.patch_status(client, status).await {
         Err(failure) if is_not_found(&failure) => return Ok(()),
         outcome => outcome.doing(|| format!("marking pod {key} as disrupted"))?,
     }

@@ -1,5 +1,5 @@
-//! The pods that stay on their unreachable nodes, although their tolerations have ended. The controller of zones decides that, and
-//! the controller that evicts pods from tainted nodes asks.
+//! The pods that stay on their unreachable nodes, although their tolerations have ended, and those that are about to be replaced.
+//! The controller of zones decides that, and the controllers of the nodes' life cycle ask.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -32,5 +32,19 @@ impl HeldPods {
             Held::All => true,
             Held::Only(uids) => uids.contains(uid),
         }
+    }
+}
+
+/// The UIDs of the pods whose replacement also marks them as not ready. Clones share their content.
+#[derive(Clone, Debug, Default)]
+pub struct LeavingPods(Arc<Mutex<HashSet<String>>>);
+
+impl LeavingPods {
+    pub fn set(&self, uids: HashSet<String>) {
+        *self.0.lock() = uids;
+    }
+
+    pub fn contains(&self, uid: &str) -> bool {
+        self.0.lock().contains(uid)
     }
 }

@@ -78,7 +78,7 @@ use std::sync::Arc;
 
 pub use context::{AccountClients, ControllerContext, ControllersConfig, Master, Masters};
 use futures::future::BoxFuture;
-use held_pods::HeldPods;
+use held_pods::{HeldPods, LeavingPods};
 use k8s_openapi::api::{apps::v1::ReplicaSet, core::v1::ReplicationController};
 use kube::Client;
 use replica_set::ReplicaOwner;
@@ -205,6 +205,7 @@ pub async fn run(
     let sink = RecorderSink::new(clock.clone());
     let mut controllers = JoinSet::new();
     let held_pods = HeldPods::default();
+    let leaving_pods = LeavingPods::default();
     for (position, entry) in CONTROLLERS.iter().enumerate() {
         let start = match entry.name {
             name if !config.disabled.contains(name) => entry.start,
@@ -222,6 +223,7 @@ pub async fn run(
             config: config.clone(),
             clock: clock.clone(),
             held_pods: held_pods.clone(),
+            leaving_pods: leaving_pods.clone(),
             shutdown: shutdown.clone(),
             seed: config.seed.wrapping_mul(31).wrapping_add(position as u64),
         };

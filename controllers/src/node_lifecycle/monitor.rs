@@ -12,12 +12,9 @@ use std::{
 
 use futures::StreamExt;
 use jiff::Timestamp;
-use k8s_openapi::{
-    api::{
-        coordination::v1::Lease,
-        core::v1::{Node, NodeCondition},
-    },
-    apimachinery::pkg::apis::meta::v1::Time,
+use k8s_openapi::api::{
+    coordination::v1::Lease,
+    core::v1::{Node, NodeCondition},
 };
 use kube::{
     Api, Client,
@@ -41,7 +38,7 @@ use super::{
     taints::{Eviction, desired, is_evicting},
     zones::{ClusterHealth, NodeCounts, ZoneKey, Zones, zone_of},
 };
-use crate::pod_status;
+use crate::{disruption::not_ready, held_pods::LeavingPods, pod_status};
 
 /// How often to check which nodes their zone's rate allows to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
@@ -52,6 +49,7 @@ pub struct Monitor {
     pub nodes: Arc<Informer<Node>>,
     pub leases: Arc<Informer<Lease>>,
     pub index: Arc<PodIndex>,
+    pub leaving: LeavingPods,
     /// Nodes whose taints have to be checked.
     pub queue: Arc<WorkQueue<ObjectKey>>,
     pub recorder: Recorder,
@@ -145,7 +143,8 @@ impl Monitor {
             let nodes = unreachable.borrow_and_update().clone();
             for node in &nodes {
                 let pods = if unreachable.borrow().contains(node) { self.index.pods(node) } else { Vec::new() };
-                let ready: Vec<&PodSummary> = pods.iter().map(|pod| &**pod).filter(|pod| pod_status::is_ready(pod)).collect();
+                let is_unmarked = |pod: &&PodSummary| pod_status::is_ready(pod) && !self.leaving.contains(uid(&pod.metadata));
+                let ready: Vec<&PodSummary> = pods.iter().map(|pod| &**pod).filter(is_unmarked).collect();
                 futures::stream::iter(ready).for_each_concurrent(CONCURRENT_REQUESTS, |pod| self.mark_not_ready(pod)).await;
             }
         }
@@ -202,8 +201,7 @@ impl Monitor {
     /// This removes the pod from Endpoints. The node agent reports the true state when it is back.
     async fn mark_not_ready(&self, pod: &PodSummary) {
         let key = ObjectKey::of(pod);
-        let not_ready = json!({ "type": "Ready", "status": "False", "lastTransitionTime": Time(self.clock.now()) });
-        match pod.patch_status(&self.client, json!({ "conditions": [not_ready] })).await {
+        match pod.patch_status(&self.client, json!({ "conditions": [not_ready(self.clock.now())] })).await {
             Ok(()) => self.recorder.event(pod, EventKind::Warning, "NodeNotReady", "Node is not ready"),
             Err(failure) if is_conflict(&failure) || is_not_found(&failure) => {
                 debug!(pod = %key, "the pod was changed or deleted")

@@ -22,7 +22,12 @@ use super::{
     taints::UNREACHABLE,
     tolerations::{TolerationTime, toleration_time},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop, disruption::delete_disrupted, held_pods::HeldPods};
+use crate::{
+    context::ControllerContext,
+    control_loop::ControlLoop,
+    disruption::{delete_disrupted, disruption},
+    held_pods::HeldPods,
+};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "taint-eviction-controller";
@@ -147,7 +152,7 @@ impl Controller {
     async fn evict(&self, key: &ObjectKey, pod: &PodSummary) -> Result<(), ControllerError> {
         info!(pod = %key, "evicting a pod from a tainted node");
         let message = "Taint manager: deleting due to NoExecute taint";
-        delete_disrupted(&self.client, pod, "DeletionByTaintManager", message, self.clock.now()).await?;
+        delete_disrupted(&self.client, pod, disruption("DeletionByTaintManager", message, self.clock.now())).await?;
         self.recorder.event(pod, EventKind::Normal, REASON, format!("Marking for deletion Pod {key}"));
         Ok(())
     }

@@ -10,6 +10,7 @@ use std::{
 
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Node;
+use serde_json::json;
 use tokio::time::{Instant, sleep};
 use trireme_controlloop::{
     EventKind, ObjectKey,
@@ -26,7 +27,7 @@ use super::{
     state::{age, are_most_down},
 };
 use crate::{
-    disruption::delete_disrupted,
+    disruption::{delete_disrupted, disruption_target, not_ready},
     held_pods::Held,
     node_lifecycle::{UNREACHABLE, node_of},
     pod_status,
@@ -66,7 +67,10 @@ pub async fn run(controller: &Controller) {
             } else {
                 candidates.retain(|candidate| candidate.needs_room.is_none());
             }
+            let leaving = &controller.context.leaving_pods;
+            leaving.set(candidates.iter().map(|candidate| uid(&candidate.pod.metadata).to_owned()).collect());
             futures::stream::iter(candidates).for_each_concurrent(CONCURRENT_REQUESTS, |one| replace(controller, one)).await;
+            leaving.set(HashSet::new());
         }
         if zones.values().any(|zone| zone.state.is_down()) {
             sleep(PASS_INTERVAL).await;
@@ -131,7 +135,11 @@ async fn replace(controller: &Controller, Candidate { pod, zone, .. }: Candidate
     let current = controller.pods.get(&key).filter(|current| current.metadata.uid == pod.metadata.uid);
     let Some(pod) = current.filter(|pod| is_lost && pod_status::is_active(pod)) else { return };
     let message = format!("The zone {zone} is lost; replacing the pod in another one");
-    match delete_disrupted(&controller.context.client, &pod, "ZoneLost", &message, controller.now()).await {
+    let mut conditions = vec![disruption_target("ZoneLost", &message, controller.now())];
+    if pod_status::is_ready(&pod) {
+        conditions.push(not_ready(controller.now()));
+    }
+    match delete_disrupted(&controller.context.client, &pod, json!({ "conditions": conditions })).await {
         Ok(()) => {
             controller.context.recorder.event(&*pod, EventKind::Warning, "ZoneLost", message);
             controller.context.config.zone_metrics.replaced_pods.inc();
