@@ -132,11 +132,15 @@ impl Workers {
         let (handle, run) = worker::new(Arc::clone(&self.agent), desired, self.shutdown.clone());
         let agent = Arc::clone(&self.agent);
         let pod = uid.to_owned();
+        let shutdown = self.shutdown.clone();
         let task = self.tasks.spawn(async move {
             tokio::time::sleep(delay).await;
             run.await;
-            agent.ledger.release(&pod);
-            agent.pods.write().remove(&pod);
+            // At a shutdown the pod goes on running. Housekeeping that is under way would take it for an orphan.
+            if !shutdown.is_cancelled() {
+                agent.ledger.release(&pod);
+                agent.pods.write().remove(&pod);
+            }
         });
         self.pods_of_tasks.insert(task.id(), uid.to_owned());
         handle

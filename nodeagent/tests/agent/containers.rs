@@ -1,6 +1,6 @@
 //! Tests probes, hooks and images with a scripted runtime.
 
-use std::{sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -29,8 +29,13 @@ impl Node {
     fn start_with(runtime: ScriptedRuntime, pod: Value, add_others: impl FnOnce(&FakeApi)) -> Self {
         let api = api_server();
         add_others(&api);
+        Self::start_in(None, api, runtime, pod)
+    }
+
+    fn start_in(data_dir: Option<PathBuf>, api: FakeApi, runtime: ScriptedRuntime, pod: Value) -> Self {
         api.put_at(POD, pod);
         let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
+        config.data_dir = data_dir;
         config.resync_interval = Duration::from_millis(200);
         let shutdown = CancellationToken::new();
         config.services = Some(Informers::new(api.client(), TaskTracker::new(), shutdown.clone(), 1).get());
@@ -428,4 +433,15 @@ async fn a_pod_only_starts_with_the_default_runtime_handler() {
     node.api.put(class("runc"));
     node.api.until_at(POD, "running", |pod| pod["status"]["phase"] == "Running").await;
     node.stop().await;
+}
+
+#[tokio::test]
+async fn an_agent_that_stops_during_its_housekeeping_leaves_its_pods_alone() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Node::start_in(Some(folder.path().to_owned()), api_server(), runtime(), pod(json!({})));
+    node.api.until_at(POD, "running", |pod| container_status(pod)["ready"] == true).await;
+    node.runtime.cancel_during_housekeeping(node.shutdown.clone());
+    node.agent.await.unwrap();
+    let stops: Vec<String> = node.runtime.calls().into_iter().filter(|call| call.starts_with("stop")).collect();
+    assert_eq!(stops, Vec::<String>::new());
 }

@@ -5,6 +5,7 @@ use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
 use trireme_containers::runtime::{
     Connection, ContainerConfig, ContainerResources, ContainerStatus, ExecOutput, Image, ImageFailure, PodIdentity, PodResources,
     Process, RegistryCredentials, Runtime, RuntimeError, RuntimeEvent, RuntimeKind, RuntimeVersion, SandboxConfig, SandboxStatus,
@@ -33,6 +34,8 @@ struct Script {
     /// The calls, as text.
     calls: Vec<String>,
     configs: Vec<ContainerConfig>,
+    /// Cancelled when the housekeeping begins, which then pauses.
+    on_housekeeping: CancellationToken,
 }
 
 impl ScriptedRuntime {
@@ -61,6 +64,10 @@ impl ScriptedRuntime {
 
     pub fn fail_stops(&self, count: u32) {
         self.script.lock().failing_stops = count;
+    }
+
+    pub fn cancel_during_housekeeping(&self, token: CancellationToken) {
+        self.script.lock().on_housekeeping = token;
     }
 
     pub fn calls(&self) -> Vec<String> {
@@ -144,6 +151,11 @@ impl Runtime for ScriptedRuntime {
 
     async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
         self.hollow.remove_container(id).await
+    }
+
+    async fn retry_cleanup(&self) {
+        self.script.lock().on_housekeeping.cancel();
+        tokio::time::sleep(Duration::from_millis(300)).await;
     }
 
     async fn list_containers(&self) -> Result<Vec<ContainerStatus>, RuntimeError> {
