@@ -300,9 +300,14 @@ impl Consensus {
         self.requests.proposals.wait_for_earlier().await
     }
 
-    /// Hands the leadership over, if this member has it, and stops.
-    pub async fn shutdown(&self) {
+    /// Hands the leadership over, if this member has it.
+    pub async fn leave_leadership(&self) {
         self.admin.transfer.leave_leadership().await;
+    }
+
+    /// Hands the leadership over, and stops.
+    pub async fn shutdown(&self) {
+        self.leave_leadership().await;
         self.stop().await;
     }
 

@@ -79,7 +79,10 @@ pub use error::ConsensusError;
 pub use group_rules::Refusal;
 pub use leadership::{Leadership, Role};
 pub use member::{FolderIds, LOG_FOLDER, Member, STATE_FOLDER};
-pub use membership::restore::{Restore, RestoreError, restore};
+pub use membership::{
+    restore::{Restore, RestoreError, restore},
+    salvage::salvage,
+};
 pub use status::{GroupMember, MemberStatus};
 pub use threads::Threads;
 pub use timing::Timing;

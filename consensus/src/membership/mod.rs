@@ -10,4 +10,5 @@ pub mod joining;
 pub mod lifecycle;
 pub mod removal;
 pub mod restore;
+pub mod salvage;
 pub mod transfer;

@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use tokio::net::TcpListener;
-use trireme_consensus::{Consensus, ConsensusError, Limits, Member, Restore, restore};
+use trireme_consensus::{Consensus, ConsensusError, Limits, Member, Restore, restore, salvage};
 use trireme_primitives::member::MemberId;
 use trireme_storage::{
-    model::Revision,
+    model::{KeyRange, RangeRequest, Revision},
     portable::PortableSnapshot,
     store::{Leases, Store, StoreError},
 };
@@ -149,4 +149,19 @@ async fn a_member_that_was_restored_for_another_group_does_not_start() {
         matches!(&refused, Some(ConsensusError::Configuration(reason)) if reason.contains("was restored for the members")),
         "{refused:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_salvaged_follower_has_the_writes_that_it_had_not_applied() {
+    let mut cluster = Cluster::start().await;
+    let (leader, _) = cluster.leader().await;
+    let [survivor, other] = cluster.followers(leader)[..] else { panic!("three members have two followers") };
+    cluster.kill(other).await;
+    write(&cluster.members[&leader], "acknowledged", "yes").await.unwrap();
+    cluster.kill(leader).await;
+    cluster.kill(survivor).await;
+    // The state is written without syncs, so a loss of power can take all of it.
+    let state = salvage(cluster.disks[&survivor].log.clone(), Disk::in_memory().state).await.unwrap();
+    let found = state.range(&RangeRequest::new(KeyRange::One("acknowledged".into()))).unwrap();
+    assert_eq!(found.key_values[0].value, "yes");
 }
