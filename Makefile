@@ -127,8 +127,14 @@ test-zones: packages-test build ## Cut zones off and run drills, with real conta
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e zone_failover::long::
 
+.PHONY: test-machines
+test-machines: packages-test build ## Upgrade, recover and replace machines of `init` and `join`, and their authority
+	cargo xtask moto
+	@$(if $(AS_ROOT),sudo -v)
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test machines -- --ignored --test-threads=1 real::long::
+
 .PHONY: test-long
-test-long: test-apps test-kubelet test-upgrade test-zones jepsen ## Run test-apps, test-kubelet, test-upgrade and test-zones, then break a cluster for half an hour and check that it keeps its promises
+test-long: test-apps test-kubelet test-upgrade test-zones test-machines jepsen ## Run test-apps, test-kubelet, test-upgrade, test-zones and test-machines, then break a cluster for half an hour and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 

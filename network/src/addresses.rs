@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 use futures::TryStreamExt;
 use rtnetlink::{
-    Handle,
+    AddressAddRequest, Handle,
     packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, AddressScope, CacheInfo},
 };
 use trireme_containers::network::NetworkError;
@@ -15,6 +15,10 @@ use super::netlink::{ignore, netlink};
 /// Marks the addresses of Services, so that an agent that restarts finds them. They have no route, so the metric has no other effect.
 /// Labels exist only for IPv4.
 const SERVICE_MARK: AddressAttribute = AddressAttribute::RoutePriority(8484);
+/// Marks the address that the masters share.
+const SHARED_MARK: AddressAttribute = AddressAttribute::RoutePriority(8485);
+/// The lifetime of an address that stays.
+const FOREVER: u32 = u32::MAX;
 
 /// An address of the node itself.
 pub struct NodeAddress {
@@ -26,7 +30,8 @@ pub struct NodeAddress {
 /// The addresses of the node itself, except those that are valid on one link only.
 pub async fn of_node(handle: &Handle) -> Result<Vec<NodeAddress>, NetworkError> {
     let messages = list(handle).await?;
-    let own = messages.iter().filter(|message| !message.attributes.contains(&SERVICE_MARK)).filter_map(|message| {
+    let is_own = |message: &&AddressMessage| [SERVICE_MARK, SHARED_MARK].iter().all(|mark| !message.attributes.contains(mark));
+    let own = messages.iter().filter(is_own).filter_map(|message| {
         let address = address_of(message).filter(|address| !is_link_local(*address))?;
         Some(NodeAddress { interface: message.header.index, address, subnet: IpCidr::new(address, message.header.prefix_len)? })
     });
@@ -40,20 +45,40 @@ pub async fn of_services(handle: &Handle, interface: u32) -> Result<BTreeSet<IpA
 
 /// Lets the kernel answer for the address of a Service, unless the interface has it already.
 pub async fn add_for_service(handle: &Handle, interface: u32, address: IpAddr) -> Result<(), NetworkError> {
+    let adding = add_marked(handle, interface, address, SERVICE_MARK, FOREVER).execute();
+    adding.await.or_else(ignore(&[libc::EEXIST])).map_err(netlink(format!("cannot add the address {address}")))
+}
+
+/// Lets the kernel answer for the masters' shared address during the next seconds.
+pub async fn add_shared(handle: &Handle, interface: u32, address: IpAddr, seconds: u32) -> Result<(), NetworkError> {
+    let adding = add_marked(handle, interface, address, SHARED_MARK, seconds).replace().execute();
+    adding.await.map_err(netlink(format!("cannot add the address {address}")))
+}
+
+pub async fn remove_shared(handle: &Handle) -> Result<(), NetworkError> {
+    for message in list(handle).await?.into_iter().filter(|message| message.attributes.contains(&SHARED_MARK)) {
+        let removed = handle.address().del(message).execute().await;
+        removed.or_else(ignore(&[libc::EADDRNOTAVAIL])).map_err(netlink("cannot remove the masters' shared address"))?;
+    }
+    Ok(())
+}
+
+fn add_marked(handle: &Handle, interface: u32, address: IpAddr, mark: AddressAttribute, seconds: u32) -> AddressAddRequest {
     let mut request = handle.address().add(interface, address, IpCidr::single(address).prefix_length());
     let message = request.message_mut();
-    message.attributes.push(SERVICE_MARK);
+    message.attributes.push(mark);
+    let mut lifetime = CacheInfo::default();
+    lifetime.ifa_valid = seconds;
     // The node's own connections must not come from this address, because other nodes may have it too. The scope ensures that for
     // IPv4, the preferred lifetime of zero for IPv6.
     if address.is_ipv4() {
         message.header.scope = AddressScope::Host;
+        lifetime.ifa_preferred = seconds;
     } else {
-        let mut lifetime = CacheInfo::default();
-        lifetime.ifa_valid = u32::MAX;
-        message.attributes.push(AddressAttribute::CacheInfo(lifetime));
         message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute));
     }
-    request.execute().await.or_else(ignore(&[libc::EEXIST])).map_err(netlink(format!("cannot add the address {address}")))
+    message.attributes.push(AddressAttribute::CacheInfo(lifetime));
+    request
 }
 
 /// Removes the addresses of Services from an interface for which `is_removed` is true.

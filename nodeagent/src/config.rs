@@ -101,6 +101,8 @@ pub struct NodeAgentConfig {
     /// `None` for an agent that has its process to itself.
     pub shared_pod_work: Option<SharedPodWork>,
     pub more_counters: Option<MoreCounters>,
+    /// More paths of the agent's API. They decide themselves who may call, by the extension `Option<Identity>`.
+    pub more_routes: axum::Router,
 }
 
 /// Reads counters of other parts of the node for `/metrics`: their names, descriptions and values.
@@ -167,6 +169,7 @@ impl NodeAgentConfig {
             seed: 0,
             shared_pod_work: None,
             more_counters: None,
+            more_routes: axum::Router::new(),
         }
     }
 

@@ -1,9 +1,11 @@
 //! The command line: the arguments of each sub-command. The module of the same name runs it.
 
-use std::path::PathBuf;
+use std::{ffi::OsString, path::PathBuf};
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap_complete::Shell;
 use trireme_admin::{
+    api_args::ApiArgs,
     certs::CertsArgs,
     members::{LeaderArgs, MemberArgs},
     pki::PkiArgs,
@@ -13,6 +15,14 @@ use trireme_admin::{
 };
 use trireme_bench::BenchArgs;
 use trireme_localcluster::{args::DataDirArgs, control::Direction, start::UpArgs};
+use trireme_machine::{
+    SettingNames,
+    commands::{
+        connect::ConnectArgs, doctor::DoctorArgs, init::InitArgs, join::JoinArgs, kubeconfig::KubeconfigArgs, logs::LogsArgs,
+        node::NodeCommand, recover::RecoverArgs, reset::ResetArgs, rotate_authority::RotateAuthorityArgs,
+        support_bundle::SupportBundleArgs, token::TokenArgs, upgrade::UpgradeArgs,
+    },
+};
 use trireme_output::OutputFormat;
 
 use crate::{
@@ -28,8 +38,58 @@ pub struct Cli {
     pub command: Command,
 }
 
+/// The whole command line. `trireme node` has either settings or a sub-command, which clap's macros cannot express.
+pub fn definition() -> clap::Command {
+    let with_changes = |node: clap::Command| {
+        let node = NodeCommand::augment_subcommands(node).subcommand_required(false).arg_required_else_help(false);
+        node.subcommand_negates_reqs(true).args_conflicts_with_subcommands(true)
+    };
+    Cli::command().mut_subcommands(|command| if command.get_name() == "node" { with_changes(command) } else { command })
+}
+
+/// Prints the help or the mistake and exits, if that is what the arguments call for.
+pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Command, clap::Error> {
+    let matches = definition().get_matches_from(arguments);
+    match matches.subcommand() {
+        Some(("node", node)) if node.subcommand().is_some() => NodeCommand::from_arg_matches(node).map(Command::ChangeNodes),
+        _ => Cli::from_arg_matches(&matches).map(|cli| cli.command),
+    }
+}
+
+/// The names of the settings, for `--set`.
+pub fn setting_names() -> SettingNames {
+    let commands = Cli::command();
+    let of = |name: &str| {
+        let arguments = commands.find_subcommand(name).into_iter().flat_map(clap::Command::get_arguments);
+        arguments.filter_map(clap::Arg::get_long).map(str::to_owned).collect()
+    };
+    SettingNames { master: of("master"), node: of("node") }
+}
+
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Make this machine the first master and node of a new cluster.
+    Init(InitArgs),
+    /// Add this machine to a cluster.
+    Join(JoinArgs),
+    /// Print the line with which another machine joins.
+    Token(TokenArgs),
+    /// Print the administrator's kubeconfig, or add it to yours.
+    Kubeconfig(KubeconfigArgs),
+    /// Take a new binary to all machines, one zone at a time.
+    Upgrade(UpgradeArgs),
+    /// Make a cluster again from this master or a snapshot, after the quorum is lost.
+    Recover(RecoverArgs),
+    /// Replace the cluster's certificate authority, in two steps.
+    RotateAuthority(RotateAuthorityArgs),
+    /// Take this machine out of its cluster, and delete everything but the volumes.
+    Reset(ResetArgs),
+    /// Check this machine: kernel, cgroups, firewall, clock, disk, ports, and the way to the masters.
+    Doctor(DoctorArgs),
+    /// Print the logs of masters and nodes.
+    Logs(LogsArgs),
+    /// Collect logs, settings and states in one archive, without secrets.
+    SupportBundle(SupportBundleArgs),
     /// Start a whole cluster on this machine, or resume it.
     Up {
         #[command(flatten)]
@@ -39,7 +99,7 @@ pub enum Command {
     },
     /// Stop the local cluster.
     Down(DownArgs),
-    /// Show every master, node and zone of the local cluster.
+    /// Show every master, node and zone of the local cluster, or of this machine's.
     Status(StatusArgs),
     /// Stop a process of the local cluster, or every process of a zone, cleanly (SIGTERM).
     Stop(ProcessArgs),
@@ -63,7 +123,7 @@ pub enum Command {
     Member(MemberArgs),
     /// Move the leadership to another master.
     Leader(LeaderArgs),
-    /// Load, list or remove the container images of the local nodes.
+    /// Load, list or remove the container images of the nodes.
     Image(ImageArgs),
     /// Save the whole store to a file, check the file, or create a new cluster from it.
     Snapshot(SnapshotArgs),
@@ -72,12 +132,21 @@ pub enum Command {
     /// Run one master: a member of the Raft group that serves the Kubernetes API.
     #[command(args_override_self = true)]
     Master(MasterArgs),
-    /// Run one node agent: the pods of one machine.
+    /// Run one node agent: the pods of one machine. Or add or remove a node.
     #[command(args_override_self = true)]
     Node(NodeArgs),
-    /// Stop the containers that an agent left running. `down` runs this for each node.
+    /// See [`definition`].
+    #[command(skip)]
+    ChangeNodes(NodeCommand),
+    /// Stop the containers that an agent left running. `down` and `reset` run this.
     #[command(hide = true)]
     StopPods(NodeArgs),
+    /// Make the change on the standard input, such as an upgrade. This machine's master or node starts this.
+    #[command(hide = true)]
+    ChangeMachine { id: String },
+    /// The credential plugin of `trireme kubeconfig`.
+    #[command(hide = true)]
+    Connect(ConnectArgs),
     /// Encrypt the packets of an interface until it is deleted. A node with `--encrypt-pods` starts this where the kernel has no
     /// WireGuard.
     #[command(hide = true)]
@@ -92,6 +161,17 @@ pub enum Command {
     Bench(BenchArgs),
     /// Print the version.
     Version(VersionArgs),
+    /// Print the completions for a shell, as in `source <(trireme completion bash)`.
+    Completion {
+        #[arg(value_enum)]
+        shell: Shell,
+    },
+    /// Write a manual page for each command.
+    Manual {
+        /// Where to write them, such as `/usr/local/share/man/man1`.
+        #[arg(value_name = "DIR")]
+        folder: PathBuf,
+    },
     /// Supervise the processes of a local cluster. `up --detach` starts this.
     #[command(hide = true)]
     Supervise(DataDirArgs),
@@ -163,18 +243,18 @@ pub struct ImageArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum ImageCommand {
-    /// Load an image onto every local node, from a Docker or OCI archive or an OCI layout folder.
+    /// Load an image onto every node, from a Docker or OCI archive or an OCI layout folder.
     Load(ImageLoadArgs),
-    /// List the images that the local nodes have.
+    /// List the images that the nodes have.
     List(ImageListArgs),
-    /// Remove images from the local nodes. Containers that use them keep running.
+    /// Remove images from the nodes. Containers that use them keep running.
     Remove(ImageRemoveArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct ImageListArgs {
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub cluster: ApiArgs,
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
     pub output: OutputFormat,
 }
@@ -185,7 +265,7 @@ pub struct ImageRemoveArgs {
     #[arg(required = true, value_name = "REF")]
     pub names: Vec<String>,
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub cluster: ApiArgs,
 }
 
 #[derive(Debug, Args)]
@@ -196,7 +276,7 @@ pub struct ImageLoadArgs {
     #[arg(long, value_name = "REF")]
     pub name: Option<String>,
     #[command(flatten)]
-    pub folder: DataDirArgs,
+    pub cluster: ApiArgs,
 }
 
 #[derive(Debug, Args)]

@@ -1,21 +1,19 @@
 //! `trireme down`: stops the local cluster and, with `--purge`, deletes it.
 
-use std::io::{self, IsTerminal};
-
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use trireme_localcluster::{
     layout::Layout,
     spec::ClusterSpec,
     stop::{clear, purge, stop_everything},
 };
-use trireme_output::{counted, remark, say};
+use trireme_output::{confirm, counted, say};
 
 use crate::cli::DownArgs;
 
 pub async fn run(args: DownArgs) -> Result<()> {
     let layout = Layout::find(args.folder.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
-    if args.purge && !args.yes && io::stdin().is_terminal() && io::stderr().is_terminal() {
+    if args.purge && !args.yes {
         confirm_purge(&layout, &spec)?;
     }
     let _lock = stop_everything(&layout, &spec).await?;
@@ -31,13 +29,8 @@ pub async fn run(args: DownArgs) -> Result<()> {
 fn confirm_purge(layout: &Layout, spec: &ClusterSpec) -> Result<()> {
     let masters = counted(spec.masters.len(), "master");
     let nodes = counted(spec.nodes.len(), "node");
-    remark!(
-        "This deletes {}: a cluster of {masters} and {nodes}, with all its objects, volumes, images and keys.",
-        layout.root().display()
-    );
-    remark!("Delete it? [y/N]");
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
-    ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was stopped or deleted");
-    Ok(())
+    let folder = layout.root().display();
+    confirm(&format!(
+        "This deletes {folder}: a cluster of {masters} and {nodes}, with all its objects, volumes, images and keys."
+    ))
 }

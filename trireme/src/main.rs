@@ -13,6 +13,7 @@ mod allocators;
 mod cli;
 mod down;
 mod fail_points;
+mod help_pages;
 mod image;
 mod logging;
 mod master;
@@ -37,10 +38,11 @@ mod version;
 use std::{ffi::OsString, process::ExitCode};
 
 use anyhow::{Context, Result};
-use clap::{CommandFactory, FromArgMatches, Parser, error::ErrorKind};
+use clap::{CommandFactory, Parser, error::ErrorKind};
 use trireme_admin::{certs, members, pki, snapshot, store, zones};
 use trireme_containers::embedded::{SHIM, shim_main};
 use trireme_localcluster::control::Action;
+use trireme_machine::{commands, control::switch};
 use trireme_network::encryption::user_space::encrypt;
 use trireme_output::remark;
 use trireme_primitives::clock::{Clock, SystemClock};
@@ -87,13 +89,14 @@ fn run(arguments: Vec<OsString>) -> Result<()> {
 fn parse(arguments: Vec<OsString>) -> Result<Command> {
     let path: Vec<String> = arguments.iter().skip(1).take(2).map(|word| word.to_string_lossy().into_owned()).collect();
     let depth = match path.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["master" | "node", ..] => 1,
+        ["node", "add" | "remove" | "help"] => return Ok(cli::parse(arguments)?),
+        ["master" | "node" | "stop-pods", ..] => 1,
         ["config", "master" | "node"] => 2,
         ["--version" | "-V"] => return Ok(Cli::parse_from(["trireme", "version"]).command),
         // The names that k3s uses.
         ["server", ..] => Cli::command().error(ErrorKind::InvalidSubcommand, "use `trireme master` to run a server").exit(),
         ["agent", ..] => Cli::command().error(ErrorKind::InvalidSubcommand, "use `trireme node` to run an agent").exit(),
-        _ => return Ok(Cli::parse_from(arguments).command),
+        _ => return Ok(cli::parse(arguments)?),
     };
     let mut commands = Cli::command();
     let mut command = &mut commands;
@@ -104,13 +107,31 @@ fn parse(arguments: Vec<OsString>) -> Result<Command> {
         Ok(arguments) => arguments,
         Err(error) => error.downcast::<clap::Error>()?.exit(),
     };
-    let matches = Cli::command().get_matches_from(arguments);
-    Ok(Cli::from_arg_matches(&matches)?.command)
+    Ok(cli::parse(arguments)?)
 }
 
 async fn dispatch(command: Command) -> Result<()> {
     let now = SystemClock.now();
     match command {
+        Command::Init(args) => commands::init::run(args, &cli::setting_names(), shutdown::on_signals()?).await,
+        Command::Join(args) => commands::join::run(args, &cli::setting_names(), shutdown::on_signals()?).await,
+        Command::Token(args) => commands::token::run(&args),
+        Command::Kubeconfig(args) => commands::kubeconfig::run(&args),
+        Command::Upgrade(args) => commands::upgrade::run(&args).await,
+        Command::Recover(args) => commands::recover::run(args).await,
+        Command::RotateAuthority(args) => commands::rotate_authority::run(&args).await,
+        Command::Reset(args) => commands::reset::run(&args).await,
+        Command::Doctor(args) => commands::doctor::run(&args).await,
+        Command::Logs(args) => commands::logs::run(&args).await,
+        Command::SupportBundle(args) => commands::support_bundle::run(args).await,
+        Command::ChangeNodes(command) => commands::node::run(command).await,
+        Command::ChangeMachine { id } => switch::run(&id).await,
+        Command::Connect(args) => commands::connect::run(&args).await,
+        Command::Completion { shell } => {
+            help_pages::print_completions(shell);
+            Ok(())
+        }
+        Command::Manual { folder } => help_pages::write_manual(&folder),
         Command::Up { args, security } => up::run(args, &security, now).await,
         Command::Down(args) => down::run(args).await,
         Command::Status(args) => status::run(args).await,
@@ -127,8 +148,8 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::Leader(args) => members::run_leader(args).await,
         Command::Image(args) => match args.command {
             ImageCommand::Load(args) => image::load(args).await,
-            ImageCommand::List(args) => image::list(&args),
-            ImageCommand::Remove(args) => image::remove(&args),
+            ImageCommand::List(args) => image::list(&args).await,
+            ImageCommand::Remove(args) => image::remove(&args).await,
         },
         Command::Snapshot(args) => snapshot::run(args).await,
         Command::Store(args) => store::run(args).await,

@@ -1,25 +1,28 @@
-//! `trireme status`: shows every master, node and zone of the local cluster.
+//! `trireme status`: shows every master, node and zone of the local cluster, or of this machine's.
 
-use std::{collections::BTreeMap, io::IsTerminal, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, io::IsTerminal, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use comfy_table::{Table, presets};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Node;
-use kube::{Api, Client, api::ListParams};
+use kube::{Api, Client, ResourceExt, api::ListParams};
 use rustls::ClientConfig;
 use serde::Serialize;
 use serde_json::Value;
+use tokio::time::timeout;
+use trireme_admin::installed;
 use trireme_controlloop::{client, informer::Watched};
 use trireme_localcluster::{
     control::{self, Cut, Process, Request},
     layout::Layout,
     probe,
     process::{ProcessId, ProcessState},
-    spec::{ClusterSpec, MasterSpec},
+    spec::ClusterSpec,
 };
-use trireme_output::{OutputFormat, say};
-use trireme_placement::zones::{Zone, ZoneStatus};
+use trireme_machine::{description::Description, readiness, services::Service};
+use trireme_output::{OutputFormat, remark, say};
+use trireme_placement::zones::{Zone, ZoneStatus, zone_label};
 use trireme_transport::{
     certificates::{self, TlsPaths},
     tls,
@@ -43,7 +46,8 @@ struct Status {
 struct MasterStatus {
     name: String,
     zone: String,
-    state: ProcessState,
+    /// Absent on a real machine that does not answer.
+    state: Option<ProcessState>,
     pid: Option<i32>,
     api: String,
     /// The master's own status; absent if it does not answer.
@@ -66,26 +70,38 @@ struct Member {
     corrupt: Option<String>,
     /// Whether it has stopped serving for that reason.
     diverged: bool,
+    #[serde(skip)]
+    pid: Option<i32>,
+    /// The zones of all members, by their names.
+    #[serde(skip)]
+    zones: BTreeMap<String, String>,
 }
 
 #[derive(Serialize)]
 struct NodeStatus {
     name: String,
     zone: String,
-    state: ProcessState,
+    /// Absent for a real machine that sends no heartbeats.
+    state: Option<ProcessState>,
     pid: Option<i32>,
     /// The Node's Ready condition: `True`, `False`, `Unknown`; absent if the API does not answer.
     ready: Option<String>,
 }
 
 pub async fn run(args: StatusArgs) -> Result<()> {
+    let is_real = installed::is_meant(&args.folder);
     let layout = Layout::find(args.folder.data_dir.as_deref())?;
-    let spec = ClusterSpec::load_existing(&layout)?;
     if args.etcdctl_env {
-        trireme_output::print(format_args!("{}", etcdctl_env(&spec, &certificates::admin_paths(&layout.pki()))));
+        let text = if is_real {
+            let admin = installed::admin_paths()?;
+            etcdctl_env(installed::masters()?.iter().map(|master| master.endpoint().address), &admin)
+        } else {
+            etcdctl_env(etcd_addresses(&ClusterSpec::load_existing(&layout)?), &certificates::admin_paths(&layout.pki()))
+        };
+        trireme_output::print(format_args!("{text}"));
         return Ok(());
     }
-    let status = collect(&layout, &spec).await?;
+    let status = if is_real { collect_real().await? } else { collect(&layout, &ClusterSpec::load_existing(&layout)?).await? };
     match args.output {
         OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&status)?),
         OutputFormat::Table => print(&status),
@@ -93,9 +109,13 @@ pub async fn run(args: StatusArgs) -> Result<()> {
     Ok(())
 }
 
+fn etcd_addresses(spec: &ClusterSpec) -> impl Iterator<Item = String> {
+    spec.masters.iter().map(|master| spec.etcd_address(master).to_string())
+}
+
 /// Shell commands that set the variables of etcdctl.
-fn etcdctl_env(spec: &ClusterSpec, admin: &TlsPaths) -> String {
-    let endpoints: Vec<String> = spec.masters.iter().map(|master| format!("https://{}", spec.etcd_address(master))).collect();
+fn etcdctl_env(addresses: impl Iterator<Item = String>, admin: &TlsPaths) -> String {
+    let endpoints: Vec<String> = addresses.map(|address| format!("https://{address}")).collect();
     let path = |path: &Path| path.display().to_string();
     let variables = [
         ("API", "3".to_owned()),
@@ -111,15 +131,17 @@ fn etcdctl_env(spec: &ClusterSpec, admin: &TlsPaths) -> String {
 async fn collect(layout: &Layout, spec: &ClusterSpec) -> Result<Status> {
     let processes: BTreeMap<String, Process> =
         fetch_processes(layout, spec).await?.into_iter().map(|process| (process.name.clone(), process)).collect();
-    let process = |name: &str| processes.get(name).map_or((ProcessState::Stopped, None), |process| (process.state, process.pid));
+    let process = |name: &str| {
+        processes.get(name).map_or((Some(ProcessState::Stopped), None), |process| (Some(process.state), process.pid))
+    };
     let admin = certificates::admin_paths(&layout.pki());
     let probing = Arc::new(tls::client(&admin)?);
-    let members = join_all(spec.masters.iter().map(|master| fetch_member(master, &probing))).await;
+    let members = join_all(spec.masters.iter().map(|master| fetch_member(master.api, &probing))).await;
     // A master that is paused or without power would use up the time for the answer.
     let answering = spec.masters.iter().zip(&members).filter(|(_, member)| member.is_some());
     let client = client::connect(answering.map(|(master, _)| master.api.to_string()).collect(), tls::client(&admin)?).ok();
     let (nodes, zones) = tokio::join!(fetch_all::<Node>(client.clone()), fetch_all::<Zone>(client));
-    let ready = ready_conditions(nodes);
+    let ready = ready_conditions(&nodes);
     let masters = spec.masters.iter().zip(members).map(|(master, member)| {
         let (state, pid) = process(&master.name);
         MasterStatus { name: master.name.clone(), zone: master.zone.clone(), state, pid, api: master.api.to_string(), member }
@@ -137,6 +159,46 @@ async fn collect(layout: &Layout, spec: &ClusterSpec) -> Result<Status> {
     })
 }
 
+/// The cluster of a machine that has joined it. Without a master, the machine knows only its own node.
+async fn collect_real() -> Result<Status> {
+    let own = Description::load_existing()?.machine;
+    let mut status = Status { masters: Vec::new(), nodes: Vec::new(), zones: Vec::new(), cuts: BTreeMap::new() };
+    if !own.role.has_master() {
+        remark!("This machine has no master. On one that has, this command shows the whole cluster.");
+        let found = timeout(ANSWER_TIMEOUT, Api::<Node>::all(readiness::node_client()?).get(&own.name)).await;
+        let ready = ready_conditions(found.ok().and_then(Result::ok).as_slice()).remove(&own.name);
+        let state = if Service::Node.is_running().await { ProcessState::Running } else { ProcessState::Stopped };
+        status.nodes.push(NodeStatus { name: own.name, zone: own.zone, state: Some(state), pid: None, ready });
+        return Ok(status);
+    }
+    let tls = Arc::new(tls::client(&installed::admin_paths()?)?);
+    let mut masters = installed::masters()?;
+    masters.sort_by(|one, other| one.name.cmp(&other.name));
+    let members = join_all(masters.iter().map(|master| fetch_member(master.api(), &tls))).await;
+    let zones: BTreeMap<String, String> = members.iter().flatten().flat_map(|member| member.zones.clone()).collect();
+    for (master, member) in masters.into_iter().zip(members) {
+        status.masters.push(MasterStatus {
+            zone: zones.get(&master.name).cloned().unwrap_or_default(),
+            state: member.as_ref().map(|_| ProcessState::Running),
+            pid: member.as_ref().and_then(|member| member.pid),
+            api: master.api().to_string(),
+            name: master.name,
+            member,
+        });
+    }
+    let answering = status.masters.iter().filter(|master| master.member.is_some()).map(|master| master.api.clone());
+    let client = client::connect(answering.collect(), ClientConfig::clone(&tls)).ok();
+    let (nodes, zones) = tokio::join!(fetch_all::<Node>(client.clone()), fetch_all::<Zone>(client));
+    let mut conditions = ready_conditions(&nodes);
+    for node in &nodes {
+        let ready = conditions.remove(&node.name_any());
+        let state = ready.as_ref().filter(|ready| *ready != "Unknown").map(|_| ProcessState::Running);
+        status.nodes.push(NodeStatus { name: node.name_any(), zone: zone_label(node).to_owned(), state, pid: None, ready });
+    }
+    status.zones = zones.into_iter().map(|zone| zone.status).collect();
+    Ok(status)
+}
+
 /// Asks the supervisor for the processes, or reads the pid files if none runs.
 async fn fetch_processes(layout: &Layout, spec: &ClusterSpec) -> Result<Vec<Process>> {
     if let Some(processes) = control::ask(layout, &Request::List).await? {
@@ -150,11 +212,15 @@ async fn fetch_processes(layout: &Layout, spec: &ClusterSpec) -> Result<Vec<Proc
     Ok(found.collect())
 }
 
-async fn fetch_member(master: &MasterSpec, tls: &Arc<ClientConfig>) -> Option<Member> {
-    let (_, body) = probe::get(master.api, tls, "/trireme/v1/status", ANSWER_TIMEOUT).await.ok()?;
+async fn fetch_member(api: SocketAddr, tls: &Arc<ClientConfig>) -> Option<Member> {
+    let (_, body) = probe::get(api, tls, "/trireme/v1/status", ANSWER_TIMEOUT).await.ok()?;
     let status: Value = serde_json::from_slice(&body).ok()?;
     let number = |field: &str| status[field].as_u64();
+    let members = status["members"].as_array().into_iter().flatten();
+    let zones = members.filter_map(|member| Some((member["name"].as_str()?.to_owned(), member["zone"].as_str()?.to_owned())));
     Some(Member {
+        pid: number("pid").and_then(|pid| pid.try_into().ok()),
+        zones: zones.collect(),
         id: format!("{:x}", number("node_id")?),
         role: status["role"].as_str()?.to_owned(),
         term: number("term")?,
@@ -170,15 +236,15 @@ async fn fetch_member(master: &MasterSpec, tls: &Arc<ClientConfig>) -> Option<Me
 /// Empty if the API does not answer.
 async fn fetch_all<K: Watched>(client: Option<Client>) -> Vec<K> {
     let Some(client) = client else { return Vec::new() };
-    let listed = tokio::time::timeout(ANSWER_TIMEOUT, Api::<K>::all(client).list(&ListParams::default())).await;
+    let listed = timeout(ANSWER_TIMEOUT, Api::<K>::all(client).list(&ListParams::default())).await;
     listed.ok().and_then(Result::ok).map(|list| list.items).unwrap_or_default()
 }
 
-fn ready_conditions(nodes: Vec<Node>) -> BTreeMap<String, String> {
-    let conditions = nodes.into_iter().filter_map(|node| {
-        let conditions = node.status?.conditions?;
-        let ready = conditions.into_iter().find(|condition| condition.type_ == "Ready")?;
-        Some((node.metadata.name?, ready.status))
+fn ready_conditions(nodes: &[Node]) -> BTreeMap<String, String> {
+    let conditions = nodes.iter().filter_map(|node| {
+        let conditions = node.status.as_ref()?.conditions.as_ref()?;
+        let ready = conditions.iter().find(|condition| condition.type_ == "Ready")?;
+        Some((node.name_any(), ready.status.clone()))
     });
     conditions.collect()
 }
@@ -186,7 +252,7 @@ fn ready_conditions(nodes: Vec<Node>) -> BTreeMap<String, String> {
 fn print(status: &Status) {
     let number = |value: Option<u64>| value.map_or("-".to_owned(), |value| value.to_string());
     let pid = |pid: Option<i32>| pid.map_or("-".to_owned(), |pid| pid.to_string());
-    let state = |state: ProcessState| format!("{state:?}").to_lowercase();
+    let state = |state: Option<ProcessState>| state.map_or("no answer".to_owned(), |state| format!("{state:?}").to_lowercase());
     let mut masters = table(["MASTER", "ID", "ZONE", "STATE", "ROLE", "TERM", "LAST LOG", "COMMITTED", "APPLIED", "API", "PID"]);
     for master in &status.masters {
         let member = master.member.as_ref();
@@ -283,6 +349,6 @@ mod tests {
             "export ETCDCTL_CERT='/a folder/it'\\''s/admin.crt'\n",
             "export ETCDCTL_KEY='/a folder/it'\\''s/admin.key'\n",
         );
-        assert_eq!(etcdctl_env(&spec, &certificates::admin_paths(folder)), expected);
+        assert_eq!(etcdctl_env(etcd_addresses(&spec), &certificates::admin_paths(folder)), expected);
     }
 }

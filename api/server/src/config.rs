@@ -35,6 +35,6 @@ pub struct ApiServerConfig {
     /// A connection accepts no new requests after one to two times this duration. Clients then reconnect, and spread over all
     /// masters again after one was away.
     pub connection_age: Duration,
-    /// More paths, which the binary adds.
+    /// More paths, which the binary adds. Their requests have the caller as the extension `Option<Identity>`.
     pub extra: axum::Router,
 }

@@ -36,6 +36,8 @@ use crate::{
 
 /// How long running requests may take to finish when the server stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a server that stops waits for the request of a new connection. Its client could not know whether it was carried out.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// All watches of a client share one connection.
 const MAX_STREAMS: u32 = 1000;
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
@@ -145,9 +147,12 @@ impl ApiServer {
         // When its certificate expires, a client must reconnect with a new one.
         let left = expires_at.and_then(|expires_at| Duration::try_from(expires_at.duration_since(self.objects.now())).ok());
         let age = left.map_or(age, |left| age.min(left));
+        let stopping = async {
+            tokio::join!(shutdown.cancelled(), tokio::time::sleep(FIRST_REQUEST_TIMEOUT));
+        };
         let ended = tokio::select! {
             ended = connection.as_mut() => ended,
-            _ = tokio::time::timeout(age, shutdown.cancelled()) => {
+            _ = tokio::time::timeout(age, stopping) => {
                 // Running requests continue. New ones need another connection (GOAWAY in HTTP/2).
                 connection.as_mut().graceful_shutdown();
                 connection.await

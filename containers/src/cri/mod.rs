@@ -166,6 +166,36 @@ impl CriRuntime {
         Ok(containers)
     }
 
+    async fn import(&self, file: &Path, flags: &[&str]) -> Result<(), RuntimeError> {
+        // If the archive has the same name, that replaces the index, and containerd may collect the index while ctr unpacks it. So the
+        // first container unpacks the image.
+        let output = Command::new("ctr")
+            .arg("--address")
+            .arg(&self.socket)
+            .args(["--namespace", "k8s.io", "images", "import", "--no-unpack"])
+            .args(flags)
+            .arg(file)
+            .output()
+            .await
+            .map_err(RuntimeError::io("run containerd's ctr to load an image"))?;
+        if !output.status.success() {
+            let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+            return Err(RuntimeError::Image { reason: ImageFailure::Pull, message });
+        }
+        Ok(())
+    }
+
+    /// containerd adds the name of an imported image to its CRI store after a moment.
+    async fn wait_for_image(&self, name: &str) -> Result<Image, RuntimeError> {
+        for _ in 0..50 {
+            if let Some(image) = self.find_image(name).await? {
+                return Ok(image);
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        Err(RuntimeError::Image { reason: ImageFailure::Pull, message: format!("the archive does not hold {name}") })
+    }
+
     async fn find_image(&self, name: &str) -> Result<Option<Image>, RuntimeError> {
         Ok(self.image_status(name).await?.map(convert::image))
     }
@@ -401,28 +431,13 @@ impl Runtime for CriRuntime {
         let name = ImageReference::parse(reference)
             .map_err(|error| RuntimeError::Image { reason: ImageFailure::InvalidName, message: error.to_string() })?
             .to_string();
-        // If the archive has the same name, that replaces the index, and containerd may collect the index while ctr unpacks it. So the
-        // first container unpacks the image.
-        let output = Command::new("ctr")
-            .arg("--address")
-            .arg(&self.socket)
-            .args(["--namespace", "k8s.io", "images", "import", "--no-unpack", "--index-name", &name])
-            .arg(file)
-            .output()
-            .await
-            .map_err(RuntimeError::io("run ctr to load an image"))?;
-        if !output.status.success() {
-            let message = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            return Err(RuntimeError::Image { reason: ImageFailure::Pull, message });
-        }
-        for _ in 0..50 {
-            // containerd adds the new name to its CRI store after a moment.
-            if let Some(image) = self.find_image(&name).await? {
-                return Ok(image);
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        Err(RuntimeError::Image { reason: ImageFailure::Pull, message: format!("the archive does not hold {name}") })
+        self.import(file, &["--index-name", &name]).await?;
+        self.wait_for_image(&name).await
+    }
+
+    async fn load_images(&self, file: &Path, names: &[String]) -> Result<Vec<Image>, RuntimeError> {
+        self.import(file, &[]).await?;
+        futures::future::try_join_all(names.iter().map(|name| self.wait_for_image(name))).await
     }
 
     async fn remove_image(&self, reference: &str) -> Result<(), RuntimeError> {

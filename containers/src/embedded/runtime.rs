@@ -353,6 +353,11 @@ impl Runtime for EmbeddedRuntime {
         Ok(self.images.blocking(move |images| images.load(&file, &reference)).await?.into())
     }
 
+    async fn load_images(&self, file: &Path, _names: &[String]) -> Result<Vec<Image>, RuntimeError> {
+        let file = file.to_owned();
+        Ok(self.images.blocking(move |images| images.load_all(&file)).await?.into_iter().map(Image::from).collect())
+    }
+
     async fn remove_image(&self, reference: &str) -> Result<(), RuntimeError> {
         let reference = reference.to_owned();
         Ok(self.images.blocking(move |images| images.remove(&reference)).await?)

@@ -36,9 +36,15 @@ impl ImageStore {
             images.insert(image.id.clone(), image);
         }
         if images.is_empty() {
-            return Err(ImageError::Invalid("no image in it has a name; give one with --name".to_owned()));
+            return Err(no_name());
         }
         Ok(images.into_values().collect())
+    }
+
+    /// The names that the images in an archive have. Blocking.
+    pub fn names_in(&self, file: &Path) -> Result<Vec<String>, ImageError> {
+        let names = names_in(self.open_files(file)?.as_ref())?;
+        if names.is_empty() { Err(no_name()) } else { Ok(names.iter().map(ToString::to_string).collect()) }
     }
 
     fn open_files(&self, file: &Path) -> Result<Box<dyn ImageFiles>, ImageError> {
@@ -109,6 +115,10 @@ impl ImageStore {
         }
         self.pin(self.commit(&guard, &config, &[reference.to_string()])?)
     }
+}
+
+fn no_name() -> ImageError {
+    ImageError::Invalid("no image in it has a name; give one with --name".to_owned())
 }
 
 fn no_archive() -> ImageError {

@@ -254,6 +254,15 @@ pub trait Runtime: Send + Sync + 'static {
     /// Loads an image from an OCI layout folder or from a docker or OCI archive, and names it.
     async fn load_image(&self, file: &Path, reference: &str) -> Result<Image, RuntimeError>;
 
+    /// Loads the images of an archive under `names`, which they have there.
+    async fn load_images(&self, file: &Path, names: &[String]) -> Result<Vec<Image>, RuntimeError> {
+        let mut images = Vec::new();
+        for name in names {
+            images.push(self.load_image(file, name).await?);
+        }
+        Ok(images)
+    }
+
     async fn remove_image(&self, reference: &str) -> Result<(), RuntimeError>;
 
     /// The images that are not pinned and that no container uses, not even one of another user of the same store.

@@ -3,6 +3,7 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use rustls::ServerConfig;
+use socket2::{SockFilter, SockRef, Socket};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpSocket},
@@ -29,6 +30,37 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
+}
+
+/// Keeps the port of a listener open until it is dropped, and can make it silent.
+pub struct Gate(Socket);
+
+impl Gate {
+    /// # Errors
+    /// When the process has no free file descriptor.
+    pub fn of(listener: &TcpListener) -> io::Result<Self> {
+        SockRef::from(listener).try_clone().map(Self)
+    }
+
+    /// Drops the first packet of each new connection. Its client sends it again a second later, while a closed port would make it
+    /// give up. So the address can move to another machine meanwhile.
+    ///
+    /// # Errors
+    /// When the kernel has no socket filters.
+    pub fn ignore_new_connections(&self) -> io::Result<()> {
+        // Classic BPF, which sees the TCP header first.
+        const LOAD_BYTE: u16 = 0x30;
+        const JUMP_IF_BIT_IS_SET: u16 = 0x45;
+        const ACCEPT_BYTES: u16 = 0x06;
+        const FLAGS_OFFSET: u32 = 13;
+        const SYN: u32 = 0x02;
+        self.0.attach_filter(&[
+            SockFilter::new(LOAD_BYTE, 0, 0, FLAGS_OFFSET),
+            SockFilter::new(JUMP_IF_BIT_IS_SET, 0, 1, SYN),
+            SockFilter::new(ACCEPT_BYTES, 0, 0, 0),
+            SockFilter::new(ACCEPT_BYTES, 0, 0, u32::MAX),
+        ])
+    }
 }
 
 /// Open connections. Dropping this closes them.

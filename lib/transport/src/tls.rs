@@ -28,7 +28,7 @@ use trireme_primitives::clock::{Clock, SystemClock};
 use crate::certificates::{Certificate, Credentials, TlsPaths, certified, read_credentials};
 
 /// How often to check whether the files have changed.
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+pub const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Whether clients of a server must have a certificate. Without one, they are anonymous.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +46,13 @@ pub fn install_provider() {
 /// The configuration of a client that does not need to reload its certificate, for short-lived commands.
 pub fn client(paths: &TlsPaths) -> Result<ClientConfig> {
     LiveCertificate::load(paths)?.client()
+}
+
+/// The configuration of a client that has no certificate. It trusts the `authorities`, PEM.
+pub fn anonymous_client(authorities: &str) -> Result<ClientConfig> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(config.with_root_certificates(roots(authorities)?).with_no_client_auth())
 }
 
 /// A certificate that can be replaced at runtime. Its configurations use the newest certificate for each new connection.

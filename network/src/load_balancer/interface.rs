@@ -22,7 +22,7 @@ pub struct Interface {
     pub mac: MacAddress,
     /// The nodes in this range hear this node's probes.
     pub subnet: IpCidr,
-    netlink: Netlink,
+    pub netlink: Netlink,
 }
 
 impl Interface {

@@ -13,8 +13,10 @@ mod claim;
 mod interface;
 mod ndp;
 mod neighbours;
+mod shared_address;
 
 pub use announcer::{announce, follow_services, hardware_address, withdraw_all};
 pub use arp::MacAddress;
 pub use candidates::HARDWARE_ADDRESS;
 pub use claim::{Place, Rank};
+pub use shared_address::SharedAddress;

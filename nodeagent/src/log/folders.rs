@@ -109,6 +109,20 @@ impl LogFolders {
         folders.iter().filter(|folder| folder.symlink_metadata().is_ok()).try_for_each(|folder| remove_tree(folder))
     }
 
+    /// Removes the logs of all pods of this node.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn remove_all(&self) -> io::Result<()> {
+        for entry in fs::read_dir(self.own.join("pods")).into_iter().flatten() {
+            self.remove_pod(&entry?.file_name().to_string_lossy())?;
+        }
+        for name in ["pods", "containers"] {
+            let _others_use_it = fs::remove_dir(self.public.join(name));
+        }
+        Ok(())
+    }
+
     fn link(&self, pod: &PodIdentity, container: &str, id: &str) -> PathBuf {
         let stem = format!("{}_{}_{container}-{id}", pod.name, pod.namespace);
         self.public.join("containers").join(format!("{stem:.MAX_LINK_STEM_BYTES$}.log"))

@@ -5,6 +5,7 @@ mod command;
 mod dial;
 mod find;
 mod host_listeners;
+pub mod images;
 mod logs;
 mod metrics;
 mod node_logs;
@@ -110,8 +111,10 @@ fn router(agent: Arc<AgentContext>, streams: OpenStreams) -> Router {
         .route("/portForward/{namespace}/{pod}", any(port_forward::port_forward))
         .route("/dial/{address}/{port}", get(dial::dial))
         .route("/podMetrics", get(pod_metrics::pod_metrics).layer(Extension(Arc::<Scraper>::default())))
+        .route("/images", get(images::list).post(images::load).delete(images::remove))
         .route("/healthz", get(async || "ok"))
         .layer(Extension(streams))
         .layer(from_fn_with_state(Arc::new(Access::new(&agent)), authorize))
-        .with_state(agent)
+        .with_state(agent.clone())
+        .merge(agent.config.more_routes.clone())
 }

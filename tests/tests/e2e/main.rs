@@ -20,6 +20,7 @@ mod host_network;
 mod images;
 mod kube_rs;
 mod kubectl;
+mod local_nodes;
 mod membership;
 mod node_shutdown;
 mod output;

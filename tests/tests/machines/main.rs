@@ -1,7 +1,9 @@
-//! `trireme up` on the machines that people have: with a stub resolver, a firewall, a strict umask and few open files.
+//! Trireme on the machines that people have: `trireme up` with a stub resolver, a firewall, a strict umask and few open files, and
+//! clusters of several machines (`real`).
 
 mod applications;
 mod machine;
+mod real;
 
 use std::{fs, path::Path, process::Command};
 

@@ -8,21 +8,35 @@ use kube::{
     Client, Config,
     config::{KubeConfigOptions, Kubeconfig},
 };
+use trireme_controlloop::client;
 use trireme_localcluster::{args::DataDirArgs, layout::Layout, spec::ClusterSpec};
+use trireme_transport::tls;
+
+use crate::installed;
 
 #[derive(Debug, Args)]
 pub struct ApiArgs {
     #[command(flatten)]
     pub folder: DataDirArgs,
-    /// Another cluster than the local one: the current context of this file.
+    /// Another cluster than this machine's: the current context of this file.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
 }
 
 impl ApiArgs {
+    /// For this machine's cluster, the client fails over between the masters.
     pub async fn connect(&self) -> Result<Client> {
+        if self.kubeconfig.is_none() && installed::is_meant(&self.folder) {
+            let tls = tls::client(&installed::admin_paths()?)?;
+            return client::connect(installed::masters()?.iter().map(|master| master.api().to_string()).collect(), tls);
+        }
+        Ok(Client::try_from(self.config().await?)?)
+    }
+
+    pub async fn config(&self) -> Result<Config> {
         let path = match &self.kubeconfig {
             Some(path) => path.clone(),
+            None if installed::is_meant(&self.folder) => installed::admin_paths().map(|_| installed::KUBECONFIG.into())?,
             None => {
                 let layout = Layout::find(self.folder.data_dir.as_deref())?;
                 ClusterSpec::load_existing(&layout)?;
@@ -31,6 +45,6 @@ impl ApiArgs {
         };
         let kubeconfig = Kubeconfig::read_from(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await;
-        Ok(Client::try_from(config.with_context(|| format!("cannot use {}", path.display()))?)?)
+        config.with_context(|| format!("cannot use {}", path.display()))
     }
 }

@@ -24,6 +24,8 @@ use trireme_transport::certificates::{
     write_private,
 };
 
+use crate::installed;
+
 const DAY_SECONDS: i64 = 24 * 3600;
 /// Warn this long before the authority expires. Replacing it takes time, because every certificate must be replaced with it.
 const AUTHORITY_WARNING_DAYS: i64 = 365;
@@ -50,6 +52,13 @@ pub struct LocationArgs {
     /// A folder of certificates for real machines, instead of a local cluster. Its subfolders with certificates are included.
     #[arg(long, value_name = "DIR", conflicts_with = "data_dir")]
     pub pki_dir: Option<PathBuf>,
+}
+
+impl LocationArgs {
+    /// `None` for a local cluster.
+    fn pki_dir(&self) -> Option<PathBuf> {
+        self.pki_dir.clone().or_else(|| installed::is_meant(&self.local).then(|| installed::PKI.into()))
+    }
 }
 
 #[derive(Debug, Args)]
@@ -124,7 +133,7 @@ fn load_local_cluster(args: &DataDirArgs) -> Result<(Layout, ClusterSpec)> {
 
 /// The folders with certificates, each with the name of its owner.
 fn folders_by_owner(args: &LocationArgs) -> Result<Vec<(String, PathBuf)>> {
-    let Some(root) = &args.pki_dir else {
+    let Some(root) = &args.pki_dir() else {
         let (layout, spec) = load_local_cluster(&args.local)?;
         return Ok(pki::folders(&layout, &spec));
     };
@@ -146,10 +155,10 @@ fn status(args: &StatusArgs, now: Timestamp) -> Result<()> {
         let files = KeyFolder::new(&folder);
         let ca = files.certificate("ca");
         let authority = trireme_text::read_file(&ca).with_context(|| format!("cannot read {}", ca.display()))?;
-        let authority = Certificate::parse(&authority).with_context(|| format!("{} is no certificate", ca.display()))?;
+        let authorities = Certificate::parse_all(&authority).with_context(|| format!("{} is no certificate", ca.display()))?;
         let names = std::iter::once("ca".to_owned()).chain(files.names()?);
         for name in names {
-            rows.push(describe(&files, &name, &authority, now)?);
+            rows.push(describe(&files, &name, &authorities, now)?);
         }
     }
     match args.output {
@@ -159,7 +168,7 @@ fn status(args: &StatusArgs, now: Timestamp) -> Result<()> {
     Ok(())
 }
 
-fn describe(files: &KeyFolder, name: &str, authority: &Certificate, now: Timestamp) -> Result<Row> {
+fn describe(files: &KeyFolder, name: &str, authorities: &[Certificate], now: Timestamp) -> Result<Row> {
     let file = files.certificate(name);
     let key_file = files.key(name);
     let text = trireme_text::read_file(&file).with_context(|| format!("cannot read {}", file.display()))?;
@@ -171,7 +180,7 @@ fn describe(files: &KeyFolder, name: &str, authority: &Certificate, now: Timesta
     };
     let is_authority = name == "ca";
     let seconds_left = certificate.left_seconds(now);
-    let is_signed = is_authority || certificate.is_signed_by(authority);
+    let is_signed = is_authority || authorities.iter().any(|authority| certificate.is_signed_by(authority));
     let warning = if !is_signed {
         Some("it is not signed by the ca.crt in the same folder".to_owned())
     } else if key == KeyState::DoesNotFit || (key == KeyState::Absent && !is_authority) {
@@ -181,7 +190,7 @@ fn describe(files: &KeyFolder, name: &str, authority: &Certificate, now: Timesta
     } else if seconds_left <= 0 {
         Some("it has expired".to_owned())
     } else if is_authority && seconds_left < AUTHORITY_WARNING_DAYS * DAY_SECONDS {
-        Some("the authority expires soon, and every certificate with it: create a new authority and new certificates".to_owned())
+        Some("the authority expires soon, and every certificate with it: replace it (`trireme rotate-authority`)".to_owned())
     } else if !is_authority && certificate.is_due(now) {
         Some("it is due for renewal".to_owned())
     } else {
@@ -241,7 +250,7 @@ fn renew(args: &RenewArgs, now: Timestamp) -> Result<()> {
     }
     let which = if args.due { Which::Due } else { Which::All };
     let lifetime = args.lifetime.lifetime();
-    let renewed = match &args.location.pki_dir {
+    let renewed = match &args.location.pki_dir() {
         None => {
             let (layout, spec) = load_local_cluster(&args.location.local)?;
             pki::renew(&layout, &spec, &args.names, which, lifetime, now)?

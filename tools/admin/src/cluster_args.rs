@@ -12,7 +12,10 @@ use trireme_localcluster::{
 use trireme_output::shell_word;
 use trireme_transport::certificates::{self, TlsPaths};
 
-use crate::etcd_client::{Endpoint, EtcdClient};
+use crate::{
+    etcd_client::{Endpoint, EtcdClient},
+    installed,
+};
 
 /// The masters of the local cluster, or any others.
 #[derive(Clone, Debug, Args)]
@@ -51,6 +54,9 @@ pub struct LocalCluster {
 impl ClusterArgs {
     /// Another command for the same cluster, such as `member list`, as a user can paste it into a shell.
     pub fn command(&self, words: &str) -> Result<String> {
+        if self.is_about_this_machine() {
+            return Ok(format!("trireme {words}"));
+        }
         if self.endpoints.is_empty() {
             return Ok(Layout::find(self.folder.data_dir.as_deref())?.command(words));
         }
@@ -64,12 +70,20 @@ impl ClusterArgs {
         Ok(command)
     }
 
+    fn is_about_this_machine(&self) -> bool {
+        self.endpoints.is_empty() && self.cert.is_none() && installed::is_meant(&self.folder)
+    }
+
     pub fn select(&self) -> Result<SelectedCluster> {
+        if self.is_about_this_machine() {
+            return Ok(SelectedCluster::Remote(installed::etcd_client()?));
+        }
         let layout = Layout::find(self.folder.data_dir.as_deref())?;
         let credentials = match (&self.cacert, &self.cert, &self.key) {
             (Some(ca), Some(certificate), Some(key)) => {
                 TlsPaths { ca: ca.clone(), certificate: certificate.clone(), key: key.clone() }
             }
+            _ if installed::is_meant(&self.folder) => installed::admin_paths()?,
             _ => certificates::admin_paths(&layout.pki()),
         };
         if self.endpoints.is_empty() {

@@ -56,10 +56,22 @@ impl Target {
 /// Forwards connections until `shutdown`. Follows the changes of `masters`.
 pub async fn serve(
     listener: TcpListener,
-    mut masters: watch::Receiver<Vec<SocketAddr>>,
+    masters: watch::Receiver<Vec<SocketAddr>>,
     tls: Arc<ClientConfig>,
     shutdown: CancellationToken,
 ) -> Result<()> {
+    serve_until_idle(listener, masters, tls, Duration::MAX, shutdown).await
+}
+
+/// As [`serve`], but also ends when it has no connection, and got no new one for the time of `idle_limit`.
+pub async fn serve_until_idle(
+    listener: TcpListener,
+    mut masters: watch::Receiver<Vec<SocketAddr>>,
+    tls: Arc<ClientConfig>,
+    idle_limit: Duration,
+    shutdown: CancellationToken,
+) -> Result<()> {
+    let connections = TaskTracker::new();
     let address = listener.local_addr().context("the balancer's listener has no address")?;
     let tasks = TaskTracker::new();
     let mut backends: Vec<Backend> = Vec::new();
@@ -81,12 +93,13 @@ pub async fn serve(
                 targets.send_replace(backends.iter().map(|backend| backend.target.clone()).collect());
                 continue;
             }
+            () = sleep(idle_limit) => if connections.is_empty() { break } else { continue },
             () = shutdown.cancelled() => break,
         };
         match accepted {
             Ok((client, _)) => {
                 next = (next + 1) % backends.len().max(1);
-                tasks.spawn(forward(client, targets.subscribe(), next, shutdown.clone()));
+                tasks.spawn(connections.track_future(forward(client, targets.subscribe(), next, shutdown.clone())));
             }
             Err(error) => {
                 debug!(%error, "failed to accept a connection; retrying");
@@ -94,6 +107,7 @@ pub async fn serve(
             }
         }
     }
+    drop(backends);
     tasks.close();
     tasks.wait().await;
     Ok(())

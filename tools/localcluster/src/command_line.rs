@@ -166,7 +166,7 @@ fn master(layout: &Layout, spec: &ClusterSpec, master: &MasterSpec) -> MasterCom
 }
 
 /// Only a single node on this machine's own network chooses its runtime: containerd's pods are in that network.
-fn node_runtime(spec: &ClusterSpec) -> RuntimeChoice {
+pub(crate) fn node_runtime(spec: &ClusterSpec) -> RuntimeChoice {
     match spec.runtime {
         RuntimeChoice::Auto if spec.network != NetworkMode::Shared => RuntimeChoice::Embedded,
         RuntimeChoice::Auto if spec.nodes.len() > 1 => RuntimeChoice::Hollow,

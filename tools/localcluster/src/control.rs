@@ -31,6 +31,10 @@ pub enum Request {
     AddMaster { master: MasterSpec, ids: BTreeMap<String, MemberId> },
     /// Stop a master that the Raft group has removed, and delete its data.
     RemoveMaster { name: String, ids: BTreeMap<String, MemberId> },
+    /// Create and start another node.
+    AddNode { name: Option<String>, zone: Option<String> },
+    /// Stop a node and its pods, and delete its data.
+    RemoveNode { name: String },
     /// Stop every process, then the supervisor.
     Down,
 }

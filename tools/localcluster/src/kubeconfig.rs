@@ -39,16 +39,28 @@ pub fn read(path: &Path) -> Result<String> {
 /// A kubeconfig as YAML, with a context for each of `servers`. Everything else in `existing` stays. The current context is the
 /// first of `servers` unless `existing` names another one.
 pub fn merge(existing: &str, servers: &[Server], authority: &str, admin: &Credentials) -> Result<String> {
+    merge_for_user(existing, servers, authority, USER, credentials(admin))
+}
+
+/// As [`merge`], with another name and other fields for the user.
+pub fn merge_for_user(existing: &str, servers: &[Server], authority: &str, name: &str, user: Value) -> Result<String> {
     let mut document = parse(existing)?;
     let authority = STANDARD.encode(authority);
     for server in servers {
         let cluster = json!({ "server": server.url, "certificate-authority-data": authority });
         put(&mut document, "clusters", &server.context, "cluster", cluster);
-        put(&mut document, "contexts", &server.context, "context", json!({ "cluster": server.context, "user": USER }));
+        put(&mut document, "contexts", &server.context, "context", json!({ "cluster": server.context, "user": name }));
     }
-    put(&mut document, "users", USER, "user", credentials(admin));
+    put(&mut document, "users", name, "user", user);
     let first = servers.first().map(|server| json!(server.context)).unwrap_or_default();
     document.entry("current-context").or_insert(first);
+    Ok(trireme_text::yaml::to_string(&document)?)
+}
+
+/// Makes `context` the current one.
+pub fn use_context(existing: &str, context: &str) -> Result<String> {
+    let mut document = parse(existing)?;
+    document.insert("current-context".to_owned(), json!(context));
     Ok(trireme_text::yaml::to_string(&document)?)
 }
 
@@ -102,7 +114,8 @@ pub fn renew(existing: &str, user: AdminUser<'_>, admin: &Credentials) -> Result
     Ok(if changed { Some(trireme_text::yaml::to_string(&document)?) } else { None })
 }
 
-fn credentials(admin: &Credentials) -> Value {
+/// The fields of a user with this certificate.
+pub fn credentials(admin: &Credentials) -> Value {
     json!({
         "client-certificate-data": STANDARD.encode(&admin.certificate),
         "client-key-data": STANDARD.encode(&admin.key),

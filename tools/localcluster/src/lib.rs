@@ -28,6 +28,7 @@ mod machine;
 mod namespaces;
 pub mod network;
 mod nft;
+mod node_pods;
 pub mod pki;
 pub mod power;
 pub mod probe;

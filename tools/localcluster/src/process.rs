@@ -82,7 +82,7 @@ impl ProcessId {
     }
 
     /// Stops the process, and kills it if that takes too long.
-    pub(crate) async fn stop(&self) -> Result<()> {
+    pub async fn stop(&self) -> Result<()> {
         self.request_stop()?;
         if self.wait_until_stopped().await.is_err() {
             warn!(pid = self.pid, "the process did not stop in {STOP_TIMEOUT:?}; killing it");

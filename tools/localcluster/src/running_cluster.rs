@@ -1,31 +1,34 @@
-//! What a running cluster consists of. Its masters can change; the caller changes the Raft group first.
+//! What a running cluster consists of. Its masters and nodes can change; the caller changes the Raft group first.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use anyhow::{Context, Result, ensure};
-use parking_lot::RwLock;
 use tokio::sync::{Mutex, watch};
 use tracing::info;
+use trireme_containers::{choice::RuntimeChoice, files::remove_tree};
 use trireme_primitives::{
     clock::{Clock, SystemClock},
     member::MemberId,
 };
 
 use crate::{
+    command_line::node_runtime,
     layout::Layout,
-    network, pki,
+    network,
+    node_pods::clear_node,
+    pki,
     processes::Processes,
-    spec::{ClusterSpec, MasterSpec},
+    spec::{ClusterSpec, MasterSpec, NetworkMode},
 };
 
 /// A running cluster.
 pub struct RunningCluster {
     pub layout: Layout,
     pub processes: Processes,
-    spec: RwLock<Arc<ClusterSpec>>,
+    spec: watch::Sender<Arc<ClusterSpec>>,
     /// Where the masters serve the API, for the balancer.
     api_addresses: watch::Sender<Vec<SocketAddr>>,
-    /// Held while a master is added or removed.
+    /// Held while a process is added or removed.
     changing: Mutex<()>,
 }
 
@@ -37,12 +40,17 @@ impl RunningCluster {
     pub fn new(layout: Layout, spec: ClusterSpec) -> Result<Self> {
         let processes = Processes::find(layout.clone(), &spec)?;
         let api_addresses = watch::Sender::new(api_addresses(&spec));
-        Ok(Self { layout, processes, spec: RwLock::new(Arc::new(spec)), api_addresses, changing: Mutex::default() })
+        Ok(Self { layout, processes, spec: watch::Sender::new(Arc::new(spec)), api_addresses, changing: Mutex::default() })
     }
 
     /// What the cluster consists of now.
     pub fn spec(&self) -> Arc<ClusterSpec> {
-        self.spec.read().clone()
+        self.spec.borrow().clone()
+    }
+
+    /// The receiver sees every change of the spec.
+    pub fn specs(&self) -> watch::Receiver<Arc<ClusterSpec>> {
+        self.spec.subscribe()
     }
 
     /// Where the masters serve the API. The receiver sees every change.
@@ -93,12 +101,55 @@ impl RunningCluster {
         Ok(())
     }
 
+    /// Creates and starts another node. Returns its name.
+    pub async fn add_node(&self, name: Option<&str>, zone: Option<&str>) -> Result<String> {
+        let _changing = self.changing.lock().await;
+        let mut spec = ClusterSpec::clone(&self.spec());
+        let node = spec.new_node(name, zone)?;
+        let folder = self.layout.process(&node.name);
+        ensure!(!folder.exists(), "{} is there already; delete it first", folder.display());
+        spec.nodes.push(node.clone());
+        check_number_of_nodes(&self.spec(), &spec)?;
+        pki::issue(&self.layout, &spec, SystemClock.now())?;
+        network::ensure(&spec).await?;
+        self.replace_spec(spec)?;
+        info!(node = node.name, "node added");
+        self.processes.start(&self.spec(), &node.name).await?;
+        Ok(node.name)
+    }
+
+    /// Stops a node and its pods, and deletes its folder.
+    pub async fn remove_node(&self, name: &str) -> Result<()> {
+        let _changing = self.changing.lock().await;
+        let before = self.spec();
+        let spec = before.without_node(name)?;
+        self.processes.remove(name).await?;
+        clear_node(&self.layout, &before, name).await?;
+        self.replace_spec(spec)?;
+        network::remove_one(&before, name).await?;
+        let folder = self.layout.process(name);
+        remove_tree(&folder).with_context(|| format!("cannot delete {}", folder.display()))?;
+        info!(node = name, "node removed");
+        Ok(())
+    }
+
     fn replace_spec(&self, spec: ClusterSpec) -> Result<()> {
         spec.save(&self.layout)?;
         self.api_addresses.send_replace(api_addresses(&spec));
-        *self.spec.write() = Arc::new(spec);
+        self.spec.send_replace(Arc::new(spec));
         Ok(())
     }
+}
+
+/// Nodes without networks of their own share this machine's. That limits how their number can change.
+fn check_number_of_nodes(before: &ClusterSpec, after: &ClusterSpec) -> Result<()> {
+    if before.network == NetworkMode::Shared {
+        ensure!(!before.nodes.is_empty(), "a cluster that was created without nodes and network namespaces cannot get any");
+        let is_simulated = |spec| node_runtime(spec) == RuntimeChoice::Hollow;
+        let had_real_pods = !is_simulated(before) && nix::unistd::geteuid().is_root();
+        ensure!(is_simulated(after) && !had_real_pods, "only one node can run containers in this machine's own network");
+    }
+    Ok(())
 }
 
 /// From the first change on, every master is started with its member id. Otherwise a master that lost its data could bootstrap a

@@ -117,16 +117,12 @@ impl ClusterSpec {
     /// A new cluster, with the masters and nodes spread evenly over the zones.
     pub fn new(options: &ClusterOptions, cluster_id: String, subnet: u8) -> Self {
         let zone = |index: usize| options.zones[index % options.zones.len()].clone();
-        let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let masters = (0..options.masters).map(|index| {
             let (api, peer) = master_sockets(options.network, subnet, options.port_base, index);
             MasterSpec { name: format!("master-{}", index + 1), zone: zone(index), api, peer, member_id: None }
         });
         let nodes = (0..options.nodes).map(|index| {
-            let (address, port) = match options.network {
-                NetworkMode::Shared => (loopback, options.port_base + AGENT_PORT_OFFSET + 1 + index as u16),
-                NetworkMode::Nodes | NetworkMode::Masters => (host(subnet, 2 + index as u8), 10250),
-            };
+            let (address, port) = node_socket(options.network, subnet, options.port_base, index);
             NodeSpec { name: format!("node-{}", index + 1), zone: zone(index), address, port }
         });
         Self {
@@ -250,20 +246,8 @@ impl ClusterSpec {
     /// # Errors
     /// When all ports for masters are in use, or the name is taken or invalid.
     pub fn new_master(&self, name: Option<&str>, zone: Option<&str>) -> Result<MasterSpec> {
-        let number = |name: &str| name.strip_prefix("master-")?.parse::<usize>().ok();
-        let next = 1 + self.masters.iter().filter_map(|master| number(&master.name)).max().unwrap_or(0);
-        let name = name.map_or_else(|| format!("master-{next}"), str::to_owned);
-        let wrong = trireme_primitives::names::is_dns1123_label(&name);
-        ensure!(wrong.is_empty(), "`{name}` is not a master's name: {}", wrong.join("; "));
-        ensure!(!self.process_names().any(|process| process == name), "this cluster has a process `{name}` already");
-        ensure!(!self.zones().contains(&name.as_str()), "`{name}` is not a master's name: a zone is called so");
-        let zone = zone.map_or_else(|| self.zone_with_fewest_masters(), str::to_owned);
-        ensure!(
-            !zone.is_empty()
-                && trireme_primitives::names::is_label_value(&zone).is_empty()
-                && !self.process_names().any(|one| one == zone),
-            "`{zone}` is not a zone's name: it must be a label value, and no process's name"
-        );
+        let masters: Vec<(&str, &str)> = self.masters.iter().map(|master| (&*master.name, &*master.zone)).collect();
+        let (name, zone) = self.name_and_zone("master", &masters, name, zone)?;
         // The ports of removed masters are reused last.
         let slots = (self.masters.len()..MAX_MASTERS).chain(0..self.masters.len());
         let mut sockets = slots.map(|slot| master_sockets(self.network, self.subnet, self.port_base, slot));
@@ -272,6 +256,56 @@ impl ClusterSpec {
             .find(|(_, peer)| free(*peer))
             .with_context(|| format!("a local cluster has at most {MAX_MASTERS} masters; remove one first"))?;
         Ok(MasterSpec { name, zone, api, peer, member_id: None })
+    }
+
+    /// As [`ClusterSpec::new_master`], for a node.
+    ///
+    /// # Errors
+    /// When all addresses for nodes are in use, or the name is taken or invalid.
+    pub fn new_node(&self, name: Option<&str>, zone: Option<&str>) -> Result<NodeSpec> {
+        let nodes: Vec<(&str, &str)> = self.nodes.iter().map(|node| (&*node.name, &*node.zone)).collect();
+        let (name, zone) = self.name_and_zone("node", &nodes, name, zone)?;
+        let mut sockets = (0..MAX_NODES).map(|slot| node_socket(self.network, self.subnet, self.port_base, slot));
+        let free = sockets.find(|socket| self.nodes.iter().all(|node| (node.address, node.port) != *socket));
+        let (address, port) = free.with_context(|| format!("a local cluster has at most {MAX_NODES} nodes; remove one first"))?;
+        Ok(NodeSpec { name, zone, address, port })
+    }
+
+    /// # Errors
+    /// When there is no such node, or the cluster could not do without it.
+    pub fn without_node(&self, name: &str) -> Result<Self> {
+        let mut spec = self.clone();
+        spec.nodes.retain(|node| node.name != name);
+        ensure!(spec.nodes.len() < self.nodes.len(), "this cluster has no node `{name}`");
+        // Its masters would start with another range of pods.
+        ensure!(!spec.nodes.is_empty() || self.network != NetworkMode::Shared, "{name} is the last node");
+        Ok(spec)
+    }
+
+    /// Checks or chooses both for a new process. `others` has the names and zones of those of its `kind`.
+    fn name_and_zone(
+        &self,
+        kind: &str,
+        others: &[(&str, &str)],
+        name: Option<&str>,
+        zone: Option<&str>,
+    ) -> Result<(String, String)> {
+        let number = |name: &str| name.strip_prefix(kind)?.strip_prefix('-')?.parse::<usize>().ok();
+        let next = 1 + others.iter().filter_map(|(name, _)| number(name)).max().unwrap_or(0);
+        let name = name.map_or_else(|| format!("{kind}-{next}"), str::to_owned);
+        let wrong = trireme_primitives::names::is_dns1123_label(&name);
+        ensure!(wrong.is_empty(), "`{name}` is not a {kind}'s name: {}", wrong.join("; "));
+        ensure!(!self.process_names().any(|process| process == name), "this cluster has a process `{name}` already");
+        ensure!(!self.zones().contains(&name.as_str()), "`{name}` is not a {kind}'s name: a zone is called so");
+        let count_in = |zone: &&str| others.iter().filter(|(_, own)| own == zone).count();
+        let zone = zone.or_else(|| self.zones().into_iter().min_by_key(count_in)).unwrap_or("zone-a").to_owned();
+        ensure!(
+            !zone.is_empty()
+                && trireme_primitives::names::is_label_value(&zone).is_empty()
+                && !self.process_names().any(|one| one == zone),
+            "`{zone}` is not a zone's name: it must be a label value, and no process's name"
+        );
+        Ok((name, zone))
     }
 
     /// The zones that have masters or nodes, in the order in which the user named them.
@@ -284,11 +318,6 @@ impl ClusterSpec {
             }
         }
         zones
-    }
-
-    fn zone_with_fewest_masters(&self) -> String {
-        let masters_in = |zone: &str| self.masters.iter().filter(|master| master.zone == zone).count();
-        self.zones().into_iter().min_by_key(|zone| masters_in(zone)).unwrap_or("zone-a").to_owned()
     }
 
     /// Where node agents reach this master: over the bridge if they have their own namespaces.
@@ -342,6 +371,14 @@ fn master_sockets(network: NetworkMode, subnet: u8, port_base: u16, slot: usize)
             let port = port_base + 1 + slot as u16;
             (SocketAddr::new(loopback, port), SocketAddr::new(loopback, port + PEER_PORT_OFFSET))
         }
+    }
+}
+
+/// The address and the port of the node in `slot`.
+fn node_socket(network: NetworkMode, subnet: u8, port_base: u16, slot: usize) -> (IpAddr, u16) {
+    match network {
+        NetworkMode::Shared => (IpAddr::V4(Ipv4Addr::LOCALHOST), port_base + AGENT_PORT_OFFSET + 1 + slot as u16),
+        NetworkMode::Nodes | NetworkMode::Masters => (host(subnet, 2 + slot as u8), 10250),
     }
 }
 

@@ -2,22 +2,16 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use tokio::{
-    process::Command,
-    time::{Instant, sleep},
-};
-use trireme_containers::{
-    embedded::{cgroup_root, remove_node_cgroup},
-    files::remove_tree,
-};
+use anyhow::{Result, bail};
+use tokio::time::{Instant, sleep};
+use trireme_containers::files::remove_tree;
 
 use crate::{
-    command_line::process_arguments,
     control::{Request, ask},
-    cuts, launch,
+    cuts,
     layout::Layout,
     network,
+    node_pods::clear_node,
     processes::Processes,
     spec::{ClusterSpec, NetworkMode},
     supervisor::Lock,
@@ -36,11 +30,7 @@ pub async fn clear(layout: &Layout, spec: &ClusterSpec) -> Result<()> {
         network::ensure_disconnected(spec).await?;
     }
     for name in with_containers {
-        stop_pods(layout, spec, name).await.with_context(|| format!("cannot stop the pods of {name}"))?;
-        if nix::unistd::geteuid().is_root() {
-            let cgroup = cgroup_root(&layout.process(name), name);
-            remove_node_cgroup(&cgroup).with_context(|| format!("cannot remove the cgroup {}", cgroup.display()))?;
-        }
+        clear_node(layout, spec, name).await?;
     }
     if spec.network != NetworkMode::Shared {
         cuts::remove_rules(spec).await;
@@ -78,19 +68,6 @@ pub async fn stop_everything(layout: &Layout, spec: &ClusterSpec) -> Result<Lock
         }
         sleep(POLL).await;
     }
-}
-
-/// Stops the pods of one node, which outlive its agent.
-async fn stop_pods(layout: &Layout, spec: &ClusterSpec, name: &str) -> Result<()> {
-    let mut arguments = process_arguments(layout, spec, name)?;
-    arguments[0] = "stop-pods".into();
-    let mut command = launch::command_for(spec, &launch::own_path()?, name);
-    command.args(arguments);
-    let output = Command::from(command).output().await?;
-    if !output.status.success() {
-        bail!("{}", String::from_utf8_lossy(&output.stderr).trim());
-    }
-    Ok(())
 }
 
 #[cfg(test)]

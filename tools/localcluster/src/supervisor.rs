@@ -13,7 +13,7 @@ use nix::fcntl::{Flock, FlockArg};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, UnixListener, UnixStream},
-    sync::Mutex,
+    sync::{Mutex, watch},
     time::sleep,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -98,8 +98,7 @@ impl Supervisor {
         let tls = Arc::new(admin.client()?);
         tasks.spawn(tls::reload_changed(vec![admin.watched(&paths)], shutdown.clone()));
         let api = client::connect(vec![spec.balancer().to_string()], admin.client()?)?;
-        tasks.spawn(machine::follow(spec.clone(), shutdown.clone()));
-        tasks.spawn(routes::follow_nodes(spec, api, shutdown.clone()));
+        tasks.spawn(connect_nodes(self.cluster.specs(), api, shutdown.clone()));
         let supervisor = self.clone();
         let current_spec = move || supervisor.cluster.spec();
         tasks.spawn(pki::renew_periodically(layout.clone(), current_spec, Arc::new(SystemClock), shutdown.clone()));
@@ -199,6 +198,14 @@ impl Supervisor {
                 self.cluster.remove_master(name, ids).await?;
                 Ok(Vec::new())
             }
+            Request::AddNode { name, zone } => {
+                let name = self.cluster.add_node(name.as_deref(), zone.as_deref()).await?;
+                Ok(processes.list(std::iter::once(name)).await)
+            }
+            Request::RemoveNode { name } => {
+                self.cluster.remove_node(name).await?;
+                Ok(Vec::new())
+            }
             Request::Cut { name, cut } => {
                 self.cuts.lock().await.cut(&spec, processes, name, *cut).await?;
                 Ok(processes.list(spec.processes_named(name)?.into_iter()).await)
@@ -232,6 +239,20 @@ impl Supervisor {
         let nodes: Vec<String> = spec.nodes.iter().map(|node| node.name.clone()).filter(|name| names.contains(name)).collect();
         let layout = self.cluster.layout.clone();
         tokio::task::spawn_blocking(move || nodes.iter().try_for_each(|name| power::cut(&layout, name))).await?
+    }
+}
+
+/// Connects this machine with the nodes and their pods, until `shutdown`. Starts again when the nodes change.
+async fn connect_nodes(mut specs: watch::Receiver<Arc<ClusterSpec>>, api: kube::Client, shutdown: CancellationToken) {
+    while !shutdown.is_cancelled() {
+        let spec = specs.borrow_and_update().clone();
+        let stop = shutdown.child_token();
+        let watching = async {
+            stop.run_until_cancelled(specs.wait_for(|new| new.nodes != spec.nodes)).await;
+            stop.cancel();
+        };
+        let routing = routes::follow_nodes(spec.clone(), api.clone(), stop.clone());
+        tokio::join!(machine::follow(spec.clone(), stop.clone()), routing, watching);
     }
 }
 

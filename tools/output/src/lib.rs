@@ -9,10 +9,10 @@
 
 use std::{
     fmt::Arguments,
-    io::{self, Write},
+    io::{self, IsTerminal, Write},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use parking_lot::Mutex;
 
@@ -50,6 +50,18 @@ pub fn shell_word(word: &str) -> String {
 /// `1 master` or `3 masters`.
 pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// On a terminal, shows what a command is about to delete, and fails unless the user agrees.
+pub fn confirm(warning: &str) -> Result<()> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    remark!("{warning}\nDelete it? [y/N]");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
+    ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was stopped or deleted");
+    Ok(())
 }
 
 /// The first failure of the standard output.

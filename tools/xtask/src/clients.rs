@@ -7,6 +7,8 @@ use anyhow::{Context, Result};
 use crate::{process, workspace};
 
 const PYTHON_PACKAGES: &str = include_str!("../python-packages.txt");
+/// The extra `server` would bring what all of AWS needs.
+const MOTO_PACKAGES: &str = "moto[s3]==5.* flask flask-cors";
 const HELM_PACKAGE: &str = "kubernetes-helm=4.2.0";
 
 /// Makes a virtual environment with the `kubernetes` package and a generator of clients.
@@ -18,6 +20,15 @@ pub fn install_python_packages() -> Result<()> {
         process::run(Command::new(folder.join("bin/python")).args(pip).args(packages))
     });
     installed.context("cannot install the Python packages for tests; they need Python 3.11 or later")
+}
+
+/// Makes a virtual environment with moto's server and boto3.
+pub fn install_moto() -> Result<()> {
+    workspace::install_once(&workspace::cache()?.join("moto"), MOTO_PACKAGES, |folder| {
+        process::run(Command::new("python3").args(["-m", "venv"]).arg(folder))?;
+        let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check"];
+        process::run(Command::new(folder.join("bin/python")).args(pip).args(MOTO_PACKAGES.split(' ')))
+    })
 }
 
 /// Installs Helm from conda-forge. Without micromamba, the tests use the `helm` in `PATH`.

@@ -30,8 +30,9 @@ const FLOORS: &[(&str, u8)] = &[
     ("trireme-admin", 5),
     ("trireme-bench", 5),
     ("trireme-jepsen", 5),
-    ("trireme", 6),
-    ("trireme-tests", 6),
+    ("trireme-machine", 6),
+    ("trireme", 7),
+    ("trireme-tests", 7),
 ];
 
 /// Imports on the same floor that only tests may make. The tests of the API server run the real controllers of its objects.

@@ -55,6 +55,8 @@ enum Task {
     Images(images::ImagesArgs),
     /// Install a kubelet with containerd and runc into the cache, to compare our node agent with.
     Kubelet,
+    /// Install moto, which stands in for S3, into the cache.
+    Moto,
     /// Build the binaries of the releases into the cache, to test upgrades.
     Released,
     /// Run a command in a guest with cgroup v2, systemd, swap and AppArmor.
@@ -70,6 +72,7 @@ fn main() -> ExitCode {
         Task::DemoImage(args) => demo_image::run(&args),
         Task::Images(args) => images::run(&args),
         Task::Kubelet => kubelet::run(),
+        Task::Moto => clients::install_moto(),
         Task::Released => released::run(),
         Task::Guest(args) => guest::run(&args),
         Task::Pgo(args) => pgo::run(&args),

@@ -1,10 +1,15 @@
-//! `trireme image`: the images of the local nodes, which share one store. `load` needs no registry.
+//! `trireme image`: the images of the nodes. `load` needs no registry.
+//!
+//! Local nodes with the embedded runtime share one store, which the commands open themselves. All others are [`remote`].
+
+mod remote;
 
 use anyhow::{Context, Result, bail, ensure};
 use comfy_table::{Table, presets};
 use serde_json::json;
+use trireme_admin::{api_args::ApiArgs, installed};
 use trireme_containers::{choice::RuntimeChoice, image::ImageStore};
-use trireme_localcluster::{args::DataDirArgs, layout::Layout, spec::ClusterSpec};
+use trireme_localcluster::{layout::Layout, spec::ClusterSpec};
 use trireme_output::{OutputFormat, say};
 
 use crate::{
@@ -25,26 +30,26 @@ fn runtime(layout: &Layout, spec: &ClusterSpec) -> Result<RuntimeChoice> {
     Ok(spec.runtime)
 }
 
-/// The store of the cluster's nodes, and their number.
-fn open_store(folder: &DataDirArgs) -> Result<(ImageStore, usize)> {
-    let layout = Layout::find(folder.data_dir.as_deref())?;
+/// The store that the cluster's nodes share, and their number. `None` if each has its own.
+fn open_store(cluster: &ApiArgs) -> Result<Option<(ImageStore, usize)>> {
+    if cluster.kubeconfig.is_some() || installed::is_meant(&cluster.folder) {
+        return Ok(None);
+    }
+    let layout = Layout::find(cluster.folder.data_dir.as_deref())?;
     let spec = ClusterSpec::load_existing(&layout)?;
     match runtime(&layout, &spec)? {
         RuntimeChoice::Hollow => {
             bail!("the nodes of this cluster are simulated (`hollow`): they run no containers and need no images")
         }
-        RuntimeChoice::Cri => {
-            bail!(
-                "the nodes of this cluster use containerd, which has the images (`ctr -n k8s.io images import`, `list`, `remove`)"
-            )
-        }
-        RuntimeChoice::Embedded | RuntimeChoice::Auto => Ok((ImageStore::open(&layout.images(), OWNER)?, spec.nodes.len())),
+        RuntimeChoice::Cri => Ok(None),
+        RuntimeChoice::Embedded | RuntimeChoice::Auto => Ok(Some((ImageStore::open(&layout.images(), OWNER)?, spec.nodes.len()))),
     }
 }
 
 pub async fn load(args: ImageLoadArgs) -> Result<()> {
-    let (store, nodes) = open_store(&args.folder)?;
+    let shared = open_store(&args.cluster)?;
     ensure!(args.file.exists(), "{} does not exist", args.file.display());
+    let Some((store, nodes)) = shared else { return remote::load(&args).await };
     let loading = tokio::task::spawn_blocking(move || {
         let loaded = match args.name {
             Some(name) => store.load(&args.file, &name).map(|image| vec![image]),
@@ -58,8 +63,9 @@ pub async fn load(args: ImageLoadArgs) -> Result<()> {
     Ok(())
 }
 
-pub fn list(args: &ImageListArgs) -> Result<()> {
-    let images = open_store(&args.folder)?.0.list()?;
+pub async fn list(args: &ImageListArgs) -> Result<()> {
+    let Some((store, _)) = open_store(&args.cluster)? else { return remote::list(args).await };
+    let images = store.list()?;
     if args.output == OutputFormat::Json {
         let rows = images
             .iter()
@@ -73,17 +79,16 @@ pub fn list(args: &ImageListArgs) -> Result<()> {
     for image in &images {
         let size = format!("{:.1} MB", image.size_bytes as f64 / 1e6);
         let source = if image.pinned { "loaded" } else { "pulled" };
-        let has_tag = image.references.iter().any(|name| !name.contains('@'));
-        for name in image.references.iter().filter(|name| !has_tag || !name.contains('@')) {
-            table.add_row([name.as_str(), &image.id, &size, source]);
+        for name in remote::shown_names(&image.references) {
+            table.add_row([name, &image.id, &size, source]);
         }
     }
     say!("{table}");
     Ok(())
 }
 
-pub fn remove(args: &ImageRemoveArgs) -> Result<()> {
-    let (store, _) = open_store(&args.folder)?;
+pub async fn remove(args: &ImageRemoveArgs) -> Result<()> {
+    let Some((store, _)) = open_store(&args.cluster)? else { return remote::remove(args).await };
     for name in &args.names {
         ensure!(store.find(name)?.is_some(), "the nodes have no image {name}");
     }

@@ -9,10 +9,11 @@ mod listeners;
 mod master_leases;
 mod member;
 mod servers;
+mod shared_address;
 mod signer;
 mod standby;
 
-use std::{sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use tokio::{runtime::Handle, task::JoinHandle, time::timeout};
@@ -20,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 use trireme_consensus::{Consensus, Role};
 use trireme_controllers::ZoneMetrics;
+use trireme_machine::joining::succession;
 use trireme_primitives::clock::SystemClock;
 use trireme_scheduler::SchedulerConfig;
 use trireme_transport::tasks::TaskPanic;
@@ -30,6 +32,7 @@ use self::{
     listeners::Listeners,
     member::join_cluster,
     servers::{Servers, ServersConfig},
+    shared_address::SharedAddressKeeper,
 };
 use crate::{settings::MasterSettings, threads::MasterThreads};
 
@@ -40,16 +43,24 @@ const LOOPS_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Result<()> {
     let threads = MasterThreads::start().context("cannot start threads")?;
     let certificates = MasterCertificates::load(&settings.pki_dir)?;
-    let servers_config = ServersConfig::new(&settings, &certificates)?;
+    let servers_config = ServersConfig::new(&settings, &certificates, &shutdown)?;
     let ranges = AddressRanges::new(&settings)?;
     let scheduler = leader::scheduler_config(&settings)?;
+    let snapshots = settings.snapshots.schedule(&settings.cluster_id, &settings.data_dir)?;
     let Listeners { api, etcd, peer } = Listeners::bind(&settings)?;
+    let shared_address = SharedAddressKeeper::open(&settings, &api).await?;
+    if settings.managed {
+        succession::check(&settings.cluster_id).await?;
+    }
 
     let etcd_port = etcd.local_addr()?.port();
     let joining = join_cluster(&settings, peer, etcd_port, certificates.peer_tls()?, &shutdown);
     let Some(consensus) = joining.await? else { return Ok(()) };
     let mut servers = Servers::start(servers_config, api, etcd, &consensus, threads.watch_cache.handle());
     servers.update_certificates(&settings, &certificates, consensus.clone());
+    if let Some(schedule) = snapshots {
+        servers.save_snapshots(schedule, consensus.clone());
+    }
     info!(name = settings.name, zone = settings.zone, "master runs");
     let control_loops = ControlLoops::start(
         threads.control_loops.handle(),
@@ -61,10 +72,34 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
         scheduler,
     );
 
-    let end = wait_for_end(&consensus, &mut servers, &shutdown).await;
-
-    info!(?end, "stopping");
-    control_loops.stop().await;
+    let api_server = servers.api_server.clone();
+    let keeping = async {
+        match &shared_address {
+            Some(keeper) => keeper.run(&consensus, || api_server.is_serving()).await,
+            None => pending().await,
+        }
+    };
+    let serving = async {
+        let end = wait_for_end(&settings, &consensus, &mut servers, &shutdown).await;
+        info!(?end, "stopping");
+        control_loops.stop().await;
+        // While this master is still a member, the requests that it has accepted can succeed.
+        if matches!(end, End::Shutdown) {
+            consensus.leave_leadership().await;
+            if let Some(keeper) = &shared_address {
+                keeper.hold_back_new_clients().await;
+            }
+            servers.finish_api_requests().await;
+        }
+        end
+    };
+    let end = tokio::select! {
+        end = serving => end,
+        never = keeping => match never {},
+    };
+    if let Some(keeper) = shared_address {
+        keeper.hand_over(&consensus).await;
+    }
     consensus.shutdown().await;
     servers.stop().await;
     if let Some(reason) = consensus.removal() {
@@ -77,6 +112,7 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
             bail!("the store of this master has failed: {cause}; check its disk, and replace the master if its data are damaged")
         }
         End::Panicked(panic) => Err(panic.into()),
+        End::Replaced(reason) => Err(reason),
     }
 }
 
@@ -86,14 +122,22 @@ enum End {
     Shutdown,
     StoreFailed,
     Panicked(TaskPanic),
+    /// Its cluster was recovered without it.
+    Replaced(anyhow::Error),
 }
 
-async fn wait_for_end(consensus: &Consensus, servers: &mut Servers, shutdown: &CancellationToken) -> End {
+async fn wait_for_end(
+    settings: &MasterSettings,
+    consensus: &Arc<Consensus>,
+    servers: &mut Servers,
+    shutdown: &CancellationToken,
+) -> End {
     let mut leadership = consensus.leadership();
     tokio::select! {
         () = shutdown.cancelled() => End::Shutdown,
         _ = leadership.wait_for(|leadership| leadership.role == Role::Stopped) => End::StoreFailed,
         panic = servers.failure() => End::Panicked(panic),
+        reason = succession::watch(consensus.clone(), &settings.cluster_id, &settings.name), if settings.managed => End::Replaced(reason),
     }
 }
 

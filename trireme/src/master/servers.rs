@@ -9,10 +9,12 @@ use serde::Serialize;
 use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
+use trireme_admin::installed::Master;
 use trireme_apiserver::{ApiServer, ApiServerConfig, NodeClientConfig, NodeReach, SecurityConfig, ServiceCidrs, VersionInfo};
 use trireme_consensus::{Consensus, MemberStatus};
 use trireme_etcd::{EtcdServer, EtcdServerConfig};
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
+use trireme_machine::{control, joining::server::JoinServer, snapshots::Schedule};
 use trireme_primitives::{clock::SystemClock, ip_cidr::IpCidr};
 use trireme_transport::{
     certificates::renew,
@@ -49,10 +51,12 @@ pub struct ServersConfig {
     security: SecurityConfig,
     api_tls: Arc<ServerConfig>,
     etcd_tls: Arc<ServerConfig>,
+    /// With `--managed`: this master, and the API of its machine.
+    managed: Option<(Master, Router)>,
 }
 
 impl ServersConfig {
-    pub fn new(settings: &MasterSettings, certificates: &MasterCertificates) -> Result<Self> {
+    pub fn new(settings: &MasterSettings, certificates: &MasterCertificates, shutdown: &CancellationToken) -> Result<Self> {
         // Nodes are on loopback only if the whole cluster shares this machine.
         let reach = if settings.advertise_api.ip().is_loopback() { NodeReach::Loopback } else { NodeReach::Network };
         let scheduler = is_enabled(&settings.disable, SCHEDULER).then_some("scheduler");
@@ -63,7 +67,10 @@ impl ServersConfig {
         if let Some(auditor) = &mut security.auditor {
             settings.security.audit.start_backends(auditor, &security.files, &settings.name)?;
         }
+        let own = Master { name: settings.name.clone(), address: settings.advertise_api.ip() };
+        let machine_routes = settings.managed.then(|| control::server::routes(shutdown.clone())).transpose()?;
         Ok(Self {
+            managed: machine_routes.map(|routes| (own, routes)),
             advertise_api: settings.advertise_api,
             cluster_id: settings.cluster_id.clone(),
             service_cidrs,
@@ -84,6 +91,9 @@ pub struct Servers {
     background: JoinHandle<Result<(), TaskPanic>>,
     tasks: TaskTracker,
     shutdown: CancellationToken,
+    /// The listeners of the Kubernetes API, which stop first.
+    api_tasks: TaskTracker,
+    api_shutdown: CancellationToken,
 }
 
 impl Servers {
@@ -106,13 +116,20 @@ impl Servers {
             security,
             api_tls,
             etcd_tls,
+            managed,
         } = config;
+        let mut routes = status_route(consensus.clone(), advertise_api);
+        if let Some((own, of_machine)) = managed {
+            let joining = JoinServer { consensus: consensus.clone(), cluster_id: cluster_id.clone(), own };
+            routes = routes.merge(joining.routes()).merge(of_machine);
+        }
         let api_server =
-            create_api_server(consensus, advertise_api, (service_cidrs, pod_cidrs), served, components, node_client, security);
+            create_api_server(consensus, routes, (service_cidrs, pod_cidrs), served, components, node_client, security);
         let tasks = TaskTracker::new();
         let shutdown = CancellationToken::new();
         let background = tasks.spawn(api_server.clone().run(cache_thread.clone(), shutdown.clone()));
-        let servers = Self { api_server, background, tasks, shutdown };
+        let api_shutdown = shutdown.child_token();
+        let servers = Self { api_server, background, tasks, shutdown, api_tasks: TaskTracker::new(), api_shutdown };
         servers.serve_kubernetes_api(api, &api_tls);
         servers.serve_etcd_api(etcd, etcd_tls, consensus, &cluster_id);
         servers
@@ -120,8 +137,8 @@ impl Servers {
 
     fn serve_kubernetes_api(&self, listeners: Vec<TcpListener>, tls: &Arc<ServerConfig>) {
         for listener in listeners {
-            let serving = self.api_server.clone().serve(listener, tls.clone(), self.shutdown.clone());
-            self.tasks.spawn(async move {
+            let serving = self.api_server.clone().serve(listener, tls.clone(), self.api_shutdown.clone());
+            self.api_tasks.spawn(async move {
                 if let Err(error) = serving.await {
                     error!(%error, "Kubernetes API server stopped");
                 }
@@ -171,9 +188,22 @@ impl Servers {
         }
     }
 
+    pub fn save_snapshots(&self, schedule: Schedule, consensus: Arc<Consensus>) {
+        self.api_server.register_metrics(|registry| schedule.metrics.register(registry));
+        self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(schedule.run(consensus)));
+    }
+
+    /// Stops the Kubernetes API when its running requests have ended.
+    pub async fn finish_api_requests(&self) {
+        self.api_shutdown.cancel();
+        self.api_tasks.close();
+        self.api_tasks.wait().await;
+    }
+
     /// Stops the servers when their running requests have ended.
     pub async fn stop(self) {
         self.shutdown.cancel();
+        self.finish_api_requests().await;
         self.tasks.close();
         self.tasks.wait().await;
         self.api_server.flush_audit_events().await;
@@ -182,7 +212,7 @@ impl Servers {
 
 fn create_api_server(
     consensus: &Arc<Consensus>,
-    advertise_api: SocketAddr,
+    extra: Router,
     (service_cidrs, pod_cidrs): (ServiceCidrs, Vec<IpCidr>),
     (runtime_config, feature_gates): (RuntimeConfig, FeatureGates),
     components: Vec<&'static str>,
@@ -209,7 +239,7 @@ fn create_api_server(
         watch_history: WATCH_HISTORY_EVENTS,
         bookmark_period: BOOKMARK_INTERVAL,
         connection_age: MIN_CONNECTION_AGE,
-        extra: status_route(consensus.clone(), advertise_api),
+        extra,
     });
     api_server.register_metrics(|metrics| {
         consensus.register_metrics(metrics);

@@ -13,12 +13,15 @@ use rustls::ServerConfig;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_containers::{choice::RuntimeChoice, mounts::unmount_under, runtime::RuntimeKind};
 use trireme_controlloop::{Informers, client};
+use trireme_machine::{control, joining::renewal, known_masters::NodeMasters};
 use trireme_network::{
     ENCRYPTION_KEY,
     load_balancer::{HARDWARE_ADDRESS, hardware_address},
     reachability,
 };
-use trireme_nodeagent::{NodeAgentConfig, capacity::machine, registry::provider::CredentialProvider, volume::pods_directory};
+use trireme_nodeagent::{
+    NodeAgentConfig, capacity::machine, log::folders::LogFolders, registry::provider::CredentialProvider, volume::pods_directory,
+};
 use trireme_primitives::clock::SystemClock;
 use trireme_transport::{
     certificates::{TlsPaths, create_private_folder, renew},
@@ -29,7 +32,7 @@ use self::runtime::{OpenRuntime, owner};
 use crate::{random_seed::short_seed, settings::NodeSettings};
 
 /// Runs the node agent until `stop`. The pods keep running, unless the machine shuts down.
-pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> {
+pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<()> {
     let grace = power_off::grace(&settings)?;
     let power_off::Stops { shutdown, power_off } = power_off::watch(stop, grace)?;
     let is_other_version = settings.second_address.is_none_or(|second| second.is_ipv4() != settings.address.is_ipv4());
@@ -38,7 +41,10 @@ pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> 
     let certificate = LiveCertificate::load(&paths)?;
     let serving_tls = certificate.server(ClientCertificates::Optional)?;
     let client_tls = certificate.client()?;
-    let client = client::connect(settings.masters.clone(), client_tls.clone())?;
+    let known_masters = NodeMasters::new(&settings.masters, &settings.data_dir);
+    settings.masters = known_masters.current();
+    let masters = client::Masters::new(settings.masters.clone());
+    let client = client::connect_to(masters.clone(), client_tls.clone())?;
     let OpenRuntime { runtime, network, .. } = open_runtime(&settings).await?;
     // One for the whole process: every part of the node gets a clone.
     let informers = Informers::new(client.clone(), TaskTracker::new(), shutdown.clone(), short_seed());
@@ -52,6 +58,9 @@ pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> 
     config.annotations.insert(ENCRYPTION_KEY.to_owned(), encryption_key.map(ToString::to_string));
     config.credential_providers = credential_providers(&settings)?.into();
     config.pull_records = Some(runtime::image_folder(&settings).join("pull-records"));
+    if settings.managed {
+        config.more_routes = control::server::routes(shutdown.clone())?;
+    }
     let has_real_pods = runtime.kind() == RuntimeKind::Real;
     if has_real_pods {
         let interface = hardware_address(settings.address).await;
@@ -68,7 +77,8 @@ pub async fn run(settings: NodeSettings, stop: CancellationToken) -> Result<()> 
     };
     let networking = async {
         if has_real_pods {
-            networking::run(client, client_tls, &informers, &settings, network, &shutdown).await;
+            let learning = shutdown.run_until_cancelled(known_masters.follow(informers.get(), &masters));
+            tokio::join!(networking::run(client, client_tls, &informers, &settings, network, &shutdown), learning);
         } else {
             networking::run_hollow(client, &informers, &settings, &shutdown).await;
         }
@@ -121,10 +131,12 @@ fn credential_providers(settings: &NodeSettings) -> Result<Vec<CredentialProvide
     CredentialProvider::load_all(configuration, programs).map_err(anyhow::Error::msg).context("invalid credential providers")
 }
 
-/// Renews the node's certificate if the authority's key is on this machine.
+/// Renews the node's certificate if the authority's key is on this machine, or the machine has joined with a token.
 async fn renew_certificate(settings: &NodeSettings, shutdown: CancellationToken) {
     if let Some(authority) = settings.authority_dir.clone() {
         renew::renew_when_due(authority, settings.pki_dir.clone(), Arc::new(SystemClock), shutdown).await;
+    } else if settings.managed {
+        shutdown.run_until_cancelled(renewal::renew_when_due()).await;
     }
 }
 
@@ -143,6 +155,11 @@ pub async fn stop_pods(settings: &NodeSettings) -> Result<()> {
     if pods.exists() {
         // Mounted volumes would keep the data folder from being deleted.
         unmount_under(&pods.canonicalize()?).context("the pods' volumes cannot be unmounted")?;
+    }
+    if settings.managed {
+        // They are outside the data folder.
+        let logs = LogFolders::new(&agent_folder(settings), settings.eviction.machine());
+        logs.remove_all().context("cannot delete the pods' logs")?;
     }
     Ok(())
 }

@@ -7,19 +7,17 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
-use rustls::{
-    pki_types::{CertificateDer, pem::PemObject},
-    server::ParsedCertificate,
-};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use trireme_containers::choice::RuntimeChoice;
-use trireme_transport::certificates::write_private;
+use trireme_transport::certificates::{Certificate, write_private};
 
 /// The version of `node.json` that this binary writes and the newest that it reads.
 const FORMAT: u32 = 1;
+const DIGEST_BYTES: usize = 8;
 const FILE_NAME: &str = "node.json";
-/// Has a digest of the public key of the cluster's authority. A folder may lack it.
+/// Has a digest of the public key of the cluster's authority. A folder may lack it. While the authority is replaced, it has a line
+/// for each.
 const KEY_FILE_NAME: &str = "authority-key";
 
 /// The content of `node.json`.
@@ -34,32 +32,37 @@ pub struct NodeFolder {
     pub runtime: RuntimeChoice,
 }
 
-/// Identifies the cluster whose authority has this certificate, PEM. A new certificate for the same key is of the same cluster.
+/// Identifies the cluster whose authority has this certificate, PEM. A new certificate for the same key is of the same cluster, and so
+/// is an authority that the node has trusted together with the old one.
 pub fn cluster_id(folder: &Path, authority: &str) -> Result<String> {
+    let recorded = recorded_keys(folder);
     Ok(match read(folder)? {
-        Some(found) if has_key(folder, &key_digest(authority)?) => found.cluster,
+        Some(found) if key_digests(authority)?.iter().any(|digest| recorded.contains(digest)) => found.cluster,
         _ => short_digest(authority.as_bytes()),
     })
 }
 
 /// Call it only for a folder that belongs to this authority's cluster.
 pub fn record_key(folder: &Path, authority: &str) -> Result<()> {
-    let digest = key_digest(authority)?;
-    if has_key(folder, &digest) { Ok(()) } else { write_private(&folder.join(KEY_FILE_NAME), digest.as_bytes()) }
+    let digests = key_digests(authority)?;
+    if recorded_keys(folder) == digests {
+        Ok(())
+    } else {
+        write_private(&folder.join(KEY_FILE_NAME), digests.join("\n").as_bytes())
+    }
 }
 
-fn has_key(folder: &Path, digest: &str) -> bool {
-    std::fs::read(folder.join(KEY_FILE_NAME)).is_ok_and(|recorded| recorded == digest.as_bytes())
+fn recorded_keys(folder: &Path) -> Vec<String> {
+    std::fs::read_to_string(folder.join(KEY_FILE_NAME)).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
-fn key_digest(authority: &str) -> Result<String> {
-    let certificate = CertificateDer::from_pem_slice(authority.as_bytes()).context("ca.crt has no certificate")?;
-    let parsed = ParsedCertificate::try_from(&certificate).context("ca.crt has no usable certificate")?;
-    Ok(short_digest(&parsed.subject_public_key_info()))
+fn key_digests(authority: &str) -> Result<Vec<String>> {
+    let certificates = Certificate::parse_all(authority).context("ca.crt has no usable certificate")?;
+    Ok(certificates.iter().map(|certificate| certificate.key_digest[..2 * DIGEST_BYTES].to_owned()).collect())
 }
 
 fn short_digest(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    Sha256::digest(bytes).iter().take(DIGEST_BYTES).map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Checks that the folder belongs to this node, or to none yet (`None`).
@@ -146,6 +149,8 @@ mod tests {
         assert_ne!(replaced, first);
         assert_eq!(cluster_id(folder.path(), &replaced).unwrap(), cluster);
         assert_ne!(cluster_id(folder.path(), &foreign).unwrap(), cluster);
+        record_key(folder.path(), &(first + &foreign)).unwrap();
+        assert_eq!(cluster_id(folder.path(), &foreign).unwrap(), cluster, "it has taken the place of the first");
     }
 
     #[test]

@@ -60,13 +60,17 @@ pub struct EvictionSettings {
 }
 
 impl EvictionSettings {
+    pub fn machine(&self) -> Machine {
+        if self.shared_machine { Machine::Shared } else { Machine::Own }
+    }
+
     /// # Errors
     /// When a value is invalid, or two flags contradict each other.
     pub fn apply(&self, config: &mut NodeAgentConfig) -> Result<()> {
         config.eviction_hard = self.eviction_hard.clone();
         config.eviction = self.eviction_policy()?;
         config.image_policy = self.image_policy()?;
-        config.machine = if self.shared_machine { Machine::Shared } else { Machine::Own };
+        config.machine = self.machine();
         Ok(())
     }
 

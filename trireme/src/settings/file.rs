@@ -12,9 +12,10 @@ use clap::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use trireme_admin::settings_file::{self, as_typed, flag_value, read_entries};
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_primitives::ip_cidr::IpCidr;
-use trireme_text::yaml::{self, Content, Entry, Node};
+use trireme_text::yaml::{self, Content, Node};
 
 /// Adds the settings of the `--config` file to the command line, except those that a flag or an environment variable sets.
 ///
@@ -57,8 +58,7 @@ pub fn with_config_file(arguments: Vec<OsString>, command: &Command, depth: usiz
 
 /// The text of a settings file after adding those of `given` that have a value. `None` if they change nothing.
 pub fn changed_config_file(path: &Path, given: &impl Serialize) -> Result<Option<String>> {
-    let entries = if path.exists() { read_entries(path)? } else { Vec::new() };
-    let mut settings = as_typed_map(&entries).with_context(|| path.display().to_string())?;
+    let mut settings = if path.exists() { settings_file::read(path)? } else { Map::new() };
     let mut changes: Map<String, Value> = serde_json::from_value(serde_json::to_value(given)?)?;
     changes.retain(|name, value| !is_empty(value) && settings.get(name).and_then(flag_value) != flag_value(value));
     if changes.is_empty() {
@@ -91,36 +91,6 @@ fn config_path(arguments: &[OsString]) -> Option<PathBuf> {
     std::env::var_os("TRIREME_CONFIG").map(PathBuf::from)
 }
 
-fn read_entries(path: &Path) -> Result<Vec<Entry>> {
-    let text = trireme_text::read_file(path).with_context(|| format!("cannot read the settings file {}", path.display()))?;
-    let parse = || {
-        let root = yaml::parse_file(&text)?;
-        match &root.content {
-            Content::Map(entries) => Ok(Entry::distinct(entries)?.into_iter().cloned().collect()),
-            _ if root.is_null() => Ok(Vec::new()),
-            _ => bail!("line {}: expected lines such as `zone: zone-a`", root.line),
-        }
-    };
-    parse().with_context(|| format!("{} is not a YAML file of settings", path.display()))
-}
-
-/// A number or a boolean stays one only if it prints as it was typed.
-fn as_typed(node: &Node) -> Result<Value, yaml::Error> {
-    Ok(match &node.content {
-        _ if node.is_null() => Value::Null,
-        Content::Scalar(scalar) => {
-            let same = scalar.to_json().filter(|value| flag_value(value).as_deref() == Some(scalar.text()));
-            same.unwrap_or_else(|| scalar.text().into())
-        }
-        Content::List(items) => items.iter().map(as_typed).collect::<Result<_, _>>()?,
-        Content::Map(entries) => as_typed_map(entries)?.into(),
-    })
-}
-
-fn as_typed_map(entries: &[Entry]) -> Result<Map<String, Value>, yaml::Error> {
-    Entry::distinct(entries)?.into_iter().map(|entry| Ok((entry.key.text().to_owned(), as_typed(&entry.value)?))).collect()
-}
-
 fn as_switch(node: &Node) -> Option<bool> {
     match &node.content {
         Content::Scalar(scalar) => scalar.as_bool(),
@@ -143,20 +113,6 @@ fn flag_text(argument: &Arg, value: &Value) -> Option<String> {
     let text = flag_value(value)?;
     let is_list = argument.get_value_delimiter().is_some();
     Some(if is_list { text.split(',').map(str::trim).collect::<Vec<_>>().join(",") } else { text })
-}
-
-fn flag_value(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Number(number) => Some(number.to_string()),
-        Value::Bool(flag) => Some(flag.to_string()),
-        Value::Array(items) => items.iter().map(flag_value).collect::<Option<Vec<_>>>().map(|items| items.join(",")),
-        Value::Object(entries) => {
-            let pairs = entries.iter().map(|(key, value)| flag_value(value).map(|value| format!("{key}={value}")));
-            pairs.collect::<Option<Vec<_>>>().map(|pairs| pairs.join(","))
-        }
-        Value::Null => None,
-    }
 }
 
 /// Runs the flag's own parser on one value, because the error of the whole command line would name neither file nor line.

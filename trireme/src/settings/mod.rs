@@ -7,6 +7,7 @@ pub mod eviction;
 pub mod file;
 pub mod path_flag;
 pub mod security;
+pub mod snapshots;
 pub mod tokens;
 
 use std::{
@@ -33,7 +34,7 @@ use trireme_primitives::{
 };
 use trireme_scheduler::SchedulerConfig;
 
-use self::{eviction::EvictionSettings, security::SecuritySettings};
+use self::{eviction::EvictionSettings, security::SecuritySettings, snapshots::SnapshotSettings};
 use crate::parts::Part;
 
 /// The settings of `trireme master`.
@@ -69,6 +70,10 @@ pub struct MasterSettings {
     /// The address at which clients and nodes reach this master's Kubernetes API.
     #[arg(long, env = "TRIREME_ADVERTISE_API", value_name = "HOST:PORT")]
     pub advertise_api: SocketAddr,
+    /// An unused address in the subnet of all masters. One of them always answers at it. The same on every master, and in their
+    /// certificates.
+    #[arg(long, env = "TRIREME_SHARED_ADDRESS", value_name = "IP")]
+    pub shared_address: Option<IpAddr>,
     /// Where to listen for the other masters.
     #[arg(long, env = "TRIREME_LISTEN_PEER", value_name = "ADDRESS", default_value = "0.0.0.0:2380")]
     pub listen_peer: SocketAddr,
@@ -108,6 +113,12 @@ pub struct MasterSettings {
     /// A KubeSchedulerConfiguration with the profiles of the scheduler. The same on every master.
     #[arg(long, env = "TRIREME_SCHEDULER_CONFIG", value_name = "FILE")]
     pub scheduler_config: Option<PathBuf>,
+    /// `trireme init` or `join` has set up this machine. Other machines can join here, and administrators can upgrade it.
+    #[arg(long, env = "TRIREME_MANAGED")]
+    pub managed: bool,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub snapshots: Box<SnapshotSettings>,
     #[command(flatten)]
     #[serde(flatten)]
     pub api_switches: ApiSwitches,
@@ -164,7 +175,7 @@ pub struct NodeSettings {
     /// The folder for the volumes, logs and containers of pods.
     #[arg(long, env = "TRIREME_DATA_DIR", value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// The masters' API addresses, `host:port`, separated by commas. The node uses the first that answers.
+    /// The masters' API addresses, `host:port`, separated by commas. The node uses the first that answers, and learns of the others.
     #[arg(long, env = "TRIREME_MASTERS", value_name = "ADDRESSES", value_delimiter = ',', required = true)]
     pub masters: Vec<String>,
     /// The folder with `ca.crt`, `node.crt` and `node.key`.
@@ -247,6 +258,9 @@ pub struct NodeSettings {
     /// Built-in parts that another program replaces, such as `dns`. The same as on the masters.
     #[arg(long, env = "TRIREME_DISABLE", value_name = "PARTS", value_delimiter = ',')]
     pub disable: Vec<Part>,
+    /// `trireme init` or `join` has set up this machine. The masters renew its certificate, and administrators can upgrade it.
+    #[arg(long, env = "TRIREME_MANAGED")]
+    pub managed: bool,
     /// How often the node renews its Lease, in seconds.
     #[arg(long, env = "TRIREME_HEARTBEAT_SECONDS", value_name = "SECONDS", default_value_t = 10,
           value_parser = clap::value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]

@@ -17,6 +17,9 @@ use crate::{
     query::Query,
 };
 
+/// The paths below this are for machines that have no certificate yet. The binary adds them, and they check their callers themselves.
+pub const JOIN_PATHS: &str = "/trireme/v1/join/";
+
 impl Access {
     /// The user as whom the request is carried out.
     ///
@@ -43,7 +46,9 @@ impl Access {
         query: &Query,
         mut trail: Option<&mut Trail>,
     ) -> Result<RequestContext, Status> {
+        let is_open = *route == Route::Other && parts.uri.path().starts_with(JOIN_PATHS);
         let mut authenticated = match parts.extensions.get() {
+            _ if is_open => Ok(RequestContext::anonymous()),
             Some(RefusedCertificate) => Err(Status::unauthorized()),
             None => self.authenticate(connection, parts).await,
         };
@@ -53,6 +58,9 @@ impl Access {
             trail.begin(parts, &attributes, authenticated.as_mut().ok());
         }
         let mut context = authenticated?;
+        if is_open {
+            return Ok(context);
+        }
         if let Some((user, constraint)) = self.impersonated(&context.user, &parts.headers, &attributes).await? {
             if let Some(trail) = trail {
                 trail.note_impersonated(&user, constraint);

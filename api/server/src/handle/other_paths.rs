@@ -4,8 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
+use jiff::Timestamp;
 use tower::ServiceExt;
 use trireme_kinds::status::Status;
+use trireme_transport::identity::Identity;
 
 use super::call::Call;
 use crate::{
@@ -36,7 +38,7 @@ pub async fn answer(
             let _seat = server.limits.admit(&call.context, None).await?;
             key_routes::answer(&server.access, &route, &call.parts.method).await
         }
-        Route::Other => added_path(server, Request::from_parts(call.parts, body)).await,
+        Route::Other => added_path(server, call, body).await,
         _ if !is_read => Err(not_allowed()),
         Route::Health(route) => Ok(health::answer(server, route, call.query).await),
         Route::Metrics => Ok(metrics(server)),
@@ -44,7 +46,11 @@ pub async fn answer(
     }
 }
 
-async fn added_path(server: &ApiServer, request: Request<RequestBody>) -> Result<Response<ResponseBody>, Status> {
+async fn added_path(server: &ApiServer, call: Call, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
+    let user = &call.context.user;
+    let caller = Identity { user: user.name.clone(), groups: user.groups.clone(), expires_at: Timestamp::MAX };
+    let mut request = Request::from_parts(call.parts, body);
+    request.extensions_mut().insert(Some(caller));
     let Ok(response) = server.settings.extra.clone().oneshot(request.map(axum::body::Body::new)).await;
     if response.status() == StatusCode::NOT_FOUND {
         return Err(Status::unknown_path());

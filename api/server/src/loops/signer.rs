@@ -114,7 +114,7 @@ async fn sign(server: &ApiServer, config: &SignerConfig, write: &Write<'_>, requ
 fn verify(signer: Signer, request: &Value, usages: &[&str], masters: &Subject) -> Result<VerifiedRequest, String> {
     let verified = signer.accept(&request_der(request), usages)?;
     if signer == Signer::NodeServer {
-        check_server_names(&verified, masters)?;
+        check_server_names(&verified.alternative_names, masters)?;
     }
     Ok(verified)
 }

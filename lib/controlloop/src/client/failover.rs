@@ -29,11 +29,12 @@ const RETURN_TO_FIRST_AFTER: Duration = Duration::from_secs(300);
 
 /// The masters in order of preference, and the state of the current one.
 pub struct Masters {
-    names: Vec<String>,
     state: Mutex<State>,
 }
 
 struct State {
+    /// Never empty.
+    names: Vec<String>,
     /// The index of the master to try first.
     preferred: usize,
     /// When `preferred` last changed.
@@ -60,21 +61,32 @@ impl Masters {
     pub fn new(names: Vec<String>) -> Arc<Masters> {
         let changed_at = Instant::now();
         let abandoned = CancellationToken::new();
-        let state = State { preferred: 0, changed_at, generation: 0, failures: 0, abandoned };
-        Arc::new(Masters { names, state: Mutex::new(state) })
+        let state = State { names, preferred: 0, changed_at, generation: 0, failures: 0, abandoned };
+        Arc::new(Masters { state: Mutex::new(state) })
     }
 
-    /// The masters to try for a new connection, with their indices, and the token that ends this connection.
-    pub fn candidates(&self) -> (Vec<(usize, String)>, CancellationToken) {
+    /// Changes the list, unless the new one is empty. Open connections stay.
+    pub fn replace(&self, names: Vec<String>) {
+        let mut state = self.state.lock();
+        if !names.is_empty() {
+            state.preferred = names.iter().position(|name| *name == state.names[state.preferred]).unwrap_or(0);
+            state.names = names;
+        }
+    }
+
+    /// The masters to try for a new connection, and the token that ends this connection.
+    pub fn candidates(&self) -> (Vec<String>, CancellationToken) {
         let state = self.state.lock();
         let first = if state.changed_at.elapsed() < RETURN_TO_FIRST_AFTER { state.preferred } else { 0 };
-        let order = (0..self.names.len()).map(|step| (first + step) % self.names.len());
-        (order.map(|index| (index, self.names[index].clone())).collect(), state.abandoned.clone())
+        let mut names = state.names.clone();
+        names.rotate_left(first);
+        (names, state.abandoned.clone())
     }
 
     /// Prefers the master to which a connection was made, unless `abandoned`, the connection's token, was cancelled meanwhile.
-    pub fn on_connected(&self, index: usize, abandoned: &CancellationToken) {
+    pub(super) fn on_connected(&self, master: &str, abandoned: &CancellationToken) {
         let mut state = self.state.lock();
+        let Some(index) = state.names.iter().position(|name| name == master) else { return };
         if !abandoned.is_cancelled() && index != state.preferred {
             state.preferred = index;
             state.changed_at = Instant::now();
@@ -95,12 +107,12 @@ impl Masters {
             RequestResult::Read => {}
             RequestResult::Failed => state.failures += 1,
         }
-        if state.failures < MAX_FAILURES || self.names.len() < 2 {
+        if state.failures < MAX_FAILURES || state.names.len() < 2 {
             return;
         }
-        let master = &self.names[state.preferred];
+        let master = &state.names[state.preferred];
         tracing::warn!(master, failures = state.failures, "requests to a master failed; trying the next one");
-        state.preferred = (state.preferred + 1) % self.names.len();
+        state.preferred = (state.preferred + 1) % state.names.len();
         state.changed_at = Instant::now();
         state.generation += 1;
         state.failures = 0;
@@ -201,7 +213,7 @@ mod tests {
     }
 
     fn first(masters: &Masters) -> String {
-        masters.candidates().0[0].1.clone()
+        masters.candidates().0[0].clone()
     }
 
     #[test]
@@ -232,19 +244,30 @@ mod tests {
             masters.record_result(0, RequestResult::Failed);
         }
         assert_eq!(first(&masters), "b");
-        masters.on_connected(0, &abandoned);
+        masters.on_connected("a", &abandoned);
         assert_eq!(first(&masters), "b", "a connection that started earlier does not count");
-        masters.on_connected(2, &masters.candidates().1);
+        masters.on_connected("c", &masters.candidates().1);
         assert_eq!(first(&masters), "c");
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_first_master_is_tried_again_after_a_while() {
         let masters = masters();
-        masters.on_connected(2, &masters.candidates().1);
+        masters.on_connected("c", &masters.candidates().1);
         assert_eq!(first(&masters), "c");
         tokio::time::advance(RETURN_TO_FIRST_AFTER).await;
         assert_eq!(first(&masters), "a");
+    }
+
+    #[test]
+    fn a_new_list_keeps_the_current_master_unless_it_lacks_it() {
+        let masters = masters();
+        masters.on_connected("c", &masters.candidates().1);
+        masters.replace(["d", "c"].map(str::to_owned).to_vec());
+        assert_eq!(masters.candidates().0, ["c", "d"]);
+        masters.replace(vec!["e".to_owned()]);
+        masters.replace(Vec::new());
+        assert_eq!(masters.candidates().0, ["e"]);
     }
 
     #[test]

@@ -40,8 +40,9 @@ use trireme_transport::{
     tcp::TcpConnection,
 };
 
+pub use self::failover::Masters;
 use self::{
-    failover::{FailoverLayer, Masters},
+    failover::FailoverLayer,
     patience::Patience,
     silence::{PING_INTERVAL, Silence},
 };
@@ -55,8 +56,12 @@ const FIXED_PING_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client for `masters` (`host:port`), in order of preference. Its connections run on the caller's runtime, also if a task of
 /// another one needs them first.
 pub fn connect(masters: Vec<String>, tls: ClientConfig) -> anyhow::Result<kube::Client> {
-    anyhow::ensure!(!masters.is_empty(), "the list of masters is empty");
-    let masters = Masters::new(masters);
+    connect_to(Masters::new(masters), tls)
+}
+
+/// As [`connect`], for a list that the caller changes later.
+pub fn connect_to(masters: Arc<Masters>, tls: ClientConfig) -> anyhow::Result<kube::Client> {
+    anyhow::ensure!(!masters.candidates().0.is_empty(), "the list of masters is empty");
     let connector = FailoverConnector {
         runtime: Handle::current(),
         masters: Arc::clone(&masters),
@@ -99,10 +104,10 @@ impl FailoverConnector {
         let limit = self.for_handshake.timeout();
         let mut failures = Vec::new();
         let mut has_expired = false;
-        for (index, master) in masters {
+        for master in masters {
             match timeout(limit, dial(&master, MASTER, &self.tls)).await {
                 Ok(Ok(stream)) => {
-                    self.masters.on_connected(index, &abandoned);
+                    self.masters.on_connected(&master, &abandoned);
                     return Ok(MasterStream::new(stream, abandoned, Silence::new(self.for_ping)));
                 }
                 Ok(Err(error)) => failures.push(format!("{master}: {error}")),

@@ -10,7 +10,7 @@ use rcgen::{
 };
 
 use super::{
-    certificate::Certificate,
+    certificate::{Certificate, encode_pem},
     files::{Credentials, KeyFolder, write_private},
     lifetime::Lifetime,
     request::{VerifiedRequest, der_sequence},
@@ -77,7 +77,7 @@ impl Authority {
         Ok(params.self_signed(key)?.pem())
     }
 
-    /// The authority's certificate, PEM.
+    /// The content of `ca.crt`: the authority's certificate, and then those of other trusted authorities.
     pub fn certificate(&self) -> &str {
         &self.certificate
     }
@@ -123,8 +123,7 @@ impl Authority {
         ensure!(now < latest, "the authority's certificate expired at {latest}");
         set_validity(&mut params, now, lifetime, Some(latest))?;
         let der = self.replace_subject(params.signed_by(&request.key, &self.issuer)?.der(), request.encoded_subject())?;
-        let format = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
-        Ok(pem::encode_config(&pem::Pem::new("CERTIFICATE", der), format))
+        Ok(encode_pem(der))
     }
 
     /// rcgen keeps one value of each attribute, but a user has an organization for each group.

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
 use rustls::{RootCertStore, server::WebPkiClientVerifier};
 use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject};
+use sha2::{Digest, Sha256};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer};
 
 use super::{lifetime::Lifetime, subject::Subject};
@@ -19,6 +20,8 @@ pub struct Certificate {
     pub issuer_text: String,
     pub not_before: Timestamp,
     pub not_after: Timestamp,
+    /// The SHA-256 of its public key (SubjectPublicKeyInfo), in hexadecimal.
+    pub key_digest: String,
     der: CertificateDer<'static>,
 }
 
@@ -26,7 +29,15 @@ impl Certificate {
     /// Parses the first certificate in a PEM text.
     pub fn parse(pem: &str) -> Result<Self> {
         let Some(der) = CertificateDer::pem_slice_iter(pem.as_bytes()).next() else { bail!("it contains no certificate") };
-        let der = der.context("it is not PEM")?;
+        Self::from_der(der.context("it is not PEM")?)
+    }
+
+    /// Parses all certificates in a PEM text. While the authority is replaced, `ca.crt` has two.
+    pub fn parse_all(pem: &str) -> Result<Vec<Self>> {
+        CertificateDer::pem_slice_iter(pem.as_bytes()).map(|der| Self::from_der(der.context("it is not PEM")?)).collect()
+    }
+
+    fn from_der(der: CertificateDer<'static>) -> Result<Self> {
         let (_, parsed) = X509Certificate::from_der(&der).context("it is not an X.509 certificate")?;
         let seconds =
             |time: x509_parser::time::ASN1Time| Timestamp::from_second(time.timestamp()).context("its dates are out of range");
@@ -36,8 +47,13 @@ impl Certificate {
             issuer_text: parsed.issuer().to_string(),
             not_before: seconds(parsed.validity().not_before)?,
             not_after: seconds(parsed.validity().not_after)?,
+            key_digest: format!("{:x}", Sha256::digest(parsed.public_key().raw)),
             der: der.clone(),
         })
+    }
+
+    pub fn to_pem(&self) -> String {
+        encode_pem(self.der.to_vec())
     }
 
     /// The seconds until the certificate expires; negative if it has expired.
@@ -73,6 +89,11 @@ impl Certificate {
         let moment = UnixTime::since_unix_epoch(std::time::Duration::from_secs(begin));
         verifier.verify_client_cert(&self.der, &[], moment).is_ok()
     }
+}
+
+pub(super) fn encode_pem(der: Vec<u8>) -> String {
+    let format = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+    pem::encode_config(&pem::Pem::new("CERTIFICATE", der), format)
 }
 
 fn subject(certificate: &X509Certificate<'_>) -> Subject {

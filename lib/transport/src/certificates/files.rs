@@ -23,7 +23,7 @@ const READ_ATTEMPTS: u32 = 3;
 const READ_PAUSE: Duration = Duration::from_millis(20);
 
 /// A certificate with its key, both in PEM.
-#[derive(Clone)]
+#[derive(Clone, serde::Serialize, serde::Deserialize)]
 pub struct Credentials {
     pub certificate: String,
     pub key: String,

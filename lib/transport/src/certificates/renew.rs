@@ -112,8 +112,8 @@ pub async fn renew_when_due(authority_dir: PathBuf, folder: PathBuf, clock: Arc<
 }
 
 fn renew_due(authority_dir: &Path, folder: &Path, now: Timestamp) -> Result<Renewed> {
-    let authority = Authority::load(authority_dir)?;
     let _lock = KeyFolder::new(authority_dir).lock()?;
+    let authority = Authority::load(authority_dir)?;
     let mut renewed = Renewed::default();
     let renewal = Renewal { authority: &authority, which: Which::Due, lifetime: None, now };
     renewal.folder(folder, &KeyFolder::new(folder).names()?, &mut renewed);

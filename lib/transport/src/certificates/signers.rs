@@ -100,12 +100,12 @@ fn check_reserved(request: &VerifiedRequest) -> Result<(), String> {
 }
 
 /// Refuses the names and addresses at which clients expect the API.
-pub fn check_server_names(request: &VerifiedRequest, masters: &Subject) -> Result<(), String> {
+pub fn check_server_names(names: &[AlternativeName], masters: &Subject) -> Result<(), String> {
     let is_master = |name: &str| {
         let is_service = API_NAMES.contains(&name) || name.starts_with("kubernetes.default.svc.");
         is_service || masters.dns_names.iter().any(|own| covers(&canonical(own), name))
     };
-    request.alternative_names.iter().try_for_each(|name| match name {
+    names.iter().try_for_each(|name| match name {
         AlternativeName::Dns(name) if is_master(&canonical(name)) => Err(reserved(name)),
         AlternativeName::Ip(address) => {
             let address = address.to_canonical();

@@ -15,7 +15,7 @@ use trireme_output::{OutputFormat, say};
 use self::args::{LeaderCommand, MemberCommand};
 pub use self::{
     args::{LeaderArgs, MemberArgs},
-    changes::remove_member,
+    changes::{promote_when_caught_up, remove_member},
     member_list::MemberList,
 };
 use crate::{cluster_args::SelectedCluster, etcd_client::Endpoint};

@@ -10,6 +10,8 @@ use trireme_primitives::member::{InitialMember, cluster_id};
 
 use crate::cluster_args::ClusterArgs;
 
+pub const DEFAULT_BUMP_REVISION: u64 = 1_000_000_000;
+
 #[derive(Debug, Args)]
 pub struct SnapshotArgs {
     #[command(subcommand)]
@@ -56,7 +58,7 @@ pub struct RestoreArgs {
     pub data_dir: PathBuf,
     /// How much to raise the store's revision, so that clients of the old cluster never see it go back. It must be more than the
     /// old cluster has written since the snapshot.
-    #[arg(long, value_name = "REVISIONS", default_value_t = 1_000_000_000)]
+    #[arg(long, value_name = "REVISIONS", default_value_t = DEFAULT_BUMP_REVISION)]
     pub bump_revision: u64,
     #[command(flatten)]
     pub master: OneMasterArgs,

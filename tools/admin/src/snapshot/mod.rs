@@ -8,8 +8,13 @@ mod status;
 
 use anyhow::Result;
 
-pub use self::args::SnapshotArgs;
 use self::args::SnapshotCommand;
+pub use self::{
+    args::{DEFAULT_BUMP_REVISION, SnapshotArgs},
+    restore::Restoration,
+    save::{export, save},
+    snapshot_file::{Existing, verify},
+};
 
 pub async fn run(args: SnapshotArgs) -> Result<()> {
     match args.command {

@@ -133,14 +133,15 @@ fn check_members(name: &str, members: &[InitialMember]) -> Result<()> {
 }
 
 /// Which file is restored, and where.
-struct Restoration {
-    file: PathBuf,
-    target: PathBuf,
-    bump_revision: u64,
+pub struct Restoration {
+    pub file: PathBuf,
+    pub target: PathBuf,
+    pub bump_revision: u64,
 }
 
 impl Restoration {
-    fn restore_master(&self, name: &str, cluster_id: &str, members: &[InitialMember]) -> Result<Restored> {
+    /// Creates the data folder of one master. Blocks.
+    pub fn restore_master(&self, name: &str, cluster_id: &str, members: &[InitialMember]) -> Result<Restored> {
         self.write_staged(|staging| self.write_master(staging, name, cluster_id, members), &[STATE_FOLDER, LOG_FOLDER])
     }
 

@@ -1,25 +1,36 @@
 //! `trireme snapshot save`: streams a snapshot from one master into a file.
 
-use std::time::Duration;
+use std::{path::Path, time::Duration};
 
 use anyhow::{Context, Result};
+use jiff::Timestamp;
 use trireme_etcd::proto::etcdserverpb::SnapshotRequest;
 use trireme_output::say;
+use trireme_storage::{
+    portable::{Description, PortableSnapshot},
+    state_machine::StateMachine,
+};
 
 use super::{
     args::SaveArgs,
     snapshot_file::{Existing, PartialFile},
 };
+use crate::etcd_client::EtcdClient;
 
 /// Limits the wait for each piece of the snapshot.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(60);
+const PIECE_BYTES: usize = 1 << 20;
 
 pub async fn run(args: SaveArgs) -> Result<()> {
     let existing = if args.force { Existing::Replace } else { Existing::Refuse };
-    let cluster = args.cluster.select()?;
-    let mut partial = PartialFile::create(&args.file, existing)?;
+    save(args.cluster.select()?.client(), &args.file, existing).await
+}
+
+/// Saves the store of a running cluster, and prints what the file holds.
+pub async fn save(client: &EtcdClient, file: &Path, existing: Existing) -> Result<()> {
+    let mut partial = PartialFile::create(file, existing)?;
     // This master has every write that was acknowledged before the command.
-    let master = cluster.client().connect_to_any().await?;
+    let master = client.connect_to_any().await?;
     let mut pieces = master.answer(PIECE_TIMEOUT, master.maintenance().snapshot(SnapshotRequest {})).await?;
     let mut remaining = None;
     while remaining != Some(0) {
@@ -32,10 +43,20 @@ pub async fn run(args: SaveArgs) -> Result<()> {
     let description = tokio::task::spawn_blocking(move || partial.finish()).await??;
     say!(
         "{} holds the store at revision {}: {} keys, saved from {}.",
-        args.file.display(),
+        file.display(),
         description.manifest.revision,
         description.keys,
         master.name
     );
     Ok(())
+}
+
+/// Saves a state that this process has open. Blocks.
+pub fn export(state: &StateMachine, file: &Path, now: Timestamp) -> Result<Description> {
+    let mut partial = PartialFile::create(file, Existing::Replace)?;
+    let mut snapshot = PortableSnapshot::taken_at(state.begin_snapshot()?, now.as_millisecond().try_into().ok())?;
+    while let Some(piece) = snapshot.read(PIECE_BYTES)? {
+        partial.write(&piece)?;
+    }
+    partial.finish()
 }

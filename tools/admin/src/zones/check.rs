@@ -9,10 +9,8 @@ use serde::de::DeserializeOwned;
 use trireme_controlloop::Lean;
 use trireme_output::{OutputFormat, counted, say};
 
-use super::{
-    api_args::ApiArgs,
-    risks::{Cluster, ZoneReport},
-};
+use super::risks::{Cluster, ZoneReport};
+use crate::api_args::ApiArgs;
 
 const OBJECTS_PER_PAGE: u32 = 500;
 

@@ -16,7 +16,8 @@ use tokio::{
 use trireme_output::{OutputFormat, remark, say};
 use trireme_placement::zones::{Drill, DrillPhase, DrillSpec};
 
-use super::{api_args::ApiArgs, check, drill_report};
+use super::{check, drill_report};
+use crate::api_args::ApiArgs;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The master that this command uses may be in the zone.

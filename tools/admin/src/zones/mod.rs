@@ -1,6 +1,5 @@
 //! The commands for zones. They use the Kubernetes API of the local cluster, or of any other one.
 
-mod api_args;
 mod check;
 pub mod drill;
 mod drill_report;

@@ -1,0 +1,107 @@
+//! The binary that the services run, and those beside it during an upgrade.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    os::unix::fs::PermissionsExt,
+    path::Path,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use sha2::{Digest, Sha256};
+use tokio::{
+    process::Command,
+    time::{sleep, timeout},
+};
+use trireme_localcluster::launch;
+use trireme_transport::certificates::partial;
+
+pub const INSTALLED: &str = "/usr/local/bin/trireme";
+/// Has arrived, and does not run yet.
+pub const NEXT: &str = "/usr/local/bin/.trireme-next";
+/// Ran before the last upgrade.
+pub const PREVIOUS: &str = "/usr/local/bin/.trireme-previous";
+/// The binary of this process, also after its file was replaced.
+pub const OWN: &str = "/proc/self/exe";
+
+/// The values of `e_machine` in an ELF header, with Rust's names of the processors.
+const PROCESSORS: [(u16, &str); 2] = [(62, "x86_64"), (183, "aarch64")];
+const RUN_TIMEOUT: Duration = Duration::from_secs(120);
+/// A new file cannot be run while a child of another thread still has it open for writing.
+const BUSY_ATTEMPTS: u32 = 20;
+const BUSY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The SHA-256 of a file, in hexadecimal.
+pub async fn digest(path: impl AsRef<Path>) -> Result<String> {
+    let path = path.as_ref().to_owned();
+    let hashing = move || {
+        let mut hasher = Sha256::new();
+        let read = File::open(&path).and_then(|mut file| io::copy(&mut file, &mut hasher));
+        read.with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(format!("{:x}", hasher.finalize()))
+    };
+    tokio::task::spawn_blocking(hashing).await?
+}
+
+/// The processor that a binary is for, as in [`std::env::consts::ARCH`].
+pub fn processor(path: &Path) -> Result<&'static str> {
+    let mut header = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(20).read_to_end(&mut header));
+    read.with_context(|| format!("cannot read {}", path.display()))?;
+    let [0x7f, b'E', b'L', b'F', .., low, high] = header[..] else {
+        bail!("{} is not a binary for Linux; unpack the package, and name the file `trireme` in it", path.display())
+    };
+    let found = PROCESSORS.iter().find(|(number, _)| *number == u16::from_le_bytes([low, high]));
+    found.map(|(_, name)| *name).with_context(|| format!("{} is for a processor other than x86-64 and arm64", path.display()))
+}
+
+/// Copies a binary durably. `to` is complete at every moment, and processes that run it are not disturbed.
+pub fn copy(from: &str, to: &str) -> Result<()> {
+    let temporary = partial(Path::new(to));
+    let folder = temporary.parent().unwrap_or(Path::new("/"));
+    let copying = || {
+        fs::create_dir_all(folder)?;
+        fs::copy(from, &temporary)?;
+        fs::set_permissions(&temporary, fs::Permissions::from_mode(0o755))?;
+        File::open(&temporary)?.sync_all()?;
+        fs::rename(&temporary, to)?;
+        File::open(folder)?.sync_all()
+    };
+    copying().inspect_err(|_| drop(fs::remove_file(&temporary))).with_context(|| format!("cannot write {to}"))
+}
+
+/// Runs a command of a trireme binary, and returns what it prints. The error is the first line of its complaint.
+pub async fn run(program: &str, arguments: &[&str]) -> Result<String> {
+    let mut command = Command::from(launch::command(Path::new(program), None, &[]));
+    command.args(arguments).kill_on_drop(true);
+    let mut attempts = BUSY_ATTEMPTS;
+    let output = loop {
+        match timeout(RUN_TIMEOUT, command.output()).await.with_context(|| format!("`trireme {}` hangs", arguments[0]))? {
+            Err(error) if error.kind() == io::ErrorKind::ExecutableFileBusy && attempts > 0 => attempts -= 1,
+            output => break output.context("the binary does not start")?,
+        }
+        sleep(BUSY_PAUSE).await;
+    };
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    let complaint = complaint.lines().next().map(|line| line.trim_start_matches("trireme: ").trim_start_matches("error: "));
+    ensure!(output.status.success(), "{}", complaint.map_or_else(|| output.status.to_string(), str::to_owned));
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_processor_is_read_from_the_header() {
+        assert_eq!(processor(Path::new(OWN)).unwrap(), std::env::consts::ARCH);
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let with = |content: &[u8]| fs::write(file.path(), content).map(|()| processor(file.path())).unwrap();
+        assert_eq!(with(&[&b"\x7fELF"[..], &[0; 14], &[183, 0, 9]].concat()).unwrap(), "aarch64");
+        assert!(with(&[&b"\x7fELF"[..], &[0; 14], &[243, 0]].concat()).unwrap_err().to_string().contains("other than"));
+        for content in [&b""[..], b"!<arch>\ndebian-binary   "] {
+            assert!(with(content).unwrap_err().to_string().contains("unpack the package"));
+        }
+    }
+}

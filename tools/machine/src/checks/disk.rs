@@ -1,0 +1,65 @@
+//! Checks of the disk that has the data folders.
+
+use std::{
+    fs::File,
+    io::{self, Write},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+
+use super::finding::Finding;
+use crate::services::Service;
+
+const MIN_FREE_BYTES: u64 = 256 << 20;
+const SYNCS: usize = 30;
+/// Fewer syncs are measured on a disk that would take longer.
+const MEASURING_TIME: Duration = Duration::from_secs(1);
+/// Each write waits for a sync. etcd's guide to hardware names the same limit.
+const SLOW_SYNC: Duration = Duration::from_millis(10);
+
+/// The master's data folder, or the folder in which it will be.
+fn folder() -> PathBuf {
+    Service::Master.data_dir().ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("/")).to_owned()
+}
+
+pub fn space() -> Finding {
+    const CHECK: &str = "disk space";
+    let folder = folder();
+    let free = nix::sys::statvfs::statvfs(&folder).map(|disk| disk.blocks_available() * disk.fragment_size());
+    let folder = folder.display();
+    match free {
+        Ok(free) if free >= MIN_FREE_BYTES => Finding::fine(CHECK, format!("{:.1} GB free in {folder}", free as f64 / 1e9)),
+        Ok(free) => {
+            Finding::failure(CHECK, format!("{folder} has {} MiB free; make room for {}", free >> 20, MIN_FREE_BYTES >> 20))
+        }
+        Err(error) => Finding::failure(CHECK, format!("cannot look at {folder}: {error}")),
+    }
+}
+
+pub async fn sync_time() -> Finding {
+    const CHECK: &str = "disk sync";
+    let measured = tokio::task::spawn_blocking(|| median_sync_time(&folder())).await;
+    match measured.unwrap_or_else(|error| Err(error.into())) {
+        Ok(time) if time < SLOW_SYNC => Finding::fine(CHECK, format!("takes {time:.1?}")),
+        Ok(time) => Finding::warning(CHECK, format!("takes {time:.1?}, and each write waits for one; give the master an SSD")),
+        Err(error) => Finding::failure(CHECK, format!("cannot write in {}: {error}", folder().display())),
+    }
+}
+
+fn median_sync_time(folder: &Path) -> io::Result<Duration> {
+    let path = folder.join(format!(".trireme-doctor-{}", std::process::id()));
+    let mut file = File::create(&path)?;
+    std::fs::remove_file(&path)?;
+    let started = Instant::now();
+    let mut times = Vec::new();
+    while times.is_empty() || (times.len() < SYNCS && started.elapsed() < MEASURING_TIME) {
+        file.write_all(&[1; 4096])?;
+        let before = Instant::now();
+        file.sync_data()?;
+        times.push(before.elapsed());
+    }
+    times.sort();
+    Ok(times[times.len() / 2])
+}

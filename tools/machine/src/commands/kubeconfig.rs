@@ -1,0 +1,112 @@
+//! `trireme kubeconfig`: the administrator's kubeconfig, for use on any machine.
+
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result};
+use clap::Args;
+use trireme_admin::installed::{self, API_PORT, Master, PKI};
+use trireme_localcluster::{
+    args::DataDirArgs,
+    kubeconfig::{self, Server, merge_for_user},
+    layout::Layout,
+    spec::ClusterSpec,
+};
+use trireme_output::say;
+use trireme_transport::certificates::{KeyFolder, create_private_folder, write_private};
+
+use super::connect;
+use crate::{
+    joining::succession::origin,
+    settings::{self, Chosen},
+};
+
+#[derive(Debug, Args)]
+pub struct KubeconfigArgs {
+    /// Add it to the file that kubectl reads, and make it the current context. All other entries stay [default: print it].
+    #[arg(long)]
+    pub merge: bool,
+    /// The name of the context [default: `trireme-` and the cluster's id].
+    #[arg(long, value_name = "NAME")]
+    pub context: Option<String>,
+    /// The URL of your own load balancer in front of the masters.
+    #[arg(long, value_name = "URL")]
+    pub server: Option<url::Url>,
+    #[command(flatten)]
+    pub folder: DataDirArgs,
+}
+
+/// What a kubeconfig says of a cluster.
+struct Access {
+    id: String,
+    pki: PathBuf,
+    /// The one address that leads to a living master, if there is one.
+    balanced: Option<SocketAddr>,
+    masters: Vec<(String, SocketAddr)>,
+}
+
+pub fn run(args: &KubeconfigArgs) -> Result<()> {
+    let access = if installed::is_meant(&args.folder) { of_this_machine()? } else { of_local_cluster(&args.folder)? };
+    let context = args.context.clone().unwrap_or_else(|| format!("trireme-{}", access.id));
+    let server = args.server.as_ref().map(|url| url.as_str().trim_end_matches('/').to_owned());
+    if !args.merge {
+        trireme_output::print(format_args!("{}", add_to("", &access, &context, server)?));
+        return Ok(());
+    }
+    let path = file_of_kubectl()?;
+    let text = add_to(&kubeconfig::read(&path)?, &access, &context, server);
+    let text = text.with_context(|| format!("cannot add to {}", path.display()))?;
+    create_private_folder(path.parent().unwrap_or(Path::new("/")))?;
+    write_private(&path, text.as_bytes())?;
+    say!("The current context of {} is {context}.", path.display());
+    Ok(())
+}
+
+fn of_this_machine() -> Result<Access> {
+    installed::admin_paths()?;
+    let masters = installed::masters()?.iter().map(|master| (master.name.clone(), Master::api(master))).collect();
+    let balanced = Chosen::of_cluster()?.shared_address().map(|address| SocketAddr::new(address, API_PORT));
+    Ok(Access { id: origin(&settings::own_cluster_id()?).to_owned(), pki: PKI.into(), balanced, masters })
+}
+
+fn of_local_cluster(folder: &DataDirArgs) -> Result<Access> {
+    let layout = Layout::find(folder.data_dir.as_deref())?;
+    let spec = ClusterSpec::load_existing(&layout)?;
+    let masters = spec.masters.iter().map(|master| (master.name.clone(), master.api)).collect();
+    Ok(Access { id: spec.short_id().to_owned(), pki: layout.pki(), balanced: Some(spec.balancer()), masters })
+}
+
+/// The first file of `KUBECONFIG`, or `~/.kube/config`. A link stays a link.
+fn file_of_kubectl() -> Result<PathBuf> {
+    let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
+    let first =
+        std::env::split_paths(&listed).find(|path| !path.as_os_str().is_empty() && path != Path::new(installed::KUBECONFIG));
+    let path =
+        first.or_else(|| Some(std::env::home_dir()?.join(".kube/config"))).context("no home folder is known; set KUBECONFIG")?;
+    Ok(path.canonicalize().or_else(|_| std::path::absolute(&path))?)
+}
+
+/// Adds `context`, which survives the loss of a master, and a context for each master.
+fn add_to(existing: &str, access: &Access, context: &str, server: Option<String>) -> Result<String> {
+    let files = KeyFolder::new(&access.pki);
+    let authorities = files.read("ca")?.certificate;
+    let admin = files.read("admin")?;
+    let direct =
+        |(name, api): &(String, SocketAddr)| Server { context: format!("{context}-{name}"), url: format!("https://{api}") };
+    let mut servers: Vec<Server> = access.masters.iter().map(direct).collect();
+    let user = format!("{context}-admin");
+    let text = match server.or(access.balanced.map(|address| format!("https://{address}"))) {
+        Some(url) => {
+            servers.push(Server { context: context.to_owned(), url });
+            existing.to_owned()
+        }
+        None => {
+            let masters: Vec<SocketAddr> = access.masters.iter().map(|(_, api)| *api).collect();
+            let (url, plugin) = connect::plugin(&masters, &authorities, &admin);
+            merge_for_user(existing, &[Server { context: context.to_owned(), url }], &authorities, context, plugin)?
+        }
+    };
+    kubeconfig::use_context(&merge_for_user(&text, &servers, &authorities, &user, kubeconfig::credentials(&admin))?, context)
+}

@@ -1,0 +1,17 @@
+//! The commands for real machines, one in each file.
+
+pub mod connect;
+pub mod doctor;
+mod drain;
+pub mod init;
+pub mod join;
+pub mod kubeconfig;
+pub mod logs;
+pub mod node;
+pub mod recover;
+pub mod reset;
+pub mod rotate_authority;
+mod setup;
+pub mod support_bundle;
+pub mod token;
+pub mod upgrade;

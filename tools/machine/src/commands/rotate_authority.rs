@@ -1,0 +1,80 @@
+//! `trireme rotate-authority`: replaces the cluster's certificate authority in two steps. Between them, both are trusted.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use trireme_admin::installed::PKI;
+use trireme_output::say;
+use trireme_primitives::clock::{Clock, SystemClock};
+use trireme_transport::certificates::{Authority, Certificate, Credentials, KeyFolder};
+
+use crate::{
+    cluster::Cluster,
+    control::{client::MachineClient, messages::Change},
+    joining::client::own_authorities,
+    services::remove,
+};
+
+#[derive(Debug, Args)]
+pub struct RotateAuthorityArgs {
+    /// The second step: replace all certificates of the machines, and no longer trust the old authority.
+    #[arg(long)]
+    pub finish: bool,
+}
+
+/// Has the new authority between the two steps, on the machine that has made the first one.
+fn next_folder() -> PathBuf {
+    Path::new(PKI).join("next")
+}
+
+pub async fn run(args: &RotateAuthorityArgs) -> Result<()> {
+    let cluster = Cluster::connect()?;
+    let rotating = async {
+        let unmanaged = cluster.unmanaged(&cluster.machines().await?).await?.join(", ");
+        ensure!(unmanaged.is_empty(), "{unmanaged} did not join with a token, and would be locked out; remove them first");
+        if args.finish { finish(&cluster).await } else { start(&cluster).await }
+    };
+    cluster.exclusively(rotating).await
+}
+
+async fn start(cluster: &Cluster) -> Result<()> {
+    let survey = cluster.survey().await?;
+    let current = Certificate::parse(&own_authorities()?)?;
+    let next = Certificate::parse(Authority::open(&next_folder(), SystemClock.now())?.certificate())?;
+    // After an interrupted second step, some masters sign with the new authority.
+    let has_begun_to_finish = survey.iter().flat_map(|(_, statuses)| statuses).any(|it| it.signer == next.key_digest);
+    ensure!(!has_begun_to_finish, "the second step has begun; run `trireme rotate-authority --finish`");
+    let both = [current.key_digest.clone(), next.key_digest.clone()];
+    let behind = survey.into_iter().filter(|(_, statuses)| statuses.iter().any(|status| status.authorities != both));
+    let change = Change::Trust(current.to_pem() + &next.to_pem());
+    cluster.roll(behind.map(|(client, _)| client).collect(), &change, "trusts both authorities").await?;
+    say!(
+        "Now restart the pods that use the API, and hand out new kubeconfigs (`trireme kubeconfig`), so that they trust both too.\n\
+         Then run `trireme rotate-authority --finish` on this machine."
+    );
+    Ok(())
+}
+
+async fn finish(cluster: &Cluster) -> Result<()> {
+    const START_FIRST: &str = "run `trireme rotate-authority` on this machine first";
+    let next = KeyFolder::new(&next_folder()).read("ca").ok().context(START_FIRST)?;
+    let digest = Certificate::parse(&next.certificate)?.key_digest;
+    let survey = cluster.survey().await?;
+    for (client, statuses) in &survey {
+        let is_trusted = statuses.iter().all(|status| status.authorities.contains(&digest));
+        ensure!(is_trusted, "{} does not trust the new authority; {START_FIRST}", client.machine.name);
+    }
+    let machines: Vec<MachineClient> = survey.into_iter().map(|(client, _)| client).collect();
+    let (masters, nodes) = machines.iter().cloned().partition(|client| client.machine.role.has_master());
+    let old = Certificate::parse_all(&own_authorities()?)?.into_iter().filter(|authority| authority.key_digest != digest);
+    let certificate = old.fold(next.certificate.clone(), |both, old| both + &old.to_pem());
+    cluster.roll(masters, &Change::SignWith(Credentials { certificate, key: next.key }), "has new certificates").await?;
+    cluster.roll(nodes, &Change::Renew, "has a new certificate").await?;
+    // With the administrator's new certificate.
+    let cluster = Cluster::connect()?;
+    cluster.roll(cluster.machines().await?, &Change::Trust(next.certificate), "trusts only the new authority").await?;
+    remove(next_folder())?;
+    say!("All certificates and tokens of the old authority are invalid. `trireme kubeconfig` prints a new kubeconfig.");
+    Ok(())
+}

@@ -1,0 +1,144 @@
+//! A machine's side of its API.
+
+use std::{fs::Permissions, io, os::unix::fs::PermissionsExt, path::Path, process::Stdio, sync::Arc};
+
+use anyhow::{Context, Result, ensure};
+use axum::{
+    Router,
+    body::Body,
+    extract::{self, State},
+    middleware::from_fn,
+    response::IntoResponse,
+    routing::{get, post, put},
+};
+use futures::{StreamExt, TryStreamExt};
+use http::StatusCode;
+use tokio::{
+    fs::File,
+    io::AsyncReadExt,
+    sync::{Mutex, OnceCell},
+};
+use tokio_util::{
+    io::{ReaderStream, StreamReader},
+    sync::CancellationToken,
+};
+use trireme_transport::certificates::{Certificate, partial};
+use uuid::Uuid;
+
+use super::{
+    messages::{BINARY, CHANGES, Change, LOGS, LogRequest, REPORT, STATUS, Status},
+    report, switch,
+};
+use crate::{
+    binary,
+    description::Description,
+    https::{Answer, Refusal, answer, only_administrators, read_request},
+    joining::client::own_authorities,
+    services::{self, Follow, log_command},
+};
+
+const BINARY_LIMIT_BYTES: u64 = 4 << 30;
+
+struct Process {
+    authorities: Vec<String>,
+    digest: OnceCell<String>,
+    /// Held while a binary arrives.
+    receiving: Mutex<()>,
+    /// Ends the logs that are followed.
+    shutdown: CancellationToken,
+}
+
+impl Process {
+    async fn digest(&self) -> Result<&String> {
+        self.digest.get_or_try_init(|| binary::digest(binary::OWN)).await
+    }
+}
+
+type Shared = State<Arc<Process>>;
+
+/// Call it when the process loads its certificates.
+///
+/// # Errors
+/// When `init` or `join` has not set up this machine.
+pub fn routes(shutdown: CancellationToken) -> Result<Router> {
+    Description::load_existing().context("--managed")?;
+    let authorities = Certificate::parse_all(&own_authorities()?)?.into_iter().map(|authority| authority.key_digest).collect();
+    let routes = Router::new()
+        .route(STATUS, get(status))
+        .route(&format!("{BINARY}/{{digest}}"), put(receive_binary))
+        .route(&format!("{CHANGES}/{{id}}"), get(outcome).post(start_change))
+        .route(LOGS, post(logs))
+        .route(REPORT, get(async || answer(&report::collect().await?)))
+        .route_layer(from_fn(only_administrators));
+    Ok(routes.with_state(Arc::new(Process { authorities, digest: OnceCell::new(), receiving: Mutex::default(), shutdown })))
+}
+
+async fn status(State(process): Shared) -> Answer {
+    answer(&Status {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        digest: process.digest().await?.clone(),
+        processor: std::env::consts::ARCH.to_owned(),
+        has_previous: Path::new(binary::PREVIOUS).exists(),
+        authorities: process.authorities.clone(),
+        signer: Certificate::parse(&own_authorities()?)?.key_digest,
+    })
+}
+
+/// Answers with what the binary prints as its version.
+async fn receive_binary(State(process): Shared, extract::Path(digest): extract::Path<String>, body: Body) -> Answer {
+    let _turn = process.receiving.lock().await;
+    let temporary = partial(Path::new(binary::NEXT)).display().to_string();
+    let checked = save_and_check(body, &temporary, &digest).await;
+    let version = checked.inspect_err(|_| drop(services::remove(&temporary)))?;
+    std::fs::rename(&temporary, binary::NEXT).with_context(|| format!("cannot write {}", binary::NEXT))?;
+    // From now on, only the machines that this upgrade reaches have a way back.
+    if *process.digest().await? != digest {
+        services::remove(binary::PREVIOUS)?;
+    }
+    answer(&version)
+}
+
+async fn save_and_check(body: Body, path: &str, digest: &str) -> Result<String> {
+    let saving = async {
+        let mut limited = StreamReader::new(body.into_data_stream().map_err(io::Error::other)).take(BINARY_LIMIT_BYTES);
+        let mut file = File::create(path).await?;
+        tokio::io::copy(&mut limited, &mut file).await?;
+        file.set_permissions(Permissions::from_mode(0o755)).await?;
+        file.sync_all().await
+    };
+    saving.await.with_context(|| format!("cannot write {path}"))?;
+    ensure!(binary::digest(path).await? == digest, "the binary has changed on its way");
+    let version = binary::run(path, &["version"]).await.context("the new binary does not run here")?;
+    ensure!(version.starts_with("trireme "), "the new binary is not trireme");
+    for service in Description::load_existing()?.machine.role.services() {
+        service.check_settings(path).await.context("the new binary refuses the settings")?;
+    }
+    Ok(version)
+}
+
+fn parse_id(text: &str) -> Result<Uuid, Refusal> {
+    text.parse().map_err(|_| Refusal::new(StatusCode::BAD_REQUEST, "the id of a change must be a UUID"))
+}
+
+async fn start_change(extract::Path(id): extract::Path<String>, body: Body) -> Answer {
+    let change: Change = read_request(body).await?;
+    switch::start(parse_id(&id)?, &change).await?;
+    answer(&())
+}
+
+/// `null` while the change runs.
+async fn outcome(extract::Path(id): extract::Path<String>) -> Answer {
+    answer(&switch::outcome(parse_id(&id)?))
+}
+
+async fn logs(State(process): Shared, body: Body) -> Answer {
+    let LogRequest { services, lines, follow } = read_request(body).await?;
+    // Without a unit, journalctl would print the logs of all programs.
+    let services = if services.is_empty() { Description::load_existing()?.machine.role.services() } else { &services };
+    let mut command = log_command(services, lines, if follow { Follow::Yes } else { Follow::No });
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().context("cannot read the logs")?;
+    let pieces = ReaderStream::new(child.stdout.take().context("cannot read the logs")?);
+    // The command is killed when the client goes away.
+    let pieces = pieces.take_until(process.shutdown.clone().cancelled_owned()).inspect(move |_| _ = &child);
+    Ok(Body::from_stream(pieces).into_response())
+}

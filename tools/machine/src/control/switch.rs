@@ -1,0 +1,136 @@
+//! The process that changes this machine. It runs the binary that worked before the change.
+
+use std::{
+    fs,
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    process::Stdio,
+};
+
+use anyhow::{Context, Result, ensure};
+use tokio::{io::AsyncWriteExt, process::Command, time::sleep};
+use trireme_admin::installed::PKI;
+use trireme_localcluster::launch;
+use trireme_primitives::clock::{Clock, SystemClock};
+use trireme_transport::{
+    certificates::{Authority, Certificate, Credentials, KeyFolder, create_private_folder, write_private},
+    tls,
+};
+use uuid::Uuid;
+
+use super::messages::{Change, Outcome};
+use crate::{
+    binary,
+    description::{Description, Machine},
+    joining::{client::own_authorities, renewal},
+    readiness,
+    services::{self, remove},
+};
+
+/// The hidden command that runs [`run`].
+const COMMAND: &str = "change-machine";
+/// Has a file with the outcome of each change, and the lock that makes them wait for each other.
+pub(crate) const FOLDER: &str = "/run/trireme-changes";
+
+fn outcome_file(id: Uuid) -> PathBuf {
+    Path::new(FOLDER).join(id.to_string())
+}
+
+/// Starts the process. It reads the change from a pipe, because that may hold the authority's key.
+pub(super) async fn start(id: Uuid, change: &Change) -> Result<()> {
+    let mut command = launch::command(Path::new(binary::OWN), None, &[]);
+    command.arg0("trireme").args([COMMAND, &id.to_string()]).stdin(Stdio::piped()).process_group(0);
+    let mut child = Command::from(command).spawn().context("cannot start the change")?;
+    let mut input = child.stdin.take().context("cannot start the change")?;
+    input.write_all(&serde_json::to_vec(change)?).await.context("cannot start the change")
+}
+
+pub(super) fn outcome(id: Uuid) -> Option<Outcome> {
+    serde_json::from_slice(&fs::read(outcome_file(id)).ok()?).ok()
+}
+
+/// Makes the change on the standard input, and records how it has ended.
+pub async fn run(id: &str) -> Result<()> {
+    let file = outcome_file(id.parse()?);
+    let change: Change = serde_json::from_reader(std::io::stdin()).context("cannot read the change")?;
+    create_private_folder(Path::new(FOLDER))?;
+    let _lock = KeyFolder::new(Path::new(FOLDER)).lock()?;
+    let outcome: Outcome = make(change).await.map_err(|error| format!("{error:#}"));
+    write_private(&file, &serde_json::to_vec(&outcome)?)
+}
+
+async fn make(change: Change) -> Result<()> {
+    let machine = Description::load_existing()?.machine;
+    match change {
+        Change::RunNext => {
+            // After an interrupted change, it is older than the binary of this process.
+            if !Path::new(binary::PREVIOUS).exists() {
+                binary::copy(binary::OWN, binary::PREVIOUS)?;
+            }
+            let changed = run_binary(&machine, binary::NEXT).await;
+            changed.inspect_err(|_| drop([binary::NEXT, binary::PREVIOUS].map(remove)))
+        }
+        Change::RunPrevious => run_binary(&machine, binary::PREVIOUS).await,
+        Change::Trust(authorities) => {
+            let before = own_authorities()?;
+            let trust = |text: &str| write_private(&KeyFolder::new(Path::new(PKI)).certificate("ca"), text.as_bytes());
+            trust(&authorities)?;
+            restart_or_undo(&machine, || trust(&before)).await
+        }
+        Change::SignWith(authority) => {
+            sign_with(&authority)?;
+            wait_until_reloaded().await
+        }
+        Change::Renew => {
+            renewal::renew().await?;
+            wait_until_reloaded().await
+        }
+        Change::Leave => {
+            for service in machine.role.services().iter().rev() {
+                service.uninstall().await?;
+            }
+            services::stop_pods(&machine.name).await
+        }
+    }
+}
+
+async fn run_binary(machine: &Machine, source: &str) -> Result<()> {
+    ensure!(Path::new(source).exists(), "{source} does not exist");
+    binary::copy(source, binary::INSTALLED)?;
+    restart_or_undo(machine, || binary::copy(binary::OWN, binary::INSTALLED)).await?;
+    remove(source)
+}
+
+async fn restart_or_undo(machine: &Machine, undo: impl FnOnce() -> Result<()>) -> Result<()> {
+    let Err(fault) = restart(machine).await else { return Ok(()) };
+    undo()?;
+    restart(machine).await.with_context(|| format!("{fault:#}; after the change was taken back"))?;
+    Err(fault.context("it has taken the change back"))
+}
+
+async fn restart(machine: &Machine) -> Result<()> {
+    for service in machine.role.services() {
+        service.stop().await?;
+        let since = SystemClock.now();
+        service.start().await?;
+        readiness::wait(*service, machine, since).await?;
+    }
+    Ok(())
+}
+
+fn sign_with(authority: &Credentials) -> Result<()> {
+    let files = KeyFolder::new(Path::new(PKI));
+    let _lock = files.lock()?;
+    files.write("ca", authority)?;
+    let authority = Authority::load(Path::new(PKI))?;
+    for name in files.names()? {
+        let old = Certificate::parse(&files.read(&name)?.certificate)?;
+        files.write(&name, &authority.issue(&old.subject, old.lifetime(), SystemClock.now())?)?;
+    }
+    Ok(())
+}
+
+async fn wait_until_reloaded() -> Result<()> {
+    sleep(tls::CHECK_INTERVAL * 2).await;
+    Ok(())
+}

@@ -1,0 +1,117 @@
+//! What a machine is in its cluster, and the file in which it remembers that.
+
+use std::{net::IpAddr, path::Path};
+
+use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
+use trireme_admin::installed::{self, DESCRIPTION};
+use trireme_primitives::names;
+use trireme_transport::certificates::write_private;
+
+use crate::services::Service;
+
+/// The version of `machine.yaml` that this binary writes, and the newest that it reads.
+const FORMAT: u32 = 1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Role {
+    Master,
+    Node,
+    Both,
+}
+
+impl Role {
+    /// In the order in which they start.
+    pub fn services(self) -> &'static [Service] {
+        match self {
+            Role::Master => &[Service::Master],
+            Role::Node => &[Service::Node],
+            Role::Both => &[Service::Master, Service::Node],
+        }
+    }
+
+    pub fn has_master(self) -> bool {
+        self != Role::Node
+    }
+
+    pub fn has_node(self) -> bool {
+        self != Role::Master
+    }
+
+    /// What follows "is" in a sentence.
+    pub fn in_words(self) -> &'static str {
+        match self {
+            Role::Master => "a master",
+            Role::Node => "a node",
+            Role::Both => "a master and a node",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Machine {
+    pub name: String,
+    pub zone: String,
+    pub address: IpAddr,
+    pub role: Role,
+}
+
+impl Machine {
+    pub fn validate(&self) -> Result<()> {
+        let Machine { name, zone, address, .. } = self;
+        let is_label = names::is_dns1123_label(name).is_empty();
+        ensure!(is_label, "{name:?} is not a name of up to 63 lower case letters, digits and hyphens; give one with --name");
+        let is_zone = !zone.is_empty() && names::is_label_value(zone).is_empty();
+        ensure!(is_zone, "{zone:?} is not a name of up to 63 letters, digits, hyphens and dots; give one with --zone");
+        let is_reachable = !address.is_loopback() && !address.is_unspecified() && !address.is_multicast();
+        ensure!(is_reachable, "other machines cannot reach {address}; give another address with --address");
+        Ok(())
+    }
+}
+
+/// The content of `machine.yaml`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Description {
+    format: u32,
+    pub machine: Machine,
+    /// Proves to the masters that this is the machine that has joined under its name.
+    pub secret: String,
+    /// The flags of `init` or `join` that became settings.
+    pub options: Vec<String>,
+    /// Whether `init` or `join` has put the binary in its place.
+    pub has_copied_binary: bool,
+    /// False on the machine that has created the cluster.
+    pub is_joining: bool,
+    /// False until the machine was ready for the first time.
+    pub is_finished: bool,
+}
+
+impl Description {
+    pub fn new(machine: Machine, options: Vec<String>, has_copied_binary: bool) -> Self {
+        let secret = uuid::Uuid::new_v4().simple().to_string();
+        Self { format: FORMAT, machine, secret, options, has_copied_binary, is_joining: false, is_finished: false }
+    }
+
+    /// `None` if this machine is in no cluster.
+    pub fn load() -> Result<Option<Self>> {
+        installed::check_root()?;
+        let text = match trireme_text::read_file(Path::new(DESCRIPTION)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            read => read.with_context(|| format!("cannot read {DESCRIPTION}"))?,
+        };
+        let found: Self = trireme_text::yaml::from_str(&text).with_context(|| format!("cannot read {DESCRIPTION}"))?;
+        ensure!(found.format <= FORMAT, "{DESCRIPTION} was written by a newer trireme (format {}); use that one", found.format);
+        Ok(Some(found))
+    }
+
+    pub fn load_existing() -> Result<Self> {
+        Self::load()?.context("this machine is in no cluster; run `trireme init` or `trireme join` first")
+    }
+
+    pub fn save(&self) -> Result<()> {
+        write_private(Path::new(DESCRIPTION), trireme_text::yaml::to_string(self)?.as_bytes())
+    }
+}

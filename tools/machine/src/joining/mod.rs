@@ -1,0 +1,13 @@
+//! How machines enter a cluster, and keep their certificates current.
+//!
+//! A new machine has only a token. It fetches the authority's certificate without trusting the server, and compares it with the
+//! token's pin. Then it shows the token to a server with a certificate of that authority. It also sends a secret of its own, which
+//! the masters record with its name. With that secret it gets new certificates, until an administrator removes the record.
+
+pub(crate) mod client;
+pub(crate) mod messages;
+mod records;
+pub mod renewal;
+pub mod server;
+pub mod succession;
+pub(crate) mod token;

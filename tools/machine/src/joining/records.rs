@@ -1,0 +1,75 @@
+//! The machines that have joined, in the store. No client of the Kubernetes API and no prefix of the etcd API reaches their keys.
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+use trireme_storage::{
+    model::{Compare, KeyRange, Operation, RangeRequest, Revision, Transaction},
+    store::{Store, StoreError},
+};
+
+use crate::description::Machine;
+
+const PREFIX: &str = "/registry/machines/";
+const NODES_PREFIX: &str = "/registry/core/nodes/";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Record {
+    pub machine: Machine,
+    secret_digest: String,
+    /// Zero for one that is not stored yet.
+    #[serde(skip)]
+    pub revision: Revision,
+}
+
+fn digest(secret: &str) -> String {
+    format!("{:x}", Sha256::digest(secret))
+}
+
+fn key(name: &str) -> String {
+    format!("{PREFIX}{name}")
+}
+
+impl Record {
+    pub fn new(machine: Machine, secret: &str, revision: Revision) -> Self {
+        Self { machine, secret_digest: digest(secret), revision }
+    }
+
+    pub fn has_secret(&self, secret: &str) -> bool {
+        self.secret_digest == digest(secret)
+    }
+
+    /// False if another request has changed the record meanwhile.
+    pub async fn save(&self, store: &dyn Store) -> Result<bool, StoreError> {
+        let value = serde_json::to_vec(self).map_err(|error| StoreError::Failed(error.to_string()))?;
+        let key = key(&self.machine.name);
+        let compares = vec![Compare::mod_revision(key.clone(), self.revision)];
+        let transaction = Transaction { compares, success: vec![Operation::put(key, value)], ..Transaction::default() };
+        Ok(store.transact(transaction).await?.succeeded)
+    }
+}
+
+/// Sorted by name.
+pub async fn all(store: &dyn Store) -> Result<Vec<Record>, StoreError> {
+    read(store, KeyRange::prefix(PREFIX)).await
+}
+
+pub async fn find(store: &dyn Store, name: &str) -> Result<Option<Record>, StoreError> {
+    Ok(read(store, KeyRange::One(key(name).into())).await?.pop())
+}
+
+async fn read(store: &dyn Store, range: KeyRange) -> Result<Vec<Record>, StoreError> {
+    store.read_barrier().await?;
+    let found = store.range(RangeRequest::new(range)).await?.key_values;
+    let records = found.iter().map(|one| Ok(Record { revision: one.mod_revision, ..serde_json::from_slice(&one.value)? }));
+    records.collect::<serde_json::Result<_>>().map_err(|error| StoreError::Failed(format!("a machine's record: {error}")))
+}
+
+pub async fn delete(store: &dyn Store, name: &str) -> Result<(), StoreError> {
+    store.transact(Transaction { success: vec![Operation::delete(key(name))], ..Transaction::default() }).await.map(drop)
+}
+
+/// Whether a Node has this name. It may have been set up by hand.
+pub async fn has_node(store: &dyn Store, name: &str) -> Result<bool, StoreError> {
+    let key = KeyRange::One(format!("{NODES_PREFIX}{name}").into());
+    Ok(store.range(RangeRequest::new(key)).await?.count > 0)
+}

@@ -1,0 +1,167 @@
+//! A folder in a bucket of an S3-compatible store.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use reqwest::{Body, Client, RequestBuilder, header::CONTENT_LENGTH, redirect};
+use rustls::{ClientConfig, RootCertStore};
+use rusty_s3::{Credentials, S3Action, UrlStyle, actions::ListObjectsV2};
+use tokio_util::io::ReaderStream;
+use url::Url;
+
+/// How long a signed request is valid. The store checks that when the request starts.
+const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
+const UPLOAD_PIECE_BYTES: usize = 256 << 10;
+
+pub struct BucketSettings<'a> {
+    /// `BUCKET` or `BUCKET/FOLDER`.
+    pub path: &'a str,
+    pub endpoint: Url,
+    pub region: String,
+    /// Without it, the keys come from the variables `AWS_…`.
+    pub credentials_file: Option<PathBuf>,
+}
+
+pub struct Bucket {
+    bucket: rusty_s3::Bucket,
+    /// Empty, or with a slash at the end.
+    prefix: String,
+    credentials_file: Option<PathBuf>,
+    client: Client,
+}
+
+impl Bucket {
+    /// Sends no request.
+    ///
+    /// # Errors
+    /// When a setting is invalid, or there are no keys.
+    pub fn new(BucketSettings { path, endpoint, region, credentials_file }: BucketSettings<'_>) -> Result<Self> {
+        let (name, folder) = path.split_once('/').unwrap_or((path, ""));
+        let is_name = !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
+        ensure!(is_name, "{name:?} is not the name of a bucket; expected s3://BUCKET/FOLDER");
+        let prefix = folder.split('/').filter(|part| !part.is_empty()).map(|part| format!("{part}/")).collect();
+        let bucket = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name.to_owned(), region);
+        let bucket = bucket.context("the endpoint must be a URL such as https://s3.eu-west-1.amazonaws.com")?;
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let client = Client::builder().tls_backend_preconfigured(tls).redirect(redirect::Policy::none()).timeout(REQUEST_TIMEOUT);
+        let bucket = Self { bucket, prefix, credentials_file, client: client.build()? };
+        bucket.credentials()?;
+        Ok(bucket)
+    }
+
+    /// Read for each request, because keys are replaced.
+    fn credentials(&self) -> Result<Credentials> {
+        let Some(path) = &self.credentials_file else {
+            return Credentials::from_env().context("the bucket needs keys; name their file with --snapshot-s3-credentials");
+        };
+        let text = trireme_text::read_file(path).with_context(|| format!("cannot read {}", path.display()))?;
+        parse_credentials(&text).with_context(|| format!("{} needs aws_access_key_id and aws_secret_access_key", path.display()))
+    }
+
+    pub(super) async fn list(&self) -> Result<Vec<String>> {
+        let credentials = self.credentials()?;
+        let mut names = Vec::new();
+        let mut next_page: Option<String> = None;
+        loop {
+            let mut action = self.bucket.list_objects_v2(Some(&credentials));
+            action.with_prefix(format!("{}trireme-", self.prefix));
+            if let Some(token) = next_page.take() {
+                action.with_continuation_token(token);
+            }
+            let text = self.send(self.client.get(action.sign(SIGNATURE_LIFETIME))).await?;
+            let page = ListObjectsV2::parse_response(&text).context("the store's list cannot be read")?;
+            // Stores percent-encode the keys in different ways. The names of snapshots have no character that any of them changes.
+            names.extend(page.contents.iter().filter_map(|object| own_name(&object.key, &self.prefix)));
+            next_page = page.next_continuation_token;
+            if next_page.is_none() {
+                return Ok(names);
+            }
+        }
+    }
+
+    pub(super) async fn put(&self, name: &str, path: &Path) -> Result<()> {
+        let file = tokio::fs::File::open(path).await.with_context(|| format!("cannot read {}", path.display()))?;
+        let length = file.metadata().await?.len();
+        let url = self.bucket.put_object(Some(&self.credentials()?), &format!("{}{name}", self.prefix)).sign(SIGNATURE_LIFETIME);
+        let body = Body::wrap_stream(ReaderStream::with_capacity(file, UPLOAD_PIECE_BYTES));
+        self.send(self.client.put(url).header(CONTENT_LENGTH, length).timeout(UPLOAD_TIMEOUT).body(body)).await.map(drop)
+    }
+
+    pub(super) async fn delete(&self, name: &str) -> Result<()> {
+        let key = format!("{}{name}", self.prefix);
+        let url = self.bucket.delete_object(Some(&self.credentials()?), &key).sign(SIGNATURE_LIFETIME);
+        self.send(self.client.delete(url)).await.map(drop)
+    }
+
+    /// Errors have neither the URL nor the whole answer, because both hold the signature.
+    async fn send(&self, request: RequestBuilder) -> Result<String> {
+        let base = self.bucket.base_url();
+        let response =
+            request.send().await.map_err(reqwest::Error::without_url).with_context(|| format!("cannot reach {base}"))?;
+        let status = response.status();
+        let text = response.text().await.map_err(reqwest::Error::without_url)?;
+        if !status.is_success() {
+            let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<')).map_or("", |(code, _)| code);
+            bail!("{base} answers {status} {code}");
+        }
+        Ok(text)
+    }
+}
+
+/// The name of an object that is directly in the folder `prefix`.
+fn own_name(encoded_key: &str, prefix: &str) -> Option<String> {
+    let key = encoded_key.replace("%2F", "/");
+    let is_direct = key.matches('/').count() == prefix.matches('/').count();
+    key.rsplit('/').next().filter(|_| is_direct).map(str::to_owned)
+}
+
+/// Takes the profile `default` of a file as AWS' tools write it, or the lines before the first profile.
+fn parse_credentials(text: &str) -> Option<Credentials> {
+    let value = |wanted: &str| {
+        let mut is_default = true;
+        text.lines().map(str::trim).find_map(|line| {
+            if line.starts_with('[') {
+                is_default = line == "[default]";
+            }
+            let (name, value) = line.split_once('=')?;
+            (is_default && name.trim().eq_ignore_ascii_case(wanted)).then(|| value.trim().trim_matches('"'))
+        })
+    };
+    let key = value("aws_access_key_id")?;
+    let secret = value("aws_secret_access_key")?;
+    Some(match value("aws_session_token") {
+        Some(token) => Credentials::new_with_token(key, secret, token),
+        None => Credentials::new(key, secret),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_come_from_the_default_profile_or_from_lines_of_variables() {
+        for text in [
+            "[other]\naws_access_key_id = no\n\n[default]\n# ours\naws_access_key_id = id\r\naws_secret_access_key=a+b=\n",
+            "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=\"a+b=\"",
+        ] {
+            let credentials = parse_credentials(text).unwrap();
+            assert_eq!((credentials.key(), credentials.secret()), ("id", "a+b="));
+        }
+        assert!(parse_credentials("[other]\naws_access_key_id=id\naws_secret_access_key=secret").is_none());
+    }
+
+    #[test]
+    fn objects_in_deeper_folders_are_not_ours() {
+        assert_eq!(own_name("my+backups%2Ftrireme-1", "my backups/").as_deref(), Some("trireme-1"));
+        assert_eq!(own_name("trireme-1", "").as_deref(), Some("trireme-1"));
+        assert_eq!(own_name("trireme-old/trireme-1", ""), None);
+    }
+}

@@ -1,0 +1,161 @@
+//! The images of nodes that each have their own. Requests reach the agents through the masters.
+
+use std::{collections::BTreeMap, path::Path, time::Duration};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use axum::body::Body;
+use comfy_table::{Table, presets};
+use futures::{StreamExt, stream};
+use http::{Method, Request, Response};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use hyper_util::rt::TokioExecutor;
+use k8s_openapi::api::core::v1::Node;
+use kube::{Api, Client, Config, ResourceExt, api::ListParams, client::ConfigExt};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+use tokio_util::io::ReaderStream;
+use tower::{BoxError, ServiceBuilder, ServiceExt};
+use trireme_containers::{files::remove_tree, image::ImageStore};
+use trireme_nodeagent::server::images::ListedImage;
+use trireme_output::{OutputFormat, counted, say};
+use url::form_urlencoded::Serializer;
+
+use crate::cli::{ImageListArgs, ImageLoadArgs, ImageRemoveArgs};
+
+const CONCURRENT_NODES: usize = 8;
+const PIECE_BYTES: usize = 256 << 10;
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// The nodes that have answered with each image, and what went wrong on the others.
+#[derive(Default)]
+struct Answers {
+    nodes_by_image: BTreeMap<ListedImage, Vec<String>>,
+    failures: Vec<String>,
+}
+
+impl Answers {
+    fn finish(self) -> Result<()> {
+        ensure!(self.failures.is_empty(), "{}", self.failures.join("; "));
+        Ok(())
+    }
+}
+
+/// The names with a tag, or else those with a digest.
+pub fn shown_names<'a>(names: impl IntoIterator<Item = &'a String> + Copy) -> impl Iterator<Item = &'a String> {
+    let has_tag = names.into_iter().any(|name| !name.contains('@'));
+    names.into_iter().filter(move |name| !has_tag || !name.contains('@'))
+}
+
+async fn ask_all(config: &Config, method: Method, query: &str, archive: Option<&Path>) -> Result<Answers> {
+    let nodes = Api::<Node>::all(Client::try_from(config.clone())?).list_metadata(&ListParams::default()).await?;
+    ensure!(!nodes.items.is_empty(), "the cluster has no nodes");
+    let asking = stream::iter(nodes.iter().map(ResourceExt::name_any));
+    let asking = asking.map(async |node| (ask(config, &node, method.clone(), query, archive).await, node));
+    let mut answers = Answers::default();
+    for (answer, node) in asking.buffered(CONCURRENT_NODES).collect::<Vec<_>>().await {
+        match answer {
+            Ok(images) => {
+                images.into_iter().for_each(|image| answers.nodes_by_image.entry(image).or_default().push(node.clone()))
+            }
+            Err(error) => answers.failures.push(format!("{node}: {error:#}")),
+        }
+    }
+    Ok(answers)
+}
+
+async fn ask(config: &Config, node: &str, method: Method, query: &str, archive: Option<&Path>) -> Result<Vec<ListedImage>> {
+    let body = match archive {
+        Some(path) => {
+            let file = tokio::fs::File::open(path).await.with_context(|| format!("cannot read {}", path.display()))?;
+            Body::from_stream(ReaderStream::with_capacity(file, PIECE_BYTES))
+        }
+        None => Body::empty(),
+    };
+    let request = Request::builder().method(method).uri(format!("/api/v1/nodes/{node}/proxy/images?{query}")).body(body)?;
+    let limit = if archive.is_some() { LOAD_TIMEOUT } else { ANSWER_TIMEOUT };
+    let response = timeout(limit, send(config, request)).await.with_context(|| format!("no answer within {limit:?}"))??;
+    let status = response.status();
+    let bytes = response.into_body().collect().await?.to_bytes();
+    if status.is_success() {
+        return serde_json::from_slice(&bytes).context("cannot read the answer");
+    }
+    match serde_json::from_slice::<Value>(&bytes) {
+        Ok(refusal) => bail!("{}", refusal["message"].as_str().unwrap_or_default()),
+        Err(_) if status == http::StatusCode::NOT_FOUND => bail!("it runs a kubelet or an older trireme"),
+        Err(_) => bail!("{}", String::from_utf8_lossy(&bytes).replace(char::is_control, " ")),
+    }
+}
+
+/// kube's own client would need the whole body in memory.
+async fn send(config: &Config, request: Request<Body>) -> Result<Response<Incoming>> {
+    let connections = hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build(config.rustls_https_connector()?);
+    let layers = ServiceBuilder::new().layer(config.base_uri_layer()).option_layer(config.auth_layer()?);
+    let service = layers.layer(config.extra_headers_layer()?).map_err(BoxError::from).service(connections);
+    service.oneshot(request).await.map_err(|error: BoxError| anyhow!(error))
+}
+
+fn query_of(key: &str, values: &[String]) -> String {
+    Serializer::new(String::new()).extend_pairs(values.iter().map(|value| (key, value))).finish()
+}
+
+pub async fn load(args: &ImageLoadArgs) -> Result<()> {
+    let config = args.cluster.config().await?;
+    let scratch = std::env::temp_dir().join(format!("trireme-image-{}", uuid::Uuid::new_v4()));
+    let loading = async {
+        trireme_transport::certificates::create_private_folder(&scratch)?;
+        let query = match &args.name {
+            Some(name) => query_of("as", std::slice::from_ref(name)),
+            None => query_of("name", &ImageStore::open(&scratch, "names")?.names_in(&args.file)?),
+        };
+        let packed = scratch.join("layout.tar");
+        if args.file.is_dir() {
+            let mut archive = tar::Builder::new(std::fs::File::create(&packed)?);
+            archive.append_dir_all(".", &args.file).and_then(|()| archive.finish())?;
+        }
+        ask_all(&config, Method::POST, &query, Some(if args.file.is_dir() { &packed } else { &args.file })).await
+    };
+    let answers = loading.await.with_context(|| format!("cannot load {}", args.file.display()));
+    remove_tree(&scratch).with_context(|| format!("cannot delete {}", scratch.display()))?;
+    let answers = answers?;
+    for (image, nodes) in &answers.nodes_by_image {
+        let name = shown_names(&image.names).next().map_or("the image", String::as_str);
+        say!("{name} is on {} ({})", counted(nodes.len(), "node"), image.id);
+    }
+    answers.finish()
+}
+
+pub async fn list(args: &ImageListArgs) -> Result<()> {
+    let answers = ask_all(&args.cluster.config().await?, Method::GET, "", None).await?;
+    let images = answers.nodes_by_image.iter();
+    if args.output == OutputFormat::Json {
+        let rows =
+            images.map(|(it, nodes)| json!({ "id": it.id, "names": it.names, "sizeBytes": it.size_bytes, "nodes": nodes }));
+        say!("{}", serde_json::to_string_pretty(&rows.collect::<Vec<_>>())?);
+        return answers.finish();
+    }
+    let mut table = Table::new();
+    table.load_style(presets::NOTHING).set_header(["NAME", "ID", "SIZE", "NODES"]);
+    for (image, nodes) in images {
+        for name in shown_names(&image.names) {
+            table.add_row([name, &image.id, &format!("{:.1} MB", image.size_bytes as f64 / 1e6), &nodes.len().to_string()]);
+        }
+    }
+    say!("{table}");
+    answers.finish()
+}
+
+pub async fn remove(args: &ImageRemoveArgs) -> Result<()> {
+    let config = args.cluster.config().await?;
+    for name in &args.names {
+        let answers = ask_all(&config, Method::DELETE, &query_of("name", std::slice::from_ref(name)), None).await?;
+        let nodes: usize = answers.nodes_by_image.values().map(Vec::len).sum();
+        if nodes > 0 {
+            say!("Removed {name} from {}.", counted(nodes, "node"));
+        }
+        answers.finish()?;
+        ensure!(nodes > 0, "the nodes have no image {name}");
+    }
+    Ok(())
+}

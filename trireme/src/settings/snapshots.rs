@@ -1,0 +1,80 @@
+//! The settings of scheduled snapshots.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use jiff::SignedDuration;
+use serde::Serialize;
+use trireme_machine::snapshots::{Bucket, BucketSettings, Metrics, Place, Schedule};
+use trireme_output::MAX_DURATION_SECONDS;
+
+use super::{duration_flag, path_flag::absolute};
+
+const DEFAULT_INTERVAL: SignedDuration = SignedDuration::from_hours(12);
+const DEFAULT_KEEP: u16 = 5;
+/// Stores without regions expect this one.
+const DEFAULT_REGION: &str = "us-east-1";
+
+#[derive(Clone, Debug, Args, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct SnapshotSettings {
+    /// Save snapshots regularly: each master in this folder, or the leader in `s3://BUCKET/FOLDER`.
+    #[arg(long, env = "TRIREME_SNAPSHOT_TO", value_name = "PLACE")]
+    snapshot_to: Option<String>,
+    /// The time between two snapshots [default: 12h].
+    #[arg(long, env = "TRIREME_SNAPSHOT_INTERVAL", value_name = "DURATION", value_parser = interval, requires = "snapshot_to")]
+    snapshot_interval: Option<SignedDuration>,
+    /// How many of them to keep [default: 5].
+    #[arg(long, env = "TRIREME_SNAPSHOT_KEEP", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..),
+          requires = "snapshot_to")]
+    snapshot_keep: Option<u16>,
+    /// The URL of the S3-compatible store, such as `https://s3.eu-west-1.amazonaws.com`.
+    #[arg(long, env = "TRIREME_SNAPSHOT_S3_ENDPOINT", value_name = "URL", requires = "snapshot_to")]
+    snapshot_s3_endpoint: Option<String>,
+    /// The region of the bucket [default: us-east-1].
+    #[arg(long, env = "TRIREME_SNAPSHOT_S3_REGION", value_name = "REGION", requires = "snapshot_s3_endpoint")]
+    snapshot_s3_region: Option<String>,
+    /// A file with `aws_access_key_id` and `aws_secret_access_key` [default: the variables of these names, in capitals].
+    #[arg(long, env = "TRIREME_SNAPSHOT_S3_CREDENTIALS", value_name = "FILE", value_parser = absolute,
+          requires = "snapshot_s3_endpoint")]
+    snapshot_s3_credentials: Option<PathBuf>,
+}
+
+fn interval(text: &str) -> Result<SignedDuration, &'static str> {
+    let is_allowed = |interval: &SignedDuration| (1..=MAX_DURATION_SECONDS.cast_signed()).contains(&interval.as_secs());
+    duration_flag::parse(text).ok().filter(is_allowed).ok_or("expected a duration from 1s to 8760h")
+}
+
+impl SnapshotSettings {
+    /// `None` if no snapshots are to be saved.
+    pub fn schedule(&self, cluster_id: &str, data_dir: &Path) -> Result<Option<Schedule>> {
+        let Some(to) = &self.snapshot_to else { return Ok(None) };
+        Ok(Some(Schedule {
+            place: self.place(to).with_context(|| format!("--snapshot-to {to}"))?,
+            interval: self.snapshot_interval.unwrap_or(DEFAULT_INTERVAL),
+            keep: self.snapshot_keep.unwrap_or(DEFAULT_KEEP).into(),
+            cluster_id: cluster_id.to_owned(),
+            data_dir: data_dir.to_owned(),
+            metrics: Metrics::default(),
+        }))
+    }
+
+    fn place(&self, to: &str) -> Result<Place> {
+        let Some(path) = to.strip_prefix("s3://") else {
+            ensure!(Path::new(to).is_absolute(), "expected an absolute path, or s3://BUCKET/FOLDER");
+            ensure!(self.snapshot_s3_endpoint.is_none(), "with --snapshot-s3-endpoint, expected s3://BUCKET/FOLDER");
+            return Ok(Place::Folder(to.into()));
+        };
+        let endpoint = self.snapshot_s3_endpoint.as_ref().context("name the store's URL with --snapshot-s3-endpoint")?;
+        let bucket = Bucket::new(BucketSettings {
+            path,
+            endpoint: endpoint
+                .parse()
+                .context("--snapshot-s3-endpoint must be a URL such as https://s3.eu-west-1.amazonaws.com")?,
+            region: self.snapshot_s3_region.clone().unwrap_or_else(|| DEFAULT_REGION.to_owned()),
+            credentials_file: self.snapshot_s3_credentials.clone(),
+        });
+        Ok(Place::Bucket(Box::new(bucket?)))
+    }
+}
