@@ -20,6 +20,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::{
     Extension, Router,
+    http::StatusCode,
     middleware::from_fn_with_state,
     routing::{any, get},
 };
@@ -113,6 +114,8 @@ fn router(agent: Arc<AgentContext>, streams: OpenStreams) -> Router {
         .route("/podMetrics", get(pod_metrics::pod_metrics).layer(Extension(Arc::<Scraper>::default())))
         .route("/images", get(images::list).post(images::load).delete(images::remove))
         .route("/healthz", get(async || "ok"))
+        // Without one of its own, the merged router would answer unknown paths before the caller is checked.
+        .fallback(StatusCode::NOT_FOUND)
         .layer(Extension(streams))
         .layer(from_fn_with_state(Arc::new(Access::new(&agent)), authorize))
         .with_state(agent.clone())

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_containers::runtime::hollow::{HollowConfig, HollowRuntime};
 use trireme_controlloop::{Informers, testing::FakeApi};
-use trireme_nodeagent::NodeAgentConfig;
+use trireme_nodeagent::{NodeAgentConfig, capacity::eviction_thresholds::EvictionThresholds};
 use trireme_primitives::clock::SystemClock;
 
 use crate::support::{api_server, scripted::ScriptedRuntime};
@@ -36,6 +36,8 @@ impl Node {
         api.put_at(POD, pod);
         let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
         config.data_dir = data_dir;
+        // The folder may be on a disk that is nearly full.
+        config.eviction_hard = EvictionThresholds::NONE;
         config.resync_interval = Duration::from_millis(200);
         let shutdown = CancellationToken::new();
         config.services = Some(Informers::new(api.client(), TaskTracker::new(), shutdown.clone(), 1).get());

@@ -121,6 +121,9 @@ ports:
       POST /exec/shop/web/c?command=id&output=1: 400 AGENT-ADMINS
       POST /attach/shop/web/c?output=1: 400 AGENT-ADMINS
       POST /portForward/shop/missing: 404 AGENT-ADMINS
+      GET /images: 200 AGENT-ADMINS GC
+      DELETE /images?name=missing: 200 AGENT-ADMINS GC
+      POST /images: 422 AGENT-ADMINS
       GET /no/such/path: 404 AGENT-ADMINS GC
 
   # A key that ends with * stands for a prefix.
