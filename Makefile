@@ -69,6 +69,15 @@ dist-pgo: packages-build ## Like dist, optimized with a profile of the benchmark
 	$(WITH_ROCKSDB) cargo xtask pgo $(CARGO_TARGET_DIR)/pgo -- $(BUILD_DIST)
 	@$(call install_binary,pgo)
 
+PROCESSORS := x86_64 aarch64
+
+.PHONY: packages
+packages: packages-build ## Build a .deb, an .rpm and a tarball for x86-64 and arm64 into bin/packages; needs micromamba
+	set -e; for processor in $(PROCESSORS); do \
+	  cargo xtask portable $$processor $(BUILD_DIST); \
+	  cargo xtask pack $$processor $(CARGO_TARGET_DIR)/$$processor-unknown-linux-gnu/dist/trireme bin/packages; \
+	done
+
 # Unless it is the same, so that a running cluster keeps its binary.
 install_binary = cmp --silent $(CARGO_TARGET_DIR)/$(1)/trireme bin/trireme || install -D --mode=755 $(CARGO_TARGET_DIR)/$(1)/trireme bin/trireme
 
@@ -133,8 +142,16 @@ test-machines: packages-test build ## Upgrade, recover and replace machines of `
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test machines -- --ignored --test-threads=1 real::long::
 
+.PHONY: test-packages
+test-packages: packages-test-packages packages ## Install the packages: in a guest with systemd, for a local cluster, and arm64 under qemu
+	cargo xtask demo-image
+	cargo xtask guest bash tests/packages/systemd.sh
+	$(if $(AS_ROOT),sudo) unshare --mount --net bash tests/packages/local-cluster.sh
+	$(if $(AS_ROOT),sudo) unshare --net bash tests/packages/arm64.sh
+	cargo xtask portable aarch64 test --locked --profile dist --package trireme-storage --tests
+
 .PHONY: test-long
-test-long: test-apps test-kubelet test-upgrade test-zones test-machines jepsen ## Run test-apps, test-kubelet, test-upgrade, test-zones and test-machines, then break a cluster for half an hour and check that it keeps its promises
+test-long: test-apps test-kubelet test-upgrade test-zones test-machines test-packages jepsen ## Run the six targets above, then break a cluster for half an hour and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 
@@ -188,6 +205,6 @@ bench-zones: build packages-bench ## Measure what clients see when a zone or a m
 bench-dns: dist packages-bench ## Measure the DNS server side by side with dnsmasq, with the release binary
 	bin/trireme bench dns
 
-.PHONY: packages-build packages-up packages-bench packages-test packages-bench-store
-packages-build packages-up packages-bench packages-test packages-bench-store: packages-%:
+.PHONY: packages-build packages-up packages-bench packages-test packages-bench-store packages-test-packages
+packages-build packages-up packages-bench packages-test packages-bench-store packages-test-packages: packages-%:
 	@cargo xtask packages $*

@@ -26,7 +26,7 @@ TasksMax=infinity
 OOMPolicy=continue
 ExecStartPre=mkswap --quiet /dev/ubdb
 ExecStartPre=swapon /dev/ubdb
-ExecStartPre=sh -c 'mkdir /exchange && busybox mount -t hostfs -o "$(sed "s/.*exchange=//; s/ .*//" /proc/cmdline)" host /exchange'
+ExecStartPre=sh -c 'mkdir -p /exchange && busybox mount -t hostfs -o "$(sed "s/.*exchange=//; s/ .*//" /proc/cmdline)" host /exchange'
 ExecStart=sh -c 'sh /exchange/command 2>&1; echo $? > /exchange/exit-code; sync /exchange/exit-code; sleep 1'
 StandardOutput=tty
 TTYPath=/dev/console

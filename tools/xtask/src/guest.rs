@@ -19,13 +19,15 @@ const BUILD_SCRIPT: &str = include_str!("../guest/build.sh");
 const SWAP_BYTES: u64 = 512 << 20;
 const KERNEL_ARGUMENTS: &str = "mem=3G root=/dev/ubda rw apparmor=1 security=apparmor quiet systemd.show_status=0 \
                                 systemd.default_timeout_start_sec=600 con=null con0=null,fd:1";
+/// A command that ends with this code runs again after a reboot, with the disk as it left it.
+const REBOOT: &str = "75";
 /// Its one processor is slow.
 const GUEST_SETTINGS: [(&str, &str); 2] = [("TRIREME_CASES_AT_ONCE", "8"), ("TRIREME_STEP_TIMEOUT", "240")];
 
 #[derive(Debug, Args)]
 pub struct GuestArgs {
-    /// The command to run as root. It sees the current folder, the workspace, the cache and the variables `TRIREME_…`. Without
-    /// one, the guest is only built.
+    /// The command to run as root. It sees the current folder, the workspace, the cache and the variables `TRIREME_…`. If it
+    /// ends with 75, it runs again after a reboot. Without one, the guest is only built.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub command: Vec<String>,
 }
@@ -42,7 +44,7 @@ pub fn run(args: &GuestArgs) -> Result<()> {
     }
     let exchange = env::temp_dir().join(format!("trireme-guest-{}", std::process::id()));
     fs::create_dir(&exchange).with_context(|| format!("cannot make {}", exchange.display()))?;
-    let outcome = boot(&guest, &exchange, &args.command);
+    let outcome = run_to_end(&guest, &exchange, &args.command);
     fs::remove_dir_all(&exchange).with_context(|| format!("cannot delete {}", exchange.display()))?;
     outcome
 }
@@ -55,8 +57,18 @@ fn build(folder: &Path) -> Result<()> {
     process::run(packages::as_root("bash", &["-eu", "-o", "pipefail", "-c", BUILD_SCRIPT])?.current_dir(folder))
 }
 
-fn boot(guest: &Path, exchange: &Path, command: &[String]) -> Result<()> {
+fn run_to_end(guest: &Path, exchange: &Path, command: &[String]) -> Result<()> {
     fs::write(exchange.join("command"), script(command)?)?;
+    let mut code = boot(guest, exchange)?;
+    while code == REBOOT {
+        code = boot(guest, exchange)?;
+    }
+    ensure!(code == "0", "the command in the guest ended with {code}");
+    Ok(())
+}
+
+/// Returns the command's exit code. The guest then loses its power.
+fn boot(guest: &Path, exchange: &Path) -> Result<String> {
     File::create(exchange.join("swap"))?.set_len(SWAP_BYTES)?;
     let folder = exchange.display();
     // The kernel and its processes wake each other for every system call, which is much faster on one core. At its end, the kernel
@@ -72,8 +84,8 @@ fn boot(guest: &Path, exchange: &Path, command: &[String]) -> Result<()> {
     }
     running.wait()?;
     let code = fs::read_to_string(exchange.join("exit-code")).context("the guest stopped before the end of the command")?;
-    ensure!(code.trim() == "0", "the command in the guest ended with {}", code.trim());
-    Ok(())
+    fs::remove_file(exchange.join("exit-code"))?;
+    Ok(code.trim().to_owned())
 }
 
 /// The last of the cores that this process may use.

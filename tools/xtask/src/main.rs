@@ -22,8 +22,10 @@ mod images;
 mod kubelet;
 #[cfg(test)]
 mod links;
+mod pack;
 mod packages;
 mod pgo;
+mod portable;
 mod process;
 mod released;
 mod rocksdb;
@@ -63,6 +65,10 @@ enum Task {
     Guest(guest::GuestArgs),
     /// Build the release binary twice: to profile its benchmarks, and to optimize it with that profile.
     Pgo(pgo::PgoArgs),
+    /// Run cargo with compilers whose programs run on every supported distribution, for x86-64 or arm64.
+    Portable(portable::PortableArgs),
+    /// Make a .deb, an .rpm and a tarball of a binary that `portable` has built.
+    Pack(pack::PackArgs),
 }
 
 fn main() -> ExitCode {
@@ -76,6 +82,8 @@ fn main() -> ExitCode {
         Task::Released => released::run(),
         Task::Guest(args) => guest::run(&args),
         Task::Pgo(args) => pgo::run(&args),
+        Task::Portable(args) => portable::run(&args),
+        Task::Pack(args) => pack::run(&args),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

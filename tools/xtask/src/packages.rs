@@ -30,6 +30,8 @@ pub enum Purpose {
     Test,
     /// To measure the store beside etcd.
     BenchStore,
+    /// To test the packages of Trireme.
+    TestPackages,
 }
 
 /// A package, and how to find out whether it is installed.
@@ -89,6 +91,12 @@ const PACKAGES: &[Package] = &[
     package("procps", Content::Program("sysctl"), Purpose::Test, "tests configure their networks with sysctl"),
     package("apache2-bin", Content::Program("apache2"), Purpose::Test, "the guestbook's images contain Apache"),
     package("python3-venv", Content::Library("ensurepip/__init__.py"), Purpose::Test, "installs the Python clients of the API"),
+    package(
+        "libgcc-s1-arm64-cross",
+        Content::File("/usr/aarch64-linux-gnu/lib/libgcc_s.so.1"),
+        Purpose::TestPackages,
+        "the arm64 binary runs with it and its C library",
+    ),
 ];
 
 /// The package with an old kubectl, for tests of the oldest supported version.
@@ -258,12 +266,12 @@ mod tests {
         assert!(all_of(Purpose::Build).contains(&"g++"));
         assert!(!all_of(Purpose::Build).contains(&"iproute2"));
         assert!(all_of(Purpose::Up).contains(&"kubernetes-client") && !all_of(Purpose::Up).contains(&"containerd"));
-        assert_eq!(all_of(Purpose::BenchStore).len(), PACKAGES.len());
+        assert_eq!(all_of(Purpose::TestPackages).len(), PACKAGES.len());
     }
 
     #[test]
     fn installed_packages_are_not_missing() {
-        assert!(missing(Purpose::BenchStore, |_| true).is_empty());
+        assert!(missing(Purpose::TestPackages, |_| true).is_empty());
         let without_kubectl = missing(Purpose::Up, |content| !matches!(content, Content::Program("kubectl")));
         assert_eq!(names(&without_kubectl), ["kubernetes-client"]);
     }

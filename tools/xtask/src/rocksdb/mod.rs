@@ -6,7 +6,6 @@
 mod compile;
 
 use std::{
-    ffi::OsString,
     fs::{self, File},
     path::{Path, PathBuf},
     process::Command,
@@ -53,26 +52,35 @@ struct Recipe {
 /// When there is no C++ compiler, RocksDB does not compile, or the cache folder cannot be written.
 pub fn run(args: &RocksdbArgs) -> Result<()> {
     let target = workspace::host_triple()?;
-    let metadata = workspace::metadata(&["--filter-platform", &target])?;
-    let folder = workspace::cache()?.join("rocksdb").join(recipe(&metadata, target)?.key());
-    if !args.print_folder {
-        ensure_archive(&folder, &metadata)?;
-    }
+    let compiler = PathBuf::from(std::env::var_os("CXX").unwrap_or_else(|| "c++".into()));
+    let folder = if args.print_folder { locate(&target, &compiler)?.0 } else { provide(&target, &compiler)? };
     println!("{}", folder.display());
     Ok(())
 }
 
-fn recipe(metadata: &Value, target: String) -> Result<Recipe> {
-    let version = find_package(metadata, PACKAGE)?["version"].as_str().unwrap_or_default().to_owned();
-    let described = process::output(Command::new(compiler()).arg("--version"));
-    let described = described.context("RocksDB needs a C++ compiler; install one (package g++)")?;
-    let compiler = described.lines().next().unwrap_or_default().to_owned();
-    let flags = cxx_flags(&target);
-    Ok(Recipe { version, method: compile::method(), compiler, target, flags })
+/// The folder of the archive that this compiler makes for this target triple. Compiles the archive unless it exists.
+///
+/// # Errors
+/// As for [`run`].
+pub fn provide(target: &str, compiler: &Path) -> Result<PathBuf> {
+    let (folder, metadata) = locate(target, compiler)?;
+    ensure_archive(&folder, &metadata, target, compiler)?;
+    Ok(folder)
 }
 
-fn compiler() -> OsString {
-    std::env::var_os("CXX").unwrap_or_else(|| "c++".into())
+/// The folder of an archive, and the output of `cargo metadata`, which names the sources.
+fn locate(target: &str, compiler: &Path) -> Result<(PathBuf, Value)> {
+    let metadata = workspace::metadata(&["--filter-platform", target])?;
+    let folder = workspace::cache()?.join("rocksdb").join(recipe(&metadata, target, compiler)?.key());
+    Ok((folder, metadata))
+}
+
+fn recipe(metadata: &Value, target: &str, compiler: &Path) -> Result<Recipe> {
+    let version = find_package(metadata, PACKAGE)?["version"].as_str().unwrap_or_default().to_owned();
+    let described = process::output(Command::new(compiler).arg("--version"));
+    let described = described.context("RocksDB needs a C++ compiler; install one (package g++)")?;
+    let compiler = described.lines().next().unwrap_or_default().to_owned();
+    Ok(Recipe { version, method: compile::method(), compiler, target: target.to_owned(), flags: cxx_flags(target) })
 }
 
 /// The flags for the C++ compiler. The user's come last, so that they override ours.
@@ -109,7 +117,7 @@ fn fnv1a(bytes: &[u8]) -> u64 {
 }
 
 /// Compiles the archive unless it exists. Other processes wait for the one that compiles.
-fn ensure_archive(folder: &Path, metadata: &Value) -> Result<()> {
+fn ensure_archive(folder: &Path, metadata: &Value, target: &str, compiler: &Path) -> Result<()> {
     let archive = folder.join(ARCHIVE);
     if archive.is_file() {
         return Ok(());
@@ -130,9 +138,9 @@ fn ensure_archive(folder: &Path, metadata: &Value) -> Result<()> {
         zstd_sys: package_folder(metadata, "zstd-sys")?,
     };
     let build_folder = folder.join("build");
-    let flags = cxx_flags(&workspace::host_triple()?);
+    let flags = cxx_flags(target);
     let flags: Vec<&str> = flags.split_whitespace().collect();
-    let built = compile::compile(&sources, &build_folder, Path::new(&compiler()), &flags).context("RocksDB does not compile")?;
+    let built = compile::compile(&sources, &build_folder, compiler, &flags).context("RocksDB does not compile")?;
     // The archive gets its final name only when it is complete.
     fs::rename(&built, &archive).with_context(|| format!("cannot move {} to {}", built.display(), archive.display()))?;
     fs::remove_dir_all(&build_folder).with_context(|| format!("cannot delete {}", build_folder.display()))
@@ -194,7 +202,7 @@ mod tests {
         let folder = std::env::temp_dir().join(format!("trireme-xtask-rocksdb-{}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();
         fs::write(folder.join(ARCHIVE), "existing").unwrap();
-        ensure_archive(&folder, &Value::Null).unwrap();
+        ensure_archive(&folder, &Value::Null, "x86_64-unknown-linux-gnu", Path::new("false")).unwrap();
         assert_eq!(fs::read_to_string(folder.join(ARCHIVE)).unwrap(), "existing");
         fs::remove_dir_all(&folder).unwrap();
     }
