@@ -15,8 +15,8 @@ container() {
   kubectl get pod one --output 'jsonpath={.status.containerStatuses[0].containerID}'
 }
 
-has_restarted() {
-  [ "$(systemctl show --value --property NRestarts "$1")" -gt 0 ]
+has_started() {
+  [ "$(systemctl show --value --property ExecMainPID "$1")" != 0 ]
 }
 
 before_the_reboot() {
@@ -35,7 +35,10 @@ before_the_reboot() {
 }
 
 after_the_reboot() {
-  eventually has_restarted trireme-master
+  eventually has_started trireme-master
+  eventually has_started trireme-node
+  sleep 10
+  echo 'The address comes now.'
   connect
   eventually kubectl get configmap written-last
   eventually kubectl exec one -- true
