@@ -78,9 +78,9 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     let networking = async {
         if has_real_pods {
             let learning = shutdown.run_until_cancelled(known_masters.follow(informers.get(), &masters));
-            tokio::join!(networking::run(client, client_tls, &informers, &settings, network, &shutdown), learning);
+            tokio::join!(networking::run(client, &masters, client_tls, &informers, &settings, network, &shutdown), learning);
         } else {
-            networking::run_hollow(client, &informers, &settings, &shutdown).await;
+            networking::run_hollow(client, &masters, &informers, &settings, &shutdown).await;
         }
     };
     let reloading = reload_changed(vec![certificate.watched(&paths)], shutdown.clone());

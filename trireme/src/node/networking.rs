@@ -3,15 +3,15 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use futures::future::join;
+use futures::future::{join, join3};
 use kube::Client;
 use rustls::ClientConfig;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use trireme_containers::network::NetworkError;
-use trireme_controlloop::{Informers, ObjectKey, RecorderSink};
+use trireme_controlloop::{Informers, ObjectKey, RecorderSink, client::Masters};
 use trireme_network::{
-    NodeNetwork, VETH_PREFIX,
+    AvoidedReceiver, NodeNetwork, VETH_PREFIX,
     dns::{self, DnsConfig, SERVICE_NAME, SERVICE_NAMESPACE, serve_dns},
     drill::{self, DrillConfig},
     follow_nodes, load_balancer,
@@ -30,6 +30,7 @@ use crate::{
 /// Runs all of them until `shutdown`, except the disabled ones. `network` is the built-in pod network, if the node uses it.
 pub async fn run(
     client: Client,
+    masters: &Masters,
     tls: ClientConfig,
     informers: &Informers,
     settings: &NodeSettings,
@@ -45,7 +46,7 @@ pub async fn run(
             let probes = reachability::run(probe_config(settings), informers.get(), client.clone(), Arc::new(SystemClock), avoid);
             let config = DrillConfig { node_name: settings.name.clone(), masters: settings.masters.clone(), tls };
             let drills = drill::run(config, informers, client.clone());
-            shutdown.run_until_cancelled(join(probes, drills)).await;
+            shutdown.run_until_cancelled(join3(probes, drills, leave_lost_masters(masters, avoided.clone()))).await;
         } else if let Err(error) = reachability::remove_crossing_rules().await {
             tracing::warn!(%error, "failed to remove the counters of traffic to other zones");
         }
@@ -111,11 +112,29 @@ pub async fn run(
 }
 
 /// Simulated pods have no traffic. Their node only probes, and only if it has a machine that others could miss.
-pub async fn run_hollow(client: Client, informers: &Informers, settings: &NodeSettings, shutdown: &CancellationToken) {
+pub async fn run_hollow(
+    client: Client,
+    masters: &Masters,
+    informers: &Informers,
+    settings: &NodeSettings,
+    shutdown: &CancellationToken,
+) {
     if is_enabled(&settings.disable, FAILOVER_PART) && !settings.address.is_loopback() {
         let config = ReachabilityConfig { is_hollow: true, ..probe_config(settings) };
-        let probes = reachability::run(config, informers.get(), client, Arc::new(SystemClock), watch::Sender::default());
-        shutdown.run_until_cancelled(probes).await;
+        let (avoid, avoided) = watch::channel(Arc::default());
+        let probes = reachability::run(config, informers.get(), client, Arc::new(SystemClock), avoid);
+        shutdown.run_until_cancelled(join(probes, leave_lost_masters(masters, avoided))).await;
+    }
+}
+
+/// This node's master may be in a lost zone: the node's own zone has none, or that one was restarted. The leader needs this node's
+/// report to replace the pods of that zone.
+async fn leave_lost_masters(masters: &Masters, mut avoided: AvoidedReceiver) {
+    while avoided.changed().await.is_ok() {
+        let is_any_silent = !avoided.borrow_and_update().silent.names.is_empty();
+        if is_any_silent {
+            masters.leave_if_unreachable().await;
+        }
     }
 }
 

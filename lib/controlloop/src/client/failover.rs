@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tower::{Layer, Service};
+use trireme_transport::tcp::TcpConnection;
 
 /// After this many failures without a successful write in between, the client goes to another master.
 const MAX_FAILURES: u32 = 3;
@@ -26,6 +27,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const MIN_FAILED_REQUEST_TIME: Duration = Duration::from_secs(5);
 /// After this time new connections try the first master of the list again, so that clients stay distributed over the masters.
 const RETURN_TO_FIRST_AFTER: Duration = Duration::from_secs(300);
+/// How long the kernel of a master may take to accept a connection, which it also does while the master is busy.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The masters in order of preference, and the state of the current one.
 pub struct Masters {
@@ -93,6 +96,23 @@ impl Masters {
         }
     }
 
+    /// Abandons the current master if its machine does not answer. For a caller that knows of lost machines: pings alone need
+    /// six seconds or more.
+    pub async fn leave_if_unreachable(&self) {
+        let (master, generation) = {
+            let state = self.state.lock();
+            (state.names[state.preferred].clone(), state.generation)
+        };
+        if matches!(timeout(ACCEPT_TIMEOUT, TcpConnection::connect(&master)).await, Ok(Ok(_))) {
+            return;
+        }
+        let mut state = self.state.lock();
+        if state.generation == generation && state.names[state.preferred] == master && state.names.len() > 1 {
+            tracing::warn!(master, "a master accepts no connection; trying the next one");
+            state.abandon_current();
+        }
+    }
+
     fn generation(&self) -> u64 {
         self.state.lock().generation
     }
@@ -112,11 +132,17 @@ impl Masters {
         }
         let master = &state.names[state.preferred];
         tracing::warn!(master, failures = state.failures, "requests to a master failed; trying the next one");
-        state.preferred = (state.preferred + 1) % state.names.len();
-        state.changed_at = Instant::now();
-        state.generation += 1;
-        state.failures = 0;
-        std::mem::take(&mut state.abandoned).cancel();
+        state.abandon_current();
+    }
+}
+
+impl State {
+    fn abandon_current(&mut self) {
+        self.preferred = (self.preferred + 1) % self.names.len();
+        self.changed_at = Instant::now();
+        self.generation += 1;
+        self.failures = 0;
+        std::mem::take(&mut self.abandoned).cancel();
     }
 }
 
@@ -268,6 +294,19 @@ mod tests {
         masters.replace(vec!["e".to_owned()]);
         masters.replace(Vec::new());
         assert_eq!(masters.candidates().0, ["e"]);
+    }
+
+    #[tokio::test]
+    async fn a_master_is_left_at_once_only_if_it_accepts_no_connection() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let masters = Masters::new(vec![address.clone(), "b".to_owned()]);
+        let (_, abandoned) = masters.candidates();
+        masters.leave_if_unreachable().await;
+        assert_eq!((first(&masters), abandoned.is_cancelled()), (address, false), "a master that is only busy");
+        drop(listener);
+        masters.leave_if_unreachable().await;
+        assert_eq!((first(&masters).as_str(), abandoned.is_cancelled()), ("b", true));
     }
 
     #[test]
