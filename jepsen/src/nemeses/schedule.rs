@@ -8,8 +8,9 @@ use crate::fault::{Fault, Target};
 
 /// The duration of a fault in seconds, at pace 1.
 const DURATION_SECONDS: Range<f64> = 1.5..7.0;
-/// What a partition of zones lasts longer, at any pace: the cluster replaces pods only after about five seconds.
-const ZONE_SECONDS: f64 = 4.0;
+/// What a partition of zones lasts longer, at any pace: the cluster replaces pods after about five seconds, and after an election
+/// if the leader was there.
+const ZONE_SECONDS: f64 = 7.0;
 /// How many seconds after another fault an overlapping one starts.
 const OVERLAP_DELAY_SECONDS: Range<f64> = 0.2..1.5;
 /// The pause between faults that do not overlap, in seconds at pace 1.

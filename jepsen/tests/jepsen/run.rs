@@ -71,7 +71,7 @@ fn damaged_masters_stop_and_spread_nothing() {
 #[ignore = "needs root for its own network namespaces"]
 fn pods_leave_a_zone_that_is_cut_off_and_no_promise_is_broken() {
     let (folder, output) =
-        run("zones", "--faults zone-partition,one-way-zone-partition --workloads zones,sets --time 25s --seed 1");
+        run("zones", "--faults zone-partition,one-way-zone-partition --workloads zones,sets --time 33s --seed 1");
     assert!(output.status.success(), "see {}:\n{}", folder.display(), output_text(&output));
     let history = std::fs::read_to_string(folder.join("history.jsonl")).expect("there is a history");
     assert!(history.contains("is lost; replacing the pod"), "no pod was replaced; see {}", folder.display());
