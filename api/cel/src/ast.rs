@@ -42,7 +42,7 @@ pub(crate) enum Node {
     Map,
     /// `?x` in a list or a map: left out if it has no value.
     IfPresent,
-    /// `Name{field: value}`. No such types are declared, but admission policies use the syntax.
+    /// `Name{field: value}`, with operands like those of a map. Only patches have such types.
     Message(String),
     /// With the names of its variables. The operands are the range, perhaps a filter, and the body.
     Macro(Macro, Vec<String>),

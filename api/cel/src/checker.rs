@@ -3,19 +3,27 @@
 use std::sync::Arc;
 
 use crate::{
-    ast::{Expr, Macro, Node, Selection},
+    ast::{Expr, Literal, Macro, Node, Selection},
     error::{Issue, MAX_ISSUES},
     library,
     overload::{CallStyle, Overload},
+    patches,
     types::{self, Ty, Type},
 };
 
 /// `map(x, {x: x})` doubles the size of a type. Larger types than this become `dyn`.
 const MAX_TYPE_NODES: usize = 24;
 
-pub(crate) fn check(root: &mut Expr, variables: &[(&str, Type)]) -> Result<(), Vec<Issue>> {
-    let mut checker =
-        Checker { scope: variables.iter().map(|(name, of)| (name.to_string(), of.ty())).collect(), issues: Vec::new() };
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Dialect {
+    Plain,
+    /// With the types and the function in `patches.rs`.
+    Patches,
+}
+
+pub(crate) fn check(root: &mut Expr, variables: &[(&str, Type)], dialect: Dialect) -> Result<(), Vec<Issue>> {
+    let scope = variables.iter().map(|(name, of)| (name.to_string(), of.ty())).collect();
+    let mut checker = Checker { scope, dialect, issues: Vec::new() };
     checker.check(root);
     if checker.issues.is_empty() { Ok(()) } else { Err(checker.issues) }
 }
@@ -42,6 +50,7 @@ fn common_type<'e>(items: impl Iterator<Item = &'e Expr>) -> Ty {
 
 struct Checker {
     scope: Vec<(String, Ty)>,
+    dialect: Dialect,
     issues: Vec<Issue>,
 }
 
@@ -87,6 +96,7 @@ impl Checker {
         } else if let Node::Call { name, style: style @ CallStyle::Method, .. } = &mut *expr.node
             && let Some(qualified) = expr.operands[0].dotted_name(1).map(|prefix| format!("{prefix}.{name}"))
             && library::overloads(&qualified).is_some()
+            && (qualified != patches::ESCAPE_KEY || self.dialect == Dialect::Patches)
         {
             (*name, *style) = (qualified, CallStyle::Function);
             expr.operands.remove(0);
@@ -119,6 +129,7 @@ impl Checker {
         let types: Vec<&Ty> = operands.iter().map(|operand| &operand.ty).collect();
         match &mut *expr.node {
             Node::Literal(literal) => literal.ty(),
+            Node::Message(name) if self.dialect == Dialect::Patches && patches::is_type(name) => self.message(name, operands),
             Node::Name(name) | Node::Message(name) => self.undeclared(at, name),
             Node::Variable(slot) => self.scope[*slot].1.clone(),
             Node::TypeName(name) => Ty::Type(Arc::new(type_named(name).unwrap_or(Ty::Dyn))),
@@ -135,6 +146,19 @@ impl Checker {
             },
             Node::Macro(kind, _) => self.macro_result(at, *kind, operands),
         }
+    }
+
+    fn message(&mut self, name: &str, operands: &[Expr]) -> Ty {
+        for [key, value] in operands.as_chunks().0 {
+            let Some(Literal::String(field)) = key.literal() else { continue };
+            let why = match patches::field_type(name, field) {
+                None => format!("undefined field '{field}'"),
+                Some(expected) if expected.join(&value.ty).is_some() => continue,
+                Some(expected) => format!("expected type of field '{field}' is '{expected}' but provided type is '{}'", value.ty),
+            };
+            self.report(key.at, why);
+        }
+        Ty::Message(name.into())
     }
 
     fn logic(&mut self, operands: &[Expr]) -> Ty {
@@ -157,6 +181,9 @@ impl Checker {
                 Some((name, of)) if name != field || !name.contains("__") => of.ty(),
                 _ => self.report(at, format!("undefined field '{field}'")),
             },
+            Ty::Message(name) => {
+                patches::field_type(name, field).unwrap_or_else(|| self.report(at, format!("undefined field '{field}'")))
+            }
             ty if ty.is_unknown() => Ty::Dyn,
             ty => {
                 self.report(at, format!("type '{ty}' does not support field selection"));

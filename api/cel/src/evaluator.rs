@@ -1,22 +1,22 @@
 //! Evaluates a checked tree.
 
-use serde_json::Value as Json;
-
 use crate::{
+    access::AccessCheck,
     ast::{Expr, Macro, Node, Selection},
     cost::{Cost, Operand},
     error::{EvalError, Evaluated, failed, no_overload},
     library::{conversions, lists, operators},
     meter::{Meter, STEP_WORK},
     overload::Overload,
-    types::{Shape, Type},
+    scope::{Input, Scope},
+    types::{AUTHORIZER, RESOURCE_CHECK, Shape, Type},
     value::{Entries, EntryIterator, Value},
 };
 
 type Computed<'a> = Evaluated<Value<'a>>;
 
-pub(crate) fn evaluate<'a>(root: &'a Expr, types: &'a [Type], values: &[Option<&'a Json>], meter: &Meter) -> Computed<'a> {
-    Evaluator { types, values, locals: Vec::new(), meter }.evaluate(root)
+pub(crate) fn evaluate<'a>(root: &'a Expr, types: &'a [Type], scope: &Scope<'a>, meter: &Meter) -> Computed<'a> {
+    Evaluator { types, scope, locals: Vec::new(), meter }.evaluate(root)
 }
 
 /// The state of `||`, `&&`, `exists` or `all`. An error counts only if no other operand decides the result.
@@ -130,7 +130,7 @@ fn mismatch(name: &str, arguments: &[Value]) -> EvalError {
 
 struct Evaluator<'e, 'a> {
     types: &'a [Type],
-    values: &'e [Option<&'a Json>],
+    scope: &'e Scope<'a>,
     /// The variables of the enclosing macros.
     locals: Vec<Value<'a>>,
     meter: &'e Meter,
@@ -151,12 +151,13 @@ impl<'a> Evaluator<'_, 'a> {
                 self.condition(&operands[0]).and_then(|holds| self.evaluate(&operands[if holds { 1 } else { 2 }]))
             }
             Node::List => self.list(operands),
-            Node::Map => self.map(operands),
+            Node::Map => self.map(Entries::default(), operands),
+            Node::Message(name) => self.map(Entries::of_message(name), operands),
             Node::IfPresent => self.evaluate(&operands[0]),
             Node::Macro(kind @ (Macro::OptMap | Macro::OptFlatMap), _) => self.map_optional(*kind, operands),
             Node::Macro(kind, variables) => self.comprehension(*kind, variables.len(), operands),
-            // The checker refuses these.
-            Node::Name(_) | Node::Message(_) => Err(no_overload()),
+            // The checker refuses it.
+            Node::Name(_) => Err(no_overload()),
         }
     }
 
@@ -169,14 +170,31 @@ impl<'a> Evaluator<'_, 'a> {
         let Some(of) = self.types.get(slot) else {
             return Ok(self.locals[slot - self.types.len()].clone());
         };
-        match (self.values.get(slot).copied().flatten(), of.shape()) {
-            (json, Shape::Optional(of)) => Value::optional(json.map(|json| Value::from_json(json, of, self.meter)).transpose()?),
-            (Some(json), _) => Value::from_json(json, of, self.meter),
-            (None, _) => Err(failed("no such attribute(s)")),
+        match (self.scope.inputs.get(slot).unwrap_or(&Input::Missing), of.shape()) {
+            (Input::Json(json), Shape::Optional(of)) => Value::optional(Some(Value::from_json(json, of, self.meter)?)),
+            (Input::Json(json), _) => Value::from_json(json, of, self.meter),
+            (Input::Missing, Shape::Optional(_)) => Value::optional(None),
+            (Input::Missing, _) => Err(failed("no such attribute(s)")),
+            (Input::Authorizer(authorize), _) => Ok(Value::access(AUTHORIZER, *authorize, AccessCheck::default())),
+            (Input::ResourceCheck(authorize, check), _) => Ok(Value::access(RESOURCE_CHECK, *authorize, (*check).clone())),
+            (Input::Computed(_), _) => Err(failed("variables can only be read one by one")),
         }
     }
 
     fn select(&mut self, selection: Selection, operand: &'a Expr, field: &'a str) -> Computed<'a> {
+        if let Node::Variable(slot) = *operand.node
+            && let Some(Input::Computed(fields)) = self.scope.inputs.get(slot).filter(|_| slot < self.types.len())
+        {
+            self.meter.cost(2)?;
+            let found = self
+                .scope
+                .computed_field(fields, field, |program, meter| evaluate(&program.root, &program.types, self.scope, meter))?;
+            return match selection {
+                Selection::Value => found.ok_or_else(|| failed(format!("no such key: {field}"))),
+                Selection::Optional => Value::optional(found),
+                Selection::Presence => Ok(Value::Bool(found.is_some())),
+            };
+        }
         let container = self.evaluate(operand)?;
         let key = Value::borrowed(field);
         self.meter.cost((selection != Selection::Presence).into())?;
@@ -225,8 +243,7 @@ impl<'a> Evaluator<'_, 'a> {
         Value::list(items.into_iter().map(Ok), self.meter)
     }
 
-    fn map(&mut self, operands: &'a [Expr]) -> Computed<'a> {
-        let mut entries = Entries::default();
+    fn map(&mut self, mut entries: Entries<'a>, operands: &'a [Expr]) -> Computed<'a> {
         for [key, value] in operands.as_chunks().0 {
             if let (key, Some(value)) = (self.evaluate(key)?, self.item(value)?) {
                 entries.insert(key, value, self.meter)?;

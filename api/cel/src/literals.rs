@@ -7,6 +7,7 @@ use crate::{
     library::interpolation::{self, Piece},
     meter::Meter,
     pattern::Pattern,
+    scope::Scope,
     types::Ty,
 };
 
@@ -56,7 +57,9 @@ fn check_constant(expr: &Expr) -> Result<(), String> {
     match (name.as_str(), expr.operands.get(1).and_then(Expr::literal)) {
         ("matches" | "find" | "findAll", Some(Literal::String(pattern))) => Pattern::parse(pattern).map(drop),
         ("int" | "uint" | "double" | "bool" | "string" | "duration" | "timestamp", _) if expr.operands[0].literal().is_some() => {
-            evaluator::evaluate(expr, &[], &[], &Meter::new(u64::MAX)).map(drop).map_err(|error| error.to_string())
+            evaluator::evaluate(expr, &[], &Scope::new(Vec::new()), &Meter::new(u64::MAX))
+                .map(drop)
+                .map_err(|error| error.to_string())
         }
         _ => Ok(()),
     }

@@ -50,7 +50,7 @@ fn parse_type<'s>(words: &mut impl Iterator<Item = &'s str>) -> Ty {
         "optional" => Ty::optional(parse_type(words)),
         "type" => Ty::Type(Arc::new(parse_type(words))),
         word => {
-            let opaque = [types::URL, types::QUANTITY, types::SEMVER, types::FORMAT, types::IP, types::CIDR].map(Ty::Opaque);
+            let opaque = types::OPAQUE.map(Ty::Opaque);
             let mut known = Ty::ORDERED.into_iter().chain(opaque).chain([Ty::Dyn]);
             known.find(|ty| ty.to_string().rsplit('.').next() == Some(word)).expect("a signature names only known types")
         }

@@ -11,7 +11,7 @@ use crate::{
 
 // Both are cel-go's limits.
 const MAX_SOURCE_CHARS: usize = 100_000;
-const MAX_DEPTH: usize = 250;
+pub(crate) const MAX_DEPTH: usize = 250;
 
 const OPERAND_STARTS: &str =
     "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}";
@@ -214,6 +214,12 @@ impl<'s> Parser<'s> {
         self.aggregate(Node::Message(name), "}")
     }
 
+    /// A literal with the name. Errors point to the colon after it.
+    fn field_name(&mut self) -> Parsed {
+        let name = self.name()?.to_owned();
+        Ok(Expr::new(self.peek(0).at, Node::Literal(Literal::String(name)), Vec::new()))
+    }
+
     /// Reads a list, a map or the fields of a message.
     fn aggregate(&mut self, node: Node, closer: &str) -> Parsed {
         let at = self.advance().at;
@@ -222,7 +228,7 @@ impl<'s> Parser<'s> {
             let wrap = if self.eat("?").is_some() { if_present } else { std::convert::identity };
             match node {
                 Node::Map => operands.push(self.expression()?),
-                Node::Message(_) => _ = self.name()?,
+                Node::Message(_) => operands.push(self.field_name()?),
                 _ => {}
             }
             if closer == "}" {

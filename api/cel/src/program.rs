@@ -4,23 +4,16 @@ use serde_json::Value as Json;
 
 use crate::{
     ast::{Expr, Node},
-    checker,
+    checked::Program,
+    checker::{self, Dialect},
     error::{CompileError, EvalError, report},
     estimate, evaluator, literals,
     meter::Meter,
-    parser,
+    parser, patches,
+    scope::{Input, Scope},
     types::{Ty, Type},
     value::{List, Value},
 };
-
-/// A checked expression.
-#[derive(Debug)]
-pub struct Program {
-    root: Expr,
-    types: Vec<Type>,
-    used: Vec<String>,
-    max_cost: u64,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResultType {
@@ -47,8 +40,17 @@ pub fn check_syntax(source: &str) -> Result<(), CompileError> {
 /// Parses and checks `source`, and estimates its cost. The first variable should be `self`: Kubernetes takes its size for some
 /// values of unknown size.
 pub fn compile(source: &str, variables: &[(&str, Type)]) -> Result<Program, CompileError> {
+    compile_in(Dialect::Plain, source, variables)
+}
+
+/// As [`compile`], for an expression that may build `Object{…}` and `JSONPatch{…}`.
+pub fn compile_patch(source: &str, variables: &[(&str, Type)]) -> Result<Program, CompileError> {
+    compile_in(Dialect::Patches, source, variables)
+}
+
+fn compile_in(dialect: Dialect, source: &str, variables: &[(&str, Type)]) -> Result<Program, CompileError> {
     let mut root = parser::parse(source).map_err(|issue| report(source, vec![issue]))?;
-    checker::check(&mut root, variables).map_err(|issues| report(source, issues))?;
+    checker::check(&mut root, variables, dialect).map_err(|issues| report(source, issues))?;
     literals::check(&root).map_err(|issues| report(source, issues))?;
     literals::instantiate(&root).map_err(CompileError::Instantiation)?;
     let types: Vec<Type> = variables.iter().map(|(_, of)| of.clone()).collect();
@@ -86,6 +88,17 @@ impl Program {
         }
     }
 
+    /// As Kubernetes prints it: `bool`, `list(JSONPatch)`.
+    pub fn result_name(&self) -> String {
+        let ty = &self.root.ty;
+        if ty.parts().is_empty() && !matches!(ty, Ty::Message(_)) { ty.name().to_owned() } else { ty.to_string() }
+    }
+
+    /// The type to declare for a [`ComputedField`](crate::ComputedField) with this program.
+    pub fn computed_type(&self) -> Type {
+        Type::computed(&self.root.ty)
+    }
+
     /// Kubernetes' estimate of the worst cost of one evaluation.
     pub fn max_cost(&self) -> u64 {
         self.max_cost
@@ -103,16 +116,23 @@ impl Program {
     /// Evaluates the program and takes its cost off `budget`. `values` are in the order of the variables. A missing value is
     /// `optional.none()` if its type is optional; otherwise reading it is an error.
     pub fn evaluate(&self, values: &[Option<&Json>], budget: &mut u64) -> Result<Output, EvalError> {
-        let meter = Meter::new(*budget);
-        let result = evaluator::evaluate(&self.root, &self.types, values, &meter).and_then(|value| match value {
+        let inputs = values.iter().map(|value| value.map_or(Input::Missing, Input::Json));
+        self.evaluate_in(&Scope::new(inputs.collect()), budget)
+    }
+
+    /// As [`Program::evaluate`], for inputs of all kinds.
+    pub fn evaluate_in<'a>(&'a self, scope: &Scope<'a>, budget: &mut u64) -> Result<Output, EvalError> {
+        scope.metered(budget, |meter| match evaluator::evaluate(&self.root, &self.types, scope, meter)? {
             Value::Bool(value) => Ok(Output::Bool(value)),
             Value::String(text) => meter.work(text.len()).map(|()| Output::String(text.to_string())),
-            Value::List(list) => strings(&list, &meter),
+            Value::List(list) => strings(&list, meter),
             Value::Null => Ok(Output::Null),
             _ => Ok(Output::Other),
-        });
-        let left = budget.checked_sub(meter.spent());
-        *budget = left.unwrap_or(0);
-        left.map_or(Err(EvalError::BudgetExhausted), |_| result)
+        })
+    }
+
+    /// As [`Program::evaluate_in`], with the whole result.
+    pub fn evaluate_to_json<'a>(&'a self, scope: &Scope<'a>, budget: &mut u64) -> Result<Json, EvalError> {
+        scope.metered(budget, |meter| patches::to_json(&evaluator::evaluate(&self.root, &self.types, scope, meter)?, None, meter))
     }
 }

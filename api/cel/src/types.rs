@@ -70,6 +70,8 @@ pub struct Field {
 
 #[derive(Debug, Default)]
 pub(crate) struct Fields {
+    /// What error messages call the type.
+    type_name: &'static str,
     pub by_json_name: BTreeMap<String, Type>,
     /// From escaped names to those in JSON, where they differ.
     escaped: BTreeMap<String, String>,
@@ -132,8 +134,33 @@ impl Type {
         Type::new(Shape::Map(values), max_size, 2)
     }
 
+    pub fn authorizer() -> Type {
+        Type::new(Shape::Scalar(Ty::Opaque(AUTHORIZER)), 0, 0)
+    }
+
+    /// The authorizer with a resource chosen.
+    pub fn resource_check() -> Type {
+        Type::new(Shape::Scalar(Ty::Opaque(RESOURCE_CHECK)), 0, 0)
+    }
+
+    /// What other expressions know of a computed value: as in Kubernetes, only scalars, lists and maps keep their types.
+    pub(crate) fn computed(ty: &Ty) -> Type {
+        fn known(ty: &Ty) -> Ty {
+            match ty {
+                Ty::List(_) | Ty::Map(_) => ty.with_parts(&known),
+                _ if *ty == Ty::Null || Ty::ORDERED.contains(ty) => ty.clone(),
+                _ => Ty::Dyn,
+            }
+        }
+        Type::new(Shape::Scalar(known(ty)), MAX_CONTENT_BYTES, 1)
+    }
+
     pub fn object(fields: impl IntoIterator<Item = Field>) -> Type {
-        let mut all = Fields::default();
+        Type::named_object("selfType", fields)
+    }
+
+    pub fn named_object(type_name: &'static str, fields: impl IntoIterator<Item = Field>) -> Type {
+        let mut all = Fields { type_name, ..Fields::default() };
         let mut min_json_bytes = 2;
         for Field { name, of, required } in fields {
             if required {
@@ -217,6 +244,8 @@ pub(crate) enum Ty {
     /// A type of a library, by name.
     Opaque(&'static str),
     Object(Type),
+    /// The type of `Name{…}`.
+    Message(Arc<str>),
     List(Arc<Ty>),
     Map(Arc<[Ty; 2]>),
     Optional(Arc<Ty>),
@@ -231,6 +260,13 @@ pub(crate) const SEMVER: &str = "kubernetes.Semver";
 pub(crate) const FORMAT: &str = "kubernetes.NamedFormat";
 pub(crate) const IP: &str = "net.IP";
 pub(crate) const CIDR: &str = "net.CIDR";
+pub(crate) const AUTHORIZER: &str = "kubernetes.authorization.Authorizer";
+pub(crate) const PATH_CHECK: &str = "kubernetes.authorization.PathCheck";
+pub(crate) const GROUP_CHECK: &str = "kubernetes.authorization.GroupCheck";
+pub(crate) const RESOURCE_CHECK: &str = "kubernetes.authorization.ResourceCheck";
+pub(crate) const DECISION: &str = "kubernetes.authorization.Decision";
+pub(crate) const OPAQUE: [&str; 11] =
+    [URL, QUANTITY, SEMVER, FORMAT, IP, CIDR, AUTHORIZER, PATH_CHECK, GROUP_CHECK, RESOURCE_CHECK, DECISION];
 
 impl Ty {
     /// The types that have an order.
@@ -278,8 +314,8 @@ impl Ty {
             (Ty::Dyn, _) | (_, Ty::Dyn) => Some(Ty::Dyn),
             (Ty::Error, _) | (_, Ty::Error) | (Ty::Type(_), Ty::Type(_)) => Some(self.clone()),
             (Ty::Null, ty) | (ty, Ty::Null) => {
-                matches!(ty, Ty::Null | Ty::Opaque(_) | Ty::Object(_) | Ty::Optional(_) | Ty::Duration | Ty::Timestamp)
-                    .then(|| ty.clone())
+                let is_object = matches!(ty, Ty::Opaque(_) | Ty::Object(_) | Ty::Message(_));
+                (is_object || matches!(ty, Ty::Null | Ty::Optional(_) | Ty::Duration | Ty::Timestamp)).then(|| ty.clone())
             }
             (Ty::List(a), Ty::List(b)) => a.join(b).map(Ty::list),
             (Ty::Optional(a), Ty::Optional(b)) => a.join(b).map(Ty::optional),
@@ -303,7 +339,8 @@ impl Ty {
             Ty::Duration => "google.protobuf.Duration",
             Ty::Timestamp => "google.protobuf.Timestamp",
             Ty::Opaque(name) => name,
-            Ty::Object(_) => "selfType",
+            Ty::Object(object) => object.fields().map_or("", |fields| fields.type_name),
+            Ty::Message(_) => "Object",
             Ty::List(_) => "list",
             Ty::Map(_) => "map",
             Ty::Optional(_) => "optional_type",
@@ -316,6 +353,7 @@ impl fmt::Display for Ty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self, self.parts()) {
             (Ty::Null, _) => f.write_str("null"),
+            (Ty::Message(name), _) => f.write_str(name),
             (Ty::Duration, _) => f.write_str("duration"),
             (Ty::Timestamp, _) => f.write_str("timestamp"),
             (_, [part]) => write!(f, "{}({part})", self.name()),

@@ -6,6 +6,7 @@ use serde_json::Value as Json;
 use trireme_primitives::quantity::Quantity;
 
 use crate::{
+    access::{AccessCheck, AccessDecision, AccessStep, Authorize},
     error::{Evaluated, failed, no_overload},
     formats::{
         self,
@@ -43,6 +44,7 @@ pub(crate) enum Value<'a> {
     /// The address as written, and the length of the prefix.
     Cidr(IpAddr, u8),
     Format(&'static str),
+    Access(Rc<AccessStep<'a>>),
 }
 
 pub(crate) enum Shared<'a, T: ?Sized> {
@@ -89,6 +91,10 @@ fn depth_around<'v, 'a: 'v>(values: impl IntoIterator<Item = &'v Value<'a>>) -> 
 }
 
 impl<'a> Value<'a> {
+    pub fn access(type_name: &'static str, authorize: Authorize<'a>, check: AccessCheck) -> Self {
+        Value::Access(Rc::new(AccessStep { type_name, authorize, check, decision: AccessDecision::default() }))
+    }
+
     pub fn borrowed(text: &'a str) -> Self {
         Value::String(Shared::Borrowed(text))
     }
@@ -172,6 +178,7 @@ impl<'a> Value<'a> {
             Value::Ip(_) => types::IP,
             Value::Cidr(..) => types::CIDR,
             Value::Format(_) => types::FORMAT,
+            Value::Access(step) => step.type_name,
         }
     }
 
@@ -193,6 +200,7 @@ impl<'a> Value<'a> {
             Value::Bytes(bytes) => bytes.len(),
             Value::Url(url) => url.text.len(),
             Value::Semver(version) => version.prerelease.len(),
+            Value::Access(step) => step.text_bytes(),
             _ => 0,
         }
     }
@@ -289,19 +297,27 @@ pub(crate) type EntryIterator<'i, 'a> = Box<dyn Iterator<Item = Evaluated<Entry<
 
 /// The entries of a map that the expression makes.
 #[derive(Default)]
-pub(crate) struct Entries<'a>(BTreeMap<Key, Entry<'a>>);
+pub(crate) struct Entries<'a> {
+    by_key: BTreeMap<Key, Entry<'a>>,
+    /// Set for the fields of `Name{…}`.
+    type_name: Option<&'a str>,
+}
 
 impl<'a> Entries<'a> {
+    pub fn of_message(type_name: &'a str) -> Self {
+        Entries { by_key: BTreeMap::new(), type_name: Some(type_name) }
+    }
+
     /// Returns the entry that had this key before.
     pub fn insert(&mut self, key: Value<'a>, value: Value<'a>, meter: &Meter) -> Evaluated<Option<Entry<'a>>> {
         // The first entry allocates a whole node of the tree.
-        meter.work(if self.0.is_empty() { 7 * ENTRY_WORK } else { ENTRY_WORK })?;
+        meter.work(if self.by_key.is_empty() { 7 * ENTRY_WORK } else { ENTRY_WORK })?;
         let index = key.key(meter)?.ok_or_else(|| failed(format!("unsupported key type: {}", key.type_name())))?;
-        Ok(self.0.insert(index, (key, value)))
+        Ok(self.by_key.insert(index, (key, value)))
     }
 
     pub fn finish(self) -> Evaluated<Value<'a>> {
-        let depth = depth_around(self.0.values().map(|(_, value)| value))?;
+        let depth = depth_around(self.by_key.values().map(|(_, value)| value))?;
         Ok(Value::Map(Map::Built(Rc::new(Built { content: self, depth }))))
     }
 }
@@ -321,8 +337,12 @@ impl<'a> Map<'a> {
     pub fn len(&self) -> usize {
         match self {
             Map::Json(entries, _) => entries.len(),
-            Map::Built(built) => built.content.0.len(),
+            Map::Built(built) => built.content.by_key.len(),
         }
+    }
+
+    pub fn type_name(&self) -> Option<&'a str> {
+        if let Map::Built(built) = self { built.content.type_name } else { None }
     }
 
     /// Looks a key up as expressions do: objects take escaped names, and hide fields that are null or undeclared.
@@ -346,7 +366,7 @@ impl<'a> Map<'a> {
             }
             (Map::Json(..), _) => Ok(None),
             (Map::Built(built), _) => {
-                Ok(key.key(meter)?.and_then(|key| built.content.0.get(&key)).map(|(_, value)| value.clone()))
+                Ok(key.key(meter)?.and_then(|key| built.content.by_key.get(&key)).map(|(_, value)| value.clone()))
             }
         }
     }
@@ -358,7 +378,7 @@ impl<'a> Map<'a> {
                 Ok((Value::borrowed(name), Value::from_json(json, entry_type(of, name), meter)?))
             })),
             Map::Built(ref built) => {
-                Box::new(built.content.0.values().map(|entry| meter.work(STEP_WORK).map(|()| entry.clone())))
+                Box::new(built.content.by_key.values().map(|entry| meter.work(STEP_WORK).map(|()| entry.clone())))
             }
         }
     }

@@ -1,7 +1,9 @@
 //! The operators and functions of Kubernetes' base environment. Each file has a table of them; `Function` explains its rows.
 
+mod authorizer;
 pub(crate) mod conversions;
 pub(crate) mod interpolation;
+mod json_patch;
 mod kubernetes;
 pub(crate) mod lists;
 mod network;
@@ -13,7 +15,7 @@ use std::{collections::HashMap, sync::LazyLock};
 
 use crate::overload::{Function, Overload};
 
-const TABLES: [&[Function]; 8] = [
+const TABLES: [&[Function]; 10] = [
     operators::FUNCTIONS,
     conversions::FUNCTIONS,
     strings::FUNCTIONS,
@@ -22,6 +24,8 @@ const TABLES: [&[Function]; 8] = [
     time::FUNCTIONS,
     network::FUNCTIONS,
     kubernetes::FUNCTIONS,
+    authorizer::FUNCTIONS,
+    json_patch::FUNCTIONS,
 ];
 
 static BY_NAME: LazyLock<HashMap<String, Vec<Overload>>> = LazyLock::new(|| {
