@@ -12,6 +12,7 @@ mod entry;
 mod last_applied;
 mod manager;
 mod merge;
+mod overlay;
 mod scale;
 mod set;
 mod shape;
@@ -22,5 +23,6 @@ pub use self::{
     conflict::{Conflict, Conflicts},
     entry::{MANAGED_FIELDS, restore_times_if_unchanged},
     manager::{FieldManager, OtherVersions},
+    overlay::overlay,
     scale::ReplicaPaths,
 };

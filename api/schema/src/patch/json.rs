@@ -1,6 +1,6 @@
 //! JSON patch, with the error messages of the library in Kubernetes.
 
-use json_patch::{PatchErrorKind, PatchOperation};
+use json_patch::{AddOperation, PatchErrorKind, PatchOperation, ReplaceOperation};
 use serde_json::Value;
 
 use super::PatchError;
@@ -30,7 +30,7 @@ pub fn json_patch(current: &Value, patch: &Value) -> Result<Value, PatchError> {
     let mut copied_nested = 0;
     let mut visits_left = VISITED_VALUES_LIMIT;
     for operation in listed {
-        let operation = decode(operation)?;
+        let Some(operation) = as_in_kubernetes(&object, decode(operation)?) else { continue };
         if let PatchOperation::Copy(copy) = &operation {
             copied_bytes += object.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
             if copied_bytes > COPIED_LIMIT_BYTES {
@@ -45,10 +45,30 @@ pub fn json_patch(current: &Value, patch: &Value) -> Result<Value, PatchError> {
         check_depth(&object, &operation, &mut visits_left)?;
         count_shifted(&object, &operation, &mut visits_left)?;
         // Applied one at a time, so that the error message can name the operation.
-        json_patch::patch_unsafe(&mut object, std::slice::from_ref(&operation))
-            .map_err(|error| PatchError::Apply(describe(&operation, &error.kind)))?;
+        json_patch::patch_unsafe(&mut object, std::slice::from_ref(&operation)).map_err(|error| match &operation {
+            PatchOperation::Test(test) if parent_of(&object, &operation).is_some() => PatchError::Test(test.path.to_string()),
+            _ => PatchError::Apply(describe(&operation, &error.kind)),
+        })?;
     }
     Ok(object)
+}
+
+fn parent_of<'a>(object: &'a Value, operation: &PatchOperation) -> Option<&'a Value> {
+    object.pointer(operation.path().parent().map_or("", |parent| parent.as_str()))
+}
+
+/// Kubernetes' library takes a missing field of an object for null, and webhooks rely on that: it can be replaced and tested.
+/// `None` for a test that passes for this reason.
+fn as_in_kubernetes(object: &Value, operation: PatchOperation) -> Option<PatchOperation> {
+    let is_missing =
+        parent_of(object, &operation).is_some_and(Value::is_object) && object.pointer(operation.path().as_str()).is_none();
+    match operation {
+        PatchOperation::Replace(ReplaceOperation { path, value }) if is_missing => {
+            Some(PatchOperation::Add(AddOperation { path, value }))
+        }
+        PatchOperation::Test(test) if is_missing && test.value.is_null() => None,
+        other => Some(other),
+    }
 }
 
 /// Refuses an operation whose result would nest deeper than a body may. Many shallow operations together could nest without a
@@ -119,7 +139,7 @@ fn decode(operation: &Value) -> Result<PatchOperation, PatchError> {
 fn describe(operation: &PatchOperation, kind: &PatchErrorKind) -> String {
     let path = operation.path();
     match (operation, kind) {
-        (PatchOperation::Test(_), _) => format!("testing value {path} failed: test failed"),
+        (PatchOperation::Test(_), _) => format!("test operation does not apply: is missing path: {path}: missing value"),
         (PatchOperation::Add(_), _) => format!("add operation does not apply: doc is missing path: \"{path}\": missing value"),
         (PatchOperation::Remove(_), _) => {
             let key = path.last().map(|token| token.decoded().into_owned()).unwrap_or_default();
@@ -198,10 +218,12 @@ mod tests {
                 json!([{ "op": "add", "path": "/x", "value": 1 }, { "op": "add", "path": "/a/b", "value": 1 }]),
                 Err("add operation does not apply: doc is missing path: \"/a/b\": missing value"),
             ),
+            (json!({}), json!([{ "op": "replace", "path": "/a", "value": 1 }]), Ok(json!({ "a": 1 }))),
+            (json!({}), json!([{ "op": "test", "path": "/a", "value": null }]), Ok(json!({}))),
             (
                 json!({}),
-                json!([{ "op": "replace", "path": "/a", "value": 1 }]),
-                Err("replace operation does not apply: doc is missing path: /a: missing value"),
+                json!([{ "op": "replace", "path": "/a/b", "value": 1 }]),
+                Err("replace operation does not apply: doc is missing path: /a/b: missing value"),
             ),
             (
                 json!({}),

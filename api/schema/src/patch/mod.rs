@@ -15,6 +15,9 @@ pub enum PatchError {
     /// The patch cannot be applied to the object (422 Invalid).
     #[error("{0}")]
     Apply(String),
+    /// An operation `test` has found another value at this path (422 Invalid).
+    #[error("testing value {0} failed: test failed")]
+    Test(String),
     /// The patch has too many operations (413 RequestEntityTooLarge).
     #[error("The allowed maximum operations in a JSON patch is {OPERATIONS_LIMIT}, got {0}")]
     TooManyOperations(usize),
