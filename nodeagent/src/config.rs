@@ -101,6 +101,8 @@ pub struct NodeAgentConfig {
     /// `None` for an agent that has its process to itself.
     pub shared_pod_work: Option<SharedPodWork>,
     pub more_counters: Option<MoreCounters>,
+    /// Only for the metrics about its expiry.
+    pub certificate_file: Option<PathBuf>,
     /// More paths of the agent's API. They decide themselves who may call, by the extension `Option<Identity>`.
     pub more_routes: axum::Router,
 }
@@ -169,6 +171,7 @@ impl NodeAgentConfig {
             seed: 0,
             shared_pod_work: None,
             more_counters: None,
+            certificate_file: None,
             more_routes: axum::Router::new(),
         }
     }

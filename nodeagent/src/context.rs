@@ -20,7 +20,7 @@ use crate::{
     log::folders::LogFolders,
     pod::{admission::NodeView, ledger::Ledger, status::NodeFacts},
     references::services::Services,
-    stats::{sampler::Sampler, storage::StorageMeter, terminations::Terminations},
+    stats::{counters::Counters, sampler::Sampler, storage::StorageMeter},
 };
 
 pub struct AgentContext {
@@ -36,7 +36,7 @@ pub struct AgentContext {
     pub ledger: Ledger,
     pub sampler: Sampler,
     pub storage: StorageMeter,
-    pub terminations: Terminations,
+    pub counters: Counters,
     /// What the node is short of. The eviction manager writes it.
     pub pressure: watch::Sender<BTreeSet<Pressure>>,
     pub pulled_images: PulledImages,

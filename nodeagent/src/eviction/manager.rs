@@ -108,6 +108,7 @@ impl<'a> Manager<'a> {
                     Urgency::Hard => SHORT_GRACE_PERIOD,
                     Urgency::Soft => agent.config.eviction.max_pod_grace_period,
                 };
+                agent.counters.count_eviction(shortage.signal.name());
                 return Some((chosen.pod, Ending { reason: REASON, disruption: Some(message.clone()), message, max_grace }));
             }
         }
@@ -198,6 +199,7 @@ async fn disk_candidate(agent: &AgentContext, pod: Arc<Pod>, signal: Signal, dis
 async fn enforce_limits(agent: &AgentContext, pod: &Pod) {
     let Some(limits) = StorageLimits::of(pod).filter(|_| !model::is_critical(pod)) else { return };
     if let Some(message) = agent.storage.ephemeral(&model::identity(pod)).await.and_then(|used| limits.violation(&used)) {
+        agent.counters.count_eviction("ephemeralpodfs.limit");
         // The pod itself is at fault, so this is no disruption: a Job counts it as a failure.
         evict(agent, pod, Ending { reason: REASON, message, max_grace: SHORT_GRACE_PERIOD, disruption: None }).await;
     }

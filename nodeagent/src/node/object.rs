@@ -22,7 +22,11 @@ use crate::{
 };
 
 /// A stock kube-scheduler places a pod that needs one of these only on nodes that declare it (KEP-5328). Sorted.
-const DECLARED_FEATURES: [&str; 1] = ["RestartAllContainersOnContainerExits"];
+const DECLARED_FEATURES: [&str; 3] = [
+    "InPlacePodLevelResourcesVerticalScaling",
+    "InPlacePodVerticalScalingInitContainers",
+    "RestartAllContainersOnContainerExits",
+];
 
 /// A condition of the node, without times.
 #[derive(Clone, Debug, PartialEq, Eq)]

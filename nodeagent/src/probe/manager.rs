@@ -166,6 +166,7 @@ impl Prober {
         let timing = Timing::of(&self.probe);
         tokio::time::sleep(timing.initial_delay.saturating_sub(self.runs_for)).await;
         let mut counter = ResultCounter::new(timing);
+        let shown = self.agent.counters.of_probe(&self.pod, &self.container.name, self.kind.title());
         let mut ticks = tokio::time::interval(timing.period);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
@@ -182,8 +183,9 @@ impl Prober {
                 container_id: &self.id,
                 address: &self.address,
             };
-            let Some(result) = self.announce(target.probe(&self.probe, timing.timeout).await) else { continue };
-            if let Some(result) = counter.record(result)
+            let result = self.announce(target.probe(&self.probe, timing.timeout).await);
+            shown.count(result.map(|result| result == ProbeResult::Success));
+            if let Some(result) = result.and_then(|result| counter.record(result))
                 && self.apply(result) == Next::Stop
             {
                 return;

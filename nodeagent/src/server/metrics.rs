@@ -1,8 +1,8 @@
-//! The pods that this agent runs, and their number.
+//! The pods that this agent runs, and its own metrics.
 
 use std::{
     collections::{BTreeMap, HashSet},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use axum::{
@@ -13,13 +13,19 @@ use http::{StatusCode, header};
 use k8s_openapi::api::core::v1::Pod;
 use prometheus_client::{
     encoding::text::encode,
-    metrics::{counter::ConstCounter, gauge::Gauge},
+    metrics::{
+        counter::ConstCounter,
+        family::Family,
+        gauge::{ConstGauge, Gauge},
+    },
+    registry::Registry,
 };
 use serde_json::{Value, json};
 use trireme_containers::runtime::{ContainerState, ContainerStatus, PodIdentity};
+use trireme_transport::certificates::{Certificate, renew};
 
 use super::stats::claim_metrics;
-use crate::context::AgentContext;
+use crate::{config::NodeAgentConfig, context::AgentContext};
 
 pub(super) async fn pods(State(agent): State<Arc<AgentContext>>) -> Response {
     let items: Vec<Arc<Pod>> = agent.pods.read().values().cloned().collect();
@@ -60,14 +66,60 @@ pub(super) async fn metrics(State(agent): State<Arc<AgentContext>>) -> Response 
     add("kubelet_running_pods", "Number of pods that have a running container", pods.len());
     add("kubelet_running_containers", "Number of containers currently running", running.len());
     add("kubelet_desired_pods", "The number of pods the kubelet is being instructed to run", agent.pods.read().len());
-    agent.terminations.register(&mut registry);
+    agent.counters.register(&mut registry);
+    let NodeAgentConfig { name, kubelet_version, .. } = &agent.config;
+    add_labels(&mut registry, "kubelet_node_name", "The name of the node", [("node", name)]);
+    let help = "The version of Kubernetes that this agent is compatible with";
+    add_labels(&mut registry, "kubernetes_build_info", help, [("git_version", kubelet_version)]);
+    add_certificate(&mut registry, &agent).await;
     if let Some(read) = agent.config.more_counters {
         for (name, help, value) in read().await {
             registry.register(name, help, ConstCounter::new(value));
         }
     }
+    respond(&registry)
+}
+
+pub(super) async fn probes(State(agent): State<Arc<AgentContext>>) -> Response {
+    let mut registry = Registry::default();
+    agent.counters.register_probes(&mut registry);
+    respond(&registry)
+}
+
+/// `/healthz` has one check: that the agent answers.
+pub(super) async fn health_checks() -> Response {
+    let mut registry = Registry::default();
+    add_labels(&mut registry, "kubernetes_healthcheck", "1 while a check passes", [("name", "ping"), ("type", "healthz")]);
+    respond(&registry)
+}
+
+/// A metric that is always 1.
+fn add_labels<const COUNT: usize>(registry: &mut Registry, name: &str, help: &str, labels: [(&'static str, &str); COUNT]) {
+    let family = Family::<_, Gauge>::default();
+    family.get_or_create(&labels.map(|(name, value)| (name, value.to_owned()))).set(1);
+    registry.register(name, help, family);
+}
+
+/// A node has one certificate as a client and as a server.
+async fn add_certificate(registry: &mut Registry, agent: &AgentContext) {
+    let Some(path) = &agent.config.certificate_file else { return };
+    if let Some(certificate) = tokio::fs::read_to_string(path).await.ok().and_then(|pem| Certificate::parse(&pem).ok()) {
+        for name in ["kubelet_certificate_manager_client_ttl_seconds", "kubelet_certificate_manager_server_ttl_seconds"] {
+            registry.register(
+                name,
+                "Time until the certificate expires",
+                ConstGauge::new(certificate.left_seconds(agent.clock.now())),
+            );
+        }
+    }
+    for name in ["kubelet_certificate_manager_client_expiration_renew_errors", "kubelet_server_expiration_renew_errors"] {
+        registry.register(name, "Renewals that failed", ConstGauge::new(renew::FAILURES.load(Ordering::Relaxed)));
+    }
+}
+
+fn respond(registry: &Registry) -> Response {
     let mut text = String::new();
-    match encode(&mut text, &registry) {
+    match encode(&mut text, registry) {
         Ok(()) => ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }

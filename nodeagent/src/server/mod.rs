@@ -102,6 +102,8 @@ fn router(agent: Arc<AgentContext>, streams: OpenStreams) -> Router {
         .route("/logs/", get(node_logs::root))
         .route("/logs/{*path}", get(node_logs::entry))
         .route("/metrics", get(metrics::metrics))
+        .route("/metrics/probes", get(metrics::probes))
+        .route("/metrics/slis", get(metrics::health_checks))
         .route("/metrics/resource", get(stats::resource))
         .route("/metrics/cadvisor", get(stats::cadvisor))
         .route("/stats/summary", get(stats::summary))

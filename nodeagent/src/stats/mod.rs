@@ -2,6 +2,7 @@
 //! kubelet's formats (`summary`, `series`) all build on these two.
 
 pub mod cache;
+pub mod counters;
 mod rates;
 pub mod report;
 pub mod sample;
@@ -9,4 +10,3 @@ pub mod sampler;
 pub mod series;
 pub mod storage;
 pub mod summary;
-pub mod terminations;

@@ -166,7 +166,10 @@ impl Worker {
                 self.record_back_offs(&pod, &steps);
                 self.publish(&pod, &observed);
                 Box::pin(self.refresh_volumes(&pod, &observed)).await;
-                match Box::pin(self.execute(&pod, &observed, steps)).instrument(debug_span!("execute")).await {
+                let started = Instant::now();
+                let progress = Box::pin(self.execute(&pod, &observed, steps)).instrument(debug_span!("execute")).await;
+                self.agent.counters.observe_steps(started.elapsed());
+                match progress {
                     Ok(Progress::Made) | Err(Interrupted::Deleted) => Ok(NextSync::Now),
                     Ok(Progress::None) => Ok(NextSync::AfterChange { wake_at }),
                     Err(Interrupted::Shutdown) => Err(Finished),

@@ -78,7 +78,7 @@ impl Worker {
             if !self.tracked.termination_messages.contains_key(&container.id) {
                 let message = self.termination_message(pod, container);
                 self.tracked.termination_messages.insert(container.id.clone(), message);
-                self.agent.terminations.count(pod, container);
+                self.agent.counters.count_termination(pod, container);
             }
         }
         Ok(observed)
@@ -109,6 +109,10 @@ impl Worker {
         let previous = self.last_status.as_deref().or(pod.status.as_ref());
         let status = status::generate(view, &self.agent.facts, previous);
         if self.last_status.as_deref() != Some(&status) {
+            let is_pending = |status: &PodStatus| status.phase.as_deref().is_none_or(|phase| phase == "Pending");
+            if let Some(seen) = self.tracked.start_time.filter(|_| previous.is_none_or(is_pending) && !is_pending(&status)) {
+                self.agent.counters.observe_start(view.now.duration_since(seen).as_secs_f64());
+            }
             let status = compact(&status);
             self.last_status = Some(Arc::clone(&status));
             self.publications.send_modify(|publication| publication.status = Some(status));

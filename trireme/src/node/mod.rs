@@ -54,6 +54,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
 
     let mut config = agent_config(&settings, serving_tls);
     settings.eviction.apply(&mut config)?;
+    config.certificate_file = Some(paths.certificate.clone());
     (config.power_off, config.shutdown_grace) = (power_off, grace);
     config.annotations.insert(ENCRYPTION_KEY.to_owned(), encryption_key.map(ToString::to_string));
     config.credential_providers = credential_providers(&settings)?.into();

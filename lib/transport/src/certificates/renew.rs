@@ -2,7 +2,10 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
     time::Duration,
 };
 
@@ -98,6 +101,9 @@ impl Renewal<'_> {
     }
 }
 
+/// How often a renewal has failed in this process.
+pub static FAILURES: AtomicI64 = AtomicI64::new(0);
+
 /// Renews the certificates in `folder` when they are due, until `shutdown`. The authority is in `authority_dir`.
 pub async fn renew_when_due(authority_dir: PathBuf, folder: PathBuf, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
     loop {
@@ -125,6 +131,7 @@ pub async fn renew_and_log(renew: impl FnOnce() -> Result<Renewed> + Send + 'sta
     let renewing = tokio::task::spawn_blocking(renew).await;
     let renewed = renewing.map_err(anyhow::Error::from).and_then(|renewed| renewed).unwrap_or_else(|error| {
         error!("failed to renew certificates; retrying: {error:#}");
+        FAILURES.fetch_add(1, Ordering::Relaxed);
         Renewed::default()
     });
     for path in &renewed.files {
@@ -132,6 +139,7 @@ pub async fn renew_and_log(renew: impl FnOnce() -> Result<Renewed> + Send + 'sta
     }
     for failure in &renewed.failures {
         warn!("{failure}");
+        FAILURES.fetch_add(1, Ordering::Relaxed);
     }
     renewed.pause()
 }

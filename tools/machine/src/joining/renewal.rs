@@ -1,13 +1,16 @@
 //! Renews the certificate of a node on a machine without the authority's key.
 
-use std::{path::Path, time::Duration};
+use std::{path::Path, sync::atomic::Ordering, time::Duration};
 
 use anyhow::{Result, bail};
 use tokio::{net::lookup_host, time::sleep};
 use tracing::{info, warn};
 use trireme_admin::installed::PKI;
 use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_transport::certificates::{Certificate, Credentials, KeyFolder, renew::Renewed};
+use trireme_transport::certificates::{
+    Certificate, Credentials, KeyFolder,
+    renew::{FAILURES, Renewed},
+};
 
 use super::{
     client,
@@ -23,6 +26,7 @@ pub async fn renew_when_due() {
     while !files.key("ca").exists() {
         let pause = renew_if_due(&files).await.unwrap_or_else(|error| {
             warn!("failed to renew the node's certificate; retrying: {error:#}");
+            FAILURES.fetch_add(1, Ordering::Relaxed);
             RETRY_PAUSE
         });
         sleep(pause).await;
