@@ -248,6 +248,7 @@ impl Consensus {
     /// Registers the metrics of this member and of its storage, under etcd's names.
     pub fn register_metrics(&self, registry: &mut Registry) {
         self.storage_metrics.register(registry);
+        self.context.channels.metrics.register(registry);
         registry.register_collector(Box::new(GroupCollector::new(&self.metrics)));
     }
 

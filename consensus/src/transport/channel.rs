@@ -18,6 +18,7 @@ use trireme_primitives::member::MemberId;
 
 use super::{
     dialer::{Dialer, PeerStream},
+    peer_metrics::PeerMetrics,
     protocol::{CLUSTER_HEADER, FOLDER_HEADER, MAX_MESSAGE_BYTES, TARGET_HEADER},
     tls::{PeerTls, TlsEnds, TlsError},
 };
@@ -85,6 +86,7 @@ struct Shared {
 #[derive(Clone)]
 pub struct Channels {
     shared: Arc<Shared>,
+    pub metrics: PeerMetrics,
 }
 
 impl Channels {
@@ -105,7 +107,7 @@ impl Channels {
             keep_alive_timeout: timing.keep_alive_timeout,
             open: Mutex::new(HashMap::new()),
         };
-        Ok(Self { shared: Arc::new(shared) })
+        Ok(Self { metrics: PeerMetrics::default(), shared: Arc::new(shared) })
     }
 
     /// Uses another certificate in new connections. Open connections stay.

@@ -5,6 +5,7 @@ pub mod backoff;
 pub mod channel;
 pub mod dialer;
 pub mod network;
+mod peer_metrics;
 pub mod protocol;
 pub mod snapshot_sender;
 pub mod tls;

@@ -129,7 +129,10 @@ impl Network {
         option: &RPCOption,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> RpcResult<T> {
-        match tokio::time::timeout(option.hard_ttl(), call).await {
+        let mut timed = self.channels.metrics.start(self.target);
+        let answer = tokio::time::timeout(option.hard_ttl(), call).await;
+        timed.is_answered = matches!(answer, Ok(Ok(_)));
+        match answer {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(rpc_error(&status)),
             Err(_) => Err(self.timed_out(action, option.hard_ttl())),
