@@ -4,6 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use http::Request;
 use jiff::SignedDuration;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::APIGroup;
 use k8s_openapi::{
     api::autoscaling::{
         v1::{Scale, ScaleSpec},
@@ -147,7 +148,6 @@ impl Requests {
 
     /// `pods` is the selector of the workload.
     pub async fn measure(&self, namespace: &str, pods: &str, source: Source<'_>) -> Result<Measured, String> {
-        let custom = format!("/apis/custom.metrics.k8s.io/v1beta2/namespaces/{namespace}");
         let pods = encoded(pods);
         let values: Vec<MetricValue> = match source {
             Source::Resource { name, container } => {
@@ -157,9 +157,9 @@ impl Requests {
                 return Ok(Measured::PerPod(items.into_iter().filter_map(|pod| pod.sample(name, container)).collect()));
             }
             Source::Pods(metric) => {
-                let path = format!("{custom}/pods/*/{}&labelSelector={pods}", with_selector(metric, "metricLabelSelector")?);
+                let path = format!("{namespace}/pods/*/{}&labelSelector={pods}", with_selector(metric, "metricLabelSelector")?);
                 return Ok(Measured::PerPod(
-                    self.items("custom", &path).await?.into_iter().filter_map(MetricValue::sample).collect(),
+                    self.custom_items(&path).await?.into_iter().filter_map(MetricValue::sample).collect(),
                 ));
             }
             Source::Object(metric, object) => {
@@ -170,7 +170,7 @@ impl Requests {
                     ("", _) => format!("{plural}/{}", encoded(&object.name)),
                     _ => format!("{plural}.{group}/{}", encoded(&object.name)),
                 };
-                self.items("custom", &format!("{custom}/{object}/{}", with_selector(metric, "metricLabelSelector")?)).await?
+                self.custom_items(&format!("{namespace}/{object}/{}", with_selector(metric, "metricLabelSelector")?)).await?
             }
             Source::External(metric) => {
                 let metric = with_selector(metric, "labelSelector")?;
@@ -179,6 +179,14 @@ impl Requests {
         };
         let total = values.iter().try_fold(0, |total, item| Some(millis(&item.value)?.saturating_add(total)));
         Ok(Measured::Total(total.ok_or("the value is not a quantity")?))
+    }
+
+    /// An adapter may serve only the older version. `path` starts with the namespace.
+    async fn custom_items(&self, path: &str) -> Result<Vec<MetricValue>, String> {
+        let group = self.get::<APIGroup>("/apis/custom.metrics.k8s.io").await;
+        let is_old = group.is_ok_and(|group| group.versions.iter().all(|served| served.version != "v1beta2"));
+        let version = if is_old { "v1beta1" } else { "v1beta2" };
+        self.items("custom", &format!("/apis/custom.metrics.k8s.io/{version}/namespaces/{path}")).await
     }
 
     async fn items<Item: DeserializeOwned>(&self, api: &str, path: &str) -> Result<Vec<Item>, String> {
