@@ -39,6 +39,7 @@ gates! {
     MutablePVNodeAffinity,
     MutablePodResourcesForSuspendedJobs,
     MutableSchedulingDirectivesForSuspendedJobs,
+    NodeDeclaredFeatures,
     PodDeletionCost,
     PodTopologyLabelsAdmission,
     RelaxedServiceNameValidation,

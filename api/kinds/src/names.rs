@@ -36,6 +36,7 @@ built_in! {
     EndpointSlices = "discovery.k8s.io" "endpointslices",
     Endpoints = "" "endpoints",
     Events = "" "events",
+    FlowSchemas = "flowcontrol.apiserver.k8s.io" "flowschemas",
     IngressClasses = "networking.k8s.io" "ingressclasses",
     Ingresses = "networking.k8s.io" "ingresses",
     IpAddresses = "networking.k8s.io" "ipaddresses",
@@ -48,6 +49,7 @@ built_in! {
     PodDisruptionBudgets = "policy" "poddisruptionbudgets",
     Pods = "" "pods",
     PriorityClasses = "scheduling.k8s.io" "priorityclasses",
+    PriorityLevelConfigurations = "flowcontrol.apiserver.k8s.io" "prioritylevelconfigurations",
     ResourceClaimTemplates = "resource.k8s.io" "resourceclaimtemplates",
     ResourceClaims = "resource.k8s.io" "resourceclaims",
     ResourceQuotas = "" "resourcequotas",
@@ -57,6 +59,7 @@ built_in! {
     ServiceCidrs = "networking.k8s.io" "servicecidrs",
     Services = "" "services",
     StorageClasses = "storage.k8s.io" "storageclasses",
+    ValidatingAdmissionPolicies = "admissionregistration.k8s.io" "validatingadmissionpolicies",
     VolumeAttributesClasses = "storage.k8s.io" "volumeattributesclasses",
 }
 

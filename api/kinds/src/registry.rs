@@ -308,6 +308,11 @@ impl Registry {
         found.ok().map(|position| &resources[position])
     }
 
+    pub fn of_kind(&self, api_version: &str, kind: &str) -> Option<&Arc<Resource>> {
+        let (group, version) = split_api_version(api_version);
+        self.of_group(group).iter().find(|resource| resource.version == version && resource.kind == kind)
+    }
+
     /// In order of group, version and plural.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Resource>> {
         self.by_group.values().flat_map(|resources| resources.iter())

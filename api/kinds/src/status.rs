@@ -14,6 +14,8 @@ const FIELD_ERRORS_LIMIT: usize = 1000;
 pub struct Status {
     pub code: u16,
     pub reason: Reason,
+    /// What a webhook gave as the reason of its refusal. Clients get it in place of `reason`.
+    pub foreign_reason: Option<Box<str>>,
     pub message: String,
     pub details: Option<Details>,
     /// The token with which a client can continue its list when the old token has expired (`metadata.continue`).
@@ -65,7 +67,7 @@ pub struct Cause {
 
 impl Status {
     pub fn new(code: u16, reason: Reason, message: impl Into<String>) -> Self {
-        Self { code, reason, message: message.into(), details: None, continue_token: None }
+        Self { code, reason, foreign_reason: None, message: message.into(), details: None, continue_token: None }
     }
 
     pub fn is_not_found(&self) -> bool {
@@ -196,6 +198,15 @@ impl Status {
         Self::new(500, Reason::InternalError, message)
     }
 
+    /// With the message and the cause that Kubernetes makes of any error (`NewInternalError`).
+    pub fn internal_error(why: impl std::fmt::Display) -> Self {
+        let causes = vec![Cause { message: why.to_string(), ..Cause::default() }];
+        Self {
+            details: Some(Details { causes, ..Details::default() }),
+            ..Self::internal(format!("Internal error occurred: {why}"))
+        }
+    }
+
     pub fn unavailable(message: impl Into<String>) -> Self {
         Self::new(503, Reason::ServiceUnavailable, message)
     }
@@ -218,7 +229,9 @@ impl Status {
             "message": self.message,
             "code": self.code,
         });
-        if self.reason != Reason::Unknown {
+        if let Some(reason) = &self.foreign_reason {
+            body["reason"] = json!(reason);
+        } else if self.reason != Reason::Unknown {
             body["reason"] = format!("{:?}", self.reason).into();
         }
         if let Some(details) = &self.details {

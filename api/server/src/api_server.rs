@@ -13,11 +13,17 @@ use crate::{
         Access, audit::Audit, authentication::oidc::AuthenticationFile, authorization::rbac::RbacIndex, config::AccessConfig,
         timer::AccessTimer,
     },
-    admission::{Admission, AdmissionConfig, service::cidrs::ServiceCidrs},
+    admission::{
+        Admission, AdmissionConfig,
+        dynamic::{Configurations, Dynamic, DynamicMetrics},
+        service::cidrs::ServiceCidrs,
+    },
+    aggregation::{Aggregation, ApiServices},
     caller::context::CONTROLLER_MANAGER,
     config::ApiServerConfig,
     conversion::Conversions,
     discovery::Discovery,
+    fairness::Fairness,
     limits::Limits,
     metrics::Metrics,
     metrics_api::{
@@ -34,7 +40,9 @@ use crate::{
 pub struct ApiServer {
     pub(crate) objects: Arc<Objects>,
     pub(crate) limits: Arc<Limits>,
+    pub(crate) fairness: Arc<Fairness>,
     pub(crate) outbound: Arc<Outbound>,
+    pub(crate) aggregation: Arc<Aggregation>,
     pub(crate) access: Arc<Access>,
     /// `None` without an audit policy.
     pub(crate) audit: Option<Arc<Audit>>,
@@ -62,7 +70,7 @@ impl ApiServer {
     pub fn new(config: ApiServerConfig) -> Arc<Self> {
         let security = config.security;
         let shutdown = CancellationToken::new();
-        let metrics = Metrics::default();
+        let metrics = Metrics::new(&config.version);
         let timer = metrics.register(|registry| {
             security.files.register_metrics(registry);
             if let Some(auditor) = &security.auditor {
@@ -79,13 +87,16 @@ impl ApiServer {
             custom_metrics.extend(custom_resources());
         }
         let rbac = Arc::new(RbacIndex::default());
+        let configurations = Arc::new(Configurations::new(security.admission.switches.clone()));
+        let fairness = Arc::new(metrics.register(Fairness::new));
+        let api_services = Arc::new(metrics.register(|registry| ApiServices::new(&kinds, registry)));
         let objects = Arc::new(Objects::new(ObjectsConfig {
             store: config.store,
             encryption: security.encryption,
             kinds,
             feature_gates: config.feature_gates,
             watch_history: config.watch_history,
-            followers: vec![rbac.clone()],
+            followers: vec![rbac.clone(), configurations.clone(), fairness.clone(), api_services.clone()],
             clock: config.clock,
             random_seed: config.random_seed,
         }));
@@ -102,22 +113,39 @@ impl ApiServer {
         let audit =
             security.auditor.map(|auditor| Audit { auditor, objects: objects.clone(), work_pool: limits.work_pool().clone() });
 
+        let conversions = Arc::new(Conversions::new(objects.clone(), outbound.clone(), limits.work_pool().clone()));
+        let dynamic = Dynamic {
+            configurations,
+            objects: objects.clone(),
+            access: access.clone(),
+            outbound: outbound.clone(),
+            conversions: conversions.clone(),
+            work_pool: limits.work_pool().clone(),
+            metrics: metrics.register(DynamicMetrics::new),
+        };
         let admission = AdmissionConfig {
             service_cidrs: config.service_cidrs.clone(),
             pod_cidrs: config.pod_cidrs,
-            pod_security: security.pod_security,
-            limited_resources: security.limited_resources,
+            settings: security.admission,
         };
-        let admission = Admission::new(admission, access.clone(), outbound.clone());
-        let conversions = Arc::new(Conversions::new(objects.clone(), outbound.clone(), limits.work_pool().clone()));
+        let admission = Admission::new(admission, Arc::new(dynamic));
+        let aggregation = Aggregation {
+            services: api_services.clone(),
+            objects: objects.clone(),
+            outbound: outbound.clone(),
+            limits: limits.clone(),
+            shutdown: shutdown.clone(),
+        };
 
         Arc::new(Self {
             writer: Writer::new(objects.clone(), access.clone(), conversions.clone(), admission),
-            discovery: Discovery::new(objects.clone(), config.version, custom_metrics),
+            discovery: Discovery::new(objects.clone(), api_services, config.version, custom_metrics),
             metrics_api: Arc::new(MetricsApi::new(objects.clone(), outbound.clone(), limits.clone(), shutdown.clone())),
             objects,
             limits,
+            fairness,
             outbound,
+            aggregation: Arc::new(aggregation),
             access,
             audit: audit.map(Arc::new),
             conversions,
@@ -155,6 +183,8 @@ impl ApiServer {
         tasks.spawn_on("watch caches", feeding, &cache_threads);
         tasks.spawn("reloading of files", self.files.clone().reload_periodically());
         tasks.spawn("count of encrypted objects", self.objects.encrypted().clone().count_objects());
+        tasks.spawn("first check of webhooks", self.writer.admission().dynamic().clone().check_webhooks());
+        tasks.spawn("probes of aggregated APIs", self.aggregation.clone().probe_all());
         if let Some(file) = self.access.config().authentication.file.clone() {
             tasks.spawn(
                 "keys of identity providers",

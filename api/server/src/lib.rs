@@ -7,8 +7,8 @@
 //!
 //! - **Invariant**: the same request gets the same answer as from kube-apiserver, or the difference has a reason in
 //!   `api/server/tests/api/parity/`.
-//! - **Invariant**: the verbs name no kind. `handle` names three groups: that of roles, that of definitions, and that of custom
-//!   metrics.
+//! - **Invariant**: the verbs name no kind. `handle` names the groups of definitions, of custom metrics, and of the rules for other
+//!   requests.
 //! - **Invariant**: no request keeps a thread of the async runtime busy for more than a moment, or needs more time or memory than
 //!   its size justifies.
 //! - **Invariant**: an eviction deletes its pod and charges the disruption budget in one transaction. Only the controller of
@@ -20,6 +20,7 @@
 
 mod access;
 mod admission;
+mod aggregation;
 mod api_server;
 mod bootstrap;
 mod caller;
@@ -27,12 +28,14 @@ mod config;
 mod conversion;
 mod discovery;
 mod expiring_cache;
+mod fairness;
 mod handle;
 mod health;
 mod http;
 mod in_process;
 mod limits;
 mod loops;
+mod metric_labels;
 mod metrics;
 mod metrics_api;
 mod objects;
@@ -55,6 +58,8 @@ pub use admission::{
     limited_resources::LimitedResources,
     pod_security::PodSecurityConfig,
     service::cidrs::{ConfigError, ServiceCidrs},
+    settings::{AdmissionSettings, AdmissionSettingsError},
+    switches::PluginSwitches,
 };
 pub use api_server::ApiServer;
 pub use bootstrap::BootstrapError;

@@ -5,6 +5,8 @@ use std::{
     time::Duration,
 };
 
+use http::Method;
+use jiff::SignedDuration;
 use parking_lot::Mutex;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text::encode},
@@ -13,7 +15,9 @@ use prometheus_client::{
 };
 
 use crate::{
+    discovery::version::VersionInfo,
     http::router::path::ResourcePath,
+    metric_labels::Labels,
     objects::cache::{Caches, Filter},
 };
 
@@ -21,44 +25,72 @@ use crate::{
 const DURATION_BUCKETS: [f64; 22] =
     [0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0];
 
+/// As in Kubernetes.
+const LIFETIME_BUCKETS_HOURS: [f64; 14] = [0.0, 0.5, 1.0, 2.0, 6.0, 12.0, 24.0, 48.0, 96.0, 168.0, 720.0, 2160.0, 4320.0, 8640.0];
+
 /// The labels by which requests are counted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, EncodeLabelSet)]
 pub struct RequestLabels {
-    verb: String,
+    component: &'static str,
+    pub dry_run: &'static str,
+    verb: &'static str,
     group: String,
     version: String,
     resource: String,
     subresource: String,
-    scope: String,
+    scope: &'static str,
 }
 
 impl RequestLabels {
+    /// Without the names in the path, which this server cannot check.
+    pub fn of_foreign(verb: &str, path: &ResourcePath) -> Self {
+        Self { resource: String::new(), subresource: String::new(), ..Self::new(verb, path) }
+    }
+
+    /// `verb` is that of authorization, `apply` or `connect`.
     pub fn new(verb: &str, path: &ResourcePath) -> Self {
         let scope = match (&path.name, &path.namespace) {
             (Some(_), _) => "resource",
             (None, Some(_)) => "namespace",
             (None, None) => "cluster",
         };
+        let verb = match verb {
+            "get" => "GET",
+            "list" => "LIST",
+            "watch" => "WATCH",
+            "create" => "POST",
+            "update" => "PUT",
+            "patch" => "PATCH",
+            "apply" => "APPLY",
+            "delete" | "deletecollection" => "DELETE",
+            "connect" => "CONNECT",
+            _ => "other",
+        };
         Self {
-            verb: verb.to_uppercase(),
+            component: "apiserver",
+            dry_run: "",
+            verb,
             group: path.group.clone(),
             version: path.version.clone(),
             resource: path.plural.clone(),
             subresource: path.subresource.clone().unwrap_or_default(),
-            scope: scope.to_owned(),
+            scope,
         }
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct AnswerLabels {
-    verb: String,
-    group: String,
-    version: String,
-    resource: String,
-    subresource: String,
-    scope: String,
     code: u16,
+    #[prometheus(flatten)]
+    request: RequestLabels,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct OwnRequestLabels {
+    code: u16,
+    host: &'static str,
+    method: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -76,6 +108,9 @@ struct ResourceLabels {
 pub struct Metrics {
     registry: Mutex<Registry>,
     requests: Family<AnswerLabels, Counter>,
+    terminations: Family<AnswerLabels, Counter>,
+    own_requests: Family<OwnRequestLabels, Counter>,
+    certificate_lifetimes: Histogram,
     durations: Family<RequestLabels, Histogram, fn() -> Histogram>,
     in_flight: Family<InFlightLabels, Gauge>,
     objects: Family<ResourceLabels, Gauge>,
@@ -88,11 +123,14 @@ pub struct Metrics {
     pub is_stopping: AtomicBool,
 }
 
-impl Default for Metrics {
-    fn default() -> Self {
+impl Metrics {
+    pub fn new(version: &VersionInfo) -> Self {
         let metrics = Self {
             registry: Mutex::default(),
             requests: Family::default(),
+            terminations: Family::default(),
+            own_requests: Family::default(),
+            certificate_lifetimes: Histogram::new(LIFETIME_BUCKETS_HOURS.map(|hours| hours * 3600.0)),
             durations: Family::new_with_constructor(|| Histogram::new(DURATION_BUCKETS)),
             in_flight: Family::default(),
             objects: Family::default(),
@@ -106,6 +144,27 @@ impl Default for Metrics {
         let mut registry = metrics.registry.lock();
         registry.register("apiserver_request", "Requests by verb, resource and code", metrics.requests.clone());
         registry.register("apiserver_request_duration_seconds", "Time until the answer began", metrics.durations.clone());
+        let help = "The same times, under the name that Kubernetes' alerts use";
+        registry.register("apiserver_request_sli_duration_seconds", help, metrics.durations.clone());
+        registry.register(
+            "apiserver_request_terminations",
+            "Requests that got no seat or took too long",
+            metrics.terminations.clone(),
+        );
+        registry.register("rest_client_requests", "Requests of the scheduler and the controllers", metrics.own_requests.clone());
+        let help = "How long the client certificate of a request is still valid";
+        registry.register("apiserver_client_certificate_expiration_seconds", help, metrics.certificate_lifetimes.clone());
+        let build = Family::<Labels<4>, Gauge>::default();
+        let (minor, commit) = (version.minor.to_string(), version.git_commit.clone());
+        build
+            .get_or_create(&[
+                ("git_commit", commit),
+                ("git_version", version.git_version()),
+                ("major", "1".to_owned()),
+                ("minor", minor),
+            ])
+            .set(1);
+        registry.register("kubernetes_build_info", "The version of Kubernetes that this server is compatible with", build);
         registry.register("apiserver_current_inflight_requests", "Requests being carried out", metrics.in_flight.clone());
         registry.register("apiserver_storage_objects", "Objects by resource", metrics.objects.clone());
         registry.register("apiserver_longrunning_requests", "Watches by resource", metrics.watchers.clone());
@@ -144,9 +203,21 @@ impl Metrics {
         if labels.verb.is_empty() {
             return;
         }
-        let RequestLabels { verb, group, version, resource, subresource, scope } = labels.clone();
-        self.requests.get_or_create(&AnswerLabels { verb, group, version, resource, subresource, scope, code }).inc();
+        let answer = AnswerLabels { code, request: labels.clone() };
+        self.requests.get_or_create(&answer).inc();
+        // An eviction gets 429 from its disruption budget.
+        if code == 504 || code == 429 && labels.subresource != "eviction" {
+            self.terminations.get_or_create(&answer).inc();
+        }
         self.durations.get_or_create(labels).observe(took.as_secs_f64());
+    }
+
+    pub fn count_own_request(&self, method: &Method, code: u16) {
+        self.own_requests.get_or_create(&OwnRequestLabels { code, host: "in-process", method: method.to_string() }).inc();
+    }
+
+    pub fn observe_certificate(&self, left: SignedDuration) {
+        self.certificate_lifetimes.observe(left.as_secs_f64());
     }
 
     /// Call it when a client starts to read the current objects.

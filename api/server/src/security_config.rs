@@ -1,11 +1,11 @@
-//! The settings of authentication, authorization, audit and encryption.
+//! The settings of authentication, authorization, admission, audit and encryption.
 
 use crate::{
     access::{audit::Auditor, authentication::config::AuthenticationConfig, service_account::config::ServiceAccountConfig},
-    admission::{limited_resources::LimitedResources, pod_security::PodSecurityConfig},
+    admission::settings::AdmissionSettings,
     objects::encryption::Encryption,
     outbound::webhook::{review::ReviewWebhook, review_status::AccessStatus},
-    watched_file::{WatchedFile, WatchedFiles},
+    watched_file::WatchedFiles,
 };
 
 #[derive(Default)]
@@ -20,6 +20,5 @@ pub struct SecurityConfig {
     /// A token must be meant for one of these audiences. If there are none, the server takes the issuers of its own tokens.
     pub api_audiences: Vec<String>,
     pub service_accounts: ServiceAccountConfig,
-    pub pod_security: WatchedFile<PodSecurityConfig>,
-    pub limited_resources: WatchedFile<LimitedResources>,
+    pub admission: AdmissionSettings,
 }

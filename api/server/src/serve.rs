@@ -122,7 +122,9 @@ impl ApiServer {
                     let server = server.clone();
                     let context = context.clone();
                     async move {
-                        let is_expired = expires_at.is_some_and(|expires_at| expires_at < server.objects.now());
+                        let left = expires_at.map(|expires_at| expires_at.duration_since(server.objects.now()));
+                        let is_expired =
+                            left.inspect(|left| server.metrics.observe_certificate(*left)).is_some_and(|left| left.is_negative());
                         let context = context.filter(|_| !is_expired).unwrap_or_else(|| {
                             request.extensions_mut().insert(RefusedCertificate);
                             RequestContext::anonymous()

@@ -1,11 +1,11 @@
-//! The settings of authentication, authorization, audit and encryption. Flags and files are those of kube-apiserver.
+//! The settings of authentication, authorization, admission, audit and encryption. Flags and files are those of kube-apiserver.
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Error, Result};
 use clap::Args;
 use serde::Serialize;
-use trireme_apiserver::{Encryption, LimitedResources, PodSecurityConfig, SecurityConfig};
+use trireme_apiserver::{AdmissionSettings, Encryption, PluginSwitches, SecurityConfig};
 
 use super::{audit::AuditSettings, authentication::AuthenticationSettings, path_flag::absolute, tokens::TokenSettings};
 
@@ -19,7 +19,13 @@ pub struct SecuritySettings {
     #[command(flatten)]
     #[serde(flatten)]
     authentication: AuthenticationSettings,
-    /// An AdmissionConfiguration with the default levels and the exemptions of PodSecurity, and the limited resources of ResourceQuota.
+    /// Admission plug-ins that run beside the default ones, such as AlwaysPullImages.
+    #[arg(long, env = "TRIREME_ENABLE_ADMISSION_PLUGINS", value_name = "NAMES", value_delimiter = ',')]
+    enable_admission_plugins: Vec<String>,
+    /// Default admission plug-ins that do not run.
+    #[arg(long, env = "TRIREME_DISABLE_ADMISSION_PLUGINS", value_name = "NAMES", value_delimiter = ',')]
+    disable_admission_plugins: Vec<String>,
+    /// An AdmissionConfiguration with the settings of admission plug-ins, such as the default levels of PodSecurity.
     #[arg(long, env = "TRIREME_ADMISSION_CONTROL_CONFIG_FILE", value_name = "FILE", value_parser = absolute)]
     admission_control_config_file: Option<PathBuf>,
     /// The longest lifetime of a certificate for a CertificateSigningRequest [default: 8760h].
@@ -39,10 +45,9 @@ impl SecuritySettings {
         let mut config = SecurityConfig::default();
         self.tokens.load(&mut config)?;
         self.authentication.load(&mut config)?;
-        if let Some(path) = &self.admission_control_config_file {
-            config.pod_security = PodSecurityConfig::load(&config.files, path)?;
-            config.limited_resources = LimitedResources::load(&config.files, path)?;
-        }
+        let switches =
+            PluginSwitches::new(&self.enable_admission_plugins, &self.disable_admission_plugins).map_err(Error::msg)?;
+        config.admission = AdmissionSettings::load(switches, &config.files, self.admission_control_config_file.as_deref())?;
         if let Some(path) = &self.encryption_provider_config {
             config.encryption = Encryption::load(&config.files, path).context("--encryption-provider-config")?;
         }

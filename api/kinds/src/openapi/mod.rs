@@ -12,10 +12,14 @@ mod paths;
 mod protobuf;
 mod schemas;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
 
 use serde_json::Value;
 use sha2::{Digest, Sha512};
+use trireme_schema::json::Json;
 
 use self::{dialect::Dialect, schemas::Schemas};
 use crate::registry::{Registry, Resource};
@@ -69,8 +73,8 @@ pub fn sections(registry: &Registry) -> Vec<Section> {
     sections
 }
 
-/// The document that describes these sections.
-pub fn document(sections: &[Section], format: Format) -> Vec<u8> {
+/// The document that describes these sections. `foreign` are version 2 documents, whose paths and new definitions it also gets.
+pub fn document(sections: &[Section], foreign: impl Iterator<Item = Value>, format: Format) -> Vec<u8> {
     type Put = fn(&mut Vec<u8>, &str, &Value);
     let (dialect, put_path, put_definition): (_, Put, Put) = match format {
         Format::V2Json => (Dialect::V2, put_json_entry, put_json_entry),
@@ -80,6 +84,7 @@ pub fn document(sections: &[Section], format: Format) -> Vec<u8> {
     let mut schemas = Schemas::new(dialect, sections.iter().flat_map(|section| &section.resources));
     let mut paths = Vec::new();
     let mut definitions = Vec::new();
+    let mut defined = HashSet::new();
     for section in sections {
         let discovery = (!section.is_custom()).then(|| vec![operations::of_discovery(&section.path)]);
         let resources = section.resources.iter().map(|resource| operations::of_resource(&section.path, resource));
@@ -90,6 +95,13 @@ pub fn document(sections: &[Section], format: Format) -> Vec<u8> {
         }
         while let Some((name, definition)) = schemas.next_definition() {
             put_definition(&mut definitions, &name, &definition);
+            defined.insert(name);
+        }
+    }
+    for document in foreign {
+        document["paths"].entries().for_each(|(path, item)| put_path(&mut paths, path, item));
+        for (name, definition) in document["definitions"].entries().filter(|(name, _)| defined.insert((*name).clone())) {
+            put_definition(&mut definitions, name, definition);
         }
     }
     let [head, middle, tail] = match format {

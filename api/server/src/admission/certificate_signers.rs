@@ -12,7 +12,10 @@ use trireme_kinds::{
 use trireme_primitives::field::FieldError;
 use trireme_schema::json::Json;
 
-use super::plugin::{Draft, Plugin, WriteRequest};
+use super::{
+    plugin::{Draft, Plugin, WriteRequest},
+    switches::PluginSwitches,
+};
 use crate::{
     access::{Access, authorization::Attributes},
     objects::target::TransactionExtras,
@@ -26,6 +29,7 @@ const ATTESTED: [&str; 3] = ["spec", "metadata.labels", "metadata.annotations"];
 
 pub struct SignerRights {
     pub access: Arc<Access>,
+    pub switches: PluginSwitches,
 }
 
 #[async_trait]
@@ -57,10 +61,13 @@ impl Plugin for SignerRights {
         let target = write.target;
         let signer = old.unwrap_or(object).at("spec.signerName").text();
         let changes = |path| old.is_none_or(|old| old.at(path) != object.at(path));
+        let is_attested = || !signer.is_empty() && ATTESTED.into_iter().any(changes);
+        let is_on = |plugin| self.switches.is_on(plugin);
         let (verb, what) = match (&*target.resource.plural, part) {
-            (REQUESTS, Part::Approval) => ("approve", "requests with"),
-            (REQUESTS | POD_REQUESTS, Part::Status) if changes("status") => ("sign", "requests with"),
-            ("clustertrustbundles", _) if !signer.is_empty() && ATTESTED.into_iter().any(changes) => ("attest", "for"),
+            (REQUESTS, Part::Approval) if is_on("CertificateApproval") => ("approve", "requests with"),
+            (REQUESTS, Part::Status) if is_on("CertificateSigning") && changes("status") => ("sign", "requests with"),
+            (POD_REQUESTS, Part::Status) if changes("status") => ("sign", "requests with"),
+            ("clustertrustbundles", _) if is_on("ClusterTrustBundleAttest") && is_attested() => ("attest", "for"),
             _ => return Ok(TransactionExtras::default()),
         };
         let whole_domain = format!("{}/*", signer.split('/').next().unwrap_or_default());

@@ -10,7 +10,8 @@ use trireme_text::yaml::{self, Node};
 
 use crate::watched_file::{FileError, WatchedFile, WatchedFiles, parse_yaml, read};
 
-const PLUGINS: [&str; 2] = ["PodSecurity", "ResourceQuota"];
+const PLUGINS: [&str; 6] =
+    ["EventRateLimit", "ImagePolicyWebhook", "PodNodeSelector", "PodSecurity", "PodTolerationRestriction", "ResourceQuota"];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -41,7 +42,7 @@ pub fn load_plugin<F: DeserializeOwned + 'static, T: Default + Send + Sync + 'st
     files: &WatchedFiles,
     path: &Path,
     plugin: &'static str,
-    build: fn(F) -> Result<T, String>,
+    build: impl Fn(F) -> Result<T, String> + Send + Sync + 'static,
 ) -> Result<WatchedFile<T>, FileError> {
     if let Ok(Source::File(own)) = read(path).and_then(|text| find_source(&text, plugin)) {
         return files.load(&path.parent().unwrap_or(path).join(own), move |text| build(parse_yaml(text)?));
@@ -63,7 +64,7 @@ fn find_source(text: &str, plugin: &str) -> Result<Source, String> {
     let mut source = None;
     for (position, entry) in file.plugins.into_iter().enumerate() {
         if !PLUGINS.contains(&entry.name.as_str()) {
-            return Err(format!("plugins[{position}]: only {} have settings; remove {:?}", PLUGINS.join(" and "), entry.name));
+            return Err(format!("plugins[{position}]: only {} have settings; remove {:?}", PLUGINS.join(", "), entry.name));
         }
         if entry.name != plugin {
             continue;

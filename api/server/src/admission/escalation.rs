@@ -30,8 +30,7 @@ impl Plugin for EscalationCheck {
         resource.group == GROUP
     }
 
-    /// Changes nothing. As in Kubernetes, the check comes before validation.
-    async fn mutate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    async fn check_mutated(&self, write: &WriteRequest<'_>, draft: &Draft<'_>) -> Result<(), Status> {
         if write.context.user.is_in(MASTERS) || draft.old.is_some_and(|old| checked_part(old) == checked_part(&draft.object)) {
             Ok(())
         } else if write.target.resource.plural.ends_with("bindings") {

@@ -1,5 +1,5 @@
-//! Keeps Services from taking other people's traffic with `externalIPs` (CVE-2020-8554). With the feature gate off, this is
-//! Kubernetes' DenyServiceExternalIPs admission plugin.
+//! Keeps Services from taking other people's traffic with `externalIPs` (CVE-2020-8554). With the feature gate off, or with
+//! Kubernetes' DenyServiceExternalIPs admission plugin, no Service gets a new one.
 
 use std::{collections::HashSet, net::IpAddr};
 
@@ -13,6 +13,7 @@ use crate::objects::target::TransactionExtras;
 
 pub struct ExternalIps {
     pub pod_cidrs: Vec<IpCidr>,
+    pub denies_all: bool,
 }
 
 #[async_trait]
@@ -31,7 +32,7 @@ impl Plugin for ExternalIps {
         if added.is_empty() {
             return Ok(TransactionExtras::default());
         }
-        if !objects.feature_gates().is_on(Gate::AllowServiceExternalIPs) {
+        if self.denies_all || !objects.feature_gates().is_on(Gate::AllowServiceExternalIPs) {
             return Err(target.forbidden("Use of external IPs is denied by admission control"));
         }
         let mut masters = HashSet::new();

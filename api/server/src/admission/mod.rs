@@ -1,13 +1,16 @@
-//! Admission: defaults and checks that depend on other objects. Each plug-in is one file, and a line in [`Admission::new`].
+//! Admission: defaults and checks that depend on other objects. Each plug-in is a line in [`Admission::new`].
 
 mod certificate_signers;
 mod certificate_subject;
 mod claim_resize;
 pub mod config_file;
+mod declared_features;
 mod default_class;
 mod definition;
 mod definition_limit;
 mod device_admin;
+pub mod dynamic;
+mod dynamic_plugin;
 mod escalation;
 mod external_ips;
 mod limit_ranger;
@@ -16,17 +19,22 @@ mod limits_fence;
 mod namespace;
 pub mod node_restriction;
 mod node_taint;
+mod optional;
 mod plugin;
 mod pod;
+pub mod pod_groups;
 mod pod_resize;
 pub mod pod_security;
 mod pod_topology;
+mod policy_parameters;
 mod priority_class;
 mod resource_quota;
 mod runtime_class;
 pub mod service;
 mod service_account;
+pub mod settings;
 mod storage_protection;
+pub mod switches;
 
 use std::sync::Arc;
 
@@ -34,78 +42,169 @@ use serde_json::Value;
 use trireme_kinds::status::Status;
 use trireme_primitives::ip_cidr::IpCidr;
 
-use self::{limited_resources::LimitedResources, plugin::Plugin, pod_security::PodSecurityConfig, service::cidrs::ServiceCidrs};
+use self::{
+    dynamic::{Dynamic, Reinvocation, Request},
+    optional::{event_rate, image_policy, namespaces, node_selector, owner_rights, pods, tolerations},
+    service::cidrs::ServiceCidrs,
+    settings::AdmissionSettings,
+    switches::PluginSwitches,
+};
 pub use self::{
-    plugin::{Draft, WriteRequest},
+    plugin::{Draft, Plugin, WriteRequest},
     pod_topology::copy_topology_labels,
 };
-use crate::{access::Access, objects::target::TransactionExtras, outbound::Outbound, watched_file::WatchedFile};
+use crate::objects::target::TransactionExtras;
 
-/// The settings of single plug-ins.
+/// In place of the name of a plug-in that cannot be switched off.
+const ALWAYS: &str = "";
+
 pub struct AdmissionConfig {
     pub service_cidrs: ServiceCidrs,
     pub pod_cidrs: Vec<IpCidr>,
-    pub pod_security: WatchedFile<PodSecurityConfig>,
-    pub limited_resources: WatchedFile<LimitedResources>,
+    pub settings: AdmissionSettings,
 }
 
 pub struct Admission {
     /// In the order in which they run in each phase.
-    plugins: Vec<Box<dyn Plugin>>,
+    plugins: Vec<Arc<dyn Plugin>>,
+    dynamic: Arc<Dynamic>,
+    switches: PluginSwitches,
 }
 
 impl Admission {
-    pub fn new(config: AdmissionConfig, access: Arc<Access>, outbound: Arc<Outbound>) -> Self {
-        let plugins: Vec<Box<dyn Plugin>> = vec![
+    pub fn new(AdmissionConfig { service_cidrs, pod_cidrs, settings }: AdmissionConfig, dynamic: Arc<Dynamic>) -> Self {
+        let access = || dynamic.access.clone();
+        let switches = settings.switches;
+        let denies_all = switches.is_on("DenyServiceExternalIPs");
+        let all: Vec<(&str, Arc<dyn Plugin>)> = vec![
             // First, so that the errors of the others tell a node nothing about objects that it may not read.
-            Box::new(node_restriction::NodeRestriction { outbound }),
+            ("NodeRestriction", Arc::new(node_restriction::NodeRestriction { outbound: dynamic.outbound.clone() })),
             // Where an object may be created.
-            Box::new(namespace::NamespaceLifecycle),
-            Box::new(definition::DefinitionLifecycle),
-            Box::new(definition_limit::DefinitionLimit),
-            Box::new(limits_fence::LimitsFence),
-            // The rules of single kinds.
-            Box::new(limit_ranger::LimitRanger),
-            Box::new(service_account::ServiceAccount),
-            Box::new(node_taint::NodeTaint),
-            Box::new(pod::PodDefaults),
-            Box::new(pod_topology::PodTopologyLabels),
-            Box::new(pod_resize::PodResize),
-            Box::new(pod_security::pods::PodSecurity { config: config.pod_security.clone() }),
-            Box::new(pod_security::namespaces::PodSecurityLabels { config: config.pod_security }),
-            Box::new(device_admin::DeviceAdminAccess),
-            Box::new(priority_class::SingleDefault),
-            Box::new(service::ServiceAllocator { configured: config.service_cidrs }),
-            Box::new(external_ips::ExternalIps { pod_cidrs: config.pod_cidrs }),
-            Box::new(default_class::OF_CLAIMS),
-            Box::new(default_class::OF_INGRESSES),
-            Box::new(storage_protection::StorageProtection),
-            Box::new(claim_resize::ClaimResize),
-            Box::new(runtime_class::RuntimeClass),
-            Box::new(certificate_signers::SignerRights { access: access.clone() }),
-            Box::new(certificate_subject::SubjectRestriction),
-            // After every plug-in that can change a role.
-            Box::new(escalation::EscalationCheck { access }),
+            ("NamespaceLifecycle", Arc::new(namespace::NamespaceLifecycle)),
+            ("NamespaceExists", Arc::new(namespaces::NamespaceExists)),
+            (ALWAYS, Arc::new(definition::DefinitionLifecycle)),
+            (ALWAYS, Arc::new(definition_limit::DefinitionLimit)),
+            (ALWAYS, Arc::new(limits_fence::LimitsFence)),
+            // The rules of single kinds, in Kubernetes' order.
+            ("LimitPodHardAntiAffinityTopology", Arc::new(pods::HostAntiAffinityOnly)),
+            ("LimitRanger", Arc::new(limit_ranger::LimitRanger)),
+            ("ServiceAccount", Arc::new(service_account::ServiceAccount)),
+            ("TaintNodesByCondition", Arc::new(node_taint::NodeTaint)),
+            ("AlwaysPullImages", Arc::new(pods::AlwaysPullImages)),
+            ("ImagePolicyWebhook", Arc::new(image_policy::ImagePolicyWebhook { policy: settings.image_policy })),
+            ("PodSecurity", Arc::new(pod_security::pods::PodSecurity { config: settings.pod_security.clone() })),
+            ("PodSecurity", Arc::new(pod_security::namespaces::PodSecurityLabels { config: settings.pod_security })),
+            ("PodNodeSelector", Arc::new(node_selector::PodNodeSelector { selectors: settings.node_selectors })),
+            ("Priority", Arc::new(pod::PodPriority)),
+            ("Priority", Arc::new(priority_class::SingleDefault)),
+            ("DefaultTolerationSeconds", Arc::new(pod::DefaultTolerations)),
+            ("PodTolerationRestriction", Arc::new(tolerations::PodTolerationRestriction { lists: settings.tolerations })),
+            ("EventRateLimit", Arc::new(event_rate::EventRateLimit { limits: settings.event_limits })),
+            ("ExtendedResourceToleration", Arc::new(pods::ExtendedResourceToleration)),
+            (ALWAYS, Arc::new(device_admin::DeviceAdminAccess)),
+            (ALWAYS, Arc::new(service::ServiceAllocator { configured: service_cidrs })),
+            (ALWAYS, Arc::new(policy_parameters::ParameterRights { access: access() })),
+            ("DefaultStorageClass", Arc::new(default_class::OF_CLAIMS)),
+            ("StorageObjectInUseProtection", Arc::new(storage_protection::StorageProtection)),
+            ("PodGroupProtection", Arc::new(pod_groups::PodGroupProtection)),
+            ("OwnerReferencesPermissionEnforcement", Arc::new(owner_rights::OwnerRights { access: access() })),
+            ("PersistentVolumeClaimResize", Arc::new(claim_resize::ClaimResize)),
+            ("RuntimeClass", Arc::new(runtime_class::RuntimeClass)),
+            (ALWAYS, Arc::new(certificate_signers::SignerRights { access: access(), switches: switches.clone() })),
+            ("CertificateSubjectRestriction", Arc::new(certificate_subject::SubjectRestriction)),
+            ("DefaultIngressClass", Arc::new(default_class::OF_INGRESSES)),
+            (ALWAYS, Arc::new(external_ips::ExternalIps { pod_cidrs, denies_all })),
+            ("PodTopologyLabels", Arc::new(pod_topology::PodTopologyLabels)),
+            ("PodGroupWorkloadExists", Arc::new(pod_groups::WorkloadExists)),
+            ("NodeDeclaredFeatureValidator", Arc::new(declared_features::DeclaredFeatures)),
+            ("JobValidation", Arc::new(pod_groups::GangParallelism)),
+            ("PodResizeValidator", Arc::new(pod_resize::PodResize)),
+            (ALWAYS, Arc::new(escalation::EscalationCheck { access: access() })),
+            (ALWAYS, dynamic.clone()),
             // Last, so that any other reason to refuse a write comes first.
-            Box::new(resource_quota::ResourceQuota { limited: config.limited_resources }),
+            ("ResourceQuota", Arc::new(resource_quota::ResourceQuota { limited: settings.limited_resources })),
+            ("AlwaysDeny", Arc::new(namespaces::AlwaysDeny)),
         ];
-        Self { plugins }
+        let plugins =
+            all.into_iter().filter(|(name, _)| *name == ALWAYS || switches.is_on(name)).map(|(_, plugin)| plugin).collect();
+        Self { plugins, dynamic, switches }
+    }
+
+    pub fn dynamic(&self) -> &Arc<Dynamic> {
+        &self.dynamic
+    }
+
+    pub fn provisions_namespaces(&self) -> bool {
+        self.switches.is_on("NamespaceAutoProvision")
+    }
+
+    pub fn copies_topology_labels(&self) -> bool {
+        self.switches.is_on("PodTopologyLabels")
     }
 
     fn plugins<'a>(&'a self, write: &'a WriteRequest<'_>) -> impl Iterator<Item = &'a dyn Plugin> + Send {
-        self.plugins.iter().map(Box::as_ref).filter(|plugin| plugin.handles(&write.target.resource))
+        self.plugins.iter().map(Arc::as_ref).filter(|plugin| plugin.handles(&write.target.resource))
     }
 
     /// Runs before the kind prepares and validates an object.
     pub async fn mutate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+        if write.context.node_name().is_some() {
+            for plugin in self.plugins(write) {
+                plugin.check_sent(write, draft).await?;
+            }
+        }
+        self.mutate_by_plugins(write, draft).await?;
+        if let Some(request) = draft.dynamic_request {
+            draft.extras.compares.extend(self.dynamic.fence(&request));
+            if self.dynamic.concerns(&request) {
+                Box::pin(self.mutate_dynamically(write, &request, draft)).await?;
+            }
+        }
+        for plugin in self.plugins(write) {
+            plugin.check_mutated(write, draft).await?;
+        }
+        Ok(())
+    }
+
+    async fn mutate_by_plugins(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
         for plugin in self.plugins(write) {
             plugin.mutate(write, draft).await?;
         }
         Ok(())
     }
 
+    /// If policies or webhooks change the object, all plug-ins see it again: a new container needs its defaults and its token.
+    async fn mutate_dynamically(
+        &self,
+        write: &WriteRequest<'_>,
+        request: &Request<'_>,
+        draft: &mut Draft<'_>,
+    ) -> Result<(), Status> {
+        if let Some(earlier) = request.attempts.and_then(|attempts| attempts.mutated()) {
+            draft.object = earlier;
+            return Ok(());
+        }
+        let mut reinvocation = Reinvocation::default();
+        self.dynamic.mutate_draft(write, request, draft, &mut reinvocation).await?;
+        if reinvocation.begin_second_round() {
+            self.mutate_by_plugins(write, draft).await?;
+            self.dynamic.mutate_draft(write, request, draft, &mut reinvocation).await?;
+        }
+        let named = dynamic_plugin::follow_renaming(write, request, draft);
+        if let Some(attempts) = request.attempts {
+            attempts.keep_mutated(&draft.object);
+        }
+        named
+    }
+
     /// Runs when the kind has accepted an object.
     pub async fn finish(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+        let resource = &write.target.resource;
+        let needed = (resource.group == dynamic::GROUP).then(|| dynamic::plugin_of(&resource.plural));
+        let disabled = needed.filter(|name| !self.switches.is_on(name));
+        draft
+            .warnings
+            .extend(disabled.map(|name| format!("this {} has no effect: the plug-in {name} is disabled", resource.kind)));
         for plugin in self.plugins(write) {
             plugin.allocate(write, draft).await?;
         }

@@ -7,6 +7,7 @@ use trireme_kinds::{
     status::Status,
 };
 
+use super::dynamic::Request;
 use crate::{
     caller::context::RequestContext,
     objects::{
@@ -22,6 +23,7 @@ pub struct WriteRequest<'a> {
     pub target: &'a Target,
     /// The name by which the request was authorized. A POST has none.
     pub name_in_path: &'a str,
+    pub is_dry_run: bool,
 }
 
 /// An object on its way through the phases of a write, in the version that the client uses.
@@ -32,11 +34,23 @@ pub struct Draft<'a> {
     pub part: Part,
     pub extras: TransactionExtras,
     pub warnings: Vec<String>,
+    /// Whether the client has left the name of a new object to the server.
+    pub has_generated_name: bool,
+    /// `None` if webhooks and policies do not see this object.
+    pub dynamic_request: Option<Request<'a>>,
 }
 
 impl<'a> Draft<'a> {
     pub fn new(object: Value, old: Option<&'a Value>, part: Part) -> Self {
-        Self { object, old, part, extras: TransactionExtras::default(), warnings: Vec::new() }
+        Self {
+            object,
+            old,
+            part,
+            extras: TransactionExtras::default(),
+            warnings: Vec::new(),
+            has_generated_name: false,
+            dynamic_request: None,
+        }
     }
 }
 
@@ -46,8 +60,19 @@ impl<'a> Draft<'a> {
 pub trait Plugin: Send + Sync {
     fn handles(&self, resource: &Resource) -> bool;
 
-    /// Changes an object that is not validated yet. It must stay normalized, and have all its defaults.
+    /// Checks the object as a node has sent it.
+    async fn check_sent(&self, _write: &WriteRequest<'_>, _draft: &Draft<'_>) -> Result<(), Status> {
+        Ok(())
+    }
+
+    /// Changes an object that is not validated yet. It must stay normalized, and have all its defaults. It is called again if a
+    /// webhook or a policy changes the object.
     async fn mutate(&self, _write: &WriteRequest<'_>, _draft: &mut Draft<'_>) -> Result<(), Status> {
+        Ok(())
+    }
+
+    /// Checks the object after all mutations, before it is validated.
+    async fn check_mutated(&self, _write: &WriteRequest<'_>, _draft: &Draft<'_>) -> Result<(), Status> {
         Ok(())
     }
 

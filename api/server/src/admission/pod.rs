@@ -15,43 +15,50 @@ use crate::objects::{Objects, target::Target};
 const TOLERATION_SECONDS: i64 = 300;
 const NOT_READY_TAINTS: &[&str] = &["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 
-pub struct PodDefaults;
+pub struct PodPriority;
 
 #[async_trait]
-impl Plugin for PodDefaults {
+impl Plugin for PodPriority {
     fn handles(&self, resource: &Resource) -> bool {
         resource.is(BuiltIn::Pods)
     }
 
     async fn mutate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+        // Validation refuses a pod without a spec.
+        let Some(spec) = draft.object.get_mut("spec").and_then(Value::as_object_mut) else { return Ok(()) };
         match (draft.old, draft.part) {
-            (None, _) => before_create(write.objects, write.target, &mut draft.object)?,
-            (Some(old), Part::Main) => before_update(&mut draft.object, old),
+            (None, _) => add_priority(write.objects, write.target, spec)?,
+            (Some(old), Part::Main) => keep_priority(spec, old),
             _ => {}
         }
         Ok(())
     }
 }
 
-fn before_create(objects: &Objects, target: &Target, pod: &mut Value) -> Result<(), Status> {
-    let Some(spec) = pod.get_mut("spec").and_then(Value::as_object_mut) else {
-        // Validation refuses a pod without a spec.
-        return Ok(());
-    };
-    add_default_tolerations(spec);
-    add_priority(objects, target, spec)
+pub struct DefaultTolerations;
+
+#[async_trait]
+impl Plugin for DefaultTolerations {
+    fn handles(&self, resource: &Resource) -> bool {
+        resource.is(BuiltIn::Pods)
+    }
+
+    async fn mutate(&self, _write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+        if let (Part::Main, Some(Value::Object(spec))) = (draft.part, draft.object.get_mut("spec")) {
+            add_default_tolerations(spec);
+        }
+        Ok(())
+    }
 }
 
 /// Keeps the priority of a pod when an update leaves it out.
-fn before_update(new: &mut Value, old: &Value) {
-    let Some(spec) = new.get_mut("spec").and_then(Value::as_object_mut) else { return };
+fn keep_priority(spec: &mut Map<String, Value>, old: &Value) {
     for field in ["priority", "preemptionPolicy"] {
         let is_missing = spec.get(field).is_none_or(Value::is_null);
         if let Some(value) = old["spec"].get(field).filter(|_| is_missing) {
             spec.insert(field.to_owned(), value.clone());
         }
     }
-    add_default_tolerations(spec);
 }
 
 fn text<'a>(spec: &'a Map<String, Value>, field: &str) -> &'a str {

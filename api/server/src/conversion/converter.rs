@@ -11,7 +11,7 @@ use trireme_kinds::{
 };
 
 use crate::{
-    limits::{flow_control::CallerClass, work_pool::WorkPool},
+    limits::{caller_class::CallerClass, work_pool::WorkPool},
     objects::{Objects, form},
     outbound::{Outbound, webhook::call::WebhookError},
 };

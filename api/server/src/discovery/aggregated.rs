@@ -13,10 +13,11 @@ use trireme_kinds::registry::{Resource, Scope, Subresource};
 use trireme_schema::json::Json;
 
 use super::{
-    groups::{self, Group, Version},
+    groups::{Group, Sources, Version},
     legacy,
 };
 use crate::{
+    aggregation::{Remote, Remotes},
     http::{negotiate::MediaType, router::Route},
     objects::cache::Catalogue,
 };
@@ -39,8 +40,9 @@ pub fn negotiate(parts: &Parts) -> Option<(&'static str, &'static str)> {
 
 #[derive(Default)]
 pub struct AggregatedDiscovery {
-    /// The one that the documents describe.
+    /// Those that the documents describe.
     catalogue: Weak<Catalogue>,
+    remotes: Weak<Remotes>,
     /// By whether they describe the core group, and by version.
     documents: HashMap<(bool, &'static str), (Bytes, String)>,
 }
@@ -49,18 +51,18 @@ impl AggregatedDiscovery {
     /// The document of `/api` or `/apis`, and its hash.
     pub fn get(
         &mut self,
-        catalogue: &Arc<Catalogue>,
-        custom_metrics: &[Resource],
+        (catalogue, remotes): (&Arc<Catalogue>, &Arc<Remotes>),
+        sources: Sources<'_>,
         route: &Route,
         version: &'static str,
     ) -> (Bytes, String) {
-        if self.catalogue.as_ptr() != Arc::as_ptr(catalogue) {
-            *self = Self { catalogue: Arc::downgrade(catalogue), documents: HashMap::new() };
+        if self.catalogue.as_ptr() != Arc::as_ptr(catalogue) || self.remotes.as_ptr() != Arc::as_ptr(remotes) {
+            *self = Self { catalogue: Arc::downgrade(catalogue), remotes: Arc::downgrade(remotes), documents: HashMap::new() };
         }
         let is_core = *route == Route::CoreVersions;
         let make = || {
             let mut document = json!({ "kind": "APIGroupDiscoveryList", "apiVersion": format!("apidiscovery.k8s.io/{version}"), "metadata": {} });
-            let groups = groups::of(&catalogue.registry, custom_metrics);
+            let groups = sources.groups();
             document.set("items", Value::from_iter(groups.iter().filter(|group| group.name.is_empty() == is_core).map(group)));
             let text = document.to_string();
             let hash = format!("{:X}", Sha512::digest(&text));
@@ -72,11 +74,21 @@ impl AggregatedDiscovery {
 
 fn group(group: &Group) -> Value {
     let mut entry = json!({ "metadata": if group.name.is_empty() { json!({}) } else { json!({ "name": group.name }) } });
-    for Version { name, resources } in &group.versions {
-        let resources: Value = resources.iter().copied().map(resource).collect();
-        entry.push("versions", json!({ "version": name, "resources": resources, "freshness": "Current" }));
+    for Version { name, resources, remote, .. } in &group.versions {
+        let resources = remote.map_or_else(|| resources.iter().copied().map(resource).collect(), last_resources);
+        let freshness = if remote.is_none_or(Remote::answers_probes) { "Current" } else { "Stale" };
+        entry.push("versions", json!({ "version": name, "resources": resources, "freshness": freshness }));
     }
     entry
+}
+
+fn last_resources(remote: &Remote) -> Value {
+    remote
+        .findings
+        .resources
+        .as_ref()
+        .and_then(|(_, resources)| serde_json::from_slice(resources).ok())
+        .unwrap_or_else(|| json!([]))
 }
 
 fn resource(resource: &Resource) -> Value {

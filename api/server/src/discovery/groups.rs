@@ -1,8 +1,11 @@
 //! The served groups and versions, in the order in which clients prefer them.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use trireme_kinds::registry::{Registry, Resource, version_rank};
+use trireme_schema::json::Json;
+
+use crate::aggregation::{Remote, Remotes};
 
 pub struct Group<'a> {
     /// Empty for the core group.
@@ -12,30 +15,59 @@ pub struct Group<'a> {
 
 pub struct Version<'a> {
     pub name: &'a str,
+    /// Empty if another server has them.
     pub resources: Vec<&'a Resource>,
+    pub remote: Option<&'a Remote>,
+    /// Of the group, and of the version.
+    priority: (i64, i64),
 }
 
-/// The group of the `custom_metrics` hides custom kinds with the same group.
-pub fn of<'a>(registry: &'a Registry, custom_metrics: &'a [Resource]) -> Vec<Group<'a>> {
-    let is_visible = |resource: &&Resource| custom_metrics.first().is_none_or(|metric| metric.group != resource.group);
-    let all: Vec<&Resource> = registry.iter().map(AsRef::as_ref).filter(is_visible).chain(custom_metrics).collect();
-    let mut groups: Vec<_> = all.chunk_by(|left, right| left.group == right.group).collect();
-    groups.sort_by_cached_key(|group| Reverse(group.iter().map(|resource| resource.priority.0).max()));
-    groups.into_iter().map(|group| Group { name: &group[0].group, versions: versions(group) }).collect()
+/// Where groups come from. Each source hides those before it.
+#[derive(Clone, Copy)]
+pub struct Sources<'a> {
+    pub registry: &'a Registry,
+    pub custom_metrics: &'a [Resource],
+    pub remotes: &'a Remotes,
 }
 
-/// One group, without the work for all others.
-pub fn named<'a>(registry: &'a Registry, custom_metrics: &'a [Resource], name: &str) -> Option<Group<'a>> {
-    let resources: Vec<&Resource> = if custom_metrics.first().is_some_and(|metric| metric.group == name) {
-        custom_metrics.iter().collect()
-    } else {
-        registry.of_group(name).iter().map(AsRef::as_ref).collect()
-    };
-    Some(Group { name: &resources.first().copied()?.group, versions: versions(&resources) })
-}
+impl<'a> Sources<'a> {
+    pub fn groups(self) -> Vec<Group<'a>> {
+        self.collect(self.registry.iter().map(AsRef::as_ref), |_| true)
+    }
 
-fn versions<'a>(group: &[&'a Resource]) -> Vec<Version<'a>> {
-    let mut versions: Vec<_> = group.chunk_by(|left, right| left.version == right.version).collect();
-    versions.sort_by_cached_key(|version| (Reverse(version[0].priority.1), version_rank(&version[0].version)));
-    versions.into_iter().map(|version| Version { name: &version[0].version, resources: version.to_vec() }).collect()
+    /// One group, without the work for all others.
+    pub fn group(self, name: &str) -> Option<Group<'a>> {
+        self.collect(self.registry.of_group(name).iter().map(AsRef::as_ref), |group| group == name).pop()
+    }
+
+    fn collect(self, registered: impl Iterator<Item = &'a Resource>, is_wanted: impl Fn(&str) -> bool) -> Vec<Group<'a>> {
+        let registered = registered.filter(|it| self.custom_metrics.first().is_none_or(|metric| metric.group != it.group));
+        let own = registered
+            .chain(self.custom_metrics)
+            .filter(|it| is_wanted(&it.group) && !self.remotes.hides(&it.group, &it.version));
+        let own: Vec<&Resource> = own.collect();
+        let mut by_name = BTreeMap::<&str, Vec<Version>>::new();
+        for resources in own.chunk_by(|left, right| left.api_version == right.api_version) {
+            let Resource { group, version, priority, .. } = resources[0];
+            let priority = (priority.0.into(), priority.1.into());
+            by_name.entry(group).or_default().push(Version {
+                name: version,
+                resources: resources.to_vec(),
+                remote: None,
+                priority,
+            });
+        }
+        for remote in self.remotes.iter().filter(|remote| is_wanted(&remote.link.group)) {
+            let link = &remote.link;
+            let priority = (link.spec["groupPriorityMinimum"].int(), link.spec["versionPriority"].int());
+            let version = Version { name: &link.version, resources: Vec::new(), remote: Some(remote), priority };
+            by_name.entry(&link.group).or_default().push(version);
+        }
+        let mut groups: Vec<Group> = by_name.into_iter().map(|(name, versions)| Group { name, versions }).collect();
+        for group in &mut groups {
+            group.versions.sort_by_cached_key(|version| (Reverse(version.priority.1), version_rank(version.name)));
+        }
+        groups.sort_by_cached_key(|group| Reverse(group.versions.iter().map(|version| version.priority.0).max()));
+        groups
+    }
 }

@@ -12,18 +12,22 @@ use serde_json::{Value, json};
 use trireme_kinds::status::Status;
 
 pub use self::state::Discovery;
-use self::{groups::Group, version::VersionInfo};
+use self::{
+    groups::{Group, Sources},
+    version::VersionInfo,
+};
 use crate::{
     http::{answer::Answer, entity_tag, respond, router::Route},
     query::Query,
 };
 
-const FIXED_PATHS: [&str; 10] = [
+const FIXED_PATHS: [&str; 11] = [
     "/.well-known/openid-configuration",
     "/apis",
     "/healthz",
     "/livez",
     "/metrics",
+    "/metrics/slis",
     "/openapi/v2",
     "/openapi/v3",
     "/openid/v1/jwks",
@@ -37,13 +41,14 @@ const FIXED_PATHS: [&str; 10] = [
 /// 404 for an unknown group or version.
 pub fn answer(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query) -> Result<Answer, Status> {
     let catalogue = discovery.objects.caches().catalogue();
-    let custom_metrics = &discovery.custom_metrics;
+    let remotes = discovery.api_services.current();
+    let sources = Sources { registry: &catalogue.registry, custom_metrics: &discovery.custom_metrics, remotes: &remotes };
     if let (Route::CoreVersions | Route::Groups, Some((version, content_type))) = (route, aggregated::negotiate(parts)) {
-        let (document, hash) = discovery.aggregated.lock().get(&catalogue, custom_metrics, route, version);
+        let (document, hash) = discovery.aggregated.lock().get((&catalogue, &remotes), sources, route, version);
         return entity_tag::unless_known(parts, &hash, || Ok(respond::bytes(document, content_type))).map(Answer::Response);
     }
-    let groups = || groups::of(&catalogue.registry, custom_metrics);
-    let find = |name: &str| groups::named(&catalogue.registry, custom_metrics, name).ok_or_else(Status::unknown_path);
+    let groups = || sources.groups();
+    let find = |name: &str| sources.group(name).ok_or_else(Status::unknown_path);
     let value = match route {
         Route::Root => json!({ "paths": paths(&groups()) }),
         Route::Version => version(&discovery.version),
@@ -56,7 +61,7 @@ pub fn answer(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query
         Route::GroupVersion { group, version } => {
             legacy::resource_list(&find(group)?, version).ok_or_else(Status::unknown_path)?
         }
-        Route::Health(_) | Route::Metrics | Route::Resource(_) | Route::Keys(_) | Route::Other => {
+        Route::Health(_) | Route::Metrics | Route::HealthMetrics | Route::Resource(_) | Route::Keys(_) | Route::Other => {
             return Err(Status::unknown_path());
         }
     };

@@ -6,10 +6,11 @@ use parking_lot::Mutex;
 use trireme_kinds::registry::Resource;
 
 use super::{aggregated::AggregatedDiscovery, openapi::documents::Documents, version::VersionInfo};
-use crate::objects::Objects;
+use crate::{aggregation::ApiServices, objects::Objects};
 
 pub struct Discovery {
     pub(super) objects: Arc<Objects>,
+    pub(super) api_services: Arc<ApiServices>,
     pub(super) version: VersionInfo,
     /// Empty if the server has no metrics APIs.
     pub(super) custom_metrics: Vec<Resource>,
@@ -18,7 +19,12 @@ pub struct Discovery {
 }
 
 impl Discovery {
-    pub fn new(objects: Arc<Objects>, version: VersionInfo, custom_metrics: Vec<Resource>) -> Self {
-        Self { objects, version, custom_metrics, aggregated: Mutex::default(), openapi: Mutex::default() }
+    pub fn new(
+        objects: Arc<Objects>,
+        api_services: Arc<ApiServices>,
+        version: VersionInfo,
+        custom_metrics: Vec<Resource>,
+    ) -> Self {
+        Self { objects, api_services, version, custom_metrics, aggregated: Mutex::default(), openapi: Mutex::default() }
     }
 }

@@ -55,6 +55,10 @@ impl Action {
         }
     }
 
+    pub fn only_reads(self) -> bool {
+        matches!(self.verb(), "get" | "list" | "watch")
+    }
+
     /// The kind of the options in the query.
     pub fn options_kind(self) -> &'static str {
         match self.verb() {

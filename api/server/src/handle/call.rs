@@ -2,11 +2,15 @@
 
 use http::{HeaderName, header, request::Parts};
 use jiff::Timestamp;
+use trireme_kinds::status::Status;
 
 use crate::{
     caller::{audit_notes::Level, context::RequestContext},
     http::{negotiate::Accepted, respond, response_options::ResponseOptions, table::IncludeObject},
-    limits::flow_control::CallerClass,
+    limits::{
+        caller_class::CallerClass,
+        seats::{Flow, Seat},
+    },
     metrics::RequestLabels,
     query::Query,
 };
@@ -16,6 +20,8 @@ pub struct Call {
     pub context: RequestContext,
     pub parts: Parts,
     pub query: Query,
+    /// `None` for a caller without limits.
+    pub flow: Option<Flow>,
 }
 
 /// What the steps leave for the end of a request, whether it succeeds or fails.
@@ -23,11 +29,19 @@ pub struct Call {
 pub struct Notes {
     pub labels: RequestLabels,
     pub warnings: Vec<String>,
+    pub flow: Option<Flow>,
 }
 
 impl Call {
     pub fn header(&self, name: HeaderName) -> Option<&str> {
         self.parts.headers.get(name)?.to_str().ok()
+    }
+
+    pub async fn wait_for_seat(&self) -> Result<Seat, Status> {
+        match &self.flow {
+            Some(flow) => flow.wait_for_seat().await,
+            None => Ok(Seat::default()),
+        }
     }
 
     pub fn response_options(&self, accepted: Accepted, include: IncludeObject, now: Timestamp) -> ResponseOptions {

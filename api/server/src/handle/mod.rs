@@ -1,6 +1,7 @@
 //! The steps of every request: find its route, admit the caller, answer it, record it, compress the answer.
 
 mod action;
+mod aggregated;
 mod call;
 mod other_paths;
 mod resource;
@@ -16,7 +17,7 @@ use trireme_kinds::status::Status;
 use self::call::{Call, Notes};
 use crate::{
     ApiServer,
-    access::audit::Trail,
+    access::{audit::Trail, authorization::RequestAttributes},
     caller::context::RequestContext,
     http::{
         body::{self, RequestBody, ResponseBody},
@@ -24,7 +25,7 @@ use crate::{
         router::{self, Route},
         warnings::add_warnings,
     },
-    limits::flow_control::CallerClass,
+    limits::caller_class::CallerClass,
     query::Query,
 };
 
@@ -38,7 +39,7 @@ impl ApiServer {
         let started = Instant::now();
         let span = tracing::debug_span!("request", method = %request.method(), path = request.uri().path());
         let accepts_gzip = respond::accepts_gzip(request.headers().get(header::ACCEPT_ENCODING));
-        let is_head = request.method() == Method::HEAD;
+        let method = request.method().clone();
         let class = CallerClass::of(&connection);
         let mut trail = self.audit.as_ref().and_then(|audit| Trail::new(audit, &request));
         let mut notes = Notes::default();
@@ -53,12 +54,18 @@ impl ApiServer {
         });
         let mut response = answered.unwrap_or_else(|status| respond::error_response(&status));
         add_warnings(&mut response, &notes.warnings);
+        if let Some(flow) = &notes.flow {
+            flow.add_headers(response.headers_mut());
+        }
 
         if let Some(trail) = trail {
             response = Box::pin(trail.finish(response)).await;
         }
         self.metrics.observe(&notes.labels, response.status().as_u16(), started.elapsed());
-        if is_head {
+        if class == CallerClass::ControlLoops {
+            self.metrics.count_own_request(&method, response.status().as_u16());
+        }
+        if method == Method::HEAD {
             // In HTTP/2, a body in the answer to a HEAD request is a protocol error.
             return response.map(|_| body::full(""));
         }
@@ -76,7 +83,12 @@ impl ApiServer {
         let query = Query::parse(request.uri().query());
         let (mut parts, body) = request.into_parts();
         let context = self.access.admit_caller(connection, &mut parts, &route, &query, trail).await?;
-        let call = Call { context, parts, query };
+        notes.flow =
+            self.fairness.flow_of(&context, &RequestAttributes::new(&parts.method, parts.uri.path(), &route, &query).get());
+        let call = Call { context, parts, query, flow: notes.flow.clone() };
+        if let Some(remote) = aggregated::remote_of(self, &route)? {
+            return Box::pin(aggregated::answer(self, call, &route, &remote, body, notes)).await;
+        }
         match route {
             Route::Resource(path) => resource::answer(self, call, path, body, notes).await,
             // Boxed, so that the future of a request for a resource stays small.

@@ -35,13 +35,14 @@ pub async fn answer(
     let is_read = call.parts.method == Method::GET || call.parts.method == Method::HEAD;
     match route {
         Route::Keys(route) => {
-            let _seat = server.limits.admit(&call.context, None).await?;
+            let _seat = call.wait_for_seat().await?;
             key_routes::answer(&server.access, &route, &call.parts.method).await
         }
         Route::Other => added_path(server, call, body).await,
         _ if !is_read => Err(not_allowed()),
         Route::Health(route) => Ok(health::answer(server, route, call.query).await),
-        Route::Metrics => Ok(metrics(server)),
+        Route::Metrics => Ok(metrics(server.metrics_text())),
+        Route::HealthMetrics => Ok(metrics(health::metrics_text(server).await)),
         route => describe(server, call, route).await,
     }
 }
@@ -58,14 +59,15 @@ async fn added_path(server: &ApiServer, call: Call, body: RequestBody) -> Result
     Ok(response.map(|body| body.map_err(BodyError::new).boxed_unsync()))
 }
 
-fn metrics(server: &ApiServer) -> Response<ResponseBody> {
-    let mut response = Response::new(body::full(server.metrics_text()));
+fn metrics(text: String) -> Response<ResponseBody> {
+    let mut response = Response::new(body::full(text));
     let content_type = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
 async fn describe(server: &Arc<ApiServer>, call: Call, route: Route) -> Result<Response<ResponseBody>, Status> {
+    let _seat = call.wait_for_seat().await?;
     if !matches!(route, Route::Version | Route::CoreVersions) {
         let _ = tokio::time::timeout(DISCOVERY_CATCH_UP_TIMEOUT, server.objects.catch_up()).await;
     }

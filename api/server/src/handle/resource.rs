@@ -12,8 +12,10 @@ use super::{
 };
 use crate::{
     ApiServer,
-    access::authorization::rbac,
+    access::authorization::{rbac, request_verb},
+    admission::dynamic,
     caller::context::ANONYMOUS,
+    fairness,
     http::{
         answer::Answer,
         body::{self, RequestBody, ResponseBody},
@@ -23,19 +25,20 @@ use crate::{
         router::path::ResourcePath,
         stream_request::StreamRequest,
         table::IncludeObject,
-        time_limit::time_limit,
+        time_limit::{time_limit, timed_out},
+        warnings::Warnings,
         watch_socket::WatchSocket,
     },
-    limits::{
-        flow_control::{CallerClass, Seat},
-        work_pool::HEAVY_BYTES,
-    },
+    limits::{caller_class::CallerClass, seats::Seat, work_pool::HEAVY_BYTES},
     metrics::RequestLabels,
     metrics_api::{self, resources::CUSTOM_GROUP},
     objects::{keys, store_error::status_of},
-    subresource::handler::StreamHandler,
+    subresource::{connect_options, handler::StreamHandler},
     verbs,
 };
+
+/// The groups whose objects decide about other requests.
+const RULE_GROUPS: [&str; 4] = [rbac::GROUP, dynamic::GROUP, fairness::GROUP, "apiregistration.k8s.io"];
 
 pub async fn answer(
     server: &Arc<ApiServer>,
@@ -45,31 +48,36 @@ pub async fn answer(
     notes: &mut Notes,
 ) -> Result<Response<ResponseBody>, Status> {
     // When the store has stopped serving, cached data may be wrong, too.
-    server.objects.store().check_serving().map_err(|error| status_of(&error))?;
+    if let Err(error) = server.objects.store().check_serving() {
+        notes.labels = RequestLabels::new(request_verb(&call.parts.method, &path, &call.query), &ResourcePath::default());
+        return Err(status_of(&error));
+    }
     if path.group == CUSTOM_GROUP && server.outbound.node_client().is_some() {
-        // The rest of the path has names that the client chooses.
         notes.labels = RequestLabels::new("get", &ResourcePath { group: path.group.clone(), ..ResourcePath::default() });
-        let Call { context, parts, query } = call;
+        let _seat = call.wait_for_seat().await?;
+        let Call { context, parts, query, .. } = call;
         return Box::pin(metrics_api::custom::answer(&server.metrics_api, &context, &parts.method, &path, &query)).await;
     }
     let resource = find_resource(server, &call, &path).await?;
     let action = Action::find(&resource, &path, &call.query, &call.parts.method)?;
     if let Action::Stream { handler, .. } = action {
         // The other server decides what it answers, and what its query means.
-        notes.labels = RequestLabels::new(action.verb(), &path);
-        return stream(server, handler, call, resource, path, body).await;
+        notes.labels = RequestLabels::new("connect", &path);
+        return Box::pin(stream(server, handler, call, (resource, path), body, &mut notes.warnings)).await;
     }
     let accepted = negotiate(call.header(header::ACCEPT), &resource)?;
     let accepted = if call.query.flag("pretty") { accepted.pretty() } else { accepted };
     let include = IncludeObject::parse(call.query.get("includeObject"))?;
-    notes.labels = RequestLabels::new(action.verb(), &path);
+    let is_apply = call.header(header::CONTENT_TYPE).is_some_and(|media_type| media_type.contains("apply-patch"));
+    notes.labels = RequestLabels::new(if is_apply && action.verb() == "patch" { "apply" } else { action.verb() }, &path);
+    notes.labels.dry_run = if call.query.non_empty("dryRun").is_some() { "All" } else { "" };
 
-    let seat = server.limits.admit(&call.context, Some(&resource)).await?;
+    let seat = call.wait_for_seat().await?;
     let _in_flight = server.metrics.begin(action.verb());
     let options = call.response_options(accepted, include, server.objects.now());
     let time_limit = time_limit(&call.query)?;
     let socket = if matches!(action, Action::Watch) { WatchSocket::requested(&mut call.parts, &call.context) } else { None };
-    let changes_roles = path.group == rbac::GROUP && !matches!(action, Action::Get | Action::List | Action::Watch);
+    let changes_rules = RULE_GROUPS.contains(&&*path.group) && !action.only_reads();
     let request = ApiRequest {
         user_agent: call.header(header::USER_AGENT).unwrap_or_default().to_owned(),
         content_type: call.header(header::CONTENT_TYPE).map(str::to_owned),
@@ -78,6 +86,8 @@ pub async fn answer(
         resource,
         namespace: path.namespace,
         name: path.name,
+        subresource: path.subresource.unwrap_or_default(),
+        admission_warnings: Warnings::default(),
         query: call.query,
         options_kind: action.options_kind(),
         accepted,
@@ -87,15 +97,20 @@ pub async fn answer(
 
     let running = read_and_run(server, action, body, request, seat, &mut notes.warnings);
     let answered = tokio::time::timeout(time_limit, running).await;
-    if changes_roles {
-        // The next request to this master must find a permission revoked.
+    if changes_rules {
+        // The next request to this master must find a permission revoked, or a webhook gone.
         let _ = server.objects.caches().wait_for(server.objects.store().revision()).await;
     }
-    let mut answer = answered.map_err(|_| Status::timeout("Timeout: request did not complete within the allotted timeout"))??;
+    let (mut answer, seat) = answered.map_err(|_| timed_out())??;
+    let seats_of_list = match &answer {
+        Answer::List(list) => seat.admit_list(|| list.objects.iter().map(|object| object.json.len()).sum()).await?,
+        _ => None,
+    };
     if let Some(socket) = socket {
         answer = socket.serve(&server.limits, &server.shutdown, answer, accepted.encoding)?;
     }
-    respond::respond(server.limits.work_pool(), answer, &options).await
+    let response = respond::respond(server.limits.work_pool(), answer, &options).await?;
+    Ok(if seats_of_list.is_some() { response.map(|body| body::keeping(body, seats_of_list)) } else { response })
 }
 
 /// A definition that any master has acknowledged is in force here, too, unless the client accepts old data.
@@ -117,18 +132,23 @@ async fn find_resource(server: &ApiServer, call: &Call, path: &ResourcePath) -> 
 async fn stream(
     server: &Arc<ApiServer>,
     handler: StreamHandler,
-    Call { context, parts, query }: Call,
-    resource: Arc<Resource>,
-    path: ResourcePath,
+    Call { context, parts, query, .. }: Call,
+    (resource, path): (Arc<Resource>, ResourcePath),
     body: RequestBody,
+    warnings: &mut Vec<String>,
 ) -> Result<Response<ResponseBody>, Status> {
     let permit = server.limits.open_stream(&context.user.name)?;
-    let request = StreamRequest { context, resource, path, query, parts, permit: permit.clone() };
+    let mut request = StreamRequest { context, resource, path, query, parts, permit: permit.clone() };
+    let of_admission = Warnings::default();
+    let admitted = connect_options::admit(server, &mut request, &of_admission).await;
+    *warnings = of_admission.into_vec();
+    admitted?;
     let mut response = handler(server, request, body).await?;
     response.extensions_mut().insert(Arc::downgrade(&permit));
     Ok(response.map(|body| body::keeping(body, permit)))
 }
 
+/// Returns the seat of a list, which has most of its work before it.
 async fn read_and_run(
     server: &Arc<ApiServer>,
     action: Action,
@@ -136,36 +156,37 @@ async fn read_and_run(
     mut request: ApiRequest,
     mut seat: Seat,
     warnings: &mut Vec<String>,
-) -> Result<Answer, Status> {
+) -> Result<(Answer, Seat), Status> {
     if !matches!(action, Action::Watch) {
         request.body = body::read(body, &mut seat).await?;
     }
     if !is_heavy(server, action, &request) {
-        let answer = run(server, action, &mut request).await;
-        *warnings = request.warnings;
-        return answer;
+        let running = run(server, action, &mut request);
+        let answer =
+            if matches!(action, Action::List) { running.await } else { std::mem::take(&mut seat).hold_during(running).await };
+        *warnings = request.into_warnings();
+        return Ok((answer?, seat));
     }
     let class = CallerClass::of(&request.context);
     let own_server = server.clone();
     let running = async move {
-        let _seat = seat;
-        let answer = match run(&own_server, action, &mut request).await {
+        let answer = match seat.hold_during(run(&own_server, action, &mut request)).await {
             // A review contains its request, so encoding it is heavy work, too.
             Ok(Answer::Value { code, value }) => {
                 Ok(Answer::Response(respond::value_document(code, &value, request.accepted.encoding)))
             }
             other => other,
         };
-        (answer, request.warnings)
+        (answer, request.into_warnings())
     };
     let answer;
     (answer, *warnings) = server.limits.work_pool().run_future(class, running).await;
-    answer
+    Ok((answer?, Seat::default()))
 }
 
 /// Whether a request may need more than about a millisecond of processor time.
 fn is_heavy(server: &ApiServer, action: Action, request: &ApiRequest) -> bool {
-    if matches!(action.verb(), "get" | "list" | "watch") {
+    if action.only_reads() {
         return false;
     }
     let stored = || {

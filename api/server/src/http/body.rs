@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
 use trireme_kinds::status::Status;
 
-use crate::limits::{flow_control::Seat, work_pool::HEAVY_BYTES};
+use crate::limits::{seats::Seat, work_pool::HEAVY_BYTES};
 
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// The body of a request, from a socket or from a caller in this process.
@@ -58,6 +58,17 @@ pub fn keeping<Kept: Send + 'static>(body: ResponseBody, kept: Kept) -> Response
         error
     };
     body.map_err(keep).boxed_unsync()
+}
+
+/// The same body, which fails if it has not ended before `limit` has.
+pub fn until(body: ResponseBody, limit: impl Future<Output = ()> + Send + 'static) -> ResponseBody {
+    let frames = futures::stream::try_unfold((body, Box::pin(limit)), |(mut body, mut limit)| async move {
+        tokio::select! {
+            frame = body.frame() => Ok(frame.transpose()?.map(|frame| (frame, (body, limit)))),
+            () = &mut limit => Err(BodyError::new("the answer did not end in time")),
+        }
+    });
+    StreamBody::new(frames).boxed_unsync()
 }
 
 /// A body that is sent in pieces.
@@ -115,7 +126,6 @@ where
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{caller::context::RequestContext, limits::flow_control::FlowControl};
 
     fn body(pieces: usize) -> RequestBody {
         let piece = Bytes::from(vec![b'x'; 1024 * 1024]);
@@ -123,8 +133,7 @@ mod tests {
     }
 
     async fn read(body: RequestBody) -> Result<Bytes, Status> {
-        let control = FlowControl::default();
-        super::read(body, &mut control.admit(&RequestContext::master("test"), None).await?).await
+        super::read(body, &mut Seat::default()).await
     }
 
     #[tokio::test]

@@ -123,6 +123,11 @@ pub fn document(request: &ApiRequest, api_version: &str, kind: &str) -> Result<V
     normalize(&types::of_kind(api_version, kind).unwrap_or_default(), &mut value)
         .map_err(|why| Status::bad_request(format!("{kind} in version \"v1\" cannot be handled as a {kind}: {why}")))?;
     request.context.audit.note_object(&value);
+    value.set("apiVersion", api_version);
+    value.set("kind", kind);
+    if let Some(namespace) = &request.namespace {
+        value.set_default("metadata.namespace", namespace.as_str());
+    }
     Ok(value)
 }
 

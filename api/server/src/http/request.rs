@@ -11,7 +11,7 @@ use trireme_kinds::{
 };
 use trireme_primitives::{field::FieldError, field_paths::shortened};
 
-use super::negotiate::Accepted;
+use super::{negotiate::Accepted, warnings::Warnings};
 use crate::{
     caller::context::{CONTROLLER_MANAGER, Origin, RequestContext, SCHEDULER},
     query::Query,
@@ -27,6 +27,8 @@ pub struct ApiRequest {
     pub namespace: Option<String>,
     /// Set for every verb but list, watch, create and deletecollection.
     pub name: Option<String>,
+    /// Empty for the resource itself.
+    pub subresource: String,
     pub query: Query,
     /// The kind of the options in the query, such as `CreateOptions`.
     pub options_kind: &'static str,
@@ -36,6 +38,7 @@ pub struct ApiRequest {
     pub body: Bytes,
     /// The text of `Warning` headers. The verb adds them.
     pub warnings: Vec<String>,
+    pub admission_warnings: Warnings,
 }
 
 /// Whether a write is stored.
@@ -55,6 +58,11 @@ pub enum FieldValidation {
 }
 
 impl ApiRequest {
+    pub fn into_warnings(mut self) -> Vec<String> {
+        self.warnings.extend(self.admission_warnings.into_vec());
+        self.warnings
+    }
+
     /// The name of the requested object.
     ///
     /// # Errors

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     limits::{
-        flow_control::CallerClass,
+        caller_class::CallerClass,
         work_pool::{HEAVY_BYTES, WorkPool},
     },
     objects::form,

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::{negotiate::Accepted, table::IncludeObject};
-use crate::limits::flow_control::CallerClass;
+use crate::limits::caller_class::CallerClass;
 
 #[derive(Clone, Copy, Debug)]
 pub struct ResponseOptions {

@@ -36,14 +36,11 @@ impl StreamRequest {
     }
 
     pub fn is_upgrade(&self) -> bool {
-        let asks = |value: &HeaderValue| value.to_str().is_ok_and(|value| value.to_ascii_lowercase().contains("upgrade"));
-        self.parts.headers.get_all(header::CONNECTION).iter().any(asks)
+        is_upgrade(&self.parts)
     }
 
-    /// The connection, if the client wants to use it for another protocol. HTTP/2 does not allow that.
     pub fn take_upgrade(&mut self) -> Option<ClientUpgrade> {
-        let connection = if self.is_upgrade() { self.parts.extensions.remove() } else { None };
-        connection.map(|connection| ClientUpgrade { connection, permit: self.permit.clone() })
+        take_upgrade(&mut self.parts, &self.permit)
     }
 
     /// Refuses `dryRun`, which no connection to another server can support.
@@ -56,4 +53,15 @@ impl StreamRequest {
             None => Ok(()),
         }
     }
+}
+
+fn is_upgrade(parts: &Parts) -> bool {
+    let asks = |value: &HeaderValue| value.to_str().is_ok_and(|value| value.to_ascii_lowercase().contains("upgrade"));
+    parts.headers.get_all(header::CONNECTION).iter().any(asks)
+}
+
+/// The connection, if the client wants to use it for another protocol. HTTP/2 does not allow that.
+pub fn take_upgrade(parts: &mut Parts, permit: &Arc<StreamPermit>) -> Option<ClientUpgrade> {
+    let connection = if is_upgrade(parts) { parts.extensions.remove() } else { None };
+    connection.map(|connection| ClientUpgrade { connection, permit: permit.clone() })
 }

@@ -8,7 +8,7 @@ use trireme_primitives::duration;
 use crate::query::Query;
 
 /// The longest time for a request that is neither a watch nor a stream. A client can only ask for less.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout of the request: that of the client (`timeout=10s`), but at most [`REQUEST_TIMEOUT`].
 pub fn time_limit(query: &Query) -> Result<Duration, Status> {
@@ -20,6 +20,10 @@ pub fn time_limit(query: &Query) -> Result<Duration, Status> {
         Some(Duration::ZERO) => Ok(REQUEST_TIMEOUT),
         Some(given) => Ok(given.min(REQUEST_TIMEOUT)),
     }
+}
+
+pub fn timed_out() -> Status {
+    Status::timeout("Timeout: request did not complete within the allotted timeout")
 }
 
 #[cfg(test)]

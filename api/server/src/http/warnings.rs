@@ -1,6 +1,7 @@
 //! The `Warning` headers of an answer.
 
 use http::{HeaderValue, Response, header};
+use parking_lot::Mutex;
 use trireme_primitives::field_paths::shortened;
 
 use super::body::ResponseBody;
@@ -11,6 +12,25 @@ const WARNINGS_LIMIT: usize = 80;
 /// (`k8s.io/apiserver/pkg/endpoints/filters/warning.go`).
 const WARNINGS_LIMIT_BYTES: usize = 4096;
 const WARNING_LIMIT_BYTES: usize = 256;
+
+/// The warnings of webhooks and policies, which a client also gets if its request fails.
+#[derive(Default)]
+pub struct Warnings(Mutex<Vec<String>>);
+
+impl Warnings {
+    /// Leaves out empty and repeated ones.
+    pub fn add(&self, text: &str) {
+        let text = shortened(text, WARNINGS_LIMIT_BYTES);
+        let mut warnings = self.0.lock();
+        if !text.is_empty() && warnings.len() < WARNINGS_LIMIT && !warnings.iter().any(|known| known == text) {
+            warnings.push(text.to_owned());
+        }
+    }
+
+    pub fn into_vec(self) -> Vec<String> {
+        self.0.into_inner()
+    }
+}
 
 /// Adds `Warning` headers (RFC 7234, code 299) up to the limits.
 pub fn add_warnings(response: &mut Response<ResponseBody>, warnings: &[String]) {

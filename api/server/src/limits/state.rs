@@ -1,18 +1,15 @@
-//! The limits of one server.
+//! The limits of one server that no object configures.
 
 use std::sync::Arc;
 
-use trireme_kinds::{registry::Resource, status::Status};
+use trireme_kinds::status::Status;
 
 use super::{
-    flow_control::{FlowControl, Seat},
     stream_limit::{OpenStreams, STREAMS, StreamPermit, WATCHES},
     work_pool::WorkPool,
 };
-use crate::caller::context::RequestContext;
 
 pub struct Limits {
-    flow_control: FlowControl,
     streams: Arc<OpenStreams>,
     watches: Arc<OpenStreams>,
     work_pool: Arc<WorkPool>,
@@ -20,21 +17,11 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self {
-            flow_control: FlowControl::default(),
-            streams: OpenStreams::new(STREAMS),
-            watches: OpenStreams::new(WATCHES),
-            work_pool: Arc::default(),
-        }
+        Self { streams: OpenStreams::new(STREAMS), watches: OpenStreams::new(WATCHES), work_pool: Arc::default() }
     }
 }
 
 impl Limits {
-    /// Waits for a seat among the requests that run at once.
-    pub async fn admit(&self, context: &RequestContext, resource: Option<&Resource>) -> Result<Seat, Status> {
-        self.flow_control.admit(context, resource).await
-    }
-
     /// For a command, a log or a proxied request.
     pub fn open_stream(&self, caller: &str) -> Result<Arc<StreamPermit>, Status> {
         self.streams.open(caller)

@@ -16,7 +16,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::flow_control::CallerClass;
+use super::caller_class::CallerClass;
 
 /// It takes about a millisecond to parse, merge or compress JSON of this size. Larger work counts as heavy.
 pub const HEAVY_BYTES: usize = 64 * 1024;

@@ -22,7 +22,7 @@ use super::changes::Changes;
 use crate::{
     ApiServer,
     caller::context::RequestContext,
-    limits::{flow_control::CallerClass, work_pool::run_blocking},
+    limits::{caller_class::CallerClass, work_pool::run_blocking},
     objects::{
         cache::{CachedObject, Filter, ObjectMap},
         metadata,

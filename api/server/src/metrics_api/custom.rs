@@ -29,7 +29,7 @@ use crate::{
         respond,
         router::path::{ResourcePath, not_allowed},
     },
-    limits::flow_control::CallerClass,
+    limits::caller_class::CallerClass,
     objects::{
         cache::{CachedObject, Filter},
         selector_text::selector_text,
@@ -67,7 +67,6 @@ pub async fn answer(
     if method != Method::GET {
         return Err(not_allowed());
     }
-    let _seat = api.limits.admit(context, None).await?;
     let class = CallerClass::of(context);
     let snapshot = api.objects.cache(&request.resource)?.snapshot(api.objects.caches().applied());
     let (objects, _) = snapshot.select(&request.filter, None, usize::MAX).await;

@@ -10,7 +10,7 @@ use trireme_primitives::field_paths::shortened;
 use trireme_schema::{json::Json, projection::Projection};
 
 use super::{agents, state::MetricsApi};
-use crate::{limits::flow_control::CallerClass, objects::cache::CachedObject};
+use crate::{limits::caller_class::CallerClass, objects::cache::CachedObject};
 
 /// Their uids must fit into a URL.
 const PODS_PER_CALL_LIMIT: usize = 250;

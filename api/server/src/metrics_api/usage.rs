@@ -19,7 +19,7 @@ use crate::{
         answer::{Answer, ListAnswer},
         request::ApiRequest,
     },
-    limits::flow_control::CallerClass,
+    limits::caller_class::CallerClass,
     objects::cache::{CachedObject, Filter},
 };
 

@@ -52,6 +52,14 @@ pub fn deletion_grace_seconds(object: &Value) -> Option<i64> {
 
 /// Sets the server's fields in the metadata of a new object, and removes fields that a client may not set.
 pub fn fill_new(object: &mut Value, namespace: Option<&str>, name: &str, uid: Uuid, now: Timestamp) {
+    place_new(object, namespace, name);
+    let metadata = fields_mut(object);
+    metadata.insert("uid".to_owned(), json!(uid.to_string()));
+    metadata.insert("creationTimestamp".to_owned(), json!(time_text(now)));
+}
+
+/// [`fill_new`] without the UID and the time.
+pub fn place_new(object: &mut Value, namespace: Option<&str>, name: &str) {
     let metadata = fields_mut(object);
     for field in ["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink", "resourceVersion"] {
         metadata.remove(field);
@@ -61,8 +69,6 @@ pub fn fill_new(object: &mut Value, namespace: Option<&str>, name: &str, uid: Uu
         Some(namespace) => metadata.insert("namespace".to_owned(), json!(namespace)),
         None => metadata.remove("namespace"),
     };
-    metadata.insert("uid".to_owned(), json!(uid.to_string()));
-    metadata.insert("creationTimestamp".to_owned(), json!(time_text(now)));
 }
 
 /// Copies from the old object the fields that an update cannot change or may leave out.

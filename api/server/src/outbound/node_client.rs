@@ -11,7 +11,11 @@ use std::{
 
 use http::{HeaderValue, Request, Response, header};
 use hyper::body::Incoming;
-use rustls::{client::verify_server_name, pki_types::ServerName, server::ParsedCertificate};
+use rustls::{
+    client::{ResolvesClientCert, verify_server_name},
+    pki_types::ServerName,
+    server::ParsedCertificate,
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use trireme_transport::{http1::exchange, identity::Identity, tcp::TcpConnection};
 
@@ -60,6 +64,11 @@ impl NodeClient {
         // This client only supports HTTP/1.1.
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
         Self { connector: TlsConnector::from(Arc::new(tls)), reach }
+    }
+
+    /// This server's own.
+    pub fn certificate(&self) -> Arc<dyn ResolvesClientCert> {
+        self.connector.config().client_auth_cert_resolver.clone()
     }
 
     /// Sends a request to the agent of `node` at `address`. Its answer can be an upgrade. Dropping the body of the answer closes

@@ -1,15 +1,61 @@
-//! Chooses a pod of a Service for a connection from a master.
+//! Chooses the server behind a Service for a connection from a master.
 
 use std::net::{IpAddr, SocketAddr};
 
+use http::Uri;
 use rand::seq::SliceRandom;
 use serde_json::Value;
+use tokio_rustls::TlsConnector;
+use tokio_util::either::Either;
 use trireme_kinds::{names::BuiltIn, status::Status};
+use trireme_schema::json::Json;
 
-use super::pod_dialer::Destination;
-use crate::outbound::Outbound;
+use super::{
+    pod_dialer::Destination,
+    webhook::{connections::Sender, exchange},
+};
+use crate::{http::body::BoxError, outbound::Outbound};
+
+/// Where a webhook or an aggregated API is.
+pub enum Server {
+    Pod(Destination),
+    /// The host and the port of this URL.
+    Host(Uri),
+}
+
+impl Server {
+    pub fn pod_address(&self) -> Option<SocketAddr> {
+        if let Self::Pod(pod) = self { Some(pod.address()) } else { None }
+    }
+}
 
 impl Outbound {
+    /// For a `ServiceReference` in an object that only administrators write. So the Service may also be an ExternalName.
+    ///
+    /// # Errors
+    /// As [`Outbound::pod_of_service`].
+    pub fn server_of_service(&self, reference: &Value) -> Result<Server, Status> {
+        let namespace = reference["namespace"].text();
+        let name = reference["name"].text();
+        let port = reference["port"].to_string();
+        let without_pod = match self.pod_of_service(namespace, name, &port) {
+            Ok(pod) => return Ok(Server::Pod(pod)),
+            Err(status) => status,
+        };
+        let service = self.objects.cached(BuiltIn::Services, &format!("{namespace}/{name}")).map(|service| service.value());
+        let service = service.filter(|service| service.at("spec.type") == "ExternalName");
+        let url = service.and_then(|service| format!("https://{}:{port}", service.at("spec.externalName").text()).parse().ok());
+        url.map(Server::Host).ok_or(without_pod)
+    }
+
+    pub async fn connect_securely(&self, server: &Server, tls: &TlsConnector, server_name: &str) -> Result<Sender, BoxError> {
+        let stream = match server {
+            Server::Pod(pod) => self.dial(pod).await?,
+            Server::Host(url) => Either::Right(exchange::dial(&self.webhooks, url).await?),
+        };
+        exchange::start_tls(stream, tls, server_name).await
+    }
+
     /// A random ready pod of a Service. `port` is the name or the number of the Service's port.
     ///
     /// # Errors
@@ -53,7 +99,7 @@ impl Outbound {
 }
 
 /// The name of the Service's port with this name or number. A Service with one port may leave its name out.
-fn port_name(service: &Value, name: &str, port: &str) -> Result<String, Status> {
+pub fn port_name(service: &Value, name: &str, port: &str) -> Result<String, Status> {
     let Ok(number) = port.parse::<i64>() else { return Ok(port.to_owned()) };
     let mut ports = service.pointer("/spec/ports").and_then(Value::as_array).into_iter().flatten();
     let found = ports.find(|port| port["port"] == number);

@@ -28,7 +28,7 @@ use crate::{
 /// 400, 404, 409 when the pod already has a node or is being deleted, 422, and errors of the store.
 pub async fn bind(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
     let mut write = Write::of(&server.writer, request)?;
-    let binding = decode_body::document(request, "v1", "Binding")?;
+    let mut binding = decode_body::document(request, "v1", "Binding")?;
     let given = metadata::name(&binding);
     if request.resource.is(BuiltIn::Bindings) {
         write.target.resource = server.objects.resource(BuiltIn::Pods).ok_or_else(Status::unknown_path)?.clone();
@@ -36,6 +36,7 @@ pub async fn bind(server: &ApiServer, request: &ApiRequest) -> Result<Answer, St
     } else if !given.is_empty() && given != write.target.name {
         return Err(Status::bad_request("name in URL does not match name in Binding object"));
     }
+    write.admit_document(&mut binding).await?;
     write.run(&mut Binding { binding }).await?;
     Ok(success(201, None))
 }
@@ -62,7 +63,9 @@ impl Modification for Binding {
             },
             BindError::Invalid(errors) => Status::invalid_kind("", "Binding", &target.name, &errors),
         })?;
-        copy_topology_labels(write.objects(), &mut pod);
+        if write.admission().copies_topology_labels() {
+            copy_topology_labels(write.objects(), &mut pod);
+        }
         let findings = Findings::default();
         trireme_kinds::metadata::validate(resource, &findings.root(&pod), Some(&current.value));
         findings.into_result().map(|_| Plan::put(pod)).map_err(|errors| Status::invalid(resource, &target.name, &errors))

@@ -45,22 +45,23 @@ use crate::{
 /// 400, 403, 404, 409, 429 if a budget refuses, 500 if the pod has several budgets, and errors of the store.
 pub async fn evict(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Status> {
     let from_query = request.persistence()?;
-    let eviction = decode_body::document(request, "policy/v1", "Eviction")?;
+    let mut eviction = decode_body::document(request, "policy/v1", "Eviction")?;
     let name = request.object_name()?.to_owned();
     let given = metadata::name(&eviction);
     if !given.is_empty() && given != name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }
+    let write = Write::of(&server.writer, request)?;
+    node_restriction::check_eviction(&write.request()).await?;
+    // No comparison would notice a budget that the caches lack.
+    server.objects.catch_up().await?;
+    write.admit_document(&mut eviction).await?;
     let empty = Value::Object(serde_json::Map::new());
     let delete_options = eviction.get("deleteOptions").filter(|options| !options.is_null()).unwrap_or(&empty);
     let mut options = DeleteOptions::from_value(delete_options)?;
     if from_query == Persistence::DryRun {
         options.persistence = from_query;
     }
-    let write = Write::of(&server.writer, request)?;
-    node_restriction::check_eviction(&write.request()).await?;
-    // No comparison would notice a budget that the caches lack.
-    server.objects.catch_up().await?;
     Write { persistence: options.persistence, ..write }.run(&mut Eviction(DeleteObject { options })).await?;
     Ok(success(201, None))
 }

@@ -1,6 +1,7 @@
 //! The subresources of objects. [`table`] lists them with their handlers.
 
 pub mod binding;
+pub mod connect_options;
 mod disruption_budget;
 mod eviction;
 pub mod handler;

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 use trireme_kinds::{
     registry::{Part, Resource, ScalePaths, split_api_version},
-    status::{Cause, Details, Status},
+    status::Status,
     validation::Findings,
 };
 use trireme_schema::{
@@ -19,6 +19,7 @@ use trireme_schema::{
 
 use crate::{
     ApiServer,
+    admission::dynamic::Operation,
     http::{answer::Answer, decode_body, request::ApiRequest},
     objects::{
         form,
@@ -45,10 +46,7 @@ pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Sta
     let current = server.writer.read_newest(&target).await?.ok_or_else(|| target.not_found())?;
     let paths = paths_of(&target.resource)?;
     if !current.value.has(&paths.spec_replicas) {
-        let why = format!("the spec replicas field \".{}\" does not exist", paths.spec_replicas);
-        let status = Status::internal(format!("Internal error occurred: {why}"));
-        let causes = vec![Cause { message: why, ..Cause::default() }];
-        return Err(Status { details: Some(Details { causes, ..Details::default() }), ..status });
+        return Err(Status::internal_error(format!("the spec replicas field \".{}\" does not exist", paths.spec_replicas)));
     }
     Ok(Answer::Value { code: 200, value: scale_of(paths, &current.value) })
 }
@@ -120,6 +118,13 @@ impl Modification for Scaling {
         }
         replica_paths.copy_owners_to_scale(&current.value, &mut old);
         let (mut scale, warnings) = self.change(write, &old)?;
+        let dynamic = write.admission().dynamic();
+        let request = write.dynamic_request(Operation::Update);
+        let fence = request.as_ref().and_then(|request| dynamic.fence(request));
+        let request = request.filter(|request| dynamic.concerns(request));
+        if let Some(request) = &request {
+            Box::pin(dynamic.mutate_fully(request, &mut scale, &old)).await?;
+        }
         check(&mut scale, target, paths)?;
         target.check_uid(&scale, current)?;
 
@@ -128,8 +133,12 @@ impl Modification for Scaling {
         for precondition in ["metadata.uid", "metadata.resourceVersion"] {
             new.copy_from(&scale, precondition);
         }
+        if let Some(request) = &request {
+            Box::pin(dynamic.validate(request, &scale_of(paths, &new), &scale_of(paths, &current.value))).await?;
+        }
         replica_paths.copy_owners_from_scale(&scale, &mut new);
         let mut plan = plan_update_with_owners(write, new, current, Part::Main).await?;
+        plan.extras.compares.extend(fence);
         plan.warnings.extend(warnings);
         Ok(plan)
     }

@@ -16,7 +16,7 @@ use crate::{
     },
     caller::user::UserInfo,
     http::{answer::Answer, request::ApiRequest},
-    limits::flow_control::CallerClass,
+    limits::caller_class::CallerClass,
 };
 
 /// A longer list of rules is cut off, and marked as incomplete.
@@ -24,7 +24,7 @@ const RULES_LIMIT_BYTES: usize = 1024 * 1024;
 
 /// `kubectl auth can-i --list`
 pub async fn rules(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
-    let mut review = read(server, request)?;
+    let mut review = read(server, request).await?;
     let namespace = review.remove_at("spec.namespace").ok_or_else(|| Status::bad_request("no namespace on request"))?;
     review.set("metadata", json!({}));
     let user = &request.context.user;
@@ -65,7 +65,7 @@ fn list_rules(held: &Held) -> Value {
 
 /// `kubectl auth can-i`, and the same question about another user.
 pub async fn access(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
-    let review = read(server, request)?;
+    let review = read(server, request).await?;
     let (spec, asked) = (&review["spec"], review.at("spec.resourceAttributes"));
     let user = if request.resource.kind == "SelfSubjectAccessReview" { request.context.user.clone() } else { subject(spec) };
     let fields = selector(&asked["fieldSelector"], field_requirement);

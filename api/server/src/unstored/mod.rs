@@ -4,7 +4,7 @@ mod access_reviews;
 mod components;
 mod reviews;
 
-use futures::{FutureExt, future::ready};
+use futures::FutureExt;
 use trireme_kinds::registry::Resource;
 
 use crate::{
@@ -23,7 +23,7 @@ static HANDLERS: &[(&str, &str, DocumentHandler)] = &[
     ("pods", "get", |server, request| usage::get(&server.metrics_api, request).boxed()),
     ("pods", "list", |server, request| usage::list(&server.metrics_api, request).boxed()),
     ("selfsubjectaccessreviews", "create", |server, request| access_reviews::access(server, request).boxed()),
-    ("selfsubjectreviews", "create", |server, request| ready(reviews::identity(server, request)).boxed()),
+    ("selfsubjectreviews", "create", |server, request| reviews::identity(server, request).boxed()),
     ("selfsubjectrulesreviews", "create", |server, request| access_reviews::rules(server, request).boxed()),
     ("subjectaccessreviews", "create", |server, request| access_reviews::access(server, request).boxed()),
     ("tokenreviews", "create", |server, request| reviews::token(server, request).boxed()),

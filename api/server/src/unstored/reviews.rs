@@ -13,15 +13,16 @@ use crate::{
 };
 
 /// The valid review in the body.
-pub fn read(server: &ApiServer, request: &mut ApiRequest) -> Result<Value, Status> {
+pub async fn read(server: &ApiServer, request: &mut ApiRequest) -> Result<Value, Status> {
     let mut review = decode_body::object(request)?;
     check_namespace(&mut review, request.namespace.as_deref())?;
     if let Some(namespace) = request.namespace.as_deref() {
         review.set("metadata.namespace", namespace);
     }
     let write = Write::of(&server.writer, request)?;
-    let findings = Findings::default();
     write.field_manager(Part::Main).update(None, &mut review);
+    write.admit_document(&mut review).await?;
+    let findings = Findings::default();
     request.resource.behaviour.validate(&findings.root(&review), None, &phases::context(&write, Part::Main));
     findings.into_result().map(|_| review).map_err(|errors| Status::invalid(&request.resource, "", &errors))
 }
@@ -32,15 +33,15 @@ pub fn answer(mut review: Value, status: Value) -> Answer {
 }
 
 /// `kubectl auth whoami`
-pub fn identity(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
-    let mut review = read(server, request)?;
+pub async fn identity(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
+    let mut review = read(server, request).await?;
     review.set("metadata", json!({ "creationTimestamp": time_text(server.objects.now()) }));
     Ok(answer(review, json!({ "userInfo": request.context.user.to_json() })))
 }
 
 /// Whose token this is, if it is valid for one of the audiences.
 pub async fn token(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
-    let review = read(server, request)?;
+    let review = read(server, request).await?;
     if !review.has("spec.token") {
         return Err(Status::bad_request("token is required for TokenReview in authentication"));
     }

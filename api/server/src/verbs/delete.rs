@@ -14,6 +14,7 @@ use trireme_storage::planted_bug;
 
 use crate::{
     ApiServer,
+    admission::dynamic::{Operation, Options, Request},
     http::{
         answer::{Answer, success},
         decode_body,
@@ -43,6 +44,8 @@ pub struct DeleteOptions {
     pub uid: Option<String>,
     pub resource_version: Option<String>,
     pub propagation: Option<Propagation>,
+    /// Whether the client has chosen `propagation` with `orphanDependents`.
+    pub has_old_propagation: bool,
     pub persistence: Persistence,
 }
 
@@ -61,6 +64,7 @@ impl DeleteOptions {
                 uid: None,
                 resource_version: None,
                 propagation,
+                has_old_propagation: query.get("orphanDependents").is_some(),
                 persistence: from_query,
             });
         }
@@ -105,8 +109,28 @@ impl DeleteOptions {
             uid: text(body.pointer("/preconditions/uid"), "preconditions.uid")?,
             resource_version: text(body.pointer("/preconditions/resourceVersion"), "preconditions.resourceVersion")?,
             propagation: propagation(orphan_dependents, policy.as_deref())?,
+            has_old_propagation: orphan_dependents.is_some(),
             persistence: persistence(KIND, dry_run.into_iter().flatten().filter_map(Value::as_str))?,
         })
+    }
+
+    /// For webhooks and policies, without `dryRun`.
+    fn to_json(&self) -> Value {
+        let propagation = match self.propagation {
+            Some(chosen) if self.has_old_propagation => ("orphanDependents", json!(chosen == Propagation::Orphan)),
+            chosen => ("propagationPolicy", json!(chosen.map(|chosen| format!("{chosen:?}")))),
+        };
+        let fields = [
+            ("gracePeriodSeconds", json!(self.grace_period_seconds)),
+            ("preconditions.uid", json!(self.uid)),
+            ("preconditions.resourceVersion", json!(self.resource_version)),
+            propagation,
+        ];
+        let mut options = json!({});
+        for (path, value) in fields.into_iter().filter(|(_, value)| !value.is_null()) {
+            options.set(path, value);
+        }
+        options
     }
 }
 
@@ -174,11 +198,23 @@ impl Modification for DeleteObject {
         let current = current.ok_or_else(|| Status::not_found(resource, &target.name))?;
         check_preconditions(&self.options, target, current)?;
         write.admission().check_delete(&write.request())?;
+        let mut extras = TransactionExtras::default();
+        if let Some(request) = write.dynamic_request_for(Operation::Delete, Part::Main) {
+            let dynamic = write.admission().dynamic();
+            extras.compares.extend(dynamic.fence(&request));
+            if dynamic.concerns(&request) {
+                let is_of_collection = write.api_request.is_some_and(|request| request.name.is_none());
+                let name = if is_of_collection { "" } else { request.name };
+                let options = self.options.to_json();
+                dynamic
+                    .admit(&Request { name, options: Options::Fields(&options), ..request }, &mut Value::Null, &current.value)
+                    .await?;
+            }
+        }
         let change = plan_deletion(resource, &current.value, &self.options, write.objects().now());
-        let extras = match &change {
-            Change::Remove(object) => write.admission().release(&write.request(), object).await?,
-            Change::Put(_) => TransactionExtras::default(),
-        };
+        if let Change::Remove(object) = &change {
+            extras.extend(write.admission().release(&write.request(), object).await?);
+        }
         Ok(Plan { change, extras, warnings: Vec::new() })
     }
 

@@ -143,7 +143,7 @@ fn patch_error(error: &PatchError) -> Status {
     match error {
         PatchError::Decode(_) => Status::bad_request(error.to_string()),
         PatchError::TooManyOperations(_) => Status::too_large(error.to_string()),
-        PatchError::Apply(_) => {
+        PatchError::Apply(_) | PatchError::Test(_) => {
             let message = "the server rejected our request due to an error in our request";
             let mut status = Status::new(422, Reason::Invalid, message);
             // kubectl prints the message only if there are details without causes.

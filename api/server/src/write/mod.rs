@@ -1,5 +1,6 @@
 //! Every write of an object: read it, plan the change, and write it if nobody else has changed it in the meantime.
 
+mod dynamic_admission;
 pub mod loop_rights;
 mod node_scope;
 pub mod own_writes;
@@ -28,7 +29,10 @@ pub use self::{
 };
 use crate::{
     access::Access,
-    admission::{Admission, WriteRequest},
+    admission::{
+        Admission, WriteRequest,
+        dynamic::{Attempts, Interruption},
+    },
     caller::context::RequestContext,
     conversion::Converter,
     http::{
@@ -78,6 +82,10 @@ pub struct Write<'a> {
     /// The name by which the request was authorized. A POST has none.
     pub name_in_path: &'a str,
     pub persistence: Persistence,
+    /// `None` for a write of the server itself, or of one of its loops.
+    pub api_request: Option<&'a ApiRequest>,
+    /// Set in [`Modification::plan`].
+    pub attempts: Option<&'a Attempts>,
 }
 
 pub struct WriteOutcome {
@@ -111,12 +119,22 @@ impl<'a> Write<'a> {
         let target =
             Target { resource: request.resource.clone(), namespace: request.namespace.clone(), name: name_in_path.to_owned() };
         let manager = request.field_manager()?;
-        Ok(Self { writer, context: &request.context, manager, target, name_in_path, persistence: request.persistence()? })
+        let own = Self::own(writer, &request.context, target);
+        Ok(Self { manager, name_in_path, persistence: request.persistence()?, api_request: Some(request), ..own })
     }
 
     /// A write of the server itself.
     pub fn own(writer: &'a Writer, context: &'a RequestContext, target: Target) -> Self {
-        Self { writer, context, manager: OWN_MANAGER, target, name_in_path: "", persistence: Persistence::Stored }
+        Self {
+            writer,
+            context,
+            manager: OWN_MANAGER,
+            target,
+            name_in_path: "",
+            persistence: Persistence::Stored,
+            api_request: None,
+            attempts: None,
+        }
     }
 
     pub fn objects(&self) -> &'a Objects {
@@ -129,7 +147,14 @@ impl<'a> Write<'a> {
 
     /// What admission sees of this write.
     pub fn request(&self) -> WriteRequest<'_> {
-        WriteRequest { objects: self.objects(), context: self.context, target: &self.target, name_in_path: self.name_in_path }
+        let Self { context, target, name_in_path, .. } = self;
+        WriteRequest {
+            objects: self.objects(),
+            context,
+            target,
+            name_in_path,
+            is_dry_run: self.persistence == Persistence::DryRun,
+        }
     }
 
     pub fn access(&self) -> &'a Access {
@@ -143,16 +168,39 @@ impl<'a> Write<'a> {
     /// Reads the object, plans the change and writes it. Starts again when the object has changed in between, for as long as the
     /// caller waits.
     pub async fn run(&self, modification: &mut dyn Modification) -> Result<WriteOutcome, Status> {
+        let attempts = Attempts::default();
+        let mut write = Write { attempts: Some(&attempts), ..self.clone() };
+        loop {
+            let outcome = write.run_under_name(modification, &attempts).await;
+            match attempts.take_interruption() {
+                Some(Interruption::Renamed(name)) => write.target.name = name,
+                _ => return outcome,
+            }
+        }
+    }
+
+    async fn run_under_name(&self, modification: &mut dyn Modification, attempts: &Attempts) -> Result<WriteOutcome, Status> {
         let Self { writer, target, .. } = self;
         let objects = self.objects();
         let key = target.key();
         let is_dry_run = self.persistence == Persistence::DryRun;
-        // A webhook can be slow. Such a write plans as rarely as possible, and takes no turn that other kinds could wait for.
-        let has_webhook = self.converter().is_some();
-        let mut turns = Turns::default();
-        let mut basis = if is_dry_run || has_webhook { self.newest().await? } else { self.local().await? };
+        // A webhook can be slow. Such a write plans as rarely as possible, and holds no turn that others could wait for.
+        let has_converter = self.converter().is_some();
+        let mut turns = if has_converter { Turns::never() } else { Turns::default() };
+        let mut basis = if is_dry_run || has_converter { self.newest().await? } else { self.local().await? };
         loop {
+            let seen = basis.current.as_ref().map_or(Revision::default(), |current| current.revision);
+            attempts.begin(seen, basis.is_newest && !turns.is_holding());
             let planned = self.plan(basis.current.as_ref(), modification).await;
+            match planned.is_err().then(|| attempts.take_interruption()).flatten() {
+                Some(Interruption::WantsCall) => {
+                    turns.give_up_if_holding();
+                    basis = self.newest().await?;
+                    continue;
+                }
+                Some(renamed) => return Err(attempts.interrupt(renamed)),
+                None => {}
+            }
             let is_a_change = matches!(planned, Ok(EncodedPlan { is_unchanged: false, .. }));
             if !basis.is_newest && !is_a_change {
                 basis = self.newest().await?;
@@ -163,11 +211,10 @@ impl<'a> Write<'a> {
             if planned.is_unchanged && objects.encrypted().has_old_key(&key).await.map_err(|error| status_of(&error))? {
                 planned.is_unchanged = false;
             }
-            let seen = basis.current.as_ref().map_or(Revision::default(), |current| current.revision);
             if planned.is_unchanged || is_dry_run {
                 return planned.into_outcome(&target.resource, seen);
             }
-            if !has_webhook && turns.waited_for_quota(writer, target, &planned.extras).await {
+            if turns.waited_for_quota(writer, target, &planned.extras).await {
                 basis.current = writer.read_local(target).await?;
                 continue;
             }
@@ -181,7 +228,7 @@ impl<'a> Write<'a> {
                 return planned.into_outcome(&target.resource, result.revision);
             }
             basis = self.after_conflict(result).await?;
-            if !has_webhook && turns.waited_after_conflict(writer, &key).await {
+            if turns.waited_after_conflict(writer, &key).await {
                 basis = self.local().await?;
             }
         }

@@ -1,13 +1,14 @@
 //! Writes that the server makes itself. They go through the same phases as those of clients.
 
 use async_trait::async_trait;
-use serde_json::Value;
-use trireme_kinds::{registry::Part, status::Status};
+use serde_json::{Value, json};
+use trireme_kinds::{names::BuiltIn, registry::Part, status::Status};
 
 use super::phases::{plan_create, plan_update};
 use crate::{
-    http::decode_body,
-    objects::target::Current,
+    caller::context::{Origin, RequestContext},
+    http::{decode_body, request::Persistence},
+    objects::target::{Current, Target},
     write::{Modification, Plan, Write},
 };
 
@@ -16,6 +17,22 @@ impl Write<'_> {
     pub async fn create_if_missing(&self, mut object: Value) -> Result<(), Status> {
         decode_body::decode(&self.target.resource, &mut object)?;
         self.run(&mut CreateIfMissing(object)).await.map(drop)
+    }
+
+    /// Creates the namespace of the target unless it exists (Kubernetes' NamespaceAutoProvision admission plugin).
+    pub(super) async fn provision_namespace(&self) -> Result<(), Status> {
+        let objects = self.objects();
+        let (Some(name), Some(resource)) = (self.target.namespace.clone(), objects.resource(BuiltIn::Namespaces)) else {
+            return Ok(());
+        };
+        if self.persistence == Persistence::DryRun || objects.cached(BuiltIn::Namespaces, &name).is_some() {
+            return Ok(());
+        }
+        let context = RequestContext { origin: Origin::InternalLoop, ..RequestContext::master("system:apiserver") };
+        let namespace = json!({ "metadata": { "name": name } });
+        let write = Write::own(self.writer, &context, Target { resource: resource.clone(), namespace: None, name });
+        write.create_if_missing(namespace).await.map_err(|status| self.target.forbidden(&status.message))?;
+        objects.catch_up().await
     }
 
     /// Changes a part of the object. `change` is called again when somebody else was faster.

@@ -13,7 +13,7 @@ use trireme_schema::managed::restore_times_if_unchanged;
 
 use super::loop_rights::authorize_loop;
 use crate::{
-    admission::Draft,
+    admission::{Draft, Plugin, dynamic::Operation},
     objects::{
         metadata,
         target::{Current, Target},
@@ -35,8 +35,13 @@ pub async fn plan_create(write: &Write<'_>, mut object: Value) -> Result<Plan, S
 /// [`plan_create`] for an object whose managed fields are up to date.
 pub async fn plan_create_with_owners(write: &Write<'_>, mut object: Value) -> Result<Plan, Status> {
     let Write { writer, target, .. } = write;
+    if write.admission().provisions_namespaces() {
+        Box::pin(write.provision_namespace()).await?;
+    }
+    let has_generated_name = metadata::name(&object).is_empty();
     metadata::fill_new(&mut object, target.namespace.as_deref(), &target.name, writer.objects.new_uid(), writer.objects.now());
-    let mut draft = Draft::new(object, None, Part::Main);
+    let mut draft = Draft { has_generated_name, ..Draft::new(object, None, Part::Main) };
+    draft.dynamic_request = write.dynamic_request_for(Operation::Create, Part::Main);
     prepare_and_validate(write, &mut draft).await?;
     write.admission().finish(&write.request(), &mut draft).await?;
     Ok(Plan { change: Change::Put(draft.object), extras: draft.extras, warnings: draft.warnings })
@@ -58,8 +63,10 @@ pub async fn plan_update_with_owners(write: &Write<'_>, mut new: Value, current:
     check_version(&write.target, &new, current)?;
     metadata::carry_over(&mut new, old);
     let mut draft = Draft::new(new, Some(old), part);
+    draft.dynamic_request = write.dynamic_request_for(Operation::Update, part);
     prepare_and_validate(write, &mut draft).await?;
     if completes_deletion(&write.target.resource, &draft.object) {
+        write.admission().dynamic().review(&write.request(), &mut draft).await?;
         // The old object has the allocated values. Those in the update may be false.
         let extras = write.admission().release(&write.request(), old).await?;
         return Ok(Plan { change: Change::Remove(draft.object), extras, warnings: draft.warnings });

@@ -40,6 +40,10 @@ impl Writer {
         }
     }
 
+    pub fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
     /// As [`Objects::read_local`], in the version of the target.
     pub(super) async fn read_local(&self, target: &Target) -> Result<Option<Current>, Status> {
         self.decode(target, self.objects.read_local(target).await?).await

@@ -1,5 +1,7 @@
 //! Tests of an API server over a store in memory. They are one program, because linking takes longer than most of them.
 
+mod admission;
+mod aggregation;
 mod apply;
 mod audit;
 mod authentication;
@@ -14,6 +16,7 @@ mod dry_run;
 mod encryption;
 mod every_kind;
 mod evictions;
+mod fairness;
 mod fuzz;
 mod hostile_clients;
 mod impersonation;

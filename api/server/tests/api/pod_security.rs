@@ -30,7 +30,8 @@ async fn the_default_level_applies_to_all_that_are_not_exempt() {
         std::fs::write(folder.path().join(name), text).unwrap();
     }
     let server = TestServer::configured(empty_store(), |config| {
-        config.security.pod_security = PodSecurityConfig::load(&config.security.files, &folder.path().join("admission")).unwrap();
+        config.security.admission.pod_security =
+            PodSecurityConfig::load(&config.security.files, &folder.path().join("admission")).unwrap();
     })
     .await;
     server.post("/apis/node.k8s.io/v1/runtimeclasses", &json!({ "metadata": { "name": "box" }, "handler": "box" })).await;

@@ -56,7 +56,7 @@ async fn limited_resources_need_a_quota_that_covers_them() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, LIMITS).unwrap();
     let server = TestServer::configured(empty_store(), |config| {
-        config.security.limited_resources = LimitedResources::load(&config.security.files, file.path()).unwrap();
+        config.security.admission.limited_resources = LimitedResources::load(&config.security.files, file.path()).unwrap();
     });
     let server = server.await.leading();
     let create = async |namespace: &str, class: Option<&str>| {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use trireme_primitives::names;
 use trireme_schema::json::Json;
 
+use super::expressions::{Compiler, Role};
 use crate::{cells, features::Gate, kind::Kind, registry::Context, validation::Field};
 
 pub const FAILURE_POLICIES: &[&str] = &["Fail", "Ignore"];
@@ -14,7 +15,7 @@ pub const REINVOCATION_POLICIES: &[&str] = &["IfNeeded", "Never"];
 const RESERVED_SUFFIX: &str = ".static.k8s.io";
 
 pub fn kind(name: &'static str) -> Kind {
-    Kind::new("admissionregistration.k8s.io/v1", name).put_needs_version().without_effect()
+    Kind::new("admissionregistration.k8s.io/v1", name).put_needs_version()
 }
 
 pub fn count_column(name: &str, path: &'static str) -> cells::TableColumn {
@@ -108,11 +109,14 @@ fn validate_resources(resources: &Field) {
     }
 }
 
-pub fn validate_conditions(conditions: &Field) {
+/// `owner` is a webhook, or the spec of a policy.
+pub fn validate_conditions(owner: &Field) {
+    let conditions = owner.at("matchConditions");
+    let compiler = Compiler::for_conditions(owner);
     conditions.max_items(64);
     let mut seen = HashSet::new();
     for condition in conditions.each() {
-        validate_expression(&condition.at("expression"), "");
+        validate_expression(&condition.at("expression"), &compiler, Role::Condition, "");
         let name = condition.at("name");
         if name.require() {
             name.syntax(names::is_qualified_name);
@@ -121,6 +125,10 @@ pub fn validate_conditions(conditions: &Field) {
     }
 }
 
-pub fn validate_expression(expression: &Field, if_missing: &str) {
-    if expression.text().trim().is_empty() { expression.missing(if_missing) } else { expression.cel_syntax() }
+pub fn validate_expression(expression: &Field, compiler: &Compiler, role: Role, if_missing: &str) {
+    if expression.text().trim().is_empty() {
+        expression.missing(if_missing);
+    } else if let Err(why) = compiler.compile(expression.text(), role) {
+        expression.invalid(why);
+    }
 }

@@ -1,8 +1,10 @@
 //! Admission webhooks and admission policies.
 
 mod bindings;
+pub mod expressions;
 mod matching;
 mod policies;
+pub mod type_checking;
 mod webhooks;
 
 use crate::kind::Kind;

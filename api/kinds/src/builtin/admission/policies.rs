@@ -6,7 +6,10 @@ use serde_json::Value;
 use trireme_primitives::names;
 use trireme_schema::json::Json;
 
-use super::matching::{self, validate_expression};
+use super::{
+    expressions::{Compiler, Role},
+    matching::{self, validate_expression},
+};
 use crate::{
     cells,
     kind::Kind,
@@ -14,6 +17,8 @@ use crate::{
     validation::Field,
 };
 
+/// Kubernetes has no limit. The time to compile grows with the square of their number.
+const VARIABLES_LIMIT: usize = 1000;
 const AUDIT_ANNOTATION_LIMIT: usize = 20;
 const AUDIT_EXPRESSION_LIMIT_BYTES: usize = 5 * 1024;
 const CEL_KEYWORDS: &str =
@@ -46,7 +51,7 @@ fn kind(name: &'static str, count: cells::TableColumn) -> Kind {
 fn validate_validating(policy: &Field, old: Option<&Value>, context: &Context) {
     let spec = policy.at("spec");
     validate_scope(&spec);
-    validate_conditions_and_variables(&spec);
+    let compiler = validate_conditions_and_variables(&spec);
     let lists = ["validations", "auditAnnotations"].map(|name| spec.at(name));
     if lists.iter().all(|list| list.is_zero()) {
         for list in lists.iter() {
@@ -55,9 +60,9 @@ fn validate_validating(policy: &Field, old: Option<&Value>, context: &Context) {
     }
     let [validations, annotations] = lists;
     for validation in validations.each() {
-        validate_validation(&validation);
+        validate_validation(&validation, &compiler);
     }
-    validate_audit_annotations(&annotations, policy.at("metadata.name").text());
+    validate_audit_annotations(&annotations, &compiler, policy.at("metadata.name").text());
     matching::validate_name(policy, old, context);
 }
 
@@ -65,10 +70,10 @@ fn validate_mutating(policy: &Field, old: Option<&Value>, context: &Context) {
     let spec = policy.at("spec");
     validate_scope(&spec);
     matching::validate_mutating_operations(&spec.at("matchConstraints"));
-    validate_conditions_and_variables(&spec);
+    let compiler = validate_conditions_and_variables(&spec);
     spec.at("mutations").require_because("mutations must contain at least one item");
     for mutation in spec.at("mutations").each() {
-        validate_mutation(&mutation);
+        validate_mutation(&mutation, &compiler);
     }
     spec.at("reinvocationPolicy").required_one_of(matching::REINVOCATION_POLICIES);
     matching::validate_name(policy, old, context);
@@ -106,20 +111,29 @@ fn validate_api_version(field: &Field) {
     }
 }
 
-fn validate_conditions_and_variables(spec: &Field) {
-    matching::validate_conditions(&spec.at("matchConditions"));
-    for variable in spec.at("variables").each() {
+/// Returns the compiler for the other expressions.
+fn validate_conditions_and_variables(spec: &Field) -> Compiler {
+    matching::validate_conditions(spec);
+    let mut compiler = Compiler::for_policy(spec);
+    spec.at("variables").max_items(VARIABLES_LIMIT);
+    for variable in spec.at("variables").each().take(VARIABLES_LIMIT) {
         let name = variable.at("name");
         if name.text().trim().is_empty() {
             name.missing("name is not specified");
         } else if !names::is_c_identifier(name.text()).is_empty() || CEL_KEYWORDS.split(' ').any(|word| word == name.text()) {
             name.invalid("must be a valid CEL identifier");
         }
-        validate_expression(&variable.at("expression"), "expression is not specified");
+        let expression = variable.at("expression");
+        if expression.text().trim().is_empty() {
+            expression.missing("expression is not specified");
+        } else if let Err(why) = compiler.add_variable(&variable).program {
+            expression.invalid(why);
+        }
     }
+    compiler
 }
 
-fn validate_validation(validation: &Field) {
+fn validate_validation(validation: &Field, compiler: &Compiler) {
     let unless_blank = |name| {
         let field = validation.given(name)?;
         if field.text().trim().is_empty() {
@@ -128,9 +142,9 @@ fn validate_validation(validation: &Field) {
         }
         Some(field)
     };
-    validate_expression(&validation.at("expression"), "expression is not specified");
+    validate_expression(&validation.at("expression"), compiler, Role::Condition, "expression is not specified");
     if let Some(expression) = unless_blank("messageExpression") {
-        expression.cel_syntax();
+        validate_expression(&expression, compiler, Role::Message, "");
     }
     if let Some(message) = unless_blank("message").filter(|message| message.text().trim().contains(['\n', '\r'])) {
         message.invalid("must not contain line breaks");
@@ -138,7 +152,7 @@ fn validate_validation(validation: &Field) {
     validation.at("reason").optional_one_of(&["Forbidden", "Invalid", "RequestEntityTooLarge"]);
 }
 
-fn validate_audit_annotations(annotations: &Field, policy_name: &str) {
+fn validate_audit_annotations(annotations: &Field, compiler: &Compiler, policy_name: &str) {
     if annotations.items().len() > AUDIT_ANNOTATION_LIMIT {
         return annotations.invalid(format!("must not have more than {AUDIT_ANNOTATION_LIMIT} auditAnnotations"));
     }
@@ -154,21 +168,21 @@ fn validate_audit_annotations(annotations: &Field, policy_name: &str) {
         if expression.text().trim().len() > AUDIT_EXPRESSION_LIMIT_BYTES {
             expression.missing(format!("must not exceed {AUDIT_EXPRESSION_LIMIT_BYTES} bytes in length"));
         } else {
-            validate_expression(&expression, "valueExpression is not specified");
+            validate_expression(&expression, compiler, Role::AuditValue, "valueExpression is not specified");
         }
         key.unique_in(&mut seen);
     }
 }
 
-fn validate_mutation(mutation: &Field) {
+fn validate_mutation(mutation: &Field, compiler: &Compiler) {
     let patch_type = mutation["patchType"].text();
-    let (wanted, other) = match patch_type {
-        "JSONPatch" => ("jsonPatch", "applyConfiguration"),
-        "ApplyConfiguration" => ("applyConfiguration", "jsonPatch"),
+    let (wanted, other, role) = match patch_type {
+        "JSONPatch" => ("jsonPatch", "applyConfiguration", Role::JsonPatch),
+        "ApplyConfiguration" => ("applyConfiguration", "jsonPatch", Role::ApplyConfiguration),
         _ => return mutation.at("patchType").required_one_of(&["ApplyConfiguration", "JSONPatch"]),
     };
     match mutation.given(wanted) {
-        Some(patch) => validate_expression(&patch.at("expression"), ""),
+        Some(patch) => validate_expression(&patch.at("expression"), compiler, role, ""),
         None => mutation.at(wanted).missing(format!("must be specified when patchType is {patch_type}")),
     }
     if let Some(patch) = mutation.given(other) {

@@ -68,7 +68,7 @@ fn validate_webhook(webhook: &Field) {
     webhook.at("objectSelector").label_selector();
     webhook.at("reinvocationPolicy").optional_one_of(matching::REINVOCATION_POLICIES);
     webhook.at("clientConfig").webhook_client_config();
-    matching::validate_conditions(&webhook.at("matchConditions"));
+    matching::validate_conditions(webhook);
     validate_review_versions(&webhook.at("admissionReviewVersions"));
 }
 

@@ -17,7 +17,6 @@ pub fn kind() -> Kind {
         service => format!("{}/{}", service["namespace"].text(), service["name"].text()),
     };
     Kind::new("apiregistration.k8s.io/v1", "APIService")
-        .without_effect()
         .put_needs_version()
         .status_keeps_metadata()
         .name_rule(names::is_path_segment_name)

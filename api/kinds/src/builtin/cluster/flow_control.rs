@@ -13,7 +13,6 @@ use crate::{
 
 pub fn kind(name: &'static str) -> Kind {
     Kind::new("flowcontrol.apiserver.k8s.io/v1", name)
-        .without_effect()
         .generation(&["spec"])
         .status_keeps_metadata()
         .validate_part(Part::Status, validate_status)

@@ -27,7 +27,7 @@ use crate::{
         body::{RequestBody, ResponseBody},
     },
     limits::{
-        flow_control::CallerClass,
+        caller_class::CallerClass,
         stream_limit::StreamPermit,
         work_pool::{HEAVY_BYTES, WorkPool},
     },

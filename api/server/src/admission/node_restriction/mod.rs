@@ -49,8 +49,8 @@ impl Plugin for NodeRestriction {
         )
     }
 
-    /// Changes nothing. It runs in this phase to see the object as the node sent it, and also the update that removes an object.
-    async fn mutate(&self, write: &WriteRequest<'_>, draft: &mut Draft<'_>) -> Result<(), Status> {
+    /// In this phase it also sees the update that removes an object.
+    async fn check_sent(&self, write: &WriteRequest<'_>, draft: &Draft<'_>) -> Result<(), Status> {
         let Some(node) = write.context.user.node_name() else { return Ok(()) };
         let new = &draft.object;
         let refusal = match (write.target.resource.plural.as_ref(), draft.old) {

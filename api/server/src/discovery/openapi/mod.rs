@@ -30,7 +30,7 @@ const PIECE_BYTES: u64 = 64 * 1024;
 pub fn answer(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query) -> Result<Response<ResponseBody>, Status> {
     let mut documents = discovery.openapi.lock();
     let catalogue = discovery.objects.caches().catalogue();
-    documents.update(&catalogue, &discovery.version);
+    documents.update(&catalogue, discovery.api_services.current(), &discovery.version);
     let accept = parts.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let (path, format, content_type) = match route {
         Route::OpenApiV3(path) => (path.as_str(), Format::V3Json, JSON),
@@ -50,7 +50,9 @@ pub fn answer(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query
     let mut response = entity_tag::unless_known(parts, &hash, || {
         if *route == Route::OpenApiV3Index {
             let sections = documents.hashes().iter().filter(|(path, _)| *path != ALL_SECTIONS);
-            let paths: Value = sections.map(|(path, hash)| (path, json!({ "serverRelativeURL": url(path, hash) }))).collect();
+            let own = sections.map(|(path, hash)| (url(path, hash), path.clone()));
+            let foreign = documents.foreign_documents().map(|(path, query)| (format!("/openapi/v3/{path}{query}"), path));
+            let paths: Value = own.chain(foreign).map(|(url, path)| (path, json!({ "serverRelativeURL": url }))).collect();
             return Ok(respond::bytes(json!({ "paths": paths }).to_string().into(), JSON));
         }
         let compressed = documents.compressed(&catalogue, path, format).map_err(|error| Status::internal(error.to_string()))?;

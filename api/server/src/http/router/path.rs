@@ -13,6 +13,8 @@ pub enum Route {
     Version,
     Health(HealthRoute),
     Metrics,
+    /// `/metrics/slis`
+    HealthMetrics,
     OpenApiV2,
     OpenApiV3Index,
     /// `/openapi/v3/apis/apps/v1`, without the leading `/openapi/v3/`.
@@ -116,6 +118,7 @@ fn parse_segments(path: &str) -> Route {
         [] => Route::Root,
         ["version"] => Route::Version,
         ["metrics"] => Route::Metrics,
+        ["metrics", "slis"] => Route::HealthMetrics,
         ["livez", check @ ..] => health("livez", check),
         ["readyz", check @ ..] => health("readyz", check),
         ["healthz", check @ ..] => health("healthz", check),

@@ -2,7 +2,7 @@
 
 use std::{fmt::Display, net::SocketAddr, sync::Arc};
 
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
 use http_body::Body;
 use hyper::body::Incoming;
 use tokio_rustls::TlsConnector;
@@ -148,23 +148,30 @@ fn host(request: &StreamRequest) -> String {
 }
 
 fn forwarded_headers(request: &StreamRequest, links: &Links, path: &str) -> HeaderMap {
-    let mut headers = request.parts.headers.clone();
+    let mut headers = headers_for_next_server(&request.parts);
+    insert(&mut headers, header::HOST, &links.client_host);
+    insert(&mut headers, FORWARDED_URI, &format!("{}{path}", links.prefix));
+    headers
+}
+
+/// Those of the client without its credentials, and with its address.
+pub fn headers_for_next_server(parts: &Parts) -> HeaderMap {
+    let mut headers = parts.headers.clone();
     remove_connection_headers(&mut headers);
     remove_credentials(&mut headers);
-    let mut insert = |name: HeaderName, value: String| {
-        // They are parts of this request, so they are valid.
-        if let Ok(value) = HeaderValue::from_str(&value) {
-            headers.insert(name, value);
-        }
-    };
-    insert(header::HOST, links.client_host.clone());
-    insert(FORWARDED_URI, format!("{}{path}", links.prefix));
-    if let Some(ClientAddress(client)) = request.parts.extensions.get() {
-        let earlier = request.parts.headers.get_all(&FORWARDED_FOR).iter().filter_map(|value| value.to_str().ok());
+    if let Some(ClientAddress(client)) = parts.extensions.get() {
+        let earlier = parts.headers.get_all(&FORWARDED_FOR).iter().filter_map(|value| value.to_str().ok());
         let hops: Vec<String> = earlier.map(str::to_owned).chain([client.ip().to_canonical().to_string()]).collect();
-        insert(FORWARDED_FOR, hops.join(", "));
+        insert(&mut headers, FORWARDED_FOR, &hops.join(", "));
     }
     headers
+}
+
+/// The value is made of parts of a request, so it is valid.
+fn insert(headers: &mut HeaderMap, name: HeaderName, value: &str) {
+    if let Ok(value) = HeaderValue::from_str(value) {
+        headers.insert(name, value);
+    }
 }
 
 /// The answer for the client, whose links lead through the proxy.

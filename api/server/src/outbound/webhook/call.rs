@@ -6,7 +6,6 @@ use bytes::Bytes;
 use http::{Method, Uri};
 use serde_json::Value;
 use tokio_rustls::TlsConnector;
-use tokio_util::either::Either;
 use trireme_schema::{json::Json, normalize::decode_base64};
 
 use super::{
@@ -15,8 +14,8 @@ use super::{
 };
 use crate::{
     http::body::BoxError,
-    limits::{work_pool, work_pool::run_blocking},
-    outbound::{Outbound, pod_dialer::Destination},
+    limits::{seats::give_up_seat_if_slow, work_pool, work_pool::run_blocking},
+    outbound::{Outbound, service_endpoint::Server},
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -35,10 +34,23 @@ impl Outbound {
         let _waiting = client.admit(body.len()).ok_or(WebhookError::Busy)?;
         work_pool::let_others_start();
         let url = format!("{}?timeout={}s", url_of(config), timeout.as_secs());
-        let call = async { Call { outbound: self, client: &client, config, url: url.parse()?, body }.run().await };
-        let answer = tokio::time::timeout(timeout, call).await.unwrap_or_else(|_| Err("context deadline exceeded".into()));
-        answer.map_err(|why| WebhookError::Failed { url, why })
+        let call = async {
+            let call = Call::new(self, &client, config, &url)?;
+            let request = exchange::request(Method::POST, &call.url, body)?;
+            exchange::exchange(&client, call.server.pod_address(), request, call.connect()).await
+        };
+        give_up_seat_if_slow(within(timeout, call)).await.map_err(|why| WebhookError::Failed { url, why })
     }
+
+    /// Connects to a webhook, and sends nothing.
+    pub async fn check_webhook(&self, config: &Arc<Value>, timeout: Duration) -> Result<(), BoxError> {
+        let client = self.webhooks.get(config);
+        within(timeout, Call::new(self, &client, config, &url_of(config))?.connect()).await.map(drop)
+    }
+}
+
+pub async fn within<T>(timeout: Duration, call: impl Future<Output = Result<T, BoxError>>) -> Result<T, BoxError> {
+    tokio::time::timeout(timeout, call).await.unwrap_or_else(|_| Err("context deadline exceeded".into()))
 }
 
 struct Call<'a> {
@@ -46,27 +58,23 @@ struct Call<'a> {
     client: &'a Client,
     config: &'a Arc<Value>,
     url: Uri,
-    body: Bytes,
+    server: Server,
 }
 
-impl Call<'_> {
-    async fn run(&self) -> Result<Bytes, BoxError> {
-        let pod = self.config.get("service").map(|service| {
-            self.outbound.pod_of_service(service["namespace"].text(), service["name"].text(), &service["port"].to_string())
-        });
-        let pod = pod.transpose().map_err(|status| status.message)?;
-        let request = exchange::request(Method::POST, &self.url, self.body.clone())?;
-        exchange::exchange(self.client, pod.as_ref().map(Destination::address), request, self.connect(pod.as_ref())).await
+impl<'a> Call<'a> {
+    fn new(outbound: &'a Outbound, client: &'a Client, config: &'a Arc<Value>, url: &str) -> Result<Self, BoxError> {
+        let url: Uri = url.parse()?;
+        let server = match config.get("service") {
+            Some(service) => outbound.server_of_service(service).map_err(|status| status.message)?,
+            None => Server::Host(url.clone()),
+        };
+        Ok(Self { outbound, client, config, url, server })
     }
 
-    async fn connect(&self, pod: Option<&Destination>) -> Result<Sender, BoxError> {
+    async fn connect(&self) -> Result<Sender, BoxError> {
         let config = self.config.clone();
         let tls = self.client.tls.get_or_try_init(|| run_blocking(move || tls_connector(&config))).await?;
-        let stream = match pod {
-            Some(pod) => self.outbound.dial(pod).await?,
-            None => Either::Right(exchange::dial(&self.outbound.webhooks, &self.url).await?),
-        };
-        exchange::start_tls(stream, tls, exchange::host(&self.url)).await
+        self.outbound.connect_securely(&self.server, tls, exchange::host(&self.url)).await
     }
 }
 

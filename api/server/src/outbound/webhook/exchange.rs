@@ -19,7 +19,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use trireme_transport::{http1, tcp::TcpConnection, trusted_tls};
 
-use super::connections::{Client, Sender, WebhookClients};
+use super::{
+    connections::{Client, Sender, WebhookClients},
+    lenient_end,
+};
 use crate::http::body::{BoxError, REQUEST_LIMIT_BYTES, read_start};
 
 /// For the servers that flags name. Lookups block threads that the store needs, too, so all share one limit. The webhooks of custom
@@ -86,7 +89,7 @@ pub async fn exchange(
     Ok(bytes.into())
 }
 
-async fn send(mut sender: Sender, request: Request<Bytes>) -> hyper::Result<(Sender, Response<Incoming>)> {
+pub async fn send(mut sender: Sender, request: Request<Bytes>) -> hyper::Result<(Sender, Response<Incoming>)> {
     sender.ready().await?;
     let answer = sender.send_request(request.map(Full::new)).await?;
     Ok((sender, answer))
@@ -112,7 +115,7 @@ pub async fn start_tls(
     server_name: &str,
 ) -> Result<Sender, BoxError> {
     let name = ServerName::try_from(server_name.to_owned())?;
-    start(tls.connect(name, stream).await.map_err(|why| format!("tls: {why}"))?).await
+    start(lenient_end::wrap(tls.connect(name, stream).await.map_err(|why| format!("tls: {why}"))?)).await
 }
 
 /// Trusts the authorities in PEM, or those of the machine if `bundle` is empty.

@@ -26,12 +26,14 @@ use crate::{
 
 /// For all tries together.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(400)];
+const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(100);
 const UNSUPPORTED: [&str; 4] = ["exec", "auth-provider", "password", "proxy-url"];
 
 pub struct KubeconfigWebhook {
     url: Uri,
     pub(crate) server_name: String,
+    /// The second and last one is four times as long.
+    pub(crate) first_retry_pause: Duration,
     skips_verification: bool,
     // These four are empty if the kubeconfig has none.
     authority: WatchedFile<String>,
@@ -74,6 +76,7 @@ impl KubeconfigWebhook {
         let webhook = Self {
             server_name: cluster["tls-server-name"].as_str().unwrap_or(exchange::host(&url)).to_owned(),
             url,
+            first_retry_pause: FIRST_RETRY_PAUSE,
             skips_verification: cluster["insecure-skip-tls-verify"].flag(),
             authority: pem(cluster, "certificate-authority")?,
             certificate: pem(user, "client-certificate")?,
@@ -104,7 +107,7 @@ impl KubeconfigWebhook {
     /// Sends JSON, and returns the body of a 2xx answer. It retries failures that may pass. The caller limits concurrent calls.
     pub(crate) async fn post(&self, body: Bytes) -> Result<Bytes, BoxError> {
         let tries = async {
-            for pause in RETRY_PAUSES {
+            for pause in [self.first_retry_pause, 4 * self.first_retry_pause] {
                 let error = match self.post_once(body.clone()).await {
                     Ok(answer) => return Ok(answer),
                     Err(error) => error,

@@ -4,5 +4,6 @@ pub mod call;
 pub mod connections;
 pub mod exchange;
 pub mod kubeconfig;
+mod lenient_end;
 pub mod review;
 pub mod review_status;

@@ -22,6 +22,7 @@ use trireme_schema::json::Json;
 use crate::support::{
     Authority, TestServer, empty_store,
     http::{answer, serve, start_agent},
+    webhook::Webhook,
 };
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -189,5 +190,40 @@ async fn metadata_has_no_content_of_secrets_and_no_huge_names() {
     server.post(MAPS, &json!({ "metadata": { "name": "x".repeat(1_000_000) } })).await;
     for event in audited.events(3).await.iter().map(Value::to_string) {
         assert!(!event.contains(password) && event.len() < 16_000, "{event:.2000}");
+    }
+}
+
+#[tokio::test]
+async fn webhooks_and_policies_annotate_the_event() {
+    let audited = Audited::start(&policy("level: Request, resources: [{resources: [configmaps]}]"), |_| {}).await;
+    let webhook = Webhook::start().await;
+    let rules = json!([{ "operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"] }]);
+    let mut webhooks = [webhook.entry("a", "warn/x"), webhook.entry("b", "annotate/k"), webhook.entry("c", "broken")];
+    for entry in &mut webhooks {
+        entry.set("rules", rules.clone());
+        entry.set("failurePolicy", "Ignore");
+    }
+    let note = json!({ "key": "name", "valueExpression": "string(object.metadata.name)" });
+    let checks = json!({ "matchConstraints": { "resourceRules": rules }, "validations": [{ "expression": "false" }], "auditAnnotations": [note] });
+    for (plural, field, value) in [
+        ("mutatingwebhookconfigurations", "webhooks", json!(webhooks)),
+        ("validatingadmissionpolicies", "spec", checks),
+        ("validatingadmissionpolicybindings", "spec", json!({ "policyName": "p", "validationActions": ["Audit"] })),
+    ] {
+        let object = json!({ "metadata": { "name": "p" }, field: value });
+        let created = audited.server.post(&format!("/apis/admissionregistration.k8s.io/v1/{plural}"), &object).await;
+        assert_eq!(created.code, 201, "{}", created.message());
+    }
+    assert_eq!(audited.server.post(MAPS, &json!({ "metadata": { "name": "m" } })).await.code, 201);
+    let annotations = audited.events(1).await[0]["annotations"].take();
+    for (key, part) in [
+        ("a.example.com/seen", "x"),
+        ("mutation.webhook.admission.k8s.io/round_0_index_1", r#""mutated":true"#),
+        ("patch.webhook.admission.k8s.io/round_0_index_1", "/metadata/annotations"),
+        ("failed-open.mutation.webhook.admission.k8s.io/round_0_index_2", "c.example.com"),
+        ("p/name", "m"),
+        ("validation.policy.admission.k8s.io/validation_failure", "failed expression: false"),
+    ] {
+        assert!(annotations[key].text().contains(part), "{key}: {annotations}");
     }
 }

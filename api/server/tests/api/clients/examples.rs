@@ -1,8 +1,15 @@
 //! The programs in `examples/` do what their README says. The server has no controllers, so only they act.
 
-use serde_json::json;
+use std::process::Stdio;
 
-use crate::support::program::Program;
+use rcgen::ExtendedKeyUsagePurpose;
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use crate::{
+    aggregation,
+    support::{Authority, program::Program},
+};
 
 #[tokio::test]
 async fn secrets_with_short_passwords_are_deleted() {
@@ -78,4 +85,54 @@ async fn the_operator_follows_a_website_from_creation_to_deletion() {
         kubectl.run("get configmap website-directory -o jsonpath={.data}").await,
         r#"{"blog":"http://blog-site.default"}"#
     );
+}
+
+#[tokio::test]
+async fn an_operator_on_kopf_registers_and_answers_both_kinds_of_webhook() {
+    let kubectl = Program::kubectl().await;
+    kubectl.define("operator").await;
+    let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    kubectl.file("tls.crt", &own.cert.pem());
+    kubectl.file("tls.key", &own.signing_key.serialize_pem());
+    let _running = kubectl.python().spawn("-m kopf run --standalone --all-namespaces examples/webhooks/website_rules.py");
+    let hooks = "get mutatingwebhookconfigurations,validatingwebhookconfigurations -o jsonpath={..rules[0].resources[0]}";
+    kubectl.wait_for(hooks, "websites websites").await;
+
+    kubectl
+        .file("blog.yaml", "apiVersion: example.com/v1\nkind: Website\nmetadata: {name: blog}\nspec: {html: news, replicas: 1}");
+    let created = kubectl.output("create -f blog.yaml -o jsonpath={.metadata.annotations}").await;
+    assert_eq!(String::from_utf8_lossy(&created.stderr), "Warning: one replica does not survive the loss of a zone\n");
+    assert_eq!(String::from_utf8_lossy(&created.stdout), r#"{"example.com/author":"admin"}"#);
+    kubectl.wait_for("get websites -l example.com/welcomed=blog -o name", "website.example.com/blog\n").await;
+    let refusal = kubectl.fail(r#"patch website blog --type=merge -p={"spec":{"replicas":6}}"#).await;
+    assert!(refusal.contains("denied the request: at most 5 replicas"), "{refusal}");
+}
+
+#[tokio::test]
+async fn the_aggregated_server_greets_the_caller() {
+    let authority = Authority::new();
+    let server = aggregation::cluster(&authority).await;
+    server
+        .until("/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication", |map| map["kind"] == "ConfigMap")
+        .await;
+    let kubectl = Program::kubectl_for(server, &authority).await;
+    kubectl.run("create serviceaccount greetings").await;
+    kubectl.run("apply --dry-run=server -f examples/aggregated/greetings.yaml").await;
+    aggregation::register(&kubectl.server, "v1.hello.example.com", &authority).await;
+    let (certificate, key) = authority.issue("greetings", None, &["s.default.svc"], ExtendedKeyUsagePurpose::ServerAuth);
+    kubectl.file("tls.crt", &certificate);
+    kubectl.file("tls.key", &key);
+    let lines_of = |program: &Program, arguments: &str| {
+        let mut running = program.command(arguments).stdout(Stdio::piped()).spawn().unwrap();
+        (BufReader::new(running.stdout.take().unwrap()).lines(), running)
+    };
+    let (mut output, _running) = lines_of(&kubectl.python(), "examples/aggregated/greetings.py 127.0.0.1:0 tls.crt tls.key");
+    aggregation::add_endpoint(&kubectl.server, output.next_line().await.unwrap().expect("a port").parse().unwrap()).await;
+
+    kubectl.run("wait apiservice/v1.hello.example.com --for=condition=Available").await;
+    kubectl.wait_for("get greeting you -o jsonpath={.text}", "Hello, admin!").await;
+    let (mut events, _watching) = lines_of(&kubectl, "get --raw /apis/hello.example.com/v1/greetings?watch=true");
+    for expected in ["ADDED", "MODIFIED"] {
+        assert!(events.next_line().await.unwrap().expect("an event").contains(expected));
+    }
 }

@@ -1,5 +1,6 @@
 //! The same requests get the same answers as from kube-apiserver. See `README.md`.
 
+mod admission;
 pub mod compare;
 mod generated;
 pub mod peer;
@@ -10,10 +11,11 @@ pub mod steps;
 use std::{fs, path::Path};
 
 use serde_json::Value;
+use trireme_apiserver::{AdmissionSettings, PluginSwitches, WatchedFiles};
 use trireme_schema::{json::Json, parse::parse_yaml};
 
 use self::{peer::Peer, steps::Session};
-use crate::support::TestServer;
+use crate::support::{TestServer, empty_store};
 
 macro_rules! case_files {
     ($($name:ident)*) => {$(
@@ -26,8 +28,19 @@ macro_rules! case_files {
 
 case_files! {
     admission_registration alpha_groups alpha_pods apply auth authorization autoscaling cluster_settings core_kinds custom_objects
-    definitions devices evictions jobs networking plugins pod_security pod_spec pods quotas requests resize service_accounts
+    definitions devices evictions jobs networking optional_plugins plugins pod_security pod_spec pods quotas requests resize service_accounts
     storage workloads yaml_bodies
+}
+
+const OPTIONAL_PLUGINS: &str = "AlwaysPullImages,DenyServiceExternalIPs,EventRateLimit,ExtendedResourceToleration,\
+    LimitPodHardAntiAffinityTopology,NamespaceAutoProvision,OwnerReferencesPermissionEnforcement,PodNodeSelector,PodTolerationRestriction";
+
+async fn with_optional_plugins() -> TestServer {
+    let switches =
+        PluginSwitches::new(&Vec::from_iter(OPTIONAL_PLUGINS.split(',').map(str::to_owned)), &[]).expect("known plug-ins");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/api/parity/cases/optional_plugins.config.yaml");
+    let settings = AdmissionSettings::load(switches, &WatchedFiles::default(), Some(&path)).expect("settings");
+    TestServer::configured(empty_store(), |config| config.security.admission = settings).await
 }
 
 async fn check_file(name: &str) {
@@ -44,7 +57,11 @@ pub async fn check(name: &str, steps: &[Value]) {
     }
     let recorded = fs::read_to_string(path).expect("recorded answers");
     assert_eq!(recorded.lines().count(), steps.len(), "the steps have changed; record the answers again");
-    let server = if name.starts_with("alpha") { TestServer::with_all_kinds().await } else { TestServer::start().await };
+    let server = match name {
+        "optional_plugins" => with_optional_plugins().await,
+        _ if name.starts_with("alpha") => TestServer::with_all_kinds().await,
+        _ => TestServer::start().await,
+    };
     let server = server.leading_without_controllers();
     let answers = Session::run(Peer(server.client()), steps).await;
     let mut report = String::new();

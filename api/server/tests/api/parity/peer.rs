@@ -15,6 +15,7 @@ impl Peer {
         let mut config =
             kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.expect("a context");
         config.proxy_url = None;
+        config.default_retry = false;
         let _ = rustls::crypto::ring::default_provider().install_default();
         Some(Self(config.try_into().expect("a client")))
     }
@@ -47,8 +48,11 @@ impl Peer {
         let (parts, body) = self.0.send(request).await.expect("an answer").into_parts();
         let body = body.collect().await.expect("a body").to_bytes();
         let mut body: Value = serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into());
-        let warnings = parts.headers.get_all("warning").iter().filter_map(|warning| warning.to_str().ok());
-        warnings.skip_while(|warning| !warning.contains("PodSecurity")).for_each(|warning| body.push("warnings", warning));
+        let warnings = || parts.headers.get_all("warning").iter().filter_map(|warning| warning.to_str().ok());
+        if body.is_object() {
+            warnings().for_each(|warning| body.push("all-warnings", warning));
+        }
+        warnings().skip_while(|warning| !warning.contains("PodSecurity")).for_each(|warning| body.push("warnings", warning));
         (parts.status.as_u16(), body)
     }
 

@@ -36,21 +36,31 @@ pub struct Session {
 impl Session {
     /// The answers to the steps, in the form in which they are compared.
     pub async fn run(peer: Peer, steps: &[Value]) -> Vec<Value> {
+        let mut session = Self::start(peer).await;
+        let mut answers = Vec::new();
+        for step in steps {
+            let (code, mut body) = session.step(step).await;
+            body.remove_at("all-warnings");
+            answers.push(comparable(code, body));
+        }
+        answers
+    }
+
+    pub async fn start(peer: Peer) -> Self {
         let (code, _) = peer.json("POST", "/api/v1/namespaces", &json!({ "metadata": { "name": "parity" } })).await;
         assert_eq!(code, 201, "the server must not have run any steps before");
         // With a token volume, most steps that replace the containers of a pod would fail for the missing mount.
         let account = json!({ "metadata": { "name": "default" }, "automountServiceAccountToken": false });
         peer.json("POST", "/api/v1/namespaces/parity/serviceaccounts", &account).await;
-        let mut session = Self { peer, chosen: Value::Null, object: Value::Null };
-        let mut answers = Vec::new();
-        for step in steps {
-            let (code, body) = session.send(step).await;
-            if code == 201 && step.at("create.kind") == "CustomResourceDefinition" {
-                session.wait_until_established(step).await;
-            }
-            answers.push(comparable(code, body));
+        Self { peer, chosen: Value::Null, object: Value::Null }
+    }
+
+    pub async fn step(&mut self, step: &Value) -> (u16, Value) {
+        let (code, body) = self.send(step).await;
+        if code == 201 && step.at("create.kind") == "CustomResourceDefinition" {
+            self.wait_until_established(step).await;
         }
-        answers
+        (code, body)
     }
 
     async fn send(&mut self, step: &Value) -> (u16, Value) {
@@ -78,7 +88,11 @@ impl Session {
             "try" => {
                 (changed(&merge_patch(object, &json!({ "metadata": { "name": format!("try-{name}") } })).unwrap()), "dryRun=All")
             }
-            "put" => (changed(&self.peer.json("GET", path.trim_end_matches("/finalize"), &Value::Null).await.1), ""),
+            "put" => {
+                let mut stored = self.peer.json("GET", path.trim_end_matches("/finalize"), &Value::Null).await.1;
+                stored.remove_at("all-warnings");
+                (changed(&stored), "")
+            }
             "apply" => {
                 let mut body = step[verb].clone();
                 body.set_default("apiVersion", self.api_version(step));

@@ -34,7 +34,8 @@ where
                 match tls {
                     None => serve_connection(stream, handle).await,
                     Some(tls) => {
-                        let stream = tokio_rustls::TlsAcceptor::from(tls).accept(stream).await.expect("TLS");
+                        // A client may not trust the certificate.
+                        let Ok(stream) = tokio_rustls::TlsAcceptor::from(tls).accept(stream).await else { return };
                         serve_connection(stream, handle).await;
                     }
                 }

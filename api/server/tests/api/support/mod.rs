@@ -6,6 +6,7 @@ pub mod http;
 pub mod program;
 pub mod roles;
 pub mod store;
+pub mod webhook;
 
 use std::{
     net::SocketAddr,

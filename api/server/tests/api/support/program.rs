@@ -23,7 +23,7 @@ pub struct Program {
     path: PathBuf,
     home: Arc<TempDir>,
     /// The server runs until its last program is dropped.
-    _server: Arc<TestServer>,
+    pub server: Arc<TestServer>,
 }
 
 /// A file that `cargo xtask packages test` installs.
@@ -56,7 +56,7 @@ impl Program {
             std::os::unix::fs::symlink(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), home.path().join(name))
                 .expect("a link");
         }
-        let kubectl = Self { path: "kubectl".into(), home: Arc::new(home), _server: Arc::new(server) };
+        let kubectl = Self { path: "kubectl".into(), home: Arc::new(home), server: Arc::new(server) };
         kubectl.file("kubeconfig", &kubeconfig);
         kubectl
     }

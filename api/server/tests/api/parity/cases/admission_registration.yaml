@@ -43,7 +43,7 @@
 - try: { spec: { variables: [{}, { name: if, expression: "1" }], validations: [{ message: " ", messageExpression: " ", reason: x }, { expression: "true", message: "a\nb" }] } }
 - try: { spec: { auditAnnotations: [{ key: "a b" }, { key: "a b", valueExpression: "'a'" }] } }
 - try: { spec: { validations: [{ expression: "1 +" }] } }
-- { try: { spec: { validations: [{ expression: "1" }] } }, differs: only the syntax of the expression is checked }
+- try: { spec: { validations: [{ expression: "1" }] } }
 - patch: { spec: { failurePolicy: Ignore, paramKind: { apiVersion: v1, kind: ConfigMap } } }
 - { patch: { status: { typeChecking: { expressionWarnings: [{}] }, conditions: [{ type: A, status: "True" }] } }, part: status }
 - { patch: { metadata: { labels: { a: b } }, status: { conditions: [{ type: A, status: "False", reason: e2e, lastTransitionTime: "2020-01-01T00:00:00Z" }] } }, part: status }

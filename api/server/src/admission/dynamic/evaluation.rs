@@ -1,0 +1,132 @@
+//! Evaluates the expressions of a policy or of match conditions for one request.
+//!
+//! Most are so cheap that they run on the request's own thread. The others start again on the work pool. Evaluation cannot wait, so
+//! it also starts again after the authorizer has answered its questions.
+
+use std::{
+    borrow::Cow,
+    cell::{Cell, RefCell},
+    collections::HashMap,
+    sync::Arc,
+};
+
+use serde_json::Value;
+use trireme_cel::{AccessCheck, AccessDecision};
+
+use super::{
+    expression::{Evaluator, Inputs, Needs},
+    matching::Subject,
+    request::Request,
+    state::Dynamic,
+    view::View,
+};
+use crate::{
+    access::authorization::{Attributes, Decision},
+    caller::user::UserInfo,
+    limits::caller_class::CallerClass,
+};
+
+/// About a millisecond. One question to the authorizer costs more.
+const LIGHT_BUDGET: u64 = 20_000;
+
+impl<'a> Inputs<'a> {
+    pub fn new(subject: &Subject<'_>, view: &'a View<'_>, params: &'a Value, needs: Needs) -> Self {
+        let request = subject.request;
+        let namespace = (needs.namespace && request.namespace.is_some()).then(|| subject.namespace().ok());
+        Self {
+            object: Cow::Borrowed(&view.object),
+            old: Cow::Borrowed(&view.old),
+            params: Cow::Borrowed(params),
+            request: if needs.request { request.to_json(&view.resource) } else { Value::Null },
+            namespace: namespace.flatten().map(|namespace| namespace.value()).unwrap_or_default(),
+            request_resource: AccessCheck::default(),
+        }
+    }
+
+    fn into_owned(self, request: &Request<'_>) -> Inputs<'static> {
+        let owned = |value: Cow<'_, Value>| Cow::Owned(value.into_owned());
+        let request_resource = AccessCheck {
+            group: request.resource.group.clone(),
+            resource: request.resource.plural.clone(),
+            subresource: request.subresource.to_owned(),
+            namespace: request.namespace_name().to_owned(),
+            name: request.name.to_owned(),
+            ..AccessCheck::default()
+        };
+        let Self { object, old, params, request, namespace, .. } = self;
+        Inputs { object: owned(object), old: owned(old), params: owned(params), request, namespace, request_resource }
+    }
+}
+
+type Answers = HashMap<AccessCheck, AccessDecision>;
+
+/// One run of a job.
+struct Run<T> {
+    result: T,
+    has_run_out: bool,
+    /// If there are any, the result is a guess.
+    unanswered: Vec<AccessCheck>,
+}
+
+fn run<T>(inputs: &Inputs<'_>, answers: &Answers, budget_limit: u64, job: impl Fn(&Evaluator<'_>) -> T) -> Run<T> {
+    let unanswered = RefCell::new(Vec::new());
+    let authorize = |check: &AccessCheck| {
+        answers.get(check).cloned().unwrap_or_else(|| {
+            unanswered.borrow_mut().push(check.clone());
+            AccessDecision::default()
+        })
+    };
+    let evaluator = Evaluator { inputs, authorize: &authorize, budget_limit, has_run_out: Cell::new(false) };
+    Run { result: job(&evaluator), has_run_out: evaluator.has_run_out.get(), unanswered: unanswered.take() }
+}
+
+impl Dynamic {
+    /// `job` can be called several times.
+    pub(super) async fn evaluate<T, Job>(&self, request: &Request<'_>, inputs: Inputs<'_>, job: Job) -> T
+    where
+        T: Send + 'static,
+        Job: Fn(&Evaluator<'_>) -> T + Clone + Send + Sync + 'static,
+    {
+        tokio::task::consume_budget().await;
+        let mut answers = Answers::new();
+        let light = run(&inputs, &answers, LIGHT_BUDGET, &job);
+        if !light.has_run_out {
+            return light.result;
+        }
+        let inputs = Arc::new(inputs.into_owned(request));
+        loop {
+            let work = {
+                let (inputs, answers, job) = (inputs.clone(), answers.clone(), job.clone());
+                move || run(&inputs, &answers, u64::MAX, job)
+            };
+            let full = self.work_pool.run(CallerClass::of(request.context), work).await;
+            if full.unanswered.is_empty() {
+                return full.result;
+            }
+            for check in full.unanswered {
+                let decision = Box::pin(self.decide(&request.context.user, &check)).await;
+                answers.insert(check, decision);
+            }
+        }
+    }
+
+    async fn decide(&self, caller: &UserInfo, check: &AccessCheck) -> AccessDecision {
+        let account = check.account.as_ref().map(|(namespace, name)| UserInfo::service_account(namespace, name));
+        let attributes = Attributes {
+            verb: &check.verb,
+            url: check.path.as_deref(),
+            group: &check.group,
+            version: "*",
+            resource: &check.resource,
+            subresource: &check.subresource,
+            namespace: &check.namespace,
+            name: &check.name,
+            field_selector: &check.field_selector,
+            label_selector: &check.label_selector,
+        };
+        match self.access.authorize(account.as_ref().unwrap_or(caller), &attributes).await {
+            Decision::Failed(status) => AccessDecision { error: status.message, ..AccessDecision::default() },
+            decision => AccessDecision { is_allowed: decision.is_allowed(), reason: decision.reason(), error: String::new() },
+        }
+    }
+}

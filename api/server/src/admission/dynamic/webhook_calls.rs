@@ -1,0 +1,205 @@
+//! Calls the webhooks that match a request: mutating ones in their order, validating ones all at once.
+
+use std::{borrow::Cow, sync::Arc};
+
+use futures::future::join_all;
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use tracing::Instrument;
+use trireme_kinds::status::Status;
+use trireme_primitives::names;
+use trireme_schema::{json::Json, patch::json_patch};
+
+use super::{
+    expression::Inputs,
+    matching::Subject,
+    metrics::CallResult,
+    reinvocation::Rounds,
+    request::Request,
+    state::Dynamic,
+    view::View,
+    webhook::{NumberedWebhook, Webhook},
+    webhook_answer::{self, WebhookAnswer},
+};
+use crate::{
+    caller::audit_notes::Level,
+    limits::{caller_class::CallerClass, work_pool::HEAVY_BYTES},
+};
+
+const ANNOTATION_DOMAIN: &str = "webhook.admission.k8s.io";
+
+impl Dynamic {
+    pub(super) async fn call_mutating_webhooks(
+        &self,
+        webhooks: &[NumberedWebhook],
+        subject: &Subject<'_>,
+        object: &mut Value,
+        rounds: &mut Rounds,
+    ) -> Result<(), Status> {
+        rounds.begin(object);
+        for (position, webhook) in webhooks {
+            let Some(view) = self.view_if_matching(webhook, subject, object).await? else { continue };
+            let key = position.to_string();
+            if !rounds.is_due(&key) {
+                continue;
+            }
+            let place = format!("{ANNOTATION_DOMAIN}/round_{}_index_{position}", rounds.number());
+            let patched = Box::pin(self.mutate_by(webhook, subject.request, view, &place)).await;
+            let audit = &subject.request.context.audit;
+            if audit.is_on() {
+                let mutated = matches!(patched, Ok(Some(_)));
+                let note = json!({ "configuration": webhook.configuration, "webhook": webhook.name, "mutated": mutated });
+                audit.annotate(&format!("mutation.{place}"), &note.to_string());
+            }
+            if let Some(patched) = patched? {
+                *object = patched;
+                rounds.on_change();
+            }
+            if webhook.is_reinvoked {
+                rounds.ask_for_second_call(key);
+            }
+        }
+        rounds.end(object);
+        Ok(())
+    }
+
+    /// The object in the request's version, if the webhook has changed it.
+    async fn mutate_by(
+        &self,
+        webhook: &Arc<Webhook>,
+        request: &Request<'_>,
+        view: View<'_>,
+        place: &str,
+    ) -> Result<Option<Value>, Status> {
+        let failed_open = format!("failed-open.mutation.{place}");
+        let Some(patch) = self.ask(webhook, request, &view, &failed_open).await? else { return Ok(None) };
+        if view.object.is_null() {
+            let why = "attempted to modify the object, which is not supported for this operation";
+            return Err(Status::internal_error(format!("admission webhook {:?} {why}", webhook.name)));
+        }
+        let mut patched = json_patch(&view.object, &patch).map_err(Status::internal_error)?;
+        view.decode(request, &mut patched)?;
+        if request.context.audit.level() >= Level::Request {
+            let mut note = json!({ "configuration": webhook.configuration, "webhook": webhook.name, "patchType": "JSONPatch" });
+            note.set("patch", patch);
+            request.context.audit.annotate(&format!("patch.{place}"), &note.to_string());
+        }
+        if patched == *view.object {
+            return Ok(None);
+        }
+        self.convert(request, Cow::Owned(patched), request.resource).await.map(|object| Some(object.into_owned()))
+    }
+
+    pub(super) async fn call_validating_webhooks(
+        &self,
+        webhooks: &[NumberedWebhook],
+        subject: &Subject<'_>,
+        object: &Value,
+    ) -> Result<(), Status> {
+        let mut matching = Vec::new();
+        for (_, webhook) in webhooks {
+            matching.extend(self.view_if_matching(webhook, subject, object).await?.map(|view| (webhook, view)));
+        }
+        let mut calls = Vec::new();
+        for (position, (webhook, view)) in matching.iter().enumerate() {
+            let failed_open = format!("failed-open.validating.{ANNOTATION_DOMAIN}/round_0_index_{position}");
+            calls.push(async move { self.ask(webhook, subject.request, view, &failed_open).await });
+        }
+        join_all(calls).await.into_iter().try_for_each(|answer| answer.map(drop))
+    }
+
+    async fn view_if_matching<'a>(
+        &self,
+        webhook: &Arc<Webhook>,
+        subject: &Subject<'a>,
+        object: &'a Value,
+    ) -> Result<Option<View<'a>>, Status> {
+        let Some(resource) = webhook.matcher.find(subject, object)? else { return Ok(None) };
+        let view = self.view(subject, object, resource).await?;
+        if webhook.conditions.is_empty() {
+            return Ok(Some(view));
+        }
+        let inputs = Inputs::new(subject, &view, &Value::Null, webhook.needs);
+        let own = webhook.clone();
+        match self.evaluate(subject.request, inputs, move |evaluator| own.conditions.hold(evaluator)).await {
+            Ok(holds) => Ok(holds.then_some(view)),
+            Err(_) if webhook.ignores_failures => Ok(None),
+            Err(why) => Err(Status::forbidden(subject.request.resource, subject.request.name, &why)),
+        }
+    }
+
+    /// Returns the webhook's patch. `failed_open` is the audit annotation for a failure that is ignored.
+    async fn ask(
+        &self,
+        webhook: &Arc<Webhook>,
+        request: &Request<'_>,
+        view: &View<'_>,
+        failed_open: &str,
+    ) -> Result<Option<Value>, Status> {
+        request.attempts.map(|attempts| attempts.before_call()).transpose()?;
+        let started = Instant::now();
+        let span = tracing::debug_span!("webhook", webhook = webhook.name);
+        let answer = self.exchange(webhook, request, view).instrument(span).await;
+        let result = match &answer {
+            Ok(answer) => answer.refusal.as_ref().map_or(CallResult::Allowed, |refusal| CallResult::Refused(refusal.code)),
+            Err(_) => CallResult::Failed,
+        };
+        self.metrics.observe_call(webhook, request.operation, result, started.elapsed());
+        let audit = &request.context.audit;
+        let answer = match answer.inspect_err(|why| webhook.log_failure(why)) {
+            Ok(answer) => answer,
+            Err(_) if webhook.ignores_failures => {
+                audit.annotate(failed_open, &webhook.name);
+                return Ok(None);
+            }
+            Err(why) => return Err(Status::internal_error(format!("failed calling webhook {:?}: {why}", webhook.name))),
+        };
+        for (key, value) in answer.audit_annotations.iter().filter(|_| audit.is_on()) {
+            let key = format!("{}/{key}", webhook.name);
+            if names::is_qualified_name(&key).is_empty() {
+                audit.annotate(&key, value);
+            }
+        }
+        for warning in &answer.warnings {
+            request.warn(warning);
+        }
+        answer.refusal.map_or(Ok(answer.patch), Err)
+    }
+
+    async fn exchange(&self, webhook: &Arc<Webhook>, request: &Request<'_>, view: &View<'_>) -> Result<WebhookAnswer, String> {
+        let uid = self.objects.new_uid().to_string();
+        let body = review(webhook, &uid, request, view).into();
+        let answer = Box::pin(self.outbound.call_webhook(&webhook.client_config, body, webhook.timeout)).await;
+        let answer = answer.map_err(|error| format!("failed to call webhook: {error}"))?;
+        if answer.len() <= HEAVY_BYTES {
+            return webhook_answer::read(webhook, &uid, &answer);
+        }
+        let webhook = webhook.clone();
+        // The webhook decides how much work its answer is, so it does not get the threads of a privileged caller.
+        self.work_pool.run(CallerClass::Others, move || webhook_answer::read(&webhook, &uid, &answer)).await
+    }
+}
+
+fn review(webhook: &Webhook, uid: &str, request: &Request<'_>, view: &View<'_>) -> Vec<u8> {
+    #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Review<'a> {
+        kind: &'static str,
+        api_version: String,
+        request: Asked<'a>,
+    }
+    #[derive(Serialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Asked<'a> {
+        uid: &'a str,
+        #[serde(flatten)]
+        attributes: Value,
+        object: &'a Value,
+        old_object: &'a Value,
+    }
+    let request = Asked { uid, attributes: request.to_json(&view.resource), object: &view.object, old_object: &view.old };
+    let api_version = format!("admission.k8s.io/{}", webhook.review_version);
+    // Values always have a JSON form.
+    serde_json::to_vec(&Review { kind: "AdmissionReview", api_version, request }).unwrap_or_default()
+}

@@ -1,0 +1,52 @@
+//! Tells an aggregated server who the caller is. That server believes the headers because of this master's client certificate.
+
+use http::{HeaderMap, HeaderName, HeaderValue};
+use serde_json::{Value, json};
+use trireme_kinds::status::Status;
+use trireme_transport::certificates::Subject;
+
+use crate::{caller::user::UserInfo, query::percent_encode};
+
+const USER: &str = "X-Remote-User";
+const UID: &str = "X-Remote-Uid";
+const GROUP: &str = "X-Remote-Group";
+const EXTRA_PREFIX: &str = "X-Remote-Extra-";
+
+/// The data of the ConfigMap `extension-apiserver-authentication`. `authority` is that of the cluster, in PEM.
+pub fn published(authority: &str) -> Value {
+    let list = |item: &str| json!([item]).to_string();
+    json!({
+        "client-ca-file": authority,
+        "requestheader-client-ca-file": authority,
+        "requestheader-allowed-names": list(&Subject::node_client().common_name),
+        "requestheader-username-headers": list(USER),
+        "requestheader-uid-headers": list(UID),
+        "requestheader-group-headers": list(GROUP),
+        "requestheader-extra-headers-prefix": list(EXTRA_PREFIX),
+    })
+}
+
+/// Replaces what the client has sent.
+///
+/// # Errors
+/// 400 for a name that would be another one after it has been a header.
+pub(super) fn set(headers: &mut HeaderMap, user: &UserInfo) -> Result<(), Status> {
+    let sent: Vec<HeaderName> = headers.keys().filter(|name| name.as_str().starts_with("x-remote-")).cloned().collect();
+    for name in sent {
+        headers.remove(name);
+    }
+    let mut add = |name: &str, text: &str| {
+        let value = HeaderValue::from_bytes(text.as_bytes()).ok().filter(|_| text.trim_matches([' ', '\t']) == text);
+        let added = HeaderName::try_from(name).ok().zip(value).and_then(|(name, value)| headers.try_append(name, value).ok());
+        added.map(drop).ok_or_else(|| Status::bad_request(format!("{text:?} cannot be passed on in the header {name}")))
+    };
+    add(USER, &user.name)?;
+    if !user.uid.is_empty() {
+        add(UID, &user.uid)?;
+    }
+    user.groups.iter().try_for_each(|group| add(GROUP, group))?;
+    for (key, values) in &user.extra {
+        values.iter().try_for_each(|value| add(&format!("{EXTRA_PREFIX}{}", percent_encode(key)), value))?;
+    }
+    Ok(())
+}

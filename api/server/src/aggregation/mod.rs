@@ -1,0 +1,20 @@
+//! Aggregated APIs: versions of API groups that other servers serve, as APIServices say. Each master probes those servers by itself,
+//! and keeps what they say about themselves.
+//!
+//! - **Invariant**: discovery never waits for another server.
+//! - **Invariant**: no APIService takes over a built-in group other than those of the metrics.
+//! - **Invariant**: only this server writes the headers that tell the other one who the caller is.
+
+mod connection;
+mod descriptions;
+mod forward;
+pub mod identity;
+mod probe;
+mod remotes;
+mod state;
+
+pub use self::{
+    forward::Forwarded,
+    remotes::{ApiServices, Remote, Remotes, is_metrics_group},
+    state::Aggregation,
+};

@@ -1,0 +1,11 @@
+//! The seats of the priority levels. A request waits for one before it is carried out. Start with [`Flow`].
+//!
+//! - **Invariant**: a level can always use its own seats, whatever other levels do.
+//! - **Invariant**: a free seat goes to the waiting flow that has the fewest.
+
+pub mod level;
+pub mod metrics;
+pub mod queues;
+mod seat;
+
+pub use self::seat::{Class, Flow, Seat, give_up_seat_if_slow};

@@ -1,0 +1,83 @@
+//! Webhooks and policies among concurrent writes and masters.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use serde_json::json;
+use trireme_schema::json::Json;
+
+use super::{GROUP, MAPS, named, register, rules};
+use crate::support::{TestServer, store::MemberStore, webhook::Webhook};
+
+#[tokio::test]
+async fn a_master_whose_caches_are_behind_does_not_skip_a_new_webhook() {
+    let (first, webhook) = (TestServer::start().await, Webhook::start().await);
+    let store = MemberStore::new(first.store.clone(), Duration::ZERO);
+    let late = TestServer::with_wrapper(first.store.clone(), store.clone()).await;
+    assert_eq!(late.post(MAPS, &named("before")).await.code, 201);
+    late.get(MAPS).await;
+    *store.watch_delay.lock() = Duration::from_millis(300);
+    register(&first, "validating", "configmaps", webhook.entry("a", "deny")).await;
+    let (path, after) = (format!("{MAPS}/before"), named("after"));
+    let (created, deleted) = tokio::join!(late.post(MAPS, &after), late.delete(&path));
+    assert_eq!((created.code, deleted.code), (400, 400), "{}", created.message());
+}
+
+#[tokio::test]
+async fn concurrent_patches_all_pass_the_webhook_and_none_is_lost() {
+    let (server, webhook) = (TestServer::start().await, Webhook::start().await);
+    server.post(MAPS, &named("a")).await;
+    register(&server, "mutating", "configmaps", webhook.entry("a", "annotate/seen")).await;
+    let path = format!("{MAPS}/a");
+    let patches: Vec<_> = (0..10).map(|number| json!({ "data": { format!("k{number}"): "v" } })).collect();
+    for reply in join_all(patches.iter().map(|patch| server.patch(&path, "merge", patch))).await {
+        assert_eq!(reply.code, 200, "{}", reply.message());
+    }
+    let stored = server.get(&path).await.json();
+    assert_eq!((stored["data"].entries().count(), stored.at("metadata.annotations.seen").text()), (10, "0"));
+    assert!(webhook.reviews.lock().iter().any(|seen| seen.at("review.request.object.data") == &stored["data"]));
+}
+
+#[tokio::test]
+async fn the_status_of_a_policy_has_the_errors_of_the_type_checker() {
+    let server = TestServer::start().await.leading();
+    let mut constraint = rules("deployments");
+    (constraint[0]["apiGroups"], constraint[0]["apiVersions"]) = (json!(["apps"]), json!(["v1"]));
+    let validations = json!([{ "expression": "object.spec.replicas > 1" }, { "expression": "object.spec.copies > 1" }]);
+    let policy = json!({ "metadata": { "name": "a" }, "spec": { "matchConstraints": { "resourceRules": constraint }, "validations": validations } });
+    let policies = format!("{GROUP}/validatingadmissionpolicies");
+    assert_eq!(server.post(&policies, &policy).await.code, 201);
+    let path = format!("{policies}/a");
+    server.until(&path, |policy| policy.at("status.observedGeneration") == 1).await;
+    let warnings = server.get(&path).await.json().at("status.typeChecking.expressionWarnings").clone();
+    assert_eq!((warnings.items().len(), warnings[0]["fieldRef"].text()), (1, "spec.validations[1].expression"));
+    assert!(
+        warnings[0]["warning"].text().starts_with("apps/v1, Kind=Deployment: ERROR: <input>:1:12: undefined field 'copies'"),
+        "{warnings}"
+    );
+
+    server.patch(&path, "merge", &json!({ "spec": { "validations": [validations[0]] } })).await;
+    server.until(&path, |policy| policy["status"] == json!({ "observedGeneration": 2, "typeChecking": {} })).await;
+}
+
+#[tokio::test]
+async fn a_deleted_pod_group_stays_while_it_has_pods() {
+    let server = TestServer::with_all_kinds().await.leading();
+    let groups = "/apis/scheduling.k8s.io/v1alpha2/namespaces/default/podgroups";
+    for name in ["used", "unused"] {
+        let created =
+            server.post(groups, &json!({ "metadata": { "name": name }, "spec": { "schedulingPolicy": { "basic": {} } } })).await;
+        assert_eq!(created.code, 201, "{}", created.message());
+    }
+    let spec = json!({ "schedulingGroup": { "podGroupName": "used" }, "containers": [{ "name": "a", "image": "i" }] });
+    assert_eq!(
+        server.post("/api/v1/namespaces/default/pods", &json!({ "metadata": { "name": "p" }, "spec": spec })).await.code,
+        201
+    );
+    for name in ["used", "unused"] {
+        server.delete(&format!("{groups}/{name}")).await;
+    }
+    server.until(groups, |list| list["items"].items().len() == 1 && list["items"][0].at("metadata.name") == "used").await;
+    server.delete("/api/v1/namespaces/default/pods/p").await;
+    server.until(groups, |list| list["items"].items().is_empty()).await;
+}
