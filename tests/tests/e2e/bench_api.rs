@@ -41,7 +41,8 @@ async fn bench_api_prints_figures_and_cleans_up() {
 fn runs_every_load(cluster: &Cluster) {
     let done = bench(
         cluster,
-        "--seconds=1 --objects=20 --clients=2 --watchers=3 --pods=600 --lists=1 --listers=2 --roles=20 --nodes=3 --bound-pods=30",
+        "--seconds=1 --objects=20 --clients=2 --watchers=3 --pods=600 --lists=1 --listers=2 --roles=20 --nodes=3 --bound-pods=30 \
+         --admission",
     )
     .output()
     .unwrap();
@@ -57,6 +58,9 @@ fn runs_every_load(cluster: &Cluster) {
         for name in ["operations_per_second", "p50_milliseconds", "p99_milliseconds", "server_cpu_microseconds"] {
             assert!(figure(load, name) > 0.0, "{name} of {load}");
         }
+    }
+    for load in ["admission-unmatched", "admission-webhook", "admission-policies", "tenant-flooded", "tenant-heartbeat"] {
+        assert!(figure(load, "p99_milliseconds") > 0.0, "{load}");
     }
     assert_eq!(figure("heartbeat", "failed_lists"), 0.0);
     assert!(figure("roles-get", "access_check_p50_microseconds") < 1000.0 * figure("roles-get", "p50_milliseconds"));

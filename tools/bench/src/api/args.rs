@@ -19,7 +19,7 @@ pub struct ApiArgs {
     #[arg(long, conflicts_with_all = ["kubeconfig", "server", "pids"])]
     pub local: bool,
     /// Run only these loads. `create` selects all whose names start with `create-`. The others start with `get`, `update`,
-    /// `patch`, `delete`, `watch`, `list`, `bind`, `heartbeat`, `memory` and `roles`.
+    /// `patch`, `delete`, `watch`, `list`, `bind`, `heartbeat`, `tenant`, `admission`, `memory` and `roles`.
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub only: Vec<String>,
     /// How often each load runs. The report shows medians.
@@ -46,7 +46,7 @@ pub struct ApiArgs {
     /// How many lists a round has.
     #[arg(long, default_value_t = 6, value_parser = count())]
     pub lists: u32,
-    /// How many clients list at once during `heartbeat`.
+    /// How many clients list at once during `heartbeat` and the `tenant` loads.
     #[arg(long, default_value_t = 100, value_parser = count())]
     pub listers: u32,
     /// How many Roles, and how many RoleBindings, exist during the `roles` loads.
@@ -55,6 +55,9 @@ pub struct ApiArgs {
     /// Adds the `bind` loads, which create this many Node objects without agents. The cluster needs a scheduler.
     #[arg(long, value_parser = count())]
     pub nodes: Option<u32>,
+    /// Adds the `admission` loads, which create webhooks and policies. The servers must run on this machine.
+    #[arg(long)]
+    pub admission: bool,
     /// How many pods a round of `bind` creates; at most 110 for each node.
     #[arg(long, default_value_t = 10_000, value_parser = count())]
     pub bound_pods: u32,

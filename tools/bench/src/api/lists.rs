@@ -83,7 +83,7 @@ async fn skim(client: &mut Client, path: &str, form: Form) -> Result<Skimmed> {
 }
 
 /// Lists a collection, and returns how many bytes the server sent.
-async fn list(mut client: Client, collection: &str, form: Form) -> Result<usize> {
+pub async fn list(mut client: Client, collection: &str, form: Form) -> Result<usize> {
     let (query, header) = match form {
         Form::Latest => ("", None),
         Form::AnyVersion => ("?resourceVersion=0", None),
@@ -155,7 +155,7 @@ pub async fn run_with_heartbeats(namespace: &Namespace, listers: usize) -> Resul
     Ok(figures)
 }
 
-async fn renew_until(mut node: Owner, is_done: impl Fn() -> bool) -> Result<Histogram<u64>> {
+pub async fn renew_until(mut node: Owner, is_done: impl Fn() -> bool) -> Result<Histogram<u64>> {
     let mut latencies = load::latencies();
     while latencies.is_empty() || !is_done() {
         let sent = Instant::now();

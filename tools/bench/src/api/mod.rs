@@ -1,5 +1,6 @@
 //! `trireme bench api`: runs loads against the Kubernetes API of one cluster, or alternately against two.
 
+mod admission;
 pub mod args;
 mod binding;
 mod client;
@@ -7,6 +8,7 @@ mod lists;
 mod namespace;
 mod roles;
 mod target;
+mod tenants;
 mod verbs;
 mod watchers;
 
@@ -17,10 +19,12 @@ use futures::future::join_all;
 use trireme_output::remark;
 
 use self::{
+    admission::{RULES, Rules},
     args::ApiArgs,
     binding::{PLACEMENTS, Placement},
     lists::{FORMS, Form},
     namespace::Namespace,
+    tenants::{SCENES, Scene},
     verbs::{VERBS, Verb},
 };
 use crate::measure::{
@@ -45,6 +49,8 @@ enum Work {
     Heartbeat,
     ReadWithRole,
     Revoke,
+    Admission(Rules),
+    Tenants(Scene),
 }
 
 /// All loads, in an order that creates each pod only once.
@@ -65,6 +71,9 @@ fn loads(args: &ApiArgs) -> Vec<Load> {
             add(format!("bind-{name}"), 0, Work::Bind { placement, nodes });
         }
     }
+    for (name, rules) in RULES.into_iter().filter(|_| args.admission) {
+        add(format!("admission-{name}"), 0, Work::Admission(rules));
+    }
     for &pods in &args.pods {
         add(format!("memory-{pods}"), pods, Work::Memory);
     }
@@ -73,6 +82,9 @@ fn loads(args: &ApiArgs) -> Vec<Load> {
             add(format!("list-{name}"), pods, Work::List(form));
         }
         add("heartbeat".to_owned(), pods, Work::Heartbeat);
+        for (name, scene) in SCENES {
+            add(format!("tenant-{name}"), pods, Work::Tenants(scene));
+        }
     }
     loads.retain(|load| args.clusters.names_processes() || !matches!(load.work, Work::Memory));
     loads.sort_by_key(|load| load.pods);
@@ -139,6 +151,8 @@ async fn run_once(work: &Work, namespace: &Namespace, args: &ApiArgs) -> Result<
         Work::List(form) => lists::run(namespace, form, args.lists.into()).await,
         Work::ReadWithRole => roles::read(namespace, args.roles.into(), duration).await,
         Work::Revoke => roles::revoke(namespace, args.roles.into(), duration).await,
+        Work::Admission(rules) => admission::run(namespace, rules, args.objects.into()).await,
+        Work::Tenants(scene) => tenants::run(namespace, scene, args.listers as usize, duration).await,
         Work::Heartbeat => lists::run_with_heartbeats(namespace, args.listers as usize).await,
     }
 }

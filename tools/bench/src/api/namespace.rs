@@ -39,7 +39,7 @@ impl Collection {
         Self { path, name_prefix: name_prefix.into(), template: template.into(), end: Cell::new(0) }
     }
 
-    fn object_name(&self, number: u64) -> String {
+    pub fn object_name(&self, number: u64) -> String {
         format!("{}-{number:07}", self.name_prefix)
     }
 
@@ -56,6 +56,13 @@ impl Collection {
         let zone = ["a", "b", "c"][(number % 3) as usize];
         let object = self.template.replace("$NAME", &self.object_name(number)).replace("$ZONE", zone);
         client.send(Method::POST, &self.path, object).await.map(drop)
+    }
+
+    /// Creates an object that has these fields in place of the template's.
+    pub async fn create_with(&self, client: &mut Client, number: u64, mut object: Value) -> Result<()> {
+        self.end.set(self.end.get().max(number + 1));
+        object["metadata"] = json!({ "name": self.object_name(number) });
+        client.send(Method::POST, &self.path, object.to_string()).await.map(drop)
     }
 
     pub async fn delete_all(&self, clients: Vec<Client>) -> Result<Measurement> {
@@ -114,7 +121,7 @@ fn pod_to_bind(namespace: &str, spread_constraints: Value) -> Value {
 
 pub struct Namespace {
     pub target: Target,
-    name: String,
+    pub name: String,
     /// Each has the label `bench` and the key `counter`.
     pub config_maps: Collection,
     pub leases: Collection,
@@ -126,7 +133,12 @@ pub struct Namespace {
     pub pods_to_bind: Collection,
     pub pods_to_spread: Collection,
     pub service_accounts: Collection,
-    /// They allow reading ConfigMaps.
+    /// The names of these four start with that of the namespace, too.
+    pub node_leases: Collection,
+    pub webhooks: Collection,
+    pub policies: Collection,
+    pub policy_bindings: Collection,
+    /// They allow reading ConfigMaps and pods.
     roles: Collection,
     /// Each gives the role with its number to the account with its number.
     pub role_bindings: Collection,
@@ -144,7 +156,7 @@ impl Namespace {
         let lease = json!({ "metadata": metadata, "spec": spec });
         let core = |resource: &str| format!("/api/v1/namespaces/{name}/{resource}");
         let rbac = |resource: &str| format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{name}/{resource}");
-        let rule = json!({ "apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list"] });
+        let rule = json!({ "apiGroups": [""], "resources": ["configmaps", "pods"], "verbs": ["get", "list"] });
         let role = json!({ "kind": "Role", "name": "$NAME" });
         let account = json!({ "kind": "ServiceAccount", "name": "$NAME" });
         let binding = json!({ "metadata": metadata, "roleRef": role, "subjects": [account] });
@@ -152,7 +164,14 @@ impl Namespace {
             "maxSkew": 1, "topologyKey": ZONE_LABEL, "whenUnsatisfiable": "DoNotSchedule",
             "labelSelector": { "matchLabels": { BENCH_LABEL: name } },
         });
+        let admission =
+            |resource: &str| Collection::with_prefix(&name, format!("/apis/admissionregistration.k8s.io/v1/{resource}"), "");
+        let node_leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases".to_owned();
         Ok(Self {
+            node_leases: Collection::with_prefix(&name, node_leases, &lease.to_string()),
+            webhooks: admission("validatingwebhookconfigurations"),
+            policies: admission("validatingadmissionpolicies"),
+            policy_bindings: admission("validatingadmissionpolicybindings"),
             roles: Collection::new(rbac("roles"), &json!({ "metadata": metadata, "rules": [rule] }).to_string()),
             role_bindings: Collection::new(rbac("rolebindings"), &binding.to_string()),
             config_maps: Collection::new(core("configmaps"), &config_map.to_string()),
@@ -184,7 +203,8 @@ impl Namespace {
         self.target.client().await?.ensure_deleted(&format!("/api/v1/namespaces/{}", self.name)).await?;
         let pods = [&self.pods, &self.pods_to_bind, &self.pods_to_spread];
         let others = [&self.nodes, &self.config_maps, &self.leases, &self.service_accounts, &self.role_bindings, &self.roles];
-        for collection in pods.into_iter().chain(others) {
+        let outside = [&self.webhooks, &self.policy_bindings, &self.policies, &self.node_leases];
+        for collection in outside.into_iter().chain(pods).chain(others) {
             collection.resize(&self.target, 0).await?;
         }
         Ok(())

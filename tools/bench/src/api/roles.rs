@@ -81,7 +81,7 @@ pub async fn revoke(namespace: &Namespace, roles: u64, duration: Duration) -> Re
     Ok(Measurement::since(started, latencies).figures())
 }
 
-async fn sign_in(client: &mut Client, namespace: &Namespace, account: u64) -> Result<()> {
+pub async fn sign_in(client: &mut Client, namespace: &Namespace, account: u64) -> Result<()> {
     let path = format!("{}/token", namespace.service_accounts.object_path(account));
     let answer = namespace.target.client().await?.send(Method::POST, &path, r#"{"spec":{}}"#).await?;
     let token = string_field(&answer, "token").context("the TokenRequest has no token")?;
@@ -90,7 +90,7 @@ async fn sign_in(client: &mut Client, namespace: &Namespace, account: u64) -> Re
 }
 
 /// Repeats a read until it gets this status. Returns how much later than the first request that one was sent.
-async fn wait_for(client: &mut Client, path: &str, wanted: StatusCode) -> Result<Duration> {
+pub async fn wait_for(client: &mut Client, path: &str, wanted: StatusCode) -> Result<Duration> {
     let started = Instant::now();
     loop {
         let delay = started.elapsed();
