@@ -5,7 +5,9 @@ use std::{fs::OpenOptions, path::PathBuf, sync::Mutex};
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
-use tracing_subscriber::{EnvFilter, fmt::writer::BoxMakeWriter};
+use tracing_subscriber::{EnvFilter, Layer, fmt::writer::BoxMakeWriter, layer::SubscriberExt, util::SubscriberInitExt};
+
+use crate::spans::{self, SpanArgs};
 
 /// The Raft library logs a line for each vote at `info`, so only its warnings are logged.
 const DEFAULT_FILTER: &str = "info,openraft=warn";
@@ -22,6 +24,9 @@ pub struct LogArgs {
     /// Append to this file instead of standard error.
     #[arg(long, env = "TRIREME_LOG_FILE", value_name = "FILE")]
     pub log_file: Option<PathBuf>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    pub spans: SpanArgs,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
@@ -45,12 +50,17 @@ pub fn start(args: &LogArgs) -> Result<()> {
             BoxMakeWriter::new(Mutex::new(file))
         }
     };
-    let subscriber = tracing_subscriber::fmt().with_env_filter(filter).with_writer(writer).with_ansi(false);
+    let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(false);
     // On a full disk, log lines are lost. Reporting that on standard error, which may be on the same disk, would end the thread.
-    let subscriber = subscriber.log_internal_errors(false);
-    match args.log_format {
-        LogFormat::Human => subscriber.init(),
-        LogFormat::Json => subscriber.json().init(),
+    let lines = lines.log_internal_errors(false);
+    let lines = match args.log_format {
+        LogFormat::Human => lines.boxed(),
+        LogFormat::Json => lines.json().boxed(),
+    };
+    match spans::layer(&args.spans)? {
+        Some(spans) => tracing_subscriber::registry().with(spans.and_then(lines.with_filter(filter))).init(),
+        // A filter for the whole process is cheaper than one for each layer.
+        None => tracing_subscriber::registry().with(lines).with(filter).init(),
     }
     Ok(())
 }
@@ -63,6 +73,7 @@ impl LogArgs {
 
     /// Text lines on standard error.
     pub fn to_stderr() -> Self {
-        Self { log_format: LogFormat::Human, log_level: DEFAULT_FILTER.to_owned(), log_file: None }
+        let spans = SpanArgs { tracing_endpoint: None, tracing_ratio: spans::DEFAULT_RATIO };
+        Self { log_format: LogFormat::Human, log_level: DEFAULT_FILTER.to_owned(), log_file: None, spans }
     }
 }

@@ -30,6 +30,7 @@ mod random_seed;
 mod reference;
 mod settings;
 mod shutdown;
+mod spans;
 mod status;
 mod threads;
 mod up;

@@ -22,6 +22,7 @@ mod kube_rs;
 mod kubectl;
 mod local_nodes;
 mod membership;
+mod monitoring;
 mod node_shutdown;
 mod output;
 mod pod_status;

@@ -15,9 +15,11 @@ use tokio::process::Child;
 use crate::{namespaces, spec::ClusterSpec};
 
 /// Settings that the processes of a local cluster inherit from `trireme up`. Their flags set everything else.
-const INHERITED_SETTINGS: [&str; 7] = [
+const INHERITED_SETTINGS: [&str; 9] = [
     "TRIREME_LOG_FORMAT",
     "TRIREME_LOG_LEVEL",
+    "TRIREME_TRACING_ENDPOINT",
+    "TRIREME_TRACING_RATIO",
     "TRIREME_INSECURE_REGISTRIES",
     "TRIREME_REGISTRY_MIRRORS",
     "TRIREME_REGISTRY_CONFIG_DIRS",

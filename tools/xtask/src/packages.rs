@@ -139,6 +139,7 @@ pub fn run(args: &PackagesArgs) -> Result<()> {
     }
     if args.purpose >= Purpose::Test {
         fetch_old_kubectl()?;
+        fetch_prometheus()?;
         clients::install_python_packages()?;
         clients::install_helm()?;
     }
@@ -241,14 +242,31 @@ fn fetch_old_kubectl() -> Result<()> {
         eprintln!("apt has no package {OLD_KUBECTL}: the tests use only the installed kubectl.");
         return Ok(());
     }
-    let root = workspace::cache()?.join("kubectl-old");
+    unpack(OLD_KUBECTL, &workspace::cache()?.join("kubectl-old"))
+}
+
+/// Installing the package would start a server.
+fn fetch_prometheus() -> Result<()> {
+    let root = workspace::cache()?.join("prometheus");
+    if root.join("usr/bin/promtool").is_file() {
+        return Ok(());
+    }
+    if !can_download("prometheus")? {
+        eprintln!("The test of the alerts will fail: put prometheus and promtool into {}/usr/bin.", root.display());
+        return Ok(());
+    }
+    unpack("prometheus", &root)
+}
+
+/// Puts the files of a package into a folder.
+fn unpack(package: &str, root: &Path) -> Result<()> {
     let download = root.join("download");
     std::fs::create_dir_all(&download).with_context(|| format!("cannot make {}", download.display()))?;
-    process::run(Command::new("apt-get").args(["download", "-qq", OLD_KUBECTL]).current_dir(&download))?;
+    process::run(Command::new("apt-get").args(["download", "-qq", package]).current_dir(&download))?;
     let fetched = std::fs::read_dir(&download)?.filter_map(Result::ok).map(|entry| entry.path());
     let archive = fetched.into_iter().find(|path| path.extension().is_some_and(|extension| extension == "deb"));
     let archive = archive.with_context(|| format!("apt-get did not download a package to {}", download.display()))?;
-    process::run(Command::new("dpkg-deb").arg("--extract").arg(&archive).arg(&root))?;
+    process::run(Command::new("dpkg-deb").arg("--extract").arg(&archive).arg(root))?;
     std::fs::remove_dir_all(&download).with_context(|| format!("cannot delete {}", download.display()))
 }
 
