@@ -190,7 +190,9 @@ impl<'a> Write<'a> {
         let mut basis = if is_dry_run || has_converter { self.newest().await? } else { self.local().await? };
         loop {
             let seen = basis.current.as_ref().map_or(Revision::default(), |current| current.revision);
-            attempts.begin(seen, basis.is_newest && !turns.is_holding());
+            // The review of a POST has no stored object that could be out of date.
+            let is_post = self.name_in_path.is_empty() && basis.current.is_none() && self.api_request.is_some();
+            attempts.begin(seen, (basis.is_newest || is_post) && !turns.is_holding());
             let planned = self.plan(basis.current.as_ref(), modification).await;
             match planned.is_err().then(|| attempts.take_interruption()).flatten() {
                 Some(Interruption::WantsCall) => {

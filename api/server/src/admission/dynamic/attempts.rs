@@ -23,17 +23,19 @@ struct State {
     has_called: bool,
     interruption: Option<Interruption>,
     is_renamed: bool,
-    /// The revisions of the stored object and of the rules for which the two results below hold.
+    /// The revisions of the stored object and of the rules for which the results below hold.
     basis: Revision,
     rules: u64,
     mutated: Option<Value>,
     validated: Option<Value>,
+    refusal: Option<Status>,
 }
 
 impl State {
     fn forget_results(&mut self) {
         self.mutated = None;
         self.validated = None;
+        self.refusal = None;
     }
 }
 
@@ -69,6 +71,9 @@ impl Attempts {
 
     pub(super) fn before_call(&self) -> Result<(), Status> {
         let mut state = self.0.lock();
+        if let Some(refusal) = &state.refusal {
+            return Err(refusal.clone());
+        }
         if state.may_call {
             state.has_called = true;
             return Ok(());
@@ -87,6 +92,13 @@ impl Attempts {
         let mut state = self.0.lock();
         if state.has_called || state.interruption.is_some() {
             state.mutated = Some(object.clone());
+        }
+    }
+
+    pub(super) fn keep_refusal(&self, refusal: &Status) {
+        let mut state = self.0.lock();
+        if state.has_called && state.interruption.is_none() {
+            state.refusal = Some(refusal.clone());
         }
     }
 

@@ -61,7 +61,9 @@ impl Dynamic {
             Box::pin(self.apply_mutating_policies(&step.policies, &subject, object, &mut reinvocation.policies)).await?;
         }
         if !step.webhooks.is_empty() {
-            Box::pin(self.call_mutating_webhooks(&step.webhooks, &subject, object, &mut reinvocation.webhooks)).await?;
+            Box::pin(self.call_mutating_webhooks(&step.webhooks, &subject, object, &mut reinvocation.webhooks))
+                .await
+                .inspect_err(|refusal| keep(request, refusal))?;
         }
         Ok(())
     }
@@ -74,7 +76,9 @@ impl Dynamic {
             Box::pin(self.apply_validating_policies(&step.policies, &subject, object)).await?;
         }
         if !step.webhooks.is_empty() && !request.attempts.is_some_and(|attempts| attempts.has_validated(object)) {
-            Box::pin(self.call_validating_webhooks(&step.webhooks, &subject, object)).await?;
+            Box::pin(self.call_validating_webhooks(&step.webhooks, &subject, object))
+                .await
+                .inspect_err(|refusal| keep(request, refusal))?;
             if let Some(attempts) = request.attempts {
                 attempts.keep_validated(object);
             }
@@ -112,6 +116,12 @@ impl Dynamic {
         });
         join_all(checks).await;
         std::future::pending().await
+    }
+}
+
+fn keep(request: &Request<'_>, refusal: &Status) {
+    if let Some(attempts) = request.attempts {
+        attempts.keep_refusal(refusal);
     }
 }
 

@@ -24,6 +24,18 @@ async fn a_master_whose_caches_are_behind_does_not_skip_a_new_webhook() {
 }
 
 #[tokio::test]
+async fn a_webhook_is_asked_once_for_each_create() {
+    for (phase, path, codes) in
+        [("mutating", "annotate/a", [201, 201]), ("mutating", "deny", [400, 400]), ("validating", "deny", [400, 400])]
+    {
+        let (server, webhook) = (TestServer::start().await, Webhook::start().await);
+        register(&server, phase, "configmaps", webhook.entry("a", path)).await;
+        assert_eq!([server.post(MAPS, &named("a")).await.code, server.post(MAPS, &named("b")).await.code], codes);
+        assert_eq!(webhook.reviews.lock().len(), 2, "{phase} {path}");
+    }
+}
+
+#[tokio::test]
 async fn concurrent_patches_all_pass_the_webhook_and_none_is_lost() {
     let (server, webhook) = (TestServer::start().await, Webhook::start().await);
     server.post(MAPS, &named("a")).await;
