@@ -58,7 +58,8 @@ pub fn start(args: &LogArgs) -> Result<()> {
         LogFormat::Json => lines.json().boxed(),
     };
     match spans::layer(&args.spans)? {
-        Some(spans) => tracing_subscriber::registry().with(spans.and_then(lines.with_filter(filter))).init(),
+        // Joined with `and_then`, the level of the log would also hide spans from the collector.
+        Some(spans) => tracing_subscriber::registry().with(vec![spans.boxed(), lines.with_filter(filter).boxed()]).init(),
         // A filter for the whole process is cheaper than one for each layer.
         None => tracing_subscriber::registry().with(lines).with(filter).init(),
     }
