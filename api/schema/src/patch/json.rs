@@ -47,7 +47,7 @@ pub fn json_patch(current: &Value, patch: &Value) -> Result<Value, PatchError> {
         // Applied one at a time, so that the error message can name the operation.
         json_patch::patch_unsafe(&mut object, std::slice::from_ref(&operation)).map_err(|error| match &operation {
             PatchOperation::Test(test) if parent_of(&object, &operation).is_some() => PatchError::Test(test.path.to_string()),
-            _ => PatchError::Apply(describe(&operation, &error.kind)),
+            _ => PatchError::Apply(describe(&operation, parent_of(&object, &operation), &error.kind)),
         })?;
     }
     Ok(object)
@@ -136,16 +136,22 @@ fn decode(operation: &Value) -> Result<PatchOperation, PatchError> {
     serde_json::from_value(operation).map_err(|error| PatchError::Decode(format!("error decoding patch: {error}")))
 }
 
-fn describe(operation: &PatchOperation, kind: &PatchErrorKind) -> String {
+fn describe(operation: &PatchOperation, parent: Option<&Value>, kind: &PatchErrorKind) -> String {
     let path = operation.path();
     match (operation, kind) {
         (PatchOperation::Test(_), _) => format!("test operation does not apply: is missing path: {path}: missing value"),
         (PatchOperation::Add(_), _) => format!("add operation does not apply: doc is missing path: \"{path}\": missing value"),
         (PatchOperation::Remove(_), _) => {
             let key = path.last().map(|token| token.decoded().into_owned()).unwrap_or_default();
-            format!(
-                "remove operation does not apply: doc is missing path: \"{path}\": Unable to remove nonexistent key: {key}: missing value"
-            )
+            match parent {
+                Some(Value::Object(_)) => {
+                    format!("error in remove for path: '{path}': Unable to remove nonexistent key: {key}: missing value")
+                }
+                Some(Value::Array(_)) => {
+                    format!("error in remove for path: '{path}': Unable to access invalid index: {key}: invalid index referenced")
+                }
+                _ => format!("remove operation does not apply: doc is missing path: \"{path}\": missing value"),
+            }
         }
         (PatchOperation::Replace(_), _) => {
             format!("replace operation does not apply: doc is missing path: {path}: missing value")
@@ -228,9 +234,17 @@ mod tests {
             (
                 json!({}),
                 json!([{ "op": "remove", "path": "/a" }]),
-                Err(
-                    "remove operation does not apply: doc is missing path: \"/a\": Unable to remove nonexistent key: a: missing value",
-                ),
+                Err("error in remove for path: '/a': Unable to remove nonexistent key: a: missing value"),
+            ),
+            (
+                json!({}),
+                json!([{ "op": "remove", "path": "/a/b" }]),
+                Err("remove operation does not apply: doc is missing path: \"/a/b\": missing value"),
+            ),
+            (
+                json!([]),
+                json!([{ "op": "remove", "path": "/0" }]),
+                Err("error in remove for path: '/0': Unable to access invalid index: 0: invalid index referenced"),
             ),
             (json!({}), json!([{ "op": "jump", "path": "/a" }]), Err("Unexpected kind: jump")),
         ];
