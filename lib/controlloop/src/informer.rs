@@ -170,6 +170,23 @@ impl<K: Watched> Informer<K> {
         self.handlers.lock().push(Handler { on_change: Box::new(handler), unseen_from: None });
     }
 
+    /// Calls `notify` when what `part` returns of an object changes. It returns `None` for an object without meaning.
+    pub fn on_later_change_of<T: PartialEq + 'static>(
+        &self,
+        part: fn(&K) -> Option<T>,
+        notify: impl Fn() + Send + Sync + 'static,
+    ) {
+        self.on_later_change(move |change| {
+            let matters = match change {
+                Change::Updated { old, new } => part(old) != part(new),
+                Change::Added(object) | Change::Deleted(object) => part(object).is_some(),
+            };
+            if matters {
+                notify();
+            }
+        });
+    }
+
     pub fn get(&self, key: &ObjectKey) -> Option<Arc<K>> {
         self.cache.read().objects.get(key).cloned()
     }

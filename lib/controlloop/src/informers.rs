@@ -73,6 +73,17 @@ impl Informers {
         self.start(ListParams::default().fields(fields))
     }
 
+    /// Further informers that share nothing with these, and end with `stop` at the latest.
+    pub fn until(&self, stop: CancellationToken) -> Informers {
+        let ends = self.shutdown.child_token();
+        let ended = ends.clone();
+        self.spawn(async move {
+            stop.cancelled().await;
+            ended.cancel();
+        });
+        Informers { by_kind: Arc::default(), shutdown: ends, ..self.clone() }
+    }
+
     /// The informer of a resource, if one has been requested.
     pub fn of_resource(&self, resource: &ApiResource) -> Option<Arc<dyn MetadataInformer>> {
         self.by_kind.lock().values().find(|informer| informer.has_resource(resource)).cloned()

@@ -6,6 +6,7 @@
 
 pub mod claim;
 pub mod client;
+mod custom_kind;
 pub mod discovery;
 pub mod error;
 pub mod expectations;

@@ -2,12 +2,12 @@
 //! one such budget would make every list of budgets fail.
 
 use k8s_openapi::{
-    Metadata, NamespaceResourceScope, Resource,
     api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec, PodDisruptionBudgetStatus},
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::Value;
+use trireme_controlloop::summary_of;
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
@@ -29,23 +29,4 @@ fn decode_status<'de, D: Deserializer<'de>>(deserializer: D) -> Result<PodDisrup
     serde_json::from_value(status).map_err(D::Error::custom)
 }
 
-impl Resource for DisruptionBudget {
-    const API_VERSION: &'static str = PodDisruptionBudget::API_VERSION;
-    const GROUP: &'static str = PodDisruptionBudget::GROUP;
-    const KIND: &'static str = PodDisruptionBudget::KIND;
-    const VERSION: &'static str = PodDisruptionBudget::VERSION;
-    const URL_PATH_SEGMENT: &'static str = PodDisruptionBudget::URL_PATH_SEGMENT;
-    type Scope = NamespaceResourceScope;
-}
-
-impl Metadata for DisruptionBudget {
-    type Ty = ObjectMeta;
-
-    fn metadata(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-
-    fn metadata_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
-    }
-}
+summary_of!(DisruptionBudget, PodDisruptionBudget);

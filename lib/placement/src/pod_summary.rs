@@ -4,7 +4,6 @@
 use std::{cell::RefCell, sync::Arc};
 
 use k8s_openapi::{
-    Metadata, NamespaceResourceScope, Resource,
     api::core::v1::{
         Container, ContainerPort, ContainerStatus, Pod, PodCondition, PodIP, PodSpec, PodStatus, ResourceRequirements, Toleration,
     },
@@ -16,7 +15,7 @@ use kube::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
-use trireme_controlloop::{Lean, ObjectKey};
+use trireme_controlloop::{Lean, ObjectKey, summary_of};
 use trireme_primitives::quantity::Quantity;
 
 use crate::{nodes::NodeAffinity, pod_claims::PodClaims};
@@ -37,6 +36,7 @@ pub struct SpecSummary {
     pub hostname: Option<String>,
     pub subdomain: Option<String>,
     pub priority: i32,
+    pub is_on_host_network: bool,
     pub claims: PodClaims,
     pub resources: ResourcesSummary,
     pub tolerations: Option<Arc<[Toleration]>>,
@@ -154,6 +154,7 @@ impl SpecSummary {
             hostname: spec.hostname.clone(),
             subdomain: spec.subdomain.clone(),
             priority: spec.priority.unwrap_or(0),
+            is_on_host_network: spec.host_network == Some(true),
             claims: PodClaims::of(spec),
             resources: ResourcesSummary::of(spec.resources.as_ref()),
             tolerations: spec.tolerations.as_deref().map(shared_tolerations),
@@ -211,26 +212,7 @@ impl ContainerStatusSummary {
     }
 }
 
-impl Resource for PodSummary {
-    const API_VERSION: &'static str = Pod::API_VERSION;
-    const GROUP: &'static str = Pod::GROUP;
-    const KIND: &'static str = Pod::KIND;
-    const VERSION: &'static str = Pod::VERSION;
-    const URL_PATH_SEGMENT: &'static str = Pod::URL_PATH_SEGMENT;
-    type Scope = NamespaceResourceScope;
-}
-
-impl Metadata for PodSummary {
-    type Ty = ObjectMeta;
-
-    fn metadata(&self) -> &ObjectMeta {
-        &self.metadata
-    }
-
-    fn metadata_mut(&mut self) -> &mut ObjectMeta {
-        &mut self.metadata
-    }
-}
+summary_of!(PodSummary, Pod);
 
 #[cfg(test)]
 mod tests {

@@ -1,10 +1,8 @@
 //! The kinds `Zone` and `ZonePolicy`. Their schemas are in `controllers/src/zones/definitions.yaml`.
 
-use k8s_openapi::{
-    ClusterResourceScope, Metadata, Resource,
-    apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
-};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde::{Deserialize, Serialize};
+use trireme_controlloop::custom_kind;
 
 use super::drill::Drill;
 
@@ -98,31 +96,6 @@ pub struct ZonePolicySpec {
     pub disruption_budget: Option<bool>,
 }
 
-macro_rules! cluster_scoped_kind {
-    ($kind:ident, $plural:literal) => {
-        impl Resource for $kind {
-            const API_VERSION: &'static str = "trireme.io/v1alpha1";
-            const GROUP: &'static str = "trireme.io";
-            const KIND: &'static str = stringify!($kind);
-            const VERSION: &'static str = "v1alpha1";
-            const URL_PATH_SEGMENT: &'static str = $plural;
-            type Scope = ClusterResourceScope;
-        }
-
-        impl Metadata for $kind {
-            type Ty = ObjectMeta;
-
-            fn metadata(&self) -> &ObjectMeta {
-                &self.metadata
-            }
-
-            fn metadata_mut(&mut self) -> &mut ObjectMeta {
-                &mut self.metadata
-            }
-        }
-    };
-}
-
-cluster_scoped_kind!(Zone, "zones");
-cluster_scoped_kind!(ZonePolicy, "zonepolicies");
-cluster_scoped_kind!(Drill, "drills");
+custom_kind!(Zone, "trireme.io" / "v1alpha1" / "zones", ClusterResourceScope);
+custom_kind!(ZonePolicy, "trireme.io" / "v1alpha1" / "zonepolicies", ClusterResourceScope);
+custom_kind!(Drill, "trireme.io" / "v1alpha1" / "drills", ClusterResourceScope);
