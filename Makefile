@@ -112,10 +112,11 @@ jepsen: packages-test build ## Build bin/trireme-jepsen, which breaks clusters o
 	install --mode=755 $(CARGO_TARGET_DIR)/debug/trireme-jepsen bin/trireme-jepsen
 
 .PHONY: test-apps
-test-apps: packages-test build ## Run Spark, Prometheus, RabbitMQ, a web shop, pulled images and real firewalls; downloads about 700 MB once
+test-apps: packages-test build ## Run Spark, Prometheus, RabbitMQ, a web shop, Traefik, pulled images and real firewalls; downloads about 700 MB once
 	cargo xtask images
+	cargo xtask traefik
 	@$(if $(AS_ROOT),sudo -v)
-	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e --test machines applications::
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e --test machines -- applications:: traffic::long::
 
 .PHONY: test-kubelet
 test-kubelet: packages-test build ## Compare nodes with a real kubelet: both runtimes, and cgroup v2 in a guest; needs micromamba
@@ -196,6 +197,16 @@ bench-services: build packages-bench ## Measure how soon a ready pod is reachabl
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme bench services
 
+.PHONY: bench-policies
+bench-policies: dist packages-bench ## Measure how soon a network policy is in force, and what a connection costs, with the release binary
+	@$(if $(AS_ROOT),sudo -v)
+	$(if $(AS_ROOT),sudo) bin/trireme bench policies
+
+.PHONY: bench-gateway
+bench-gateway: dist packages-bench-gateway ## Measure the gateway side by side with nginx and Traefik, with the release binary; needs micromamba
+	cargo xtask traefik
+	bin/trireme bench gateway --traefik $(CACHE)/traefik/bin/traefik
+
 .PHONY: bench-zones
 bench-zones: build packages-bench ## Measure what clients see when a zone or a machine is lost; ARGS go to `trireme bench zones`
 	@$(if $(AS_ROOT),sudo -v)
@@ -205,6 +216,6 @@ bench-zones: build packages-bench ## Measure what clients see when a zone or a m
 bench-dns: dist packages-bench ## Measure the DNS server side by side with dnsmasq, with the release binary
 	bin/trireme bench dns
 
-.PHONY: packages-build packages-up packages-bench packages-test packages-bench-store packages-test-packages
-packages-build packages-up packages-bench packages-test packages-bench-store packages-test-packages: packages-%:
+.PHONY: packages-build packages-up packages-bench packages-test packages-bench-store packages-bench-gateway packages-test-packages
+packages-build packages-up packages-bench packages-test packages-bench-store packages-bench-gateway packages-test-packages: packages-%:
 	@cargo xtask packages $*

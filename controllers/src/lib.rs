@@ -28,6 +28,7 @@ mod control_loop;
 pub mod cron_job;
 pub mod daemon_set;
 mod deadline;
+mod definitions;
 pub mod deployment;
 mod disruption;
 pub mod disruption_budget;
@@ -36,7 +37,10 @@ pub mod endpoint_slice_mirroring;
 pub mod endpoints;
 pub mod ephemeral_volume;
 pub mod event_ttl;
+pub mod external_dns;
 pub mod garbage_collector;
+pub mod gateway;
+mod gateway_kinds;
 mod held_pods;
 mod int_or_percent;
 pub mod job;
@@ -44,8 +48,10 @@ pub mod load_balancer;
 pub mod local_provisioner;
 mod moving;
 pub mod namespace;
+pub mod network_policies;
 pub mod node_ipam;
 pub mod node_lifecycle;
+mod owned;
 mod pod_control;
 pub mod pod_gc;
 mod pod_status;
@@ -180,6 +186,9 @@ const CONTROLLERS: &[ControllerEntry] = &[
     },
     ControllerEntry { name: bootstrap_token::signer::NAME, account: "bootstrap-signer", start: bootstrap_token::signer::start },
     ControllerEntry { name: bootstrap_token::cleaner::NAME, account: "token-cleaner", start: bootstrap_token::cleaner::start },
+    ControllerEntry { name: network_policies::NAME, account: "network-policies", start: network_policies::start },
+    ControllerEntry { name: gateway::NAME, account: "gateway", start: gateway::start },
+    ControllerEntry { name: external_dns::NAME, account: "external-dns", start: external_dns::start },
 ];
 
 /// The names of all controllers.
@@ -210,6 +219,8 @@ pub async fn run(
         let start = match entry.name {
             name if !config.disabled.contains(name) => entry.start,
             zones::NAME => zones::clean_up,
+            // It then removes what it has created.
+            gateway::NAME => gateway::start,
             name => {
                 info!(controller = name, "disabled by the settings");
                 continue;

@@ -17,6 +17,10 @@ use super::netlink::{ignore, netlink};
 const SERVICE_MARK: AddressAttribute = AddressAttribute::RoutePriority(8484);
 /// Marks the address that the masters share.
 const SHARED_MARK: AddressAttribute = AddressAttribute::RoutePriority(8485);
+/// Marks the addresses of the node's gateway.
+const GATEWAY_MARK: AddressAttribute = AddressAttribute::RoutePriority(8486);
+/// The loopback interface is the first of each network namespace.
+pub const LOOPBACK: u32 = 1;
 /// The lifetime of an address that stays.
 const FOREVER: u32 = u32::MAX;
 
@@ -30,7 +34,9 @@ pub struct NodeAddress {
 /// The addresses of the node itself, except those that are valid on one link only.
 pub async fn of_node(handle: &Handle) -> Result<Vec<NodeAddress>, NetworkError> {
     let messages = list(handle).await?;
-    let is_own = |message: &&AddressMessage| [SERVICE_MARK, SHARED_MARK].iter().all(|mark| !message.attributes.contains(mark));
+    let is_own = |message: &&AddressMessage| {
+        [SERVICE_MARK, SHARED_MARK, GATEWAY_MARK].iter().all(|mark| !message.attributes.contains(mark))
+    };
     let own = messages.iter().filter(is_own).filter_map(|message| {
         let address = address_of(message).filter(|address| !is_link_local(*address))?;
         Some(NodeAddress { interface: message.header.index, address, subnet: IpCidr::new(address, message.header.prefix_len)? })
@@ -59,6 +65,20 @@ pub async fn remove_shared(handle: &Handle) -> Result<(), NetworkError> {
     for message in list(handle).await?.into_iter().filter(|message| message.attributes.contains(&SHARED_MARK)) {
         let removed = handle.address().del(message).execute().await;
         removed.or_else(ignore(&[libc::EADDRNOTAVAIL])).map_err(netlink("cannot remove the masters' shared address"))?;
+    }
+    Ok(())
+}
+
+/// Makes these the addresses of the gateway.
+pub async fn set_for_gateway(handle: &Handle, wanted: &[IpAddr]) -> Result<(), NetworkError> {
+    for message in list(handle).await?.into_iter().filter(|message| message.attributes.contains(&GATEWAY_MARK)) {
+        if address_of(&message).is_none_or(|address| !wanted.contains(&address)) {
+            handle.address().del(message).execute().await.map_err(netlink("cannot remove an address of the gateway"))?;
+        }
+    }
+    for address in wanted {
+        let adding = add_marked(handle, LOOPBACK, *address, GATEWAY_MARK, FOREVER).execute();
+        adding.await.or_else(ignore(&[libc::EEXIST])).map_err(netlink(format!("cannot add the address {address}")))?;
     }
     Ok(())
 }

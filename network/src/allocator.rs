@@ -20,8 +20,8 @@ pub struct AddressAllocator {
     last: BTreeMap<IpCidr, IpAddr>,
 }
 
-/// Two addresses are never allocated. The first is the gateway of the tunnel to this node, and the second is that of the bridge
-/// on a node that comes from release 0a5c4e4.
+/// Two addresses are never allocated. The first is the gateway of the tunnel to this node, and the second belongs to the
+/// node's gateway for Ingresses.
 const RESERVED: u128 = 2;
 
 impl AddressAllocator {

@@ -1,6 +1,6 @@
 //! Connects pods to the network: the interface and address of each pod, the routes between nodes, the addresses of Services
-//! ([`services`], [`load_balancer`]), the cluster's DNS ([`dns`]), encryption between nodes ([`encryption`]), and the probes that
-//! keep traffic away from lost machines ([`reachability`]). It also carries out each [`drill`].
+//! ([`services`], [`load_balancer`]), the cluster's DNS ([`dns`]), network policies ([`policy`]), encryption between nodes
+//! ([`encryption`]), and the probes that keep traffic away from lost machines ([`reachability`]). It also carries out each [`drill`].
 //!
 //! This crate owns the network configuration in this node's kernel: links, routes and nftables rules. It has two implementations
 //! of [`trireme_containers::network::PodNetwork`]: the built-in [`NodeNetwork`], and [`CniNetwork`], which runs CNI plugins. It
@@ -14,6 +14,7 @@
 //!
 //! - **Invariant**: traffic inside the cluster keeps its source address, except where the answer would not come back.
 //! - **Invariant**: a pod cannot send from an address that is not its own.
+//! - **Invariant**: no container of a pod runs before the network policies that are older than the pod are in force for it.
 //! - **Invariant**: an agent that restarts changes no interface, route or rule that is already right.
 //! - **Invariant**: packets between pods on nodes that encrypt never leave a node unencrypted, also while the interface for
 //!   encryption is missing.
@@ -41,18 +42,19 @@ mod cni;
 pub mod dns;
 pub mod drill;
 pub mod encryption;
+pub mod gateway_address;
 mod host_ports;
 mod interfaces;
 pub mod load_balancer;
 mod namespace;
 mod netlink;
 mod nft;
-mod node_addresses;
 mod node_network;
 mod node_watch;
 mod packet_rules;
 mod peer;
 mod pod_link;
+pub mod policy;
 mod protocol;
 mod public_key;
 mod ranges;
@@ -69,4 +71,5 @@ pub use node_network::{NetworkConfig, NodeNetwork};
 pub use node_watch::{ENCRYPTION_KEY, follow_nodes};
 pub use peer::Peer;
 pub use pod_link::VETH_PREFIX;
+pub use protocol::Protocol;
 pub use public_key::PublicKey;

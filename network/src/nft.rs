@@ -63,3 +63,15 @@ pub async fn run(script: &str) -> Result<Status, NetworkError> {
 pub async fn has_chain(table: &str, chain: &str) -> bool {
     run(&format!("list chain inet {table} {chain}\n")).await.is_ok_and(|status| status == Status::Applied)
 }
+
+/// Reads counters of a table for both IP versions. Each of `metrics` has a name, a description, the counter, and `packets` or `bytes`.
+/// Returns the name, the description and the value of those that exist.
+pub async fn metrics(
+    table: &str,
+    metrics: &[(&'static str, &'static str, &str, &str)],
+) -> Vec<(&'static str, &'static str, u64)> {
+    let Ok(Some(listing)) = list(&["counters", "table", "inet", table]).await else { return Vec::new() };
+    let counters = || listing["nftables"].as_array().into_iter().flatten().map(|object| &object["counter"]);
+    let value = |counter: &str, field: &str| counters().find(|listed| listed["name"] == counter)?[field].as_u64();
+    metrics.iter().filter_map(|(name, help, counter, field)| Some((*name, *help, value(counter, field)?))).collect()
+}

@@ -10,15 +10,18 @@ use std::{
     net::{IpAddr, Ipv4Addr},
     os::fd::AsRawFd,
     path::PathBuf,
+    sync::Arc,
 };
 
 use async_trait::async_trait;
+use kube::Client;
 use rtnetlink::Handle;
 use tokio::sync::Mutex;
 use trireme_containers::{
     firewall::{self, Hook},
     network::{Attachment, NetworkError, PodNetwork},
 };
+use trireme_controlloop::Informers;
 use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
@@ -33,6 +36,7 @@ use super::{
     packet_rules::{self, PacketRules},
     peer::Peer,
     pod_link::{self, VETH_PREFIX},
+    policy::{Enforcer, Gate, PolicyConfig},
     public_key::PublicKey,
     routes::{self, Route, Target},
     services::{Serving, end_stale_flows},
@@ -69,6 +73,7 @@ impl NetworkConfig {
 pub struct NodeNetwork {
     config: NetworkConfig,
     encryption: Option<Encryption>,
+    gate: Arc<Gate>,
     state: Mutex<State>,
 }
 
@@ -101,7 +106,12 @@ impl NodeNetwork {
         };
         let program = config.encryption.clone();
         let encryption = program.map(|program| Encryption::open(&config.state_dir, config.node_address, program)).transpose()?;
-        Ok(NodeNetwork { config, encryption, state: Mutex::new(state) })
+        Ok(NodeNetwork { config, encryption, gate: Arc::default(), state: Mutex::new(state) })
+    }
+
+    /// From now on, a new pod waits until the enforcer has put its network policies in force.
+    pub fn enforce_policies(&self, informers: &Informers, client: Client, config: PolicyConfig) -> Enforcer {
+        Enforcer::new(self.gate.clone(), informers, client, config)
     }
 
     /// What other nodes need to encrypt packets for this one; `None` if it does not encrypt.
@@ -327,7 +337,11 @@ impl PodNetwork for NodeNetwork {
             ranges.iter().map(|range| allocator.allocate(*range, &attachment.sandbox_id)).collect::<Result<Vec<_>, _>>()
         };
         let connected = match allocated {
-            Ok(addresses) => self.connect(attachment, namespace, &addresses).await.map(|()| addresses),
+            Ok(addresses) => {
+                let passing = self.gate.pass(attachment, addresses.clone());
+                let (connected, passed) = tokio::join!(self.connect(attachment, namespace, &addresses), passing);
+                connected.and(passed).map(|()| addresses)
+            }
             Err(error) => Err(error),
         };
         if connected.is_err()
@@ -340,6 +354,8 @@ impl PodNetwork for NodeNetwork {
 
     /// Pods that are still on the bridge keep their addresses and connections.
     async fn adopt(&self, attachment: &Attachment) -> Result<(), NetworkError> {
+        let addresses = self.state.lock().await.allocator.addresses(&attachment.sandbox_id);
+        self.gate.add(attachment, addresses.clone());
         let netlink = Netlink::open()?;
         let name = interface_name(&attachment.sandbox_id);
         let interface = interfaces::find(&netlink.handle, &name).await?;
@@ -347,7 +363,6 @@ impl PodNetwork for NodeNetwork {
         else {
             return Ok(());
         };
-        let addresses = self.state.lock().await.allocator.addresses(&attachment.sandbox_id);
         let uplink = Uplink::find(&netlink.handle, self.config.node_address).await?;
         self.configure_pod(&netlink.handle, &uplink, &name, namespace, &addresses).await
     }
@@ -363,6 +378,7 @@ impl PodNetwork for NodeNetwork {
         let mut state = self.state.lock().await;
         // Remove the ports before the address is free, so that the next pod with this address does not get them.
         state.host_ports.withdraw(|id| id == attachment.sandbox_id).await?;
+        self.gate.retain(|id| id != attachment.sandbox_id);
         state.allocator.free(&attachment.sandbox_id)
     }
 
@@ -376,6 +392,7 @@ impl PodNetwork for NodeNetwork {
             interfaces::delete(&netlink.handle, name).await?;
         }
         state.host_ports.withdraw(|id| !sandbox_ids.contains(id)).await?;
+        self.gate.retain(|id| sandbox_ids.contains(id));
         state.allocator.retain(sandbox_ids)
     }
 

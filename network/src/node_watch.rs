@@ -11,14 +11,10 @@ use k8s_openapi::api::core::v1::Node;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::{Change, Informer, ObjectKey};
+use trireme_placement::nodes::{internal_addresses, pod_ranges};
 use trireme_primitives::ip_cidr::IpCidr;
 
-use super::{
-    node_addresses::{internal_addresses, pod_ranges},
-    node_network::NodeNetwork,
-    peer::Peer,
-    public_key::PublicKey,
-};
+use super::{node_network::NodeNetwork, peer::Peer, public_key::PublicKey};
 
 /// The annotation of a Node with its key, if it encrypts the traffic of pods.
 pub const ENCRYPTION_KEY: &str = "trireme.io/wireguard-key";

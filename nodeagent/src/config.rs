@@ -100,15 +100,20 @@ pub struct NodeAgentConfig {
     pub seed: u64,
     /// `None` for an agent that has its process to itself.
     pub shared_pod_work: Option<SharedPodWork>,
-    pub more_counters: Option<MoreCounters>,
+    pub more_metrics: Option<Arc<dyn MoreMetrics>>,
     /// Only for the metrics about its expiry.
     pub certificate_file: Option<PathBuf>,
     /// More paths of the agent's API. They decide themselves who may call, by the extension `Option<Identity>`.
     pub more_routes: axum::Router,
 }
 
-/// Reads counters of other parts of the node for `/metrics`: their names, descriptions and values.
-pub type MoreCounters = fn() -> BoxFuture<'static, Vec<(&'static str, &'static str, u64)>>;
+/// What other parts of the node add to `/metrics`.
+pub trait MoreMetrics: std::fmt::Debug + Send + Sync {
+    /// Names, descriptions and values.
+    fn counters(&self) -> BoxFuture<'_, Vec<(&'static str, &'static str, u64)>>;
+    /// The metrics of another process, as OpenMetrics text without its last line.
+    fn text(&self) -> BoxFuture<'_, String>;
+}
 
 /// Keeps the pods of one node from delaying the heartbeats of others in the same process. When a zone returns, all its pods have
 /// work at the same moment, which real nodes would do on their own processors.
@@ -170,7 +175,7 @@ impl NodeAgentConfig {
             sends_events: true,
             seed: 0,
             shared_pod_work: None,
-            more_counters: None,
+            more_metrics: None,
             certificate_file: None,
             more_routes: axum::Router::new(),
         }

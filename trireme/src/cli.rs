@@ -8,6 +8,7 @@ use trireme_admin::{
     api_args::ApiArgs,
     certs::CertsArgs,
     members::{LeaderArgs, MemberArgs},
+    network::NetworkArgs,
     pki::PkiArgs,
     snapshot::SnapshotArgs,
     store::StoreArgs,
@@ -117,6 +118,8 @@ pub enum Command {
     Heal(HealArgs),
     /// Check what the loss of a zone would do.
     Zones(ZonesArgs),
+    /// Check what network policies allow.
+    Network(NetworkArgs),
     /// Cut a zone of any cluster off for a while, and report what clients see.
     Drill(DrillArgs),
     /// Show and change the group of masters.
@@ -151,6 +154,9 @@ pub enum Command {
     /// WireGuard.
     #[command(hide = true)]
     EncryptInterface { name: String },
+    /// Pass on the traffic of Ingresses and Gateways. A node starts this, and sends it the routes.
+    #[command(hide = true)]
+    ServeGateway { folder: PathBuf },
     /// Print the settings that a master or a node would use, as YAML.
     Config(ConfigArgs),
     /// Create the keys and certificates of a cluster on real machines.

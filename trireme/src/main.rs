@@ -36,11 +36,11 @@ mod threads;
 mod up;
 mod version;
 
-use std::{ffi::OsString, process::ExitCode};
+use std::{ffi::OsString, process::ExitCode, sync::Arc};
 
 use anyhow::{Context, Result};
 use clap::{CommandFactory, Parser, error::ErrorKind};
-use trireme_admin::{certs, members, pki, snapshot, store, zones};
+use trireme_admin::{certs, members, network, pki, snapshot, store, zones};
 use trireme_containers::embedded::{SHIM, shim_main};
 use trireme_localcluster::control::Action;
 use trireme_machine::{commands, control::switch};
@@ -144,6 +144,7 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::Cut(args) => network_faults::cut(args).await,
         Command::Heal(args) => network_faults::heal(args).await,
         Command::Zones(args) => zones::run(args).await,
+        Command::Network(args) => network::run(args).await,
         Command::Drill(args) => zones::drill::run(args).await,
         Command::Member(args) => members::run(args).await,
         Command::Leader(args) => members::run_leader(args).await,
@@ -167,6 +168,11 @@ async fn dispatch(command: Command) -> Result<()> {
         }
         Command::StopPods(args) => node::stop_pods(&args.settings).await,
         Command::EncryptInterface { name } => Ok(encrypt(&name).await?),
+        Command::ServeGateway { folder } => {
+            logging::start(&LogArgs::to_stderr())?;
+            trireme_gateway::proxy::run(&folder, &uuid::Uuid::new_v4().to_string(), Arc::new(SystemClock)).await;
+            Ok(())
+        }
         Command::Config(args) => {
             let text = match args.command {
                 ConfigCommand::Master(args) => settings::file::to_yaml(&args.settings, &args.log)?,

@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use serde::Serialize;
+use trireme_controllers::gateway::{GATEWAY_API_PART, INGRESS_PART};
 
 /// Chooses a node for each pod.
 pub const SCHEDULER: &str = "scheduler";
@@ -13,9 +14,11 @@ pub const SERVICES: &str = "services";
 pub const LOAD_BALANCERS: &str = "load-balancers";
 /// Serves the cluster's DNS on each node.
 pub const DNS: &str = "dns";
+/// A line for each request that the gateway of a node has passed on.
+pub const GATEWAY_ACCESS_LOG: &str = "gateway-access-log";
 
 /// The parts that are no controllers. A controller is a part with the name of the controller.
-const OTHER_PARTS: &[&str] = &[SCHEDULER, SERVICES, LOAD_BALANCERS, DNS];
+const OTHER_PARTS: &[&str] = &[SCHEDULER, SERVICES, LOAD_BALANCERS, DNS, INGRESS_PART, GATEWAY_API_PART, GATEWAY_ACCESS_LOG];
 
 /// The name of a built-in part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -5,12 +5,9 @@ use std::net::IpAddr;
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
 use trireme_controlloop::meta::is_deleting;
 use trireme_primitives::ip_family::IpFamily;
+use trireme_routing::names::REQUESTED_ADDRESSES;
 
 use crate::endpoints::backends::families;
-
-/// The addresses that a Service should have, separated by commas. It replaces `spec.loadBalancerIP`, which is deprecated and holds
-/// only one.
-pub const REQUESTED_ADDRESSES: &str = "trireme.io/load-balancer-ips";
 
 /// Which addresses a Service wants.
 #[derive(Clone, Debug, PartialEq, Eq)]

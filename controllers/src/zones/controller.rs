@@ -18,6 +18,8 @@ use trireme_placement::{
 use super::workloads::Workloads;
 use crate::{context::ControllerContext, node_lifecycle::node_of, pod_status};
 
+pub const DEFINITIONS: &str = include_str!("definitions.yaml");
+
 /// By their labels.
 pub type Zones = BTreeMap<String, ZoneStatus>;
 

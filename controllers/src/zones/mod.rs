@@ -15,7 +15,6 @@
 
 mod budget;
 mod controller;
-mod definitions;
 mod drill_plan;
 mod drills;
 mod evidence;
@@ -42,8 +41,13 @@ use trireme_placement::{
 };
 use trireme_primitives::zones::FAILOVER_PART;
 
-use self::{budget::Budget, controller::Controller, suspicion::Suspicion, workloads::Workloads};
-use crate::{context::ControllerContext, moving::MoveStep};
+use self::{
+    budget::Budget,
+    controller::{Controller, DEFINITIONS},
+    suspicion::Suspicion,
+    workloads::Workloads,
+};
+use crate::{context::ControllerContext, definitions, moving::MoveStep};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = FAILOVER_PART;
@@ -62,7 +66,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
 }
 
 async fn follow_zones(context: ControllerContext, suspicion: &Suspicion) {
-    definitions::install(&context.client).await;
+    definitions::install(&context.client, DEFINITIONS).await;
     let objects: Arc<Informer<Zone>> = context.informers.get();
     let policies: Arc<Informer<ZonePolicy>> = context.informers.get();
     let controller = Controller {

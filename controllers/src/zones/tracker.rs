@@ -26,12 +26,12 @@ use trireme_placement::{
 use trireme_primitives::names::is_dns1123_subdomain;
 
 use super::{
-    controller::{Controller, Zones},
-    definitions,
+    controller::{Controller, DEFINITIONS, Zones},
     state::{self, Observed},
     suspicion::Suspicion,
 };
 use crate::{
+    definitions,
     node_lifecycle::{is_unknown, node_of},
     pod_status,
 };
@@ -56,7 +56,7 @@ pub async fn run(controller: &Controller, suspicion: &Suspicion, objects: &Infor
         if let Err(error) = write_objects(controller, objects, &zones).await {
             tracing::warn!(%error, "failed to write the state of the zones; retrying");
             if matches!(&error, ControllerError::Api { source, .. } if is_not_found(source)) {
-                definitions::install(&controller.context.client).await;
+                definitions::install(&controller.context.client, DEFINITIONS).await;
             }
         }
         sleep(MIN_PAUSE).await;

@@ -1,10 +1,14 @@
 //! Which nodes a pod may run on: node affinity, taints and tolerations, and host ports, parsed so that they are cheap to evaluate.
 //! The scheduler, the controllers and the nodes must agree on these rules.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use k8s_openapi::api::core::v1 as core;
 use trireme_primitives::{
+    ip_cidr::IpCidr,
     pod_resources::is_sidecar,
     selector::{Operator, Requirement},
 };
@@ -232,4 +236,15 @@ pub fn host_ports(spec: &core::PodSpec) -> Vec<HostPort> {
 pub fn is_ready(node: &core::Node) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+pub fn internal_addresses(node: &core::Node) -> impl Iterator<Item = IpAddr> {
+    let known = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
+    known.filter(|address| address.type_ == "InternalIP").filter_map(|address| address.address.parse().ok())
+}
+
+/// The first range comes twice, as two fields have it.
+pub fn pod_ranges(node: &core::Node) -> impl Iterator<Item = IpCidr> {
+    let texts = node.spec.iter().flat_map(|spec| spec.pod_cidrs.iter().flatten().chain(&spec.pod_cidr));
+    texts.filter_map(|range| range.parse().ok())
 }

@@ -5,10 +5,10 @@ use std::net::IpAddr;
 
 use trireme_containers::network::NetworkError;
 
-use crate::{addresses, netlink::Netlink};
-
-/// The loopback interface is the first of each network namespace.
-const LOOPBACK: u32 = 1;
+use crate::{
+    addresses::{self, LOOPBACK},
+    netlink::Netlink,
+};
 
 /// Removes all addresses of the cluster's DNS server from this node, except `kept`.
 pub async fn remove_addresses_except(kept: &[IpAddr]) -> Result<(), NetworkError> {

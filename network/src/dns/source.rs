@@ -7,9 +7,7 @@ use k8s_openapi::api::{
     discovery::v1::{Endpoint as SliceEndpoint, EndpointSlice},
 };
 use serde::{Deserialize, Serialize};
-
-/// The label of an EndpointSlice with the name of its Service.
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
+use trireme_placement::traffic::SERVICE_NAME_LABEL;
 
 /// A port of a Service or of its endpoints. On disk it is `name/protocol/number`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,7 +139,7 @@ pub struct SliceSource {
 impl SliceSource {
     /// The name of the slice's Service, and the endpoints. `None` if the slice belongs to no Service.
     pub fn of(slice: &EndpointSlice) -> Option<(&str, SliceSource)> {
-        let service = slice.metadata.labels.as_ref()?.get(SERVICE_NAME)?;
+        let service = slice.metadata.labels.as_ref()?.get(SERVICE_NAME_LABEL)?;
         // An endpoint without this condition counts as ready (`EndpointConditions` in the API).
         let is_ready =
             |endpoint: &&SliceEndpoint| endpoint.conditions.as_ref().and_then(|conditions| conditions.ready).unwrap_or(true);

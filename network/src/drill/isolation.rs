@@ -16,7 +16,10 @@ use tokio::{
 };
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informer, meta::name};
-use trireme_placement::zones::{Drill, zone_label};
+use trireme_placement::{
+    nodes::{internal_addresses, pod_ranges},
+    zones::{Drill, zone_label},
+};
 use trireme_primitives::ip_cidr::IpCidr;
 use trireme_transport::{
     dial::{self, MASTER},
@@ -25,11 +28,7 @@ use trireme_transport::{
 };
 
 use super::config::DrillConfig;
-use crate::{
-    nft,
-    node_addresses::{internal_addresses, pod_ranges},
-    ranges::without_nested,
-};
+use crate::{nft, ranges::without_nested};
 
 const TABLE: &str = "trireme-drill";
 /// The bit in the mark of the packets and the connections that are not cut.

@@ -14,12 +14,14 @@ use trireme_controlloop::{
     Change, Informer, ObjectKey,
     meta::{is_deleting, name, namespace},
 };
-use trireme_placement::nodes::is_ready;
+use trireme_placement::{
+    nodes::{internal_addresses, is_ready},
+    traffic::SERVICE_NAME_LABEL,
+};
 use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily, zones::ZONE_LABEL};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{arp::MacAddress, claim::Place};
-use crate::node_addresses::internal_addresses;
 
 /// The annotation of a Node with the hardware address of its interface. By this, others know which node answers for an address.
 pub const HARDWARE_ADDRESS: &str = "trireme.io/hardware-address";
@@ -27,7 +29,6 @@ pub const HARDWARE_ADDRESS: &str = "trireme.io/hardware-address";
 const MANAGED: &str = "trireme.io/load-balancer";
 /// Nodes with this label get no traffic of load balancers.
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
-const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// What the ranking depends on.
 pub struct Cluster {
@@ -129,7 +130,7 @@ impl Cluster {
 }
 
 fn service_of(slice: &EndpointSlice) -> Option<ObjectKey> {
-    let service = slice.metadata.labels.as_ref()?.get(SERVICE_NAME)?;
+    let service = slice.metadata.labels.as_ref()?.get(SERVICE_NAME_LABEL)?;
     Some(ObjectKey::new(namespace(&slice.metadata), service.clone()))
 }
 
@@ -218,7 +219,7 @@ mod tests {
     }
 
     fn slice(endpoints: Value) -> Arc<EndpointSlice> {
-        let slice = json!({"addressType": "IPv4", "metadata": {"namespace": "n", "labels": {SERVICE_NAME: "web"}}, "endpoints": endpoints});
+        let slice = json!({"addressType": "IPv4", "metadata": {"namespace": "n", "labels": {SERVICE_NAME_LABEL: "web"}}, "endpoints": endpoints});
         Arc::new(serde_json::from_value(slice).unwrap())
     }
 

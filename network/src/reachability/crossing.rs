@@ -79,10 +79,7 @@ pub async fn crossing_counters() -> Vec<(&'static str, &'static str, u64)> {
         ("trireme_cross_zone_sent_bytes", "Bytes sent to pods in other zones", "sent", "bytes"),
         ("trireme_cross_zone_connections", "Connections opened to pods in other zones", "connections", "packets"),
     ];
-    let Ok(Some(table)) = nft::list(&["table", "inet", TABLE]).await else { return Vec::new() };
-    let counters = || table["nftables"].as_array().into_iter().flatten().map(|object| &object["counter"]);
-    let value = |counter: &str, field: &str| counters().find(|listed| listed["name"] == counter)?[field].as_u64();
-    metrics.into_iter().filter_map(|(name, help, counter, field)| Some((name, help, value(counter, field)?))).collect()
+    nft::metrics(TABLE, &metrics).await
 }
 
 /// # Errors

@@ -10,10 +10,11 @@ use std::{
 use k8s_openapi::api::core::v1::Node;
 use tokio::sync::watch;
 use trireme_controlloop::{Change, Informer, meta::name};
-use trireme_placement::zones::{MAX_PROBED_ZONES, zone_label};
+use trireme_placement::{
+    nodes::{internal_addresses, pod_ranges},
+    zones::{MAX_PROBED_ZONES, zone_label},
+};
 use trireme_primitives::ip_cidr::IpCidr;
-
-use crate::node_addresses::{internal_addresses, pod_ranges};
 
 /// How many machines of each zone a node probes. So each machine has this many witnesses in its own zone.
 const USUAL_TARGETS: usize = 3;

@@ -19,7 +19,9 @@ pub struct Endpoint<'a> {
     /// It answers, even if it is about to end.
     pub is_serving: bool,
     is_terminating: bool,
-    reach: Reach,
+    pub reach: Reach,
+    /// Where it is. The next two are its hints.
+    pub zone: Option<&'a str>,
     zones: Vec<&'a str>,
     nodes: Vec<&'a str>,
 }
@@ -92,6 +94,7 @@ fn read<'a>(endpoint: &'a discovery::Endpoint, address: IpAddr, node: &ThisNode)
         is_serving: condition(|conditions| conditions.serving).unwrap_or(true),
         is_terminating: condition(|conditions| conditions.terminating).unwrap_or(false),
         reach: node.avoided.reach(endpoint.node_name.as_deref(), address),
+        zone: endpoint.zone.as_deref(),
         zones: hints.and_then(|hints| hints.for_zones.as_ref()).into_iter().flatten().map(|zone| zone.name.as_str()).collect(),
         nodes: hints.and_then(|hints| hints.for_nodes.as_ref()).into_iter().flatten().map(|node| node.name.as_str()).collect(),
     }
@@ -105,8 +108,7 @@ pub fn any_usable(endpoints: &Endpoints<'_>) -> bool {
 /// The endpoints for traffic with the policy `Cluster`: the ready ones that this node reaches best, and of these the near ones, if the
 /// hints say so.
 pub fn for_cluster_policy(endpoints: &Endpoints<'_>, node: &ThisNode) -> Vec<SocketAddr> {
-    let best_reach = endpoints.values().filter(|endpoint| endpoint.is_ready).map(|endpoint| endpoint.reach).min();
-    let Some(best_reach) = best_reach else { return addresses(endpoints.iter(), Endpoint::is_draining) };
+    let Some(best_reach) = best_reach(endpoints) else { return addresses(endpoints.iter(), Endpoint::is_draining) };
     let is_usable = |endpoint: &Endpoint<'_>| endpoint.is_ready && endpoint.reach == best_reach;
     let nearness = Nearness::from_hints(endpoints.values().filter(|endpoint| is_usable(endpoint)), node);
     let is_near = |endpoint: &Endpoint<'_>| match nearness {
@@ -115,6 +117,18 @@ pub fn for_cluster_policy(endpoints: &Endpoints<'_>, node: &ThisNode) -> Vec<Soc
         Nearness::Any => true,
     };
     addresses(endpoints.iter(), |endpoint| is_usable(endpoint) && is_near(endpoint))
+}
+
+/// As [`for_cluster_policy`], without hints.
+pub fn best_reached(endpoints: &Endpoints<'_>) -> Vec<SocketAddr> {
+    match best_reach(endpoints) {
+        Some(best) => addresses(endpoints.iter(), |endpoint| endpoint.is_ready && endpoint.reach == best),
+        None => addresses(endpoints.iter(), Endpoint::is_draining),
+    }
+}
+
+fn best_reach(endpoints: &Endpoints<'_>) -> Option<Reach> {
+    endpoints.values().filter(|endpoint| endpoint.is_ready).map(|endpoint| endpoint.reach).min()
 }
 
 /// The endpoints for traffic with the policy `Local`.

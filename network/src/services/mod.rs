@@ -3,6 +3,7 @@
 //! `service_plan.rs` decides what should happen to the traffic of a Service. `ruleset.rs` compares that with the table in the
 //! kernel, and `script.rs` writes the difference. The rules stay when this process ends or the masters are away.
 
+mod backends;
 mod conntrack;
 mod conntrack_message;
 #[cfg(test)]
@@ -32,6 +33,12 @@ use trireme_controlloop::{EventKind, Informers, ObjectKey, Recorder};
 use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 
 pub(crate) use self::conntrack::{Serving, end_stale_flows};
+pub use self::{
+    backends::{Backends, backends},
+    kernel::remove_rules,
+    service_plan::{Answer, Frontend, FrontendKind, HealthCheck, PortPlan, TrafficPolicy, plan},
+    this_node::ThisNode,
+};
 use self::{
     conntrack::{end_silent_flows, former_addresses, serving_endpoints, steered_addresses},
     health_checks::HealthChecks,
@@ -40,11 +47,6 @@ use self::{
     objects::{Changed, Objects},
     ruleset::Ruleset,
     service_plan::ServicePlan,
-};
-pub use self::{
-    kernel::remove_rules,
-    service_plan::{Answer, Frontend, FrontendKind, HealthCheck, PortPlan, TrafficPolicy, plan},
-    this_node::ThisNode,
 };
 use crate::{avoided::AvoidedReceiver, interfaces::set_parameter};
 

@@ -12,15 +12,14 @@ use k8s_openapi::api::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use trireme_controlloop::{Change, Informer, Informers, ObjectKey};
+use trireme_placement::{nodes::pod_ranges, traffic::SERVICE_NAME_LABEL};
 use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
     service_plan::{OTHER_PROXY_LABEL, ServicePlan, plan},
     this_node::ThisNode,
 };
-use crate::node_addresses::pod_ranges;
 
-const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
 /// Headless Services have no address, so nothing is forwarded to their endpoints.
 const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 

@@ -5,5 +5,6 @@ mod encryption;
 mod host_ports;
 mod load_balancer;
 mod pods;
+mod policies;
 mod services;
 mod support;

@@ -72,12 +72,11 @@ pub(super) async fn metrics(State(agent): State<Arc<AgentContext>>) -> Response 
     let help = "The version of Kubernetes that this agent is compatible with";
     add_labels(&mut registry, "kubernetes_build_info", help, [("git_version", kubelet_version)]);
     add_certificate(&mut registry, &agent).await;
-    if let Some(read) = agent.config.more_counters {
-        for (name, help, value) in read().await {
-            registry.register(name, help, ConstCounter::new(value));
-        }
+    let Some(more) = &agent.config.more_metrics else { return respond(&registry) };
+    for (name, help, value) in more.counters().await {
+        registry.register(name, help, ConstCounter::new(value));
     }
-    respond(&registry)
+    respond_after(more.text().await, &registry)
 }
 
 pub(super) async fn probes(State(agent): State<Arc<AgentContext>>) -> Response {
@@ -118,7 +117,10 @@ async fn add_certificate(registry: &mut Registry, agent: &AgentContext) {
 }
 
 fn respond(registry: &Registry) -> Response {
-    let mut text = String::new();
+    respond_after(String::new(), registry)
+}
+
+fn respond_after(mut text: String, registry: &Registry) -> Response {
     match encode(&mut text, registry) {
         Ok(()) => ([(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")], text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),

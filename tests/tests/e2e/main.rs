@@ -35,6 +35,7 @@ mod service_accounts;
 mod signing_requests;
 mod snapshot;
 mod streams;
+mod traffic;
 mod watch;
 mod watch_properties;
 mod workloads;

@@ -1,4 +1,4 @@
-//! The commands that administer a cluster: its masters, its store, snapshots, certificates and zones.
+//! The commands that administer a cluster: its masters, its store, snapshots, certificates, zones and network policies.
 //!
 //! Each works on the local cluster, on that of this machine, or, with `--endpoints`, on masters anywhere. This crate owns the commands' arguments, what
 //! they print, and the one client of the masters' etcd API. It never runs a master itself, and reads a data folder only if its
@@ -12,7 +12,9 @@ pub mod certs;
 pub mod cluster_args;
 pub mod etcd_client;
 pub mod installed;
+mod listing;
 pub mod members;
+pub mod network;
 pub mod pki;
 pub mod settings_file;
 pub mod snapshot;

@@ -8,13 +8,16 @@ use trireme_containers::embedded::cgroup_root;
 
 use crate::{layout::Layout, process::ProcessId};
 
-/// Kills every container of the node, and their shims. The node's agent must be dead, or it starts them again.
+/// The sub-commands of the processes that outlive an agent, and have a path in its folder among their arguments.
+const HELPERS: [&str; 2] = [trireme_containers::embedded::SHIM, "serve-gateway"];
+
+/// Kills every container of the node, their shims, and the gateway. The node's agent must be dead, or it starts them again.
 pub fn cut(layout: &Layout, name: &str) -> Result<()> {
     let data_dir = layout.process(name);
     let cgroup = cgroup_root(&data_dir, name);
     // A process may fork while it is killed, so repeat until none is left.
     loop {
-        let found = processes(|pid| is_shim(pid, &data_dir) || is_in_cgroup(pid, &cgroup))?;
+        let found = processes(|pid| is_helper(pid, &data_dir) || is_in_cgroup(pid, &cgroup))?;
         if found.is_empty() {
             return Ok(());
         }
@@ -32,11 +35,11 @@ fn processes(matches: impl Fn(i32) -> bool) -> Result<Vec<ProcessId>> {
     Ok(pids.filter(|pid| matches(*pid)).filter_map(ProcessId::of).filter(ProcessId::is_running).collect())
 }
 
-fn is_shim(pid: i32, data_dir: &Path) -> bool {
+fn is_helper(pid: i32, data_dir: &Path) -> bool {
     let Ok(command) = fs::read(format!("/proc/{pid}/cmdline")) else { return false };
     let mut arguments = command.split(|byte| *byte == 0);
     let second = arguments.nth(1);
-    second == Some(trireme_containers::embedded::SHIM.as_bytes()) && arguments.any(|argument| lies_in(argument, data_dir))
+    HELPERS.iter().any(|helper| second == Some(helper.as_bytes())) && arguments.any(|argument| lies_in(argument, data_dir))
 }
 
 /// Whether a command-line argument is a path in `folder`. `node-11` is not in `node-1`.

@@ -1,6 +1,6 @@
 //! Clients of the Kubernetes API that tests run, and of which apt has no current version. They are installed into the cache.
 
-use std::process::Command;
+use std::{path::Path, process::Command};
 
 use anyhow::{Context, Result};
 
@@ -40,8 +40,17 @@ pub fn install_helm() -> Result<()> {
         }
         return Ok(());
     };
-    workspace::install_once(&folder, HELM_PACKAGE, |folder| {
-        let create = ["create", "--quiet", "--yes", "--channel", "conda-forge", HELM_PACKAGE, "--prefix"];
+    install_from_conda(&micromamba, &folder, HELM_PACKAGE)
+}
+
+pub fn install_traefik() -> Result<()> {
+    let micromamba = process::find_program("micromamba").context("Traefik comes from conda-forge; install micromamba")?;
+    install_from_conda(&micromamba, &workspace::cache()?.join("traefik"), "traefik=3")
+}
+
+fn install_from_conda(micromamba: &Path, folder: &Path, package: &str) -> Result<()> {
+    workspace::install_once(folder, package, |folder| {
+        let create = ["create", "--quiet", "--yes", "--channel", "conda-forge", package, "--prefix"];
         process::run(Command::new(micromamba).args(create).arg(folder))
     })
 }

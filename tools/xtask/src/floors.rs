@@ -20,6 +20,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("trireme-controlloop", 2),
     ("trireme-kinds", 2),
     ("trireme-placement", 3),
+    ("trireme-routing", 3),
     ("trireme-apiserver", 4),
     ("trireme-controllers", 4),
     ("trireme-etcd", 4),
@@ -29,6 +30,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("trireme-scheduler", 4),
     ("trireme-admin", 5),
     ("trireme-bench", 5),
+    ("trireme-gateway", 5),
     ("trireme-jepsen", 5),
     ("trireme-machine", 6),
     ("trireme", 7),
@@ -51,9 +53,11 @@ const CONFINED: &[(&str, &str)] =
 const API_CLIENTS: &[&str] = &[
     "trireme-controllers",
     "trireme-controlloop",
+    "trireme-gateway",
     "trireme-network",
     "trireme-nodeagent",
     "trireme-placement",
+    "trireme-routing",
     "trireme-scheduler",
 ];
 

@@ -59,6 +59,8 @@ enum Task {
     Kubelet,
     /// Install moto, which stands in for S3, into the cache.
     Moto,
+    /// Install Traefik, which the gateway is tested and measured beside, into the cache.
+    Traefik,
     /// Build the binaries of the releases into the cache, to test upgrades.
     Released,
     /// Run a command in a guest with cgroup v2, systemd, swap and AppArmor.
@@ -79,6 +81,7 @@ fn main() -> ExitCode {
         Task::Images(args) => images::run(&args),
         Task::Kubelet => kubelet::run(),
         Task::Moto => clients::install_moto(),
+        Task::Traefik => clients::install_traefik(),
         Task::Released => released::run(),
         Task::Guest(args) => guest::run(&args),
         Task::Pgo(args) => pgo::run(&args),

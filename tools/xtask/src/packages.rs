@@ -30,6 +30,8 @@ pub enum Purpose {
     Test,
     /// To measure the store beside etcd.
     BenchStore,
+    /// To measure the gateway beside nginx.
+    BenchGateway,
     /// To test the packages of Trireme.
     TestPackages,
 }
@@ -67,6 +69,8 @@ const PACKAGES: &[Package] = &[
     package("kubernetes-client", Content::Program("kubectl"), Purpose::Up, "kubectl, to use the cluster"),
     package("curl", Content::Program("curl"), Purpose::Bench, "writes to the masters that are measured"),
     package("dnsmasq-base", Content::Program("dnsmasq"), Purpose::Bench, "the DNS server is compared with it"),
+    package("nginx-light", Content::Program("nginx"), Purpose::BenchGateway, "the gateway is compared with it"),
+    package("wrk", Content::Program("wrk"), Purpose::BenchGateway, "sends the requests for that"),
     package("etcd-server", Content::Program("etcd"), Purpose::BenchStore, "the store is compared with it"),
     package("git", Content::Program("git"), Purpose::Test, "lists the project's files"),
     package("etcd-client", Content::Program("etcdctl"), Purpose::Test, "etcdctl, to use the store"),
@@ -90,6 +94,8 @@ const PACKAGES: &[Package] = &[
     package("openssl", Content::Program("openssl"), Purpose::Test, "tests make keys and certificate requests with it"),
     package("procps", Content::Program("sysctl"), Purpose::Test, "tests configure their networks with sysctl"),
     package("apache2-bin", Content::Program("apache2"), Purpose::Test, "the guestbook's images contain Apache"),
+    package("bind9", Content::Program("named"), Purpose::Test, "the names of Ingresses are kept in its zone"),
+    package("bind9-dnsutils", Content::Program("dig"), Purpose::Test, "reads that zone"),
     package("python3-venv", Content::Library("ensurepip/__init__.py"), Purpose::Test, "installs the Python clients of the API"),
     package(
         "libgcc-s1-arm64-cross",

@@ -1,6 +1,7 @@
 //! One node agent: a client of the API, a container runtime, and the agent that connects both.
 
 mod firewall;
+mod gateway;
 mod networking;
 pub mod node_folder;
 mod power_off;
@@ -17,19 +18,28 @@ use trireme_machine::{control, joining::renewal, known_masters::NodeMasters};
 use trireme_network::{
     ENCRYPTION_KEY,
     load_balancer::{HARDWARE_ADDRESS, hardware_address},
-    reachability,
+    policy::PolicyConfig,
 };
 use trireme_nodeagent::{
     NodeAgentConfig, capacity::machine, log::folders::LogFolders, registry::provider::CredentialProvider, volume::pods_directory,
 };
+use trireme_placement::traffic::{AT_NODE_ADDRESS, ENFORCES_POLICIES, GATEWAY_PART, IN_POD_RANGE, POLICIES_PART, RUNS_GATEWAY};
 use trireme_primitives::clock::SystemClock;
 use trireme_transport::{
     certificates::{TlsPaths, create_private_folder, renew},
     tls::{ClientCertificates, LiveCertificate, reload_changed},
 };
 
-use self::runtime::{OpenRuntime, owner};
-use crate::{random_seed::short_seed, settings::NodeSettings};
+use self::{
+    gateway::TrafficMetrics,
+    networking::Networking,
+    runtime::{OpenRuntime, owner},
+};
+use crate::{
+    parts::{DNS, is_enabled},
+    random_seed::short_seed,
+    settings::NodeSettings,
+};
 
 /// Runs the node agent until `stop`. The pods keep running, unless the machine shuts down.
 pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<()> {
@@ -63,11 +73,20 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
         config.more_routes = control::server::routes(shutdown.clone())?;
     }
     let has_real_pods = runtime.kind() == RuntimeKind::Real;
+    let enabled = |part| is_enabled(&settings.disable, part);
+    let enforcer = network.as_ref().filter(|_| enabled(POLICIES_PART)).map(|network| {
+        let config = PolicyConfig { node_name: settings.name.clone(), serves_dns: enabled(DNS) };
+        network.enforce_policies(&informers, client.clone(), config)
+    });
+    config.annotations.insert(ENFORCES_POLICIES.to_owned(), enforcer.as_ref().map(|_| "enforced".to_owned()));
+    let place = if network.is_some() { IN_POD_RANGE } else { AT_NODE_ADDRESS };
+    config.annotations.insert(RUNS_GATEWAY.to_owned(), (has_real_pods && enabled(GATEWAY_PART)).then(|| place.to_owned()));
+    let (metrics_reader, gateway_metrics) = trireme_gateway::node::metrics_channel();
     if has_real_pods {
         let interface = hardware_address(settings.address).await;
         config.annotations.insert(HARDWARE_ADDRESS.to_owned(), interface.as_ref().map(ToString::to_string));
         config.services = Some(informers.get());
-        config.more_counters = Some(|| Box::pin(reachability::crossing_counters()));
+        config.more_metrics = Some(Arc::new(TrafficMetrics(metrics_reader)));
     }
     let agent = trireme_nodeagent::run(client.clone(), config, runtime, Arc::new(SystemClock), shutdown.clone());
     // If the agent fails, the other tasks stop too.
@@ -79,7 +98,8 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     let networking = async {
         if has_real_pods {
             let learning = shutdown.run_until_cancelled(known_masters.follow(informers.get(), &masters));
-            tokio::join!(networking::run(client, &masters, client_tls, &informers, &settings, network, &shutdown), learning);
+            let parts = Networking { network, enforcer, gateway_metrics };
+            tokio::join!(networking::run(client, &masters, client_tls, &informers, &settings, parts, &shutdown), learning);
         } else {
             networking::run_hollow(client, &masters, &informers, &settings, &shutdown).await;
         }

@@ -1,5 +1,5 @@
-//! The parts of a node that carry traffic to pods: routes, the rules for Services, load balancer addresses, the cluster's DNS, and
-//! the probes that find lost machines.
+//! The parts of a node that carry traffic to pods: routes, the rules for Services, load balancer addresses, the cluster's DNS,
+//! network policies, the gateway, and the probes that find lost machines.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -10,31 +10,41 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informers, ObjectKey, RecorderSink, client::Masters};
+use trireme_gateway::node::MetricsRequests;
 use trireme_network::{
     AvoidedReceiver, NodeNetwork, VETH_PREFIX,
     dns::{self, DnsConfig, SERVICE_NAME, SERVICE_NAMESPACE, serve_dns},
     drill::{self, DrillConfig},
     follow_nodes, load_balancer,
+    policy::{self, Enforcer},
     reachability::{self, ReachabilityConfig},
     services::{self, ServicesConfig},
 };
 use trireme_primitives::{clock::SystemClock, zones::FAILOVER_PART};
 
-use super::firewall;
+use super::{firewall, gateway};
 use crate::{
     parts::{DNS, LOAD_BALANCERS, SERVICES, is_enabled},
     random_seed::{random_seed, short_seed},
     settings::NodeSettings,
 };
 
-/// Runs all of them until `shutdown`, except the disabled ones. `network` is the built-in pod network, if the node uses it.
+/// What must exist before the agent starts its first pod.
+pub struct Networking {
+    /// The built-in pod network, if the node uses it.
+    pub network: Option<Arc<NodeNetwork>>,
+    pub enforcer: Option<Enforcer>,
+    pub gateway_metrics: MetricsRequests,
+}
+
+/// Runs all of them until `shutdown`, except the disabled ones.
 pub async fn run(
     client: Client,
     masters: &Masters,
     tls: ClientConfig,
     informers: &Informers,
     settings: &NodeSettings,
-    network: Option<Arc<NodeNetwork>>,
+    Networking { network, enforcer, gateway_metrics }: Networking,
     shutdown: &CancellationToken,
 ) {
     let pod_interface_prefix = network.is_some().then(|| VETH_PREFIX.to_owned());
@@ -108,7 +118,15 @@ pub async fn run(
             tracing::warn!(%error, "pods on this node may not reach the cluster's DNS server");
         }
     };
-    tokio::join!(routes, forwarding, balancing, naming, opening, probing);
+    let enforcing = async {
+        if let Some(enforcer) = enforcer {
+            shutdown.run_until_cancelled(enforcer.run()).await;
+        } else if has_built_in_network && let Err(error) = policy::remove_rules().await {
+            tracing::warn!(%error, "failed to remove the former rules for network policies");
+        }
+    };
+    let routing = gateway::run(client.clone(), informers, settings, avoided.clone(), gateway_metrics, shutdown);
+    tokio::join!(routes, forwarding, balancing, naming, opening, probing, enforcing, routing);
 }
 
 /// Simulated pods have no traffic. Their node only probes, and only if it has a machine that others could miss.
@@ -145,6 +163,8 @@ fn probe_config(settings: &NodeSettings) -> ReachabilityConfig {
 
 /// Removes what these parts have set in the kernel. It stays when an agent stops, so that traffic goes on.
 pub async fn remove(settings: &NodeSettings, network: Option<Arc<NodeNetwork>>) -> Result<(), NetworkError> {
+    trireme_gateway::node::remove(&gateway::folder(settings)).await?;
+    policy::remove_rules().await?;
     services::remove_rules().await?;
     reachability::remove_crossing_rules().await?;
     drill::end_isolation().await?;

@@ -75,6 +75,17 @@ async fn a_node_reaches_only_what_belongs_to_it() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+#[tokio::test]
+async fn a_node_without_a_gateway_gets_no_keys_of_certificates() {
+    let server = TestServer::with_all_kinds().await;
+    let node = json!({ "metadata": { "name": "a", "labels": { "node-restriction.kubernetes.io/no-gateway": "" } } });
+    assert_eq!(server.post("/api/v1/nodes", &node).await.code, 201);
+    let table = "/api/v1/secrets?fieldSelector=metadata.namespace=kube-system,type=trireme.io/gateway-table";
+    assert_eq!(send_as_node(&server, Method::GET, table, String::new()).await.code, 403);
+    let without_label = json!({ "metadata": { "labels": null } }).to_string();
+    assert_eq!(send_as_node(&server, Method::PATCH, "/api/v1/nodes/a", without_label).await.code, 403);
+}
+
 /// Asks for every verb of every resource and subresource, about an object that has nothing to do with the node.
 #[tokio::test]
 async fn the_documentation_lists_all_that_a_node_may_ask_for() {

@@ -1,7 +1,7 @@
 //! Clients connect through Services, with real rules in the kernel. Needs root, iproute2 and nftables.
 
-mod cluster;
-mod sctp;
+pub mod cluster;
+pub mod sctp;
 
 use std::{
     collections::BTreeSet,

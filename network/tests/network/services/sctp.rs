@@ -8,6 +8,7 @@ use std::{
 use rustix::net::{AddressFamily, SocketType, ipproto, socket};
 use trireme_containers::testing::namespace::Namespace;
 
+const SOURCE_PORT: u16 = 40_000;
 const IP_HEADER_BYTES: usize = 20;
 /// An INIT chunk with the tag 1, a window of 64 KiB, and one stream in each direction.
 const INIT: [u8; 20] = [1, 0, 0, 20, 0, 0, 0, 1, 0, 1, 0, 0, 0, 1, 0, 1, 0, 0, 0, 1];
@@ -18,18 +19,18 @@ pub fn arrival(client: &Namespace, address: &str, server: &Namespace) -> Option<
     let [client, server] = [client, server].map(|namespace| {
         namespace.run(async || UdpSocket::from(socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::SCTP)).unwrap()))
     });
-    client.send_to(&init_packet(address.port()), address).unwrap();
+    client.send_to(&init_packet(SOURCE_PORT, address.port()), address).unwrap();
     server.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
     let mut buffer = [0; 100];
     let (length, from) = server.recv_from(&mut buffer).ok()?;
     let packet = &buffer[IP_HEADER_BYTES..length];
     let port = u16::from_be_bytes([packet[2], packet[3]]);
-    (packet == init_packet(port)).then_some((from.ip(), port))
+    (packet == init_packet(SOURCE_PORT, port)).then_some((from.ip(), port))
 }
 
-fn init_packet(port: u16) -> Vec<u8> {
+pub fn init_packet(source_port: u16, port: u16) -> Vec<u8> {
     let packet =
-        |checksum: u32| [&40_000_u16.to_be_bytes()[..], &port.to_be_bytes(), &[0; 4], &checksum.to_le_bytes(), &INIT].concat();
+        |checksum: u32| [&source_port.to_be_bytes()[..], &port.to_be_bytes(), &[0; 4], &checksum.to_le_bytes(), &INIT].concat();
     packet(crc32c(&packet(0)))
 }
 

@@ -1,18 +1,12 @@
 //! `trireme zones check`: says what would not survive the loss of each zone. It only reads.
 
-use std::fmt::Debug;
-
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
-use kube::{Api, Client, Resource, api::ListParams};
-use serde::de::DeserializeOwned;
-use trireme_controlloop::Lean;
+use kube::Client;
 use trireme_output::{OutputFormat, counted, say};
 
 use super::risks::{Cluster, ZoneReport};
-use crate::api_args::ApiArgs;
-
-const OBJECTS_PER_PAGE: u32 = 500;
+use crate::{api_args::ApiArgs, listing::list};
 
 #[derive(Debug, Args)]
 pub struct ZonesArgs {
@@ -66,20 +60,6 @@ async fn read_cluster(client: &Client) -> Result<Cluster> {
         volumes: list(client).await?,
         zones: list(client).await.context("the masters keep no zones if `zone-failover` is disabled")?,
     })
-}
-
-async fn list<K: Resource<DynamicType = ()> + Clone + Debug + DeserializeOwned>(client: &Client) -> Result<Vec<K>> {
-    let api: Api<Lean<K>> = Api::all(client.clone());
-    let mut params = ListParams::default().limit(OBJECTS_PER_PAGE);
-    let mut objects = Vec::new();
-    loop {
-        let page = api.list(&params).await.with_context(|| format!("cannot list the {}", K::plural(&())))?;
-        objects.extend(page.items.into_iter().map(|Lean(object)| object));
-        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
-        if params.continue_token.is_none() {
-            return Ok(objects);
-        }
-    }
 }
 
 fn print(report: &ZoneReport) {

@@ -8,7 +8,6 @@ use crate::{cells, kind::Kind, registry::Context, validation::Field};
 
 pub fn kind() -> Kind {
     Kind::new("networking.k8s.io/v1", "NetworkPolicy")
-        .without_effect()
         .generation(&["spec"])
         .defaults(|policy| {
             let types = if policy.has("spec.egress") { vec!["Ingress", "Egress"] } else { vec!["Ingress"] };

@@ -14,6 +14,8 @@ use crate::{
 
 const READ: &[&str] = &["get", "list", "watch"];
 const WRITE: &[&str] = &["create", "update", "patch"];
+const GATEWAY_TABLE_TYPE: &str = "trireme.io/gateway-table";
+const WITHOUT_GATEWAY_LABEL: &str = "node-restriction.kubernetes.io/no-gateway";
 
 /// What every node may do with all objects of a resource: group, resource, subresource and verbs.
 const RULES: &[(&str, &str, &str, &[&str])] = &[
@@ -21,7 +23,9 @@ const RULES: &[(&str, &str, &str, &[&str])] = &[
     ("", "nodes", "", READ),
     ("", "namespaces", "", READ),
     ("discovery.k8s.io", "endpointslices", "", READ),
-    // Nor do they take part in drills.
+    // Nor do they enforce network policies, or take part in drills.
+    ("networking.k8s.io", "networkpolicies", "", READ),
+    ("trireme.io", "peerslices", "", READ),
     ("trireme.io", "drills", "", READ),
     ("", "nodes", "", WRITE),
     ("", "nodes", "status", &["update", "patch"]),
@@ -71,6 +75,7 @@ impl NodeRequest<'_> {
         let Attributes { group, resource, subresource, verb, .. } = *self.attributes;
         match (group, resource) {
             ("", "pods") if subresource.is_empty() && READ.contains(&verb) => self.read_pods(),
+            ("", "secrets") if subresource.is_empty() && self.is_for_gateway() => Ok(()),
             ("", "secrets" | "configmaps") => self.read_namespaced(),
             ("", "serviceaccounts") if (verb, subresource) == ("get", "") => self.read_namespaced(),
             ("", "serviceaccounts") => self.create_token(),
@@ -118,6 +123,18 @@ impl NodeRequest<'_> {
             }
             _ => false,
         }
+    }
+
+    /// Kubelets may not do this. A node agent also runs the gateway, whose routes and certificates the leader keeps in Secrets.
+    fn is_for_gateway(&self) -> bool {
+        let Ok(selector) = FieldSelector::parse(self.attributes.field_selector) else { return false };
+        let selects_table = selector.required_value("metadata.namespace") == Some("kube-system")
+            && selector.required_value("type") == Some(GATEWAY_TABLE_TYPE);
+        if !selects_table || !matches!(self.attributes.verb, "list" | "watch") {
+            return false;
+        }
+        let node = self.objects.cached(BuiltIn::Nodes, self.node);
+        node.is_some_and(|node| node.value()["metadata"]["labels"][WITHOUT_GATEWAY_LABEL].is_null())
     }
 
     fn read_namespaced(&self) -> Checked {

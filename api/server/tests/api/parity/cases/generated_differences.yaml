@@ -8,7 +8,7 @@ minimal:
     because: nobody owns an empty list
   - kinds: [FlowSchema]
     ignore: [metadata.managedFields, status, rows]
-    because: flow schemas have no effect yet, and get no condition Dangling
+    because: a loop writes the condition Dangling a moment after the answer
   - { kinds: [IPAddress], steps: [table], differs: Kubernetes sends one cell more than it has columns }
   - kinds: [DeviceTaintRule]
     ignore: [metadata.managedFields]

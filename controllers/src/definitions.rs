@@ -15,18 +15,15 @@ use trireme_controlloop::{
     meta::name,
 };
 
-const DEFINITIONS: &str = include_str!("definitions.yaml");
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
-fn definitions() -> Vec<CustomResourceDefinition> {
-    trireme_text::yaml::from_str(DEFINITIONS).unwrap_or_else(|error| unreachable!("definitions.yaml is invalid: {error}"))
-}
-
-/// Returns when that has succeeded.
-pub async fn install(client: &Client) {
-    for definition in definitions() {
+/// Returns when that has succeeded. `yaml` is a list of definitions.
+pub async fn install(client: &Client, yaml: &'static str) {
+    let definitions: Vec<CustomResourceDefinition> =
+        trireme_text::yaml::from_str(yaml).unwrap_or_else(|error| unreachable!("a built-in definition is invalid: {error}"));
+    for definition in definitions {
         while let Err(error) = write(client, &definition).await {
-            tracing::warn!(%error, "failed to define the kinds for zones; retrying");
+            tracing::warn!(%error, "failed to define a kind of Trireme; retrying");
             sleep(RETRY_PAUSE).await;
         }
     }

@@ -1,0 +1,207 @@
+//! Brings one zone up to date.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+use k8s_openapi::api::{
+    core::v1::{ConfigMap, Namespace, Secret, Service},
+    networking::v1::Ingress,
+};
+use kube::{
+    Api,
+    api::{Patch, PatchParams},
+};
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::time::Instant;
+use trireme_controlloop::{
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, WorkQueue,
+    error::Doing,
+    meta::{annotation, name, uid},
+};
+
+use super::{
+    names::{self, HOSTNAME, Wanted},
+    update::{UpdateError, Updater},
+    zone::{NAMESPACE, SECRET_TYPE, Zone},
+};
+use crate::{context::ControllerContext, control_loop::ControlLoop, gateway_kinds::GatewayKinds};
+
+/// The controller's name in logs and events.
+pub const NAME: &str = "external-dns";
+
+/// Changes within this time share a pass.
+const PASS_DELAY: Duration = Duration::from_millis(200);
+/// How often all names are written again, in case the zone has lost them, or somebody has given one up.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+
+struct Controller {
+    context: ControllerContext,
+    zones: Arc<Informer<Secret>>,
+    ingresses: Arc<Informer<Ingress>>,
+    services: Arc<Informer<Service>>,
+    namespaces: Arc<Informer<Namespace>>,
+    gateway_kinds: GatewayKinds,
+    /// By the name of the zone's Secret.
+    states: Mutex<BTreeMap<String, State>>,
+}
+
+/// What has been sent to a zone since that time, with that version of its Secret.
+struct State {
+    since: Instant,
+    version: Option<String>,
+    sent: BTreeMap<String, Wanted>,
+    warned: BTreeSet<String>,
+}
+
+pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
+    let informers = &context.informers;
+    let queue: Arc<WorkQueue<ObjectKey>> = WorkQueue::new(NAME, context.seed);
+    let zones: Arc<Informer<Secret>> = informers.selected(&format!("metadata.namespace={NAMESPACE},type={SECRET_TYPE}"));
+    let (all_zones, all_queue) = (zones.clone(), queue.clone());
+    let queue_all = move || all_zones.list().iter().for_each(|zone| all_queue.add_after(ObjectKey::of(&**zone), PASS_DELAY));
+    let (on_ingress, on_service) = (queue_all.clone(), queue_all.clone());
+    let on_zone = queue_all.clone();
+    let controller = Arc::new(Controller {
+        zones,
+        ingresses: informers.get(),
+        services: informers.get(),
+        namespaces: informers.get(),
+        gateway_kinds: GatewayKinds::new(informers, queue_all),
+        states: Mutex::default(),
+        context: context.clone(),
+    });
+    let has_name = |service: &Service| annotation(&service.metadata, HOSTNAME).is_some();
+    ControlLoop::new(&context, &controller, &queue)
+        .reconciles(&controller.zones)
+        // A new zone takes names from the one above it.
+        .on_later(&controller.zones, move |_, _| on_zone())
+        .on_later(&controller.ingresses, move |_, _| on_ingress())
+        .on_later(&controller.services, move |_, change| {
+            if has_name(change.object()) || matches!(change, Change::Updated { old, .. } if has_name(old)) {
+                on_service();
+            }
+        })
+        .reads(&controller.namespaces)
+        .reads(&controller.gateway_kinds.definitions)
+        .run(|controller, key| async move { controller.reconcile(&key).await })
+}
+
+impl Controller {
+    async fn reconcile(&self, key: &ObjectKey) -> Result<Next, ControllerError> {
+        let earlier = self.states.lock().remove(&key.name);
+        let Some(secret) = self.zones.get(key) else { return Ok(Next::Done) };
+        let version = secret.metadata.resource_version.clone();
+        let earlier = earlier.filter(|state| state.version == version && state.since.elapsed() < REFRESH_INTERVAL);
+        let mut state =
+            earlier.unwrap_or(State { since: Instant::now(), version, sent: BTreeMap::new(), warned: BTreeSet::new() });
+        let next = match Zone::of(&secret) {
+            Ok(zone) => self.update(&secret, &zone, &mut state).await,
+            Err(why) => {
+                self.context.recorder.event(
+                    &*secret,
+                    EventKind::Warning,
+                    "InvalidDNSZone",
+                    format!("The zone is not updated: {why}"),
+                );
+                Ok(Next::After(REFRESH_INTERVAL))
+            }
+        };
+        self.states.lock().insert(key.name.clone(), state);
+        next
+    }
+
+    async fn update(&self, secret: &Secret, zone: &Zone, state: &mut State) -> Result<Next, ControllerError> {
+        let wanted = self.wanted(zone, state).await?;
+        let system = self.namespaces.get(&ObjectKey::new("", NAMESPACE));
+        let system = system.ok_or_else(|| ControllerError::NotReady(format!("the namespace {NAMESPACE} is not known")))?;
+        let updater = Updater { zone, cluster: uid(&system.metadata), clock: &*self.context.clock };
+        let listed = self.read_list(secret).await?;
+        let mut kept: BTreeSet<String> = listed.iter().chain(wanted.keys()).cloned().collect();
+        self.write_list(secret, &listed, &kept).await?;
+        let listed = kept.clone();
+        let mut next = Next::After(REFRESH_INTERVAL);
+        for name in &listed {
+            let sent = match wanted.get(name) {
+                Some(wanted) if state.sent.get(name) == Some(wanted) => continue,
+                Some(Wanted { target, ttl, .. }) => updater.set(name, target, ttl.unwrap_or(zone.ttl)).await,
+                None if zone.contains(name) => updater.delete(name).await,
+                None => Ok(()),
+            };
+            if let Err(error) = &sent {
+                let is_of_server = matches!(error, UpdateError::Server(_));
+                let message = format!("The name {name} is not updated at {}: {error}", zone.server);
+                match wanted.get(name).filter(|_| !is_of_server) {
+                    Some(wanted) => self.context.recorder.event_about(
+                        wanted.owner.reference(),
+                        EventKind::Warning,
+                        "FailedDNSUpdate",
+                        message,
+                    ),
+                    None => self.context.recorder.event(secret, EventKind::Warning, "FailedDNSUpdate", message),
+                }
+                if is_of_server {
+                    next = Next::Retry;
+                    break;
+                }
+            }
+            match wanted.get(name) {
+                // What the server has refused is tried again with the next refresh.
+                Some(wanted) => drop(state.sent.insert(name.clone(), wanted.clone())),
+                None if sent.is_ok() => drop((state.sent.remove(name), kept.remove(name))),
+                None => {}
+            }
+        }
+        self.write_list(secret, &listed, &kept).await?;
+        Ok(next)
+    }
+
+    /// The names for which no other zone is closer.
+    async fn wanted(&self, zone: &Zone, state: &mut State) -> Result<BTreeMap<String, Wanted>, ControllerError> {
+        let mut names = names::collect(&self.ingresses.list(), &self.services.list(), &self.gateway_kinds.objects().await?);
+        let zones: Vec<Zone> = self.zones.list().iter().filter_map(|secret| Zone::of(secret).ok()).collect();
+        let is_here =
+            |name: &str| zone.contains(name) && !zones.iter().any(|it| it.domain.len() > zone.domain.len() && it.contains(name));
+        for (_, warning) in names.warnings.into_iter().filter(|(name, _)| is_here(name)) {
+            if state.warned.insert(format!("{} {}", warning.subject.uid, warning.message)) {
+                self.context.recorder.event_about(
+                    warning.subject.reference(),
+                    EventKind::Warning,
+                    warning.reason,
+                    warning.message,
+                );
+            }
+        }
+        names.wanted.retain(|name, _| is_here(name));
+        Ok(names.wanted)
+    }
+
+    fn lists(&self) -> Api<ConfigMap> {
+        Api::namespaced(self.context.client.clone(), NAMESPACE)
+    }
+
+    async fn read_list(&self, secret: &Secret) -> Result<BTreeSet<String>, ControllerError> {
+        let list = self.lists().get_opt(&list_name(secret)).await.doing(|| "reading the list of a zone's names".to_owned())?;
+        let text = list.and_then(|list| list.data?.remove("names")).unwrap_or_default();
+        Ok(text.lines().map(str::to_owned).collect())
+    }
+
+    /// The list outlives its Secret, so that one with a new key can take its place.
+    async fn write_list(&self, secret: &Secret, old: &BTreeSet<String>, new: &BTreeSet<String>) -> Result<(), ControllerError> {
+        if old == new {
+            return Ok(());
+        }
+        let names: String = new.iter().map(|name| format!("{name}\n")).collect();
+        let list = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": list_name(secret) }, "data": { "names": names } });
+        let written = self.lists().patch(&list_name(secret), &PatchParams::apply(NAME).force(), &Patch::Apply(list)).await;
+        written.map(drop).doing(|| "writing the list of a zone's names".to_owned())
+    }
+}
+
+fn list_name(secret: &Secret) -> String {
+    format!("external-dns-{}", name(&secret.metadata))
+}

@@ -1,0 +1,8 @@
+//! What filters do to a request and its response. None of them does I/O.
+
+pub mod basic_auth;
+pub mod cors;
+pub mod headers;
+mod htpasswd;
+pub mod locations;
+pub mod rate_limit;

@@ -1,0 +1,94 @@
+//! A proxy with its table and its ports.
+
+use std::{
+    path::Path,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use rustls::{ServerConfig, crypto::ring::Ticketer, server::ResolvesServerCertUsingSni};
+use tokio::{sync::Semaphore, time::Instant};
+use trireme_primitives::clock::Clock;
+
+use super::{
+    access_log::AccessLog,
+    context::{Context, Limits},
+    sockets::Sockets,
+};
+use crate::{messages::Update, routes::Tables};
+
+/// Further requests are not mirrored.
+const RUNNING_MIRRORS: usize = 1000;
+const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(5);
+
+pub struct Server {
+    context: Arc<Context>,
+    tables: Tables,
+    sockets: Sockets,
+    last_clean_up: Instant,
+}
+
+impl Server {
+    /// The access log is in `folder`.
+    pub fn new(folder: &Path, limits: Limits, clock: Arc<dyn Clock>) -> Server {
+        let mut tables = Tables::default();
+        let mut tls =
+            ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
+        if let Ok(tickets) = Ticketer::new() {
+            tls.ticketer = tickets;
+        }
+        let context = Context {
+            limits,
+            router: Default::default(),
+            tls,
+            metrics: tables.metrics(),
+            unrouted: tables.unrouted(),
+            log: AccessLog::new(folder, clock, tables.metrics()),
+            free_connections: Arc::new(Semaphore::new(limits.connections)),
+            free_mirrors: Arc::new(Semaphore::new(RUNNING_MIRRORS)),
+            tasks: Default::default(),
+            draining: Default::default(),
+            is_draining: false.into(),
+        };
+        Server { context: Arc::new(context), tables, sockets: Sockets::default(), last_clean_up: Instant::now() }
+    }
+
+    /// Returns the ports that cannot be opened, and why. Each update tries them again.
+    pub fn update(&mut self, update: Update) -> Vec<String> {
+        let addresses = update.settings.addresses.clone();
+        self.context.log.set_enabled(update.settings.writes_access_log);
+        if let Some(router) = self.tables.update(update) {
+            // The old one is freed without the lock.
+            let old = std::mem::replace(&mut *self.context.router.write(), Arc::new(router));
+            drop(old);
+        }
+        if self.context.draining.is_cancelled() {
+            return Vec::new();
+        }
+        self.sockets.update(&self.context, &self.context.router(), &addresses)
+    }
+
+    pub fn metrics(&self) -> String {
+        self.context.metrics.encode()
+    }
+
+    /// Writes the access log, and now and then forgets what is unused. Blocks.
+    pub fn maintain(&mut self) {
+        self.context.log.flush();
+        if self.last_clean_up.elapsed() >= CLEAN_UP_INTERVAL {
+            self.last_clean_up = Instant::now();
+            self.tables.clean_up();
+        }
+    }
+
+    /// Closes the ports. Each connection ends when its client can go elsewhere without losing a request.
+    pub fn drain(&mut self) {
+        self.sockets = Sockets::default();
+        self.context.is_draining.store(true, Ordering::Relaxed);
+        self.context.draining.cancel();
+    }
+
+    pub fn has_connections(&self) -> bool {
+        !self.context.tasks.is_empty()
+    }
+}

@@ -1,0 +1,94 @@
+//! The sockets that listen. A newer proxy can open the same ports while this one still has them.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use socket2::{Domain, Socket, Type};
+use tokio::{net::TcpListener, time::sleep};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{connection, context::Context};
+use crate::routes::Router;
+
+/// The kernel lowers it to `net.core.somaxconn`.
+const BACKLOG: i32 = 65_535;
+/// After `accept` has failed, which it does while there are no descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// By address. Each has the internal port that its connections belong to.
+#[derive(Default)]
+pub struct Sockets(BTreeMap<(SocketAddr, u16), AbortOnDropHandle<()>>);
+
+impl Sockets {
+    /// Opens and closes sockets. Returns what could not be opened, and why.
+    pub fn update(&mut self, context: &Arc<Context>, router: &Router, addresses: &[IpAddr]) -> Vec<String> {
+        let mut wanted = BTreeMap::new();
+        for port in router.ports.values().map(|listener| &listener.port) {
+            for address in addresses {
+                wanted.insert((SocketAddr::new(*address, port.internal), port.internal), port);
+            }
+            if port.is_on_host {
+                wanted.insert((SocketAddr::new(Ipv6Addr::UNSPECIFIED.into(), port.public), port.internal), port);
+            }
+        }
+        self.0.retain(|key, _| wanted.contains_key(key));
+        let mut failures = Vec::new();
+        for (key @ (address, internal), port) in wanted {
+            if self.0.contains_key(&key) {
+                continue;
+            }
+            match listen(address) {
+                Ok(socket) => {
+                    drop(self.0.insert(key, AbortOnDropHandle::new(tokio::spawn(accept(context.clone(), socket, internal)))))
+                }
+                Err(error) => failures.push(format!("cannot open port {} for {}: {error}", address.port(), port.front)),
+            }
+        }
+        failures
+    }
+}
+
+/// The unspecified address of IPv6 stands for all addresses of both versions.
+fn listen(mut address: SocketAddr) -> io::Result<TcpListener> {
+    let mut socket = Socket::new(Domain::for_address(address), Type::STREAM, None);
+    if socket.is_err() && address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+        socket = Socket::new(Domain::IPV4, Type::STREAM, None);
+    }
+    let socket = socket?;
+    if address.is_ipv6() {
+        socket.set_only_v6(false)?;
+    }
+    socket.set_reuse_address(true)?;
+    socket.set_reuse_port(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(BACKLOG)?;
+    TcpListener::from_std(socket.into())
+}
+
+async fn accept(context: Arc<Context>, socket: TcpListener, internal_port: u16) {
+    loop {
+        let Ok((stream, address)) = socket.accept().await else {
+            sleep(ACCEPT_PAUSE).await;
+            continue;
+        };
+        let Ok(place) = context.free_connections.clone().acquire_owned().await else { return };
+        let Some(listener) = context.router().ports.get(&internal_port).cloned() else { continue };
+        let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+        let own = context.clone();
+        context.tasks.spawn(async move {
+            own.metrics.connections.inc();
+            if let Err(error) = connection::serve(own.clone(), stream, address, listener).await {
+                tracing::debug!(%address, %error, "a connection has ended before its first request");
+            }
+            own.metrics.connections.dec();
+            drop(place);
+        });
+    }
+}

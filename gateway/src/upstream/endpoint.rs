@@ -1,0 +1,229 @@
+//! One address behind a Service, and the connections to it.
+
+use std::{
+    collections::VecDeque,
+    io,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::{Request, Response, Version};
+use http_body_util::combinators::UnsyncBoxBody;
+use hyper::{
+    body::Incoming,
+    client::conn::{TrySendError, http1, http2},
+    rt::Executor,
+};
+use hyper_util::rt::TokioIo;
+use nix::sys::socket::{setsockopt, sockopt::IpBindAddressNoPort};
+use parking_lot::{Mutex, RwLock};
+use tokio::{
+    net::TcpSocket,
+    time::{Instant, timeout},
+};
+use tokio_rustls::client::TlsStream;
+use tokio_util::{either::Either, sync::CancellationToken};
+use trireme_transport::tcp::TcpConnection;
+
+use super::tls::Connector;
+
+const MAX_IDLE_CONNECTIONS: usize = 512;
+/// What every server of HTTP/2 should allow (RFC 9113, 6.5.2). Above its limit, hyper would let requests wait without end.
+const STREAMS_PER_CONNECTION: usize = 100;
+/// Shorter than the time after which most servers close an idle connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
+/// An endpoint that could not be reached gets no requests for this long, if there are others.
+const FAILURE_PAUSE: Duration = Duration::from_secs(2);
+/// The limit of a response's head, and of what is buffered of its body.
+const BUFFER_BYTES: usize = 64 * 1024;
+
+pub type RequestBody = UnsyncBoxBody<Bytes, io::Error>;
+pub type Stream = Either<TcpConnection, Box<TlsStream<TcpConnection>>>;
+
+/// What the endpoints of a pool share.
+pub struct Dialer {
+    pub tls: Option<Connector>,
+    pub sources: Arc<RwLock<Vec<IpAddr>>>,
+}
+
+pub struct Endpoint {
+    pub address: SocketAddr,
+    /// For cookies.
+    pub id: u64,
+    dialer: Arc<Dialer>,
+    idle: Mutex<VecDeque<(http1::SendRequest<RequestBody>, Instant)>>,
+    /// Connections of HTTP/2. Each open stream has a reference.
+    shared: tokio::sync::Mutex<Vec<Arc<http2::SendRequest<RequestBody>>>>,
+    paused_until: Mutex<Option<Instant>>,
+    /// Its machine does not answer. That ends its connections.
+    pub lost: CancellationToken,
+}
+
+pub enum SendError {
+    /// The endpoint has not seen the request. `is_stale` if only an old connection was closed.
+    Unsent {
+        request: Box<Request<RequestBody>>,
+        cause: io::Error,
+        is_stale: bool,
+    },
+    Failed {
+        cause: hyper::Error,
+        is_stale: bool,
+    },
+}
+
+/// The use of a connection for one exchange. When this is dropped, the connection is free for the next one.
+pub enum Lease {
+    Whole { sender: Option<http1::SendRequest<RequestBody>>, endpoint: Arc<Endpoint> },
+    Stream { _connection: Arc<http2::SendRequest<RequestBody>> },
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let Lease::Whole { sender, endpoint } = self else { return };
+        let Some(sender) = sender.take().filter(|sender| !sender.is_closed()) else { return };
+        let mut idle = endpoint.idle.lock();
+        if idle.len() == MAX_IDLE_CONNECTIONS {
+            idle.pop_front();
+        }
+        idle.push_back((sender, Instant::now()));
+    }
+}
+
+impl Endpoint {
+    pub(super) fn new(address: SocketAddr, dialer: Arc<Dialer>) -> Endpoint {
+        Endpoint {
+            address,
+            id: xxhash_rust::xxh3::xxh3_64(address.to_string().as_bytes()),
+            dialer,
+            idle: Mutex::default(),
+            shared: tokio::sync::Mutex::default(),
+            paused_until: Mutex::default(),
+            lost: CancellationToken::new(),
+        }
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.paused_until.lock().is_some_and(|until| Instant::now() < until)
+    }
+
+    pub(super) fn close_idle_connections(&self) {
+        self.idle.lock().retain(|(sender, since)| !sender.is_closed() && since.elapsed() < IDLE_TIMEOUT);
+        if let Ok(mut shared) = self.shared.try_lock() {
+            while shared.len() > 1 && shared.last().is_some_and(|sender| Arc::strong_count(sender) == 1) {
+                shared.pop();
+            }
+        }
+    }
+
+    /// `protocol` is offered if the backend speaks TLS.
+    pub async fn connect(&self, patience: Duration, protocol: Option<&str>) -> io::Result<Stream> {
+        let connecting = self.lost.run_until_cancelled(timeout(patience, self.dial(protocol)));
+        let connected = connecting.await.and_then(Result::ok).unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
+        *self.paused_until.lock() = connected.is_err().then(|| Instant::now() + FAILURE_PAUSE);
+        connected
+    }
+
+    async fn dial(&self, protocol: Option<&str>) -> io::Result<Stream> {
+        let socket = if self.address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+        let source = self.dialer.sources.read().iter().copied().find(|source| source.is_ipv4() == self.address.is_ipv4());
+        if let Some(source) = source {
+            // Otherwise the connections to all endpoints together would have only the ports of one address.
+            setsockopt(&socket, IpBindAddressNoPort, &true)?;
+            socket.bind(SocketAddr::new(source, 0))?;
+        }
+        let stream = TcpConnection::new(socket.connect(self.address).await?);
+        match &self.dialer.tls {
+            None => Ok(Either::Left(stream)),
+            Some(tls) => Ok(Either::Right(Box::new(tls.connect(stream, self.address, protocol).await?))),
+        }
+    }
+
+    /// Speaks the version of HTTP that the request has. `may_reuse` is whether an idle connection will do.
+    pub async fn send(
+        self: &Arc<Self>,
+        request: Request<RequestBody>,
+        patience: Duration,
+        may_reuse: bool,
+    ) -> Result<(Response<Incoming>, Lease), SendError> {
+        let unsent = |request, cause| SendError::Unsent { request: Box::new(request), cause, is_stale: false };
+        if request.version() == Version::HTTP_2 {
+            let (connection, is_old) = match Box::pin(self.shared_connection(patience)).await {
+                Ok(connection) => connection,
+                Err(cause) => return Err(unsent(request, cause)),
+            };
+            let response =
+                http2::SendRequest::clone(&connection).try_send_request(request).await.map_err(|error| failure(error, is_old))?;
+            return Ok((response, Lease::Stream { _connection: connection }));
+        }
+        let idle = if may_reuse { self.take_idle() } else { None };
+        let is_old = idle.is_some();
+        let mut sender = match idle {
+            Some(sender) => sender,
+            None => match Box::pin(self.new_connection(patience)).await {
+                Ok(sender) => sender,
+                Err(cause) => return Err(unsent(request, cause)),
+            },
+        };
+        let response = sender.try_send_request(request).await.map_err(|error| failure(error, is_old))?;
+        Ok((response, Lease::Whole { sender: Some(sender), endpoint: self.clone() }))
+    }
+
+    /// The one that was used last, so that the others can expire.
+    fn take_idle(&self) -> Option<http1::SendRequest<RequestBody>> {
+        let mut idle = self.idle.lock();
+        let position = idle.iter().rposition(|(sender, _)| sender.is_ready())?;
+        idle.remove(position).map(|(sender, _)| sender)
+    }
+
+    async fn new_connection(&self, patience: Duration) -> io::Result<http1::SendRequest<RequestBody>> {
+        let stream = TokioIo::new(self.connect(patience, Some("http/1.1")).await?);
+        let (sender, connection) =
+            http1::Builder::new().max_buf_size(BUFFER_BYTES).handshake(stream).await.map_err(io::Error::other)?;
+        UntilLost(self.lost.clone()).execute(connection.with_upgrades());
+        Ok(sender)
+    }
+
+    /// Also returns whether the connection was there before.
+    async fn shared_connection(&self, patience: Duration) -> io::Result<(Arc<http2::SendRequest<RequestBody>>, bool)> {
+        let mut shared = timeout(patience, self.shared.lock()).await?;
+        shared.retain(|sender| !sender.is_closed());
+        if let Some(sender) = shared.iter().find(|sender| Arc::strong_count(sender) <= STREAMS_PER_CONNECTION) {
+            return Ok((sender.clone(), true));
+        }
+        let stream = TokioIo::new(self.connect(patience, Some("h2")).await?);
+        let mut builder = http2::Builder::new(UntilLost(self.lost.clone()));
+        // Clients that do not read must not use up the window that all share.
+        builder.initial_stream_window_size(BUFFER_BYTES as u32 * 4).initial_connection_window_size(1 << 30);
+        builder.max_header_list_size(BUFFER_BYTES as u32).max_send_buf_size(BUFFER_BYTES);
+        let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
+        UntilLost(self.lost.clone()).execute(connection);
+        let sender = Arc::new(sender);
+        shared.push(sender.clone());
+        Ok((sender, false))
+    }
+}
+
+/// Runs the tasks of an endpoint's connections. A second task waits for the loss, so that it costs nothing for each request.
+#[derive(Clone)]
+struct UntilLost(CancellationToken);
+
+impl<Task: Future<Output: Send> + Send + 'static> Executor<Task> for UntilLost {
+    fn execute(&self, task: Task) {
+        let mut task = tokio::spawn(task);
+        let lost = self.0.clone();
+        tokio::spawn(async move {
+            lost.run_until_cancelled(&mut task).await;
+            task.abort();
+        });
+    }
+}
+
+fn failure(mut error: TrySendError<Request<RequestBody>>, is_stale: bool) -> SendError {
+    match error.take_message() {
+        Some(request) => SendError::Unsent { request: Box::new(request), cause: io::Error::other(error.into_error()), is_stale },
+        None => SendError::Failed { cause: error.into_error(), is_stale },
+    }
+}

@@ -1,0 +1,47 @@
+//! Finds the port of a Service that a route names.
+
+use k8s_openapi::api::core::v1 as core;
+use trireme_controlloop::{ObjectKey, meta::annotation};
+
+use crate::{
+    inputs::Inputs,
+    table::{ServicePort, Upstream},
+};
+
+/// With the value `false` on a Service, each gateway uses its endpoints in all zones.
+const PREFER_ZONE: &str = "trireme.io/gateway-prefer-zone";
+const HTTP2_PROTOCOLS: [&str; 3] = ["kubernetes.io/h2c", "h2c", "grpc"];
+
+#[derive(Clone, Copy, Debug)]
+pub enum PortReference<'a> {
+    Number(i64),
+    Name(&'a str),
+}
+
+/// The error is a sentence for a status or an event.
+pub fn upstream(inputs: &Inputs, key: &ObjectKey, port: PortReference<'_>) -> Result<Upstream, String> {
+    let service = inputs.services.get(key).ok_or_else(|| format!("the Service {key} does not exist"))?;
+    let spec = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("ExternalName"));
+    // Its name could lead into any namespace (CVE-2021-25740).
+    let spec = spec.ok_or_else(|| format!("the Service {key} has the type ExternalName; give it an EndpointSlice instead"))?;
+    let is_meant = |candidate: &&core::ServicePort| match port {
+        PortReference::Number(number) => i64::from(candidate.port) == number,
+        PortReference::Name(name) => candidate.name.as_deref() == Some(name),
+    };
+    let mut tcp_ports =
+        spec.ports.iter().flatten().filter(|port| port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"));
+    let found = tcp_ports.find(is_meant).ok_or_else(|| match port {
+        PortReference::Number(number) => format!("the Service {key} has no TCP port {number}"),
+        PortReference::Name(name) => format!("the Service {key} has no TCP port with the name {name:?}"),
+    })?;
+    Ok(Upstream {
+        service: ServicePort {
+            namespace: key.namespace.clone(),
+            name: key.name.clone(),
+            port: found.name.clone().unwrap_or_default(),
+        },
+        is_http2: found.app_protocol.as_deref().is_some_and(|protocol| HTTP2_PROTOCOLS.contains(&protocol)),
+        tls: None,
+        prefers_zone: annotation(&service.metadata, PREFER_ZONE) != Some("false"),
+    })
+}

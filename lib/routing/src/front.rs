@@ -1,0 +1,134 @@
+//! How clients reach the gateway. Each IngressClass and each Gateway has a front: a Service whose endpoints are the gateways of the
+//! nodes, at ports that only this front has.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use k8s_openapi::{api::core::v1::Service, apimachinery::pkg::apis::meta::v1::ObjectMeta};
+use sha2::{Digest, Sha256};
+use trireme_controlloop::{
+    ObjectKey,
+    meta::{annotation, controller_of},
+};
+use trireme_primitives::names::is_dns1035_label;
+
+use crate::{inputs::Inputs, names::FIRST_GATEWAY_PORT, subject::Subject, table::Port};
+
+/// On a class: the ports that its fronts may take on the nodes, separated by commas. If it is empty, they get load balancers.
+pub const HOST_PORTS: &str = "trireme.io/host-ports";
+/// For a class without the annotation, in a cluster without load balancers.
+const DEFAULT_HOST_PORTS: [u16; 2] = [80, 443];
+/// The limit of a Gateway's status.
+const SHOWN_ADDRESSES: usize = 16;
+
+#[derive(Clone, Debug)]
+pub struct Front {
+    pub service: ObjectKey,
+    pub owner: Subject,
+    /// `None` behind a load balancer.
+    pub host_ports: Option<BTreeSet<u16>>,
+    /// The internal port for each public one.
+    pub ports: BTreeMap<u16, u16>,
+    pub labels: BTreeMap<String, String>,
+    pub annotations: BTreeMap<String, String>,
+}
+
+/// An IP address or the name of a cloud's load balancer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Address {
+    Ip(String),
+    Hostname(String),
+}
+
+impl Front {
+    /// # Errors
+    /// When the class has an invalid annotation, or another Service has the name.
+    pub(crate) fn new(service: ObjectKey, owner: Subject, class: &ObjectMeta, inputs: &Inputs) -> Result<Front, String> {
+        // The Service of an earlier owner with the same name is about to be deleted.
+        let is_own =
+            |found: &Service| controller_of(&found.metadata).is_some_and(|it| it.kind == owner.kind && it.name == owner.name);
+        if inputs.services.get(&service).is_some_and(|found| !is_own(found)) {
+            return Err(format!("the Service {service} exists and belongs to something else; delete it, or use another name"));
+        }
+        let host_ports = match annotation(class, HOST_PORTS).map(str::trim) {
+            None if inputs.has_load_balancers => None,
+            None => Some(DEFAULT_HOST_PORTS.into()),
+            Some("") => None,
+            Some(list) => {
+                let ports: Result<_, _> = list.split(',').map(|port| port.trim().parse()).collect();
+                Some(ports.map_err(|_| format!("the class has the annotation {HOST_PORTS}: {list:?}; write it as \"80,443\""))?)
+            }
+        };
+        Ok(Front { service, owner, host_ports, ports: BTreeMap::new(), labels: BTreeMap::new(), annotations: BTreeMap::new() })
+    }
+
+    pub(crate) fn addresses(&self, inputs: &Inputs) -> Vec<Address> {
+        if self.host_ports.is_some() {
+            return inputs.node_addresses.iter().take(SHOWN_ADDRESSES).map(|address| Address::Ip(address.to_string())).collect();
+        }
+        let service = inputs.services.get(&self.service);
+        let balancer = service.and_then(|service| service.status.as_ref()?.load_balancer.as_ref()?.ingress.as_ref());
+        let addresses = balancer.into_iter().flatten();
+        let addresses =
+            addresses.filter_map(|it| it.ip.clone().map(Address::Ip).or_else(|| it.hostname.clone().map(Address::Hostname)));
+        addresses.take(SHOWN_ADDRESSES).collect()
+    }
+}
+
+/// `prefix-name`, if that is a valid name of a Service. Otherwise a part of it, with a hash.
+pub(crate) fn service_name(prefix: &str, name: &str) -> String {
+    let whole = format!("{prefix}-{name}");
+    if is_dns1035_label(&whole).is_empty() {
+        return whole;
+    }
+    let start: String = whole.replace('.', "-").chars().take(52).collect();
+    let hash: String = Sha256::digest(name)[..5].iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{start}-{hash}")
+}
+
+/// Gives out the ports of the nodes.
+pub(crate) struct Ports {
+    internal: BTreeMap<(String, u16), u16>,
+    taken: BTreeSet<u16>,
+    /// The front that has each host port. It keeps it while it is in the table.
+    on_host: BTreeMap<u16, String>,
+}
+
+impl Ports {
+    pub fn new(inputs: &Inputs) -> Ports {
+        Ports {
+            internal: inputs.ports.iter().map(|port| ((port.front.clone(), port.public), port.internal)).collect(),
+            taken: inputs.ports.iter().map(|port| port.internal).collect(),
+            on_host: inputs.ports.iter().filter(|port| port.is_on_host).map(|port| (port.public, port.front.clone())).collect(),
+        }
+    }
+
+    /// Adds a port to a front.
+    pub fn open(&mut self, front: &mut Front, public: u16) -> Result<Port, String> {
+        let name = front.service.to_string();
+        if let Some(allowed) = &front.host_ports {
+            if !allowed.contains(&public) || public >= FIRST_GATEWAY_PORT {
+                return Err(format!("the annotation {HOST_PORTS} of the class does not allow port {public} of the nodes"));
+            }
+            let holder = self.on_host.entry(public).or_insert_with(|| name.clone());
+            if *holder != name {
+                return Err(format!("port {public} of the nodes belongs to {holder}"));
+            }
+        }
+        let key = (name.clone(), public);
+        let internal = match self.internal.get(&key) {
+            Some(internal) => *internal,
+            None => self.free_port(&key).ok_or_else(|| "the gateway has no free port".to_owned())?,
+        };
+        self.internal.insert(key, internal);
+        self.taken.insert(internal);
+        front.ports.insert(public, internal);
+        Ok(Port { front: name, public, internal, is_on_host: front.host_ports.is_some() })
+    }
+
+    /// The search starts at a hash, so that a new front rarely gets the port of one that was just deleted.
+    fn free_port(&self, key: &(String, u16)) -> Option<u16> {
+        let hash = Sha256::digest(format!("{key:?}"));
+        let start = FIRST_GATEWAY_PORT + u16::from_be_bytes([hash[0], hash[1]]) % (u16::MAX - FIRST_GATEWAY_PORT);
+        (start..=u16::MAX).chain(FIRST_GATEWAY_PORT..start).find(|port| !self.taken.contains(port))
+    }
+}

@@ -1,0 +1,145 @@
+//! BackendTLSPolicies: which one counts for a port of a Service, and their statuses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rustls::pki_types::{CertificateDer, pem::PemObject};
+use serde_json::{Value, json};
+use trireme_controlloop::ObjectKey;
+use trireme_schema::json::Json;
+use trireme_transport::trusted_tls;
+
+use super::conditions::{Conditions, Fault, fault, own_entry, with_own_entries};
+use crate::{
+    inputs::Inputs,
+    kinds::{GROUP, Object, Reference, SECRET, SERVICE},
+    names::CONTROLLER,
+    plan::Plan,
+    table::{BackendTls, ServicePort, Trust},
+};
+
+const CONFIG_MAP: (&str, &str) = ("", "ConfigMap");
+/// The limit of the definition.
+const MAX_ANCESTORS: usize = 16;
+
+/// A Service, and the name of one of its ports or `None` for all.
+type PolicyTarget<'a> = (ObjectKey, Option<&'a str>);
+
+pub struct Policies<'a> {
+    all: Vec<Policy<'a>>,
+    /// The oldest policy of each target.
+    winners: BTreeMap<PolicyTarget<'a>, usize>,
+}
+
+struct Policy<'a> {
+    object: &'a dyn Object,
+    targets: Vec<PolicyTarget<'a>>,
+    tls: Result<BackendTls, Fault>,
+    unresolved: Option<Fault>,
+}
+
+impl<'a> Policies<'a> {
+    /// `objects` are sorted by age.
+    pub fn new(objects: Vec<&'a dyn Object>, inputs: &Inputs) -> Self {
+        let all: Vec<Policy<'a>> = objects.into_iter().map(|object| Policy::new(object, inputs)).collect();
+        let mut winners = BTreeMap::new();
+        for (position, policy) in all.iter().enumerate() {
+            for target in &policy.targets {
+                winners.entry(target.clone()).or_insert(position);
+            }
+        }
+        Policies { all, winners }
+    }
+
+    /// `None` if no policy asks for TLS.
+    pub fn of(&self, port: &ServicePort) -> Option<&Result<BackendTls, Fault>> {
+        let service = ObjectKey::new(&port.namespace, &port.name);
+        let of_port = self.winners.iter().find(|((key, section), _)| *key == service && *section == Some(port.port.as_str()));
+        let position = of_port.map(|(_, position)| position).or_else(|| self.winners.get(&(service, None)))?;
+        Some(&self.all[*position].tls)
+    }
+
+    /// `gateways` has the Gateways whose routes lead to each Service.
+    pub fn add_statuses(&self, plan: &mut Plan, gateways: &BTreeMap<ObjectKey, BTreeSet<ObjectKey>>, inputs: &Inputs) {
+        for (position, policy) in self.all.iter().enumerate() {
+            let object = policy.object;
+            let refusal = policy.tls.as_ref().err().cloned().or_else(|| self.target_fault(position, inputs));
+            let ancestors: BTreeSet<&ObjectKey> =
+                policy.targets.iter().filter_map(|(service, _)| gateways.get(service)).flatten().collect();
+            let current = &object.status()["ancestors"];
+            let entry = |gateway: &ObjectKey| {
+                let reference =
+                    json!({ "group": GROUP, "kind": "Gateway", "namespace": gateway.namespace, "name": gateway.name });
+                let mut conditions = Conditions::new(object, own_entry(current, "ancestorRef", &reference), inputs.now);
+                conditions.unless("Accepted", refusal.as_ref());
+                conditions.unless("ResolvedRefs", policy.unresolved.as_ref());
+                json!({ "ancestorRef": reference, "controllerName": CONTROLLER, "conditions": conditions.finish() })
+            };
+            let mut entries = with_own_entries(current.items(), ancestors.into_iter().map(entry).collect());
+            entries.truncate(MAX_ANCESTORS);
+            plan.set_status(object.subject(), object.meta(), object.status(), json!({ "ancestors": entries }));
+        }
+    }
+
+    fn target_fault(&self, position: usize, inputs: &Inputs) -> Option<Fault> {
+        self.all[position].targets.iter().find_map(|target @ (key, section)| {
+            let winner = self.winners[target];
+            if winner != position {
+                return Some(fault(
+                    "Conflicted",
+                    format!("the older policy {} has the same target", self.all[winner].object.key()),
+                ));
+            }
+            let mut ports = inputs.services.get(key)?.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+            let missing = section.filter(|section| !ports.any(|port| port.name.as_deref() == Some(*section)))?;
+            Some(fault("TargetNotFound", format!("the Service {key} has no port with the name {missing:?}")))
+        })
+    }
+}
+
+impl<'a> Policy<'a> {
+    fn new(object: &'a dyn Object, inputs: &Inputs) -> Self {
+        let target = |target: &'a Value| {
+            let reference = Reference::new(target, SERVICE, object.namespace());
+            let is_local_service = reference.is(SERVICE) && reference.key.namespace == object.namespace();
+            is_local_service.then(|| (reference.key, target["sectionName"].as_str()))
+        };
+        let validation = &object.spec()["validation"];
+        let mut unresolved = None;
+        let mut authorities = String::new();
+        for reference in validation["caCertificateRefs"].items() {
+            match read_authorities(reference, object.namespace(), inputs) {
+                Ok(text) => authorities += &format!("{text}\n"),
+                Err(fault) => unresolved = Some(fault),
+            }
+        }
+        let trust = match validation["wellKnownCACertificates"].as_str() {
+            _ if !object.spec()["options"].is_zero() => Err(fault("Invalid", "the gateway has no TLS options")),
+            Some("System") => Ok(Trust::System),
+            Some(other) => Err(fault("Invalid", format!("the gateway does not know the authorities {other:?}"))),
+            None if authorities.is_empty() => Err(fault("NoValidCACertificate", "none of the caCertificateRefs can be used")),
+            None => Ok(Trust::Authorities(authorities.into())),
+        };
+        let names =
+            validation["subjectAltNames"].items().iter().filter_map(|name| name["hostname"].as_str().or(name["uri"].as_str()));
+        let alternative_names = names.map(str::to_owned).collect();
+        let server_name = validation["hostname"].as_str().map(str::to_owned);
+        let tls = trust.map(|trust| BackendTls { server_name, trust, alternative_names });
+        Policy { object, targets: object.spec()["targetRefs"].items().iter().filter_map(target).collect(), tls, unresolved }
+    }
+}
+
+fn read_authorities<'a>(reference: &Value, namespace: &str, inputs: &'a Inputs) -> Result<&'a String, Fault> {
+    let reference = Reference::new(reference, CONFIG_MAP, namespace);
+    let key = ObjectKey::new(namespace, &reference.key.name);
+    let text = if reference.is(CONFIG_MAP) {
+        inputs.config_maps.get(&key).and_then(|map| map.authorities.as_ref())
+    } else if reference.is(SECRET) {
+        inputs.secrets.get(&key).and_then(|secret| secret.texts().get("ca.crt"))
+    } else {
+        return Err(fault("InvalidKind", "the certificates of authorities must be in a ConfigMap or a Secret"));
+    };
+    let is_usable =
+        |text: &&String| trusted_tls::verifier(CertificateDer::pem_slice_iter(text.as_bytes()).flatten().collect()).is_some();
+    let message = format!("there is no {} {key} with a certificate in its key ca.crt", reference.kind);
+    text.filter(is_usable).ok_or_else(|| fault("InvalidCACertificateRef", message))
+}

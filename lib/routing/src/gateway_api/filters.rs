@@ -1,0 +1,86 @@
+//! The filters of routes that name no other object. An error is a sentence for the status.
+
+use http::{HeaderName, HeaderValue, uri::PathAndQuery};
+use serde_json::Value;
+use trireme_schema::json::Json;
+
+use crate::table::{Cors, Filter, HeaderChanges, PathChange, Redirect};
+
+/// They say where a message ends, or belong to one connection. A route that changed them could smuggle requests.
+const FIXED_HEADERS: [&str; 6] = ["content-length", "transfer-encoding", "connection", "upgrade", "te", "keep-alive"];
+const CORS_MAX_AGE_SECONDS: u32 = 5;
+
+/// `None` for a type that is not among these.
+pub fn read(filter: &Value) -> Option<Result<Filter, String>> {
+    Some(match filter["type"].text() {
+        "RequestHeaderModifier" => header_changes(&filter["requestHeaderModifier"]).map(Filter::RequestHeaders),
+        "ResponseHeaderModifier" => header_changes(&filter["responseHeaderModifier"]).map(Filter::ResponseHeaders),
+        "RequestRedirect" => redirect(&filter["requestRedirect"]),
+        "URLRewrite" => {
+            let rewrite = &filter["urlRewrite"];
+            path_change(&rewrite["path"]).map(|path| Filter::Rewrite { hostname: text(&rewrite["hostname"]), path })
+        }
+        "CORS" => Ok(cors(&filter["cors"])),
+        _ => return None,
+    })
+}
+
+fn text(value: &Value) -> Option<String> {
+    value.as_str().map(str::to_owned)
+}
+
+fn header_changes(changes: &Value) -> Result<HeaderChanges, String> {
+    let name = |name: &str| match HeaderName::try_from(name) {
+        Ok(name) if !FIXED_HEADERS.contains(&name.as_str()) => Ok(name.as_str().to_owned()),
+        _ => Err(format!("a route cannot change the header {name:?}")),
+    };
+    let header = |header: &Value| {
+        let name = name(header["name"].text())?;
+        let value = header["value"].text();
+        HeaderValue::try_from(value).map_err(|_| format!("the value of the header {name} has a control character"))?;
+        Ok((name, value.to_owned()))
+    };
+    let headers = |field: &str| changes[field].items().iter().map(header).collect::<Result<Vec<_>, String>>();
+    Ok(HeaderChanges {
+        set: headers("set")?,
+        add: headers("add")?,
+        remove: changes["remove"].texts().map(name).collect::<Result<_, _>>()?,
+    })
+}
+
+fn redirect(redirect: &Value) -> Result<Filter, String> {
+    Ok(Filter::Redirect(Redirect {
+        scheme: text(&redirect["scheme"]),
+        hostname: text(&redirect["hostname"]),
+        port: redirect["port"].as_u64().and_then(|port| port.try_into().ok()),
+        path: path_change(&redirect["path"])?,
+        code: redirect["statusCode"].as_u64().and_then(|code| code.try_into().ok()).unwrap_or(302),
+    }))
+}
+
+fn path_change(change: &Value) -> Result<Option<PathChange>, String> {
+    let path = |field: &str| {
+        let path = change[field].text();
+        let is_valid =
+            path.is_empty() || (path.starts_with('/') && PathAndQuery::try_from(path).is_ok_and(|parsed| parsed.path() == path));
+        if is_valid { Ok(path.to_owned()) } else { Err(format!("{path:?} is no path")) }
+    };
+    match change["type"].text() {
+        "" => Ok(None),
+        "ReplaceFullPath" => path("replaceFullPath").map(|path| Some(PathChange::Whole(path))),
+        "ReplacePrefixMatch" => path("replacePrefixMatch").map(|path| Some(PathChange::Prefix(path))),
+        other => Err(format!("the gateway does not know the change of a path {other}")),
+    }
+}
+
+fn cors(cors: &Value) -> Filter {
+    let list = |field: &str| cors[field].texts().map(str::to_owned).collect();
+    Filter::Cors(Cors {
+        origins: cors["allowOrigins"].texts().map(str::to_lowercase).collect(),
+        methods: list("allowMethods"),
+        headers: list("allowHeaders"),
+        exposed_headers: list("exposeHeaders"),
+        allows_credentials: cors["allowCredentials"].flag(),
+        max_age_seconds: cors["maxAge"].as_u64().and_then(|seconds| seconds.try_into().ok()).unwrap_or(CORS_MAX_AGE_SECONDS),
+    })
+}

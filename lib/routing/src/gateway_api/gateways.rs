@@ -1,0 +1,157 @@
+//! One Gateway: its front, its part of the table, and its status.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use serde_json::{Value, json};
+use trireme_controlloop::ObjectKey;
+use trireme_primitives::names::is_label_value;
+use trireme_schema::json::Json;
+
+use super::{
+    conditions::{Conditions, Fault, fault},
+    grants::Grants,
+    listeners::{self, Listener},
+    matches::Rank,
+};
+use crate::{
+    front::{Address, Front, Ports, service_name},
+    inputs::Inputs,
+    kinds::Object,
+    names::REQUESTED_ADDRESSES,
+    plan::Plan,
+    table::{self, Item, Rule, Wildcard},
+};
+
+const NAME_LABEL: &str = "gateway.networking.k8s.io/gateway-name";
+
+pub struct Gateway<'a> {
+    pub object: &'a dyn Object,
+    pub listeners: Vec<Listener<'a>>,
+    /// By the listener's position, and the host name.
+    pub rules: BTreeMap<usize, BTreeMap<String, Vec<(Rank, Rule)>>>,
+    refusal: Option<Fault>,
+    front: Result<Front, Fault>,
+}
+
+impl<'a> Gateway<'a> {
+    pub fn new(object: &'a dyn Object, class: &dyn Object, grants: &Grants<'_>, ports: &mut Ports, inputs: &Inputs) -> Self {
+        let mut listeners = listeners::of_gateway(object, grants, inputs);
+        let refusal = refusal(object, class);
+        let mut front = match &refusal {
+            Some(refusal) => Err(fault("Invalid", refusal.message.clone())),
+            None => front(object, class, inputs),
+        };
+        if let Ok(front) = &mut front {
+            for listener in listeners.iter_mut().filter(|listener| listener.is_accepted()) {
+                match ports.open(front, listener.public_port) {
+                    Ok(port) => listener.port = Some(port),
+                    Err(why) => listener.refusal = Some(fault("PortUnavailable", why)),
+                }
+            }
+        }
+        Gateway { object, listeners, rules: BTreeMap::new(), refusal, front }
+    }
+
+    pub fn add_to(mut self, plan: &mut Plan, inputs: &Inputs) {
+        let object = self.object;
+        if object.spec().at("allowedListeners.namespaces.from").as_str().is_some_and(|from| from != "None") {
+            plan.warn(&object.subject(), "UnsupportedValue", "The gateway does not support ListenerSets".to_owned());
+        }
+        plan.set_status(object.subject(), object.meta(), object.status(), self.status(inputs));
+        for (position, listener) in self.listeners.into_iter().enumerate() {
+            let (Some(port), Some(protocol)) = (listener.port, listener.protocol) else { continue };
+            let routes = format!("{}/{}", object.key(), listener.name);
+            plan.add_hosts(&routes, Wildcard::Labels, self.rules.remove(&position).unwrap_or_default());
+            let hostname = listener.hostname.to_owned();
+            plan.items.push(Item::Listener(table::Listener {
+                port,
+                hostname,
+                protocol,
+                certificates: listener.certificates,
+                routes,
+            }));
+        }
+        plan.fronts.extend(self.front.ok().filter(|front| !front.ports.is_empty()));
+    }
+
+    fn status(&self, inputs: &Inputs) -> Value {
+        let front = self.front.as_ref().ok().filter(|front| !front.ports.is_empty());
+        let addresses = front.map(|front| front.addresses(inputs)).unwrap_or_default();
+        let pending = self.front.as_ref().err().cloned().or_else(|| front.and_then(|front| missing_address(front, &addresses)));
+        let mut conditions = Conditions::new(self.object, self.object.status(), inputs.now);
+        let refused: Vec<&str> = self.listeners.iter().filter(|listener| !listener.is_accepted()).map(|it| it.name).collect();
+        if self.refusal.is_some() || refused.is_empty() {
+            conditions.unless("Accepted", self.refusal.as_ref());
+        } else {
+            let message = format!("these listeners are not accepted: {}", refused.join(", "));
+            conditions.set("Accepted", refused.len() < self.listeners.len(), "ListenersNotValid", &message);
+        }
+        let is_idle = self.listeners.iter().all(|listener| listener.obstacle().is_some());
+        let idle = is_idle.then(|| fault("Invalid", "no listener can pass traffic"));
+        conditions.unless("Programmed", idle.as_ref().or(pending.as_ref()));
+        let unresolved = self.listeners.iter().find_map(|listener| Some((listener.name, listener.unresolved.as_ref()?)));
+        let unresolved = unresolved.map(|(name, cause)| fault("ListenersNotResolved", format!("{name}: {}", cause.message)));
+        conditions.unless("ResolvedRefs", unresolved.as_ref());
+        let address = |address: &Address| match address {
+            Address::Ip(value) => json!({ "type": "IPAddress", "value": value }),
+            Address::Hostname(value) => json!({ "type": "Hostname", "value": value }),
+        };
+        let listeners = self.listeners.iter().map(|listener| listener.status(self.object, pending.as_ref(), inputs.now));
+        json!({
+            "addresses": addresses.iter().map(address).collect::<Value>(),
+            "conditions": conditions.finish(),
+            "listeners": listeners.collect::<Value>(),
+        })
+    }
+}
+
+fn refusal(gateway: &dyn Object, class: &dyn Object) -> Option<Fault> {
+    let spec = gateway.spec();
+    if spec.has("infrastructure.parametersRef") || class.spec().has("parametersRef") {
+        return Some(fault("InvalidParameters", "the gateway takes no parameters, neither of a Gateway nor of its class"));
+    }
+    if !spec["tls"].is_zero() {
+        return Some(fault("Invalid", "the gateway does not support spec.tls: it neither checks nor sends client certificates"));
+    }
+    let is_usable = |address: &Value| {
+        let value = address["value"].text();
+        address["type"].as_str().is_none_or(|type_| type_ == "IPAddress") && (value.is_empty() || value.parse::<IpAddr>().is_ok())
+    };
+    let has_unusable = !spec["addresses"].items().iter().all(is_usable);
+    has_unusable.then(|| fault("UnsupportedAddress", "the gateway supports only addresses of the type IPAddress"))
+}
+
+fn front(gateway: &dyn Object, class: &dyn Object, inputs: &Inputs) -> Result<Front, Fault> {
+    let ObjectKey { namespace, name } = gateway.key();
+    let service = ObjectKey::new(namespace, service_name("gateway", &name));
+    let mut front = Front::new(service, gateway.subject(), class.meta(), inputs).map_err(|why| fault("NoResources", why))?;
+    let texts =
+        |path: &str| gateway.spec().at(path).entries().map(|(key, value)| (key.clone(), value.text().to_owned())).collect();
+    front.labels = texts("infrastructure.labels");
+    front.annotations = texts("infrastructure.annotations");
+    if is_label_value(&name).is_empty() {
+        front.labels.insert(NAME_LABEL.to_owned(), name);
+    }
+    let requested =
+        gateway.spec()["addresses"].items().iter().filter_map(|address| address["value"].text().parse::<IpAddr>().ok());
+    let requested: Vec<String> = requested.map(|address| address.to_string()).collect();
+    if !requested.is_empty() {
+        front.annotations.insert(REQUESTED_ADDRESSES.to_owned(), requested.join(","));
+    }
+    Ok(front)
+}
+
+fn missing_address(front: &Front, addresses: &[Address]) -> Option<Fault> {
+    let mut requested = front.annotations.get(REQUESTED_ADDRESSES).into_iter().flat_map(|list| list.split(','));
+    if let Some(missing) = requested.find(|wanted| !addresses.contains(&Address::Ip(wanted.trim().to_owned()))) {
+        return Some(fault(
+            "AddressNotUsable",
+            format!("the Service {} has not got {missing}; its events say why", front.service),
+        ));
+    }
+    let message = match front.host_ports {
+        Some(_) => "no node that runs the gateway is ready".to_owned(),
+        None => format!("the Service {} has no address yet; its events say why", front.service),
+    };
+    addresses.is_empty().then(|| fault("AddressNotAssigned", message))
+}

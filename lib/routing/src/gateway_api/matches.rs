@@ -1,0 +1,109 @@
+//! The matches of HTTPRoutes and GRPCRoutes, and which one wins. An error is a sentence for the status.
+
+use std::cmp::Reverse;
+
+use http::HeaderName;
+use serde_json::Value;
+use trireme_schema::json::Json;
+
+use crate::table::{self, Match, PathMatch, TextMatch};
+
+/// The lowest comes first. Among equals, the older route and then the earlier rule stays first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Rank {
+    path_type: u8,
+    path_length: Reverse<usize>,
+    grpc_method_length: Reverse<usize>,
+    lacks_method: bool,
+    headers: Reverse<usize>,
+    query_parameters: Reverse<usize>,
+}
+
+impl Rank {
+    /// The API leaves the place of expressions open. Here they come between exact paths and prefixes.
+    fn of(matches: &Match) -> Rank {
+        let (path_type, path_length) = match &matches.path {
+            PathMatch::Exact(path) => (0, path.len()),
+            PathMatch::Regex(pattern) => (1, pattern.len()),
+            PathMatch::Prefix(path) | PathMatch::StartsWith(path) => (2, path.trim_end_matches('/').len()),
+            PathMatch::Any => (2, 0),
+        };
+        Rank {
+            path_type,
+            path_length: Reverse(path_length),
+            grpc_method_length: Reverse(0),
+            lacks_method: matches.method.is_none(),
+            headers: Reverse(matches.headers.len()),
+            query_parameters: Reverse(matches.query.len()),
+        }
+    }
+}
+
+pub fn http(matched: &Value) -> Result<(Rank, Match), String> {
+    let value = matched.at("path.value").as_str().unwrap_or("/");
+    let path = match matched.at("path.type").text() {
+        "Exact" => PathMatch::Exact(value.to_owned()),
+        "" | "PathPrefix" => PathMatch::Prefix(value.to_owned()),
+        "RegularExpression" => PathMatch::Regex(whole(value)?),
+        other => return Err(format!("the gateway does not know the type of path {other}")),
+    };
+    let method = matched["method"].as_str().map(str::to_owned);
+    let matches = Match { path, method, headers: headers(matched)?, query: named(&matched["queryParams"], str::to_owned)? };
+    Ok((Rank::of(&matches), matches))
+}
+
+/// The path of a call is `/SERVICE/METHOD`.
+pub fn grpc(matched: &Value) -> Result<(Rank, Match), String> {
+    let service = matched.at("method.service").as_str();
+    let method = matched.at("method.method").as_str();
+    let path = match (matched.at("method.type").text(), service, method) {
+        (_, None, None) => PathMatch::Any,
+        ("RegularExpression", ..) => {
+            for pattern in service.into_iter().chain(method) {
+                whole(pattern)?;
+            }
+            PathMatch::Regex(whole(&format!("/(?:{})/(?:{})", service.unwrap_or("[^/]+"), method.unwrap_or("[^/]+")))?)
+        }
+        (_, Some(service), Some(method)) => PathMatch::Exact(format!("/{service}/{method}")),
+        (_, Some(service), None) => PathMatch::Prefix(format!("/{service}")),
+        (_, None, Some(method)) => PathMatch::Regex(whole(&format!("/[^/]+/{}", regex::escape(method)))?),
+    };
+    let matches = Match { path, headers: headers(matched)?, ..Match::default() };
+    let [path_length, grpc_method_length] = [service, method].map(|name| Reverse(name.map_or(0, str::len)));
+    let path_type = if matches.path == PathMatch::Any { 2 } else { 0 };
+    Ok((Rank { path_type, path_length, grpc_method_length, ..Rank::of(&matches) }, matches))
+}
+
+/// An expression that must match the whole text.
+fn whole(pattern: &str) -> Result<String, String> {
+    let anchored = format!("^(?:{pattern})$");
+    // By itself too, so that `a)|(b` is refused.
+    table::regex(pattern).and(table::regex(&anchored)).map_err(|why| format!("{pattern:?} is no regular expression: {why}"))?;
+    Ok(anchored)
+}
+
+fn headers(matched: &Value) -> Result<Vec<(String, TextMatch)>, String> {
+    let headers = named(&matched["headers"], str::to_lowercase)?;
+    match headers.iter().find(|(name, _)| HeaderName::try_from(name).is_err()) {
+        Some((name, _)) => Err(format!("{name:?} is no name of a header")),
+        None => Ok(headers),
+    }
+}
+
+/// Only the first condition for a name counts.
+fn named(conditions: &Value, normalize: fn(&str) -> String) -> Result<Vec<(String, TextMatch)>, String> {
+    let mut matches: Vec<(String, TextMatch)> = Vec::new();
+    for condition in conditions.items() {
+        let name = normalize(condition["name"].text());
+        let value = condition["value"].text();
+        let matched = match condition["type"].text() {
+            "" | "Exact" => TextMatch::Exact(value.to_owned()),
+            "RegularExpression" => TextMatch::Regex(whole(value)?),
+            other => return Err(format!("the gateway does not know the type of match {other}")),
+        };
+        if !matches.iter().any(|(earlier, _)| *earlier == name) {
+            matches.push((name, matched));
+        }
+    }
+    Ok(matches)
+}

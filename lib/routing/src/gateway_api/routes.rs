@@ -1,0 +1,155 @@
+//! The rules of a route of any kind.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+use trireme_controlloop::ObjectKey;
+use trireme_primitives::duration;
+use trireme_schema::json::Json;
+
+use super::{
+    backend_tls::Policies,
+    conditions::{Fault, fault},
+    filters,
+    grants::Grants,
+    matches::{self, Rank},
+};
+use crate::{
+    backends::{PortReference, upstream},
+    inputs::Inputs,
+    kinds::{Object, Reference, SERVICE},
+    shards::{OBJECT_LIMIT_BYTES, json_bytes},
+    table::{Backend, Filter, Match, Rule, Target, Timeouts, Upstream},
+};
+
+/// Fields of the experimental definitions.
+const UNSUPPORTED_FIELDS: [&str; 2] = ["retry", "sessionPersistence"];
+
+#[derive(Default)]
+pub struct Route {
+    /// One for each match of each valid rule.
+    pub rules: Vec<(Rank, Rule)>,
+    /// What it adds to the table for one listener.
+    pub bytes: usize,
+    pub unresolved: Option<Fault>,
+    /// Which rules are left out, and why.
+    pub dropped: Vec<String>,
+    pub services: BTreeSet<ObjectKey>,
+}
+
+pub struct Reader<'a> {
+    pub object: &'a dyn Object,
+    pub grants: &'a Grants<'a>,
+    pub policies: &'a Policies<'a>,
+    pub inputs: &'a Inputs,
+    pub route: Route,
+}
+
+impl Reader<'_> {
+    pub fn read(mut self) -> Route {
+        for (position, rule) in self.object.spec()["rules"].items().iter().enumerate() {
+            match self.rules(rule) {
+                Ok(rules) => self.route.rules.extend(rules),
+                Err(why) => self.route.dropped.push(format!("Dropped Rule {position}: {why}")),
+            }
+        }
+        self.route
+    }
+
+    fn is_grpc(&self) -> bool {
+        self.object.kind() == "GRPCRoute"
+    }
+
+    /// The code for requests that a mistake in the route makes fail. gRPC reads 503 as UNAVAILABLE.
+    fn failure(&self) -> u16 {
+        if self.is_grpc() { 503 } else { 500 }
+    }
+
+    fn rules(&mut self, rule: &Value) -> Result<Vec<(Rank, Rule)>, String> {
+        if let Some(field) = UNSUPPORTED_FIELDS.iter().find(|field| rule.has(field)) {
+            return Err(format!("the gateway does not support {field}"));
+        }
+        let read = if self.is_grpc() { matches::grpc } else { matches::http };
+        let mut all: Vec<(Rank, Match)> = rule["matches"].items().iter().map(read).collect::<Result<_, _>>()?;
+        if all.is_empty() {
+            all.push(read(&Value::Null)?);
+        }
+        let mut backends = Vec::new();
+        for backend in rule["backendRefs"].items() {
+            let weight = backend["weight"].as_u64().map_or(1, |weight| weight.try_into().unwrap_or(u32::MAX));
+            let target = self.upstream(backend).map_or(Target::Invalid(self.failure()), Target::Upstream);
+            backends.push(Backend { weight, target, filters: self.filters(&backend["filters"])? });
+        }
+        let common = Rule {
+            source: self.object.subject().source(),
+            filters: self.filters(&rule["filters"])?,
+            backends,
+            timeouts: self.timeouts(&rule["timeouts"]),
+            ..Rule::default()
+        };
+        let copies = all.len() * self.object.spec()["hostnames"].items().len().max(1);
+        let bytes = json_bytes(&common).saturating_mul(copies).saturating_add(self.route.bytes);
+        if bytes > OBJECT_LIMIT_BYTES {
+            return Err(format!("repeated for each match and host name, the rules have more than {OBJECT_LIMIT_BYTES} bytes"));
+        }
+        self.route.bytes = bytes;
+        Ok(all.into_iter().map(|(rank, matches)| (rank, Rule { matches, ..common.clone() })).collect())
+    }
+
+    /// Zero is no limit.
+    fn timeouts(&self, timeouts: &Value) -> Timeouts {
+        let milliseconds = |field: &str| {
+            let parsed = duration::parse(timeouts[field].as_str()?)?;
+            u64::try_from(parsed.as_millis()).ok().filter(|milliseconds| *milliseconds > 0)
+        };
+        let default = Timeouts::default();
+        // A stream may be quiet for long.
+        let send = default.send.filter(|_| !self.is_grpc());
+        Timeouts { request: milliseconds("request"), attempt: milliseconds("backendRequest"), send, ..default }
+    }
+
+    fn filters(&mut self, listed: &Value) -> Result<Vec<Filter>, String> {
+        let mut read = Vec::new();
+        for filter in listed.items() {
+            match filters::read(filter) {
+                Some(filter) => read.push(filter?),
+                None if filter["type"] == "RequestMirror" => read.extend(self.mirror(&filter["requestMirror"])),
+                // It may be the one that keeps strangers out.
+                None => {
+                    let message =
+                        format!("the gateway has no filter {}; the rule answers {}", filter["type"].text(), self.failure());
+                    self.route.unresolved.get_or_insert(fault("InvalidKind", message));
+                    return Ok(vec![Filter::Refuse(self.failure())]);
+                }
+            }
+        }
+        Ok(read)
+    }
+
+    fn mirror(&mut self, mirror: &Value) -> Option<Filter> {
+        let number = |path: &str| mirror.at(path).as_u64().and_then(|number| u32::try_from(number).ok());
+        let share = number("percent").or(number("fraction.numerator")).unwrap_or(100);
+        let of = number("fraction.denominator").filter(|of| *of > 0).unwrap_or(100);
+        self.upstream(&mirror["backendRef"]).map(|to| Filter::Mirror { to, share, of })
+    }
+
+    /// Notes why there is none.
+    fn upstream(&mut self, backend: &Value) -> Option<Upstream> {
+        let reference = Reference::new(backend, SERVICE, self.object.namespace());
+        let found = self.resolve(&reference, backend["port"].int());
+        let mut upstream = found.map_err(|fault| self.route.unresolved.get_or_insert(fault)).ok()?;
+        self.route.services.insert(reference.key);
+        upstream.is_http2 |= self.is_grpc();
+        // The status of an invalid policy says what is wrong.
+        upstream.tls = self.policies.of(&upstream.service).cloned().transpose().ok()?;
+        Some(upstream)
+    }
+
+    fn resolve(&self, reference: &Reference<'_>, port: i64) -> Result<Upstream, Fault> {
+        if !reference.is(SERVICE) {
+            return Err(fault("InvalidKind", format!("the gateway leads only to Services, not to a {}", reference.kind)));
+        }
+        self.grants.check(self.object, reference)?;
+        upstream(self.inputs, &reference.key, PortReference::Number(port)).map_err(|why| fault("BackendNotFound", why))
+    }
+}

@@ -1,0 +1,30 @@
+//! Turns Ingresses and the objects of the Gateway API into the table that the gateway of each node serves, and into their statuses.
+//! The leader runs [`plan()`], and stores the table in [`shards`]. The crate does no I/O, and never sees a request. Start at [`table`].
+//!
+//! - **Invariant**: a mistake in one object changes the routes of no other object.
+//! - **Invariant**: a route that restricts access in a way that the gateway cannot enforce is closed.
+//! - **Invariant**: no route leads to a Service or a Secret of another namespace without a ReferenceGrant.
+
+#![forbid(unsafe_code)]
+
+mod backends;
+pub mod front;
+mod gateway_api;
+pub mod ingress;
+pub mod inputs;
+pub mod kinds;
+pub mod names;
+pub mod plan;
+pub mod shards;
+pub mod subject;
+pub mod table;
+
+use self::{inputs::Inputs, plan::Plan};
+
+pub fn plan(inputs: &Inputs) -> Plan {
+    let mut plan = Plan::default();
+    let mut ports = front::Ports::new(inputs);
+    ingress::add_to(&mut plan, &mut ports, inputs);
+    gateway_api::add_to(&mut plan, &mut ports, inputs);
+    plan
+}

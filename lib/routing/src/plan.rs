@@ -1,0 +1,58 @@
+//! What the leader has to write.
+
+use std::collections::BTreeMap;
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use serde_json::Value;
+use trireme_schema::json::Json;
+
+use crate::{
+    front::Front,
+    subject::Subject,
+    table::{Host, Item, Rule, Wildcard},
+};
+
+#[derive(Debug, Default)]
+pub struct Plan {
+    pub items: Vec<Item>,
+    pub fronts: Vec<Front>,
+    /// Only those that differ from the objects'.
+    pub statuses: Vec<Status>,
+    pub warnings: Vec<Warning>,
+}
+
+#[derive(Debug)]
+pub struct Status {
+    pub subject: Subject,
+    pub resource_version: Option<String>,
+    /// A merge patch for the status.
+    pub fields: Value,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Warning {
+    pub subject: Subject,
+    pub reason: &'static str,
+    pub message: String,
+}
+
+impl Plan {
+    pub(crate) fn warn(&mut self, subject: &Subject, reason: &'static str, message: String) {
+        self.warnings.push(Warning { subject: subject.clone(), reason, message });
+    }
+
+    pub(crate) fn set_status(&mut self, subject: Subject, metadata: &ObjectMeta, current: &Value, fields: Value) {
+        if fields.entries().any(|(field, value)| current[field] != *value && !(value.is_zero() && current[field].is_zero())) {
+            self.statuses.push(Status { subject, resource_version: metadata.resource_version.clone(), fields });
+        }
+    }
+
+    /// Adds the rules of each host name, lowest `Rank` first.
+    pub(crate) fn add_hosts<Rank: Ord>(&mut self, routes: &str, wildcard: Wildcard, hosts: BTreeMap<String, Vec<(Rank, Rule)>>) {
+        for (hostname, mut ranked) in hosts {
+            ranked.sort_by(|(left, _), (right, _)| left.cmp(right));
+            let rules = ranked.into_iter().map(|(_, rule)| rule).collect();
+            self.items.push(Item::Host(Host { routes: routes.to_owned(), hostname, wildcard, rules }));
+        }
+    }
+}

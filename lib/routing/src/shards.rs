@@ -1,0 +1,102 @@
+//! The stored form of the table: Secrets in `kube-system`, each with the items of some host names as compressed JSON. The routes and
+//! the certificate of a name are in one Secret, so they change together.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    io,
+};
+
+use k8s_openapi::api::core::v1::Secret;
+use serde::Serialize;
+use sha2::{Digest, Sha256};
+
+use crate::table::{Item, Listener, Source};
+
+pub const NAMESPACE: &str = "kube-system";
+/// The API server lets nodes read the Secrets of this type.
+pub const SECRET_TYPE: &str = "trireme.io/gateway-table";
+/// Another format gets another key.
+pub const KEY: &str = "v1";
+/// A Secret holds 1 MiB. All together have room for 7,000 certificates with RSA keys.
+pub const SHARD_LIMIT_BYTES: usize = 1000 * 1000;
+/// What one object may add to the table, as JSON. Its rules are repeated for each host and listener, and the leader must not run out of
+/// memory before it finds that they do not fit.
+pub const OBJECT_LIMIT_BYTES: usize = 8 * 1024 * 1024;
+const SHARDS: u8 = 32;
+const DECODED_LIMIT_BYTES: usize = 32 * 1024 * 1024;
+
+pub fn field_selector() -> String {
+    format!("metadata.namespace={NAMESPACE},type={SECRET_TYPE}")
+}
+
+pub fn json_bytes(part: &impl Serialize) -> usize {
+    serde_json::to_vec(part).map_or(usize::MAX, |json| json.len())
+}
+
+/// By the name of the Secret.
+pub fn split(items: Vec<Item>) -> BTreeMap<String, Vec<Item>> {
+    let mut shards: BTreeMap<String, Vec<Item>> = BTreeMap::new();
+    for item in items {
+        let number = Sha256::digest(item.hostname())[0] % SHARDS;
+        shards.entry(format!("trireme-gateway-{number:02}")).or_default().push(item);
+    }
+    shards
+}
+
+/// Also returns the rules' sources that do not fit. The largest ones are left out, so that a huge route spoils only itself.
+pub fn encode(mut items: Vec<Item>) -> io::Result<(Vec<u8>, Vec<Omitted>)> {
+    let mut omitted = Vec::new();
+    loop {
+        let json = serde_json::to_vec(&items)?;
+        let compressed = zstd::bulk::compress(&json, 3)?;
+        if json.len() <= DECODED_LIMIT_BYTES && compressed.len() <= SHARD_LIMIT_BYTES {
+            return Ok((compressed, omitted));
+        }
+        omitted.push(remove_largest(&mut items)?);
+    }
+}
+
+/// What did not fit.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Omitted {
+    Route(Source),
+    /// The front and the host name.
+    Listener(String, String),
+}
+
+fn remove_largest(items: &mut Vec<Item>) -> io::Result<Omitted> {
+    let of_listener = |listener: &Listener| Omitted::Listener(listener.port.front.clone(), listener.hostname.clone());
+    let mut sizes: HashMap<Omitted, usize> = HashMap::new();
+    for item in items.iter() {
+        match item {
+            Item::Listener(listener) => *sizes.entry(of_listener(listener)).or_default() += json_bytes(listener),
+            Item::Host(host) => {
+                for rule in &host.rules {
+                    *sizes.entry(Omitted::Route(rule.source.clone())).or_default() += json_bytes(rule);
+                }
+            }
+        }
+    }
+    let largest = sizes.into_iter().max_by_key(|(part, size)| (*size, format!("{part:?}")));
+    let (largest, _) = largest.ok_or_else(|| io::Error::other("an empty table is too large"))?;
+    items.retain_mut(|item| match item {
+        Item::Listener(listener) => of_listener(listener) != largest,
+        Item::Host(host) => {
+            host.rules.retain(|rule| !matches!(&largest, Omitted::Route(source) if *source == rule.source));
+            !host.rules.is_empty()
+        }
+    });
+    Ok(largest)
+}
+
+pub fn stored(secret: &Secret) -> Option<&[u8]> {
+    Some(&secret.data.as_ref()?.get(KEY)?.0)
+}
+
+/// # Errors
+/// When the Secret is damaged, or comes from a later release that knows other filters.
+pub fn decode(secret: &Secret) -> io::Result<Vec<Item>> {
+    let compressed = stored(secret).ok_or_else(|| io::Error::other(format!("it has no key {KEY}")))?;
+    let limited = io::Read::take(zstd::Decoder::new(compressed)?, DECODED_LIMIT_BYTES as u64);
+    Ok(serde_json::from_str(&io::read_to_string(limited)?)?)
+}

@@ -1,0 +1,68 @@
+//! Connects the gateway to the rest of a node.
+
+use std::{path::PathBuf, sync::Arc};
+
+use futures::future::BoxFuture;
+use kube::Client;
+use tokio_util::sync::CancellationToken;
+use trireme_controlloop::{Informers, RecorderSink};
+use trireme_gateway::{
+    SERVE,
+    node::{self, GatewayConfig, MetricsReader, MetricsRequests},
+};
+use trireme_network::{AvoidedReceiver, policy, reachability};
+use trireme_nodeagent::config::MoreMetrics;
+use trireme_placement::traffic::GATEWAY_PART;
+use trireme_primitives::clock::SystemClock;
+
+use crate::{
+    parts::{GATEWAY_ACCESS_LOG, is_enabled},
+    settings::NodeSettings,
+};
+
+pub fn folder(settings: &NodeSettings) -> PathBuf {
+    settings.data_dir.join("gateway")
+}
+
+/// Runs until `shutdown`. The gateway's own process goes on after that.
+pub async fn run(
+    client: Client,
+    informers: &Informers,
+    settings: &NodeSettings,
+    avoided: AvoidedReceiver,
+    metrics: MetricsRequests,
+    shutdown: &CancellationToken,
+) {
+    if !is_enabled(&settings.disable, GATEWAY_PART) {
+        if let Err(error) = node::remove(&folder(settings)).await {
+            tracing::warn!(%error, "failed to stop the gateway");
+        }
+        return;
+    }
+    let config = GatewayConfig {
+        node_name: settings.name.clone(),
+        folder: folder(settings),
+        // This very program, also after an upgrade has replaced its file.
+        command: vec!["/proc/self/exe".into(), SERVE.into()],
+        writes_access_log: is_enabled(&settings.disable, GATEWAY_ACCESS_LOG),
+        avoided,
+        metrics,
+    };
+    let events = RecorderSink::new(Arc::new(SystemClock));
+    let gateway = node::run(informers, config, events.recorder(GATEWAY_PART).on_host(&settings.name));
+    tokio::join!(shutdown.run_until_cancelled(gateway), events.run(client, shutdown.clone()));
+}
+
+/// The metrics of the kernel's rules and of the gateway.
+#[derive(Debug)]
+pub struct TrafficMetrics(pub MetricsReader);
+
+impl MoreMetrics for TrafficMetrics {
+    fn counters(&self) -> BoxFuture<'_, Vec<(&'static str, &'static str, u64)>> {
+        Box::pin(async { [reachability::crossing_counters().await, policy::drop_counters().await].concat() })
+    }
+
+    fn text(&self) -> BoxFuture<'_, String> {
+        Box::pin(self.0.read())
+    }
+}
