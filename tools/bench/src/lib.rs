@@ -11,6 +11,7 @@ mod cluster;
 mod compare_etcd;
 mod curl;
 mod dns;
+mod gateway;
 mod growth;
 mod local;
 pub mod local_api;

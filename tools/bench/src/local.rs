@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use crate::{bare_write, cluster, compare_etcd, dns, growth, pods, pull, services, zones};
+use crate::{bare_write, cluster, compare_etcd, dns, gateway, growth, pods, pull, services, zones};
 
 #[derive(Debug, Subcommand)]
 pub enum LocalBenchmark {
@@ -14,10 +14,14 @@ pub enum LocalBenchmark {
     CompareEtcd(compare_etcd::CompareEtcdArgs),
     /// Measure the cluster's DNS server side by side with dnsmasq.
     Dns(dns::DnsArgs),
+    /// Measure the gateway's proxy side by side with nginx and Traefik.
+    Gateway(gateway::GatewayArgs),
     /// Measure how the masters' processor time grows with definitions, namespaces and endpoints.
     Growth(growth::GrowthArgs),
     /// Measure how soon real pods run, how soon they are gone, and what idle ones cost. Needs root.
     Pods(pods::PodsArgs),
+    /// Measure network policies: how soon a change is in force, and what a connection costs. Needs root.
+    Policies(services::policies::PoliciesArgs),
     /// Measure the pull of a large image side by side with containerd. Needs root.
     Pull(pull::PullArgs),
     /// Only pull an image, for `pull`.
@@ -43,8 +47,10 @@ impl LocalBenchmark {
             Self::Cluster(args) => cluster::run(args),
             Self::CompareEtcd(args) => compare_etcd::run(args),
             Self::Dns(args) => dns::run(args),
+            Self::Gateway(args) => gateway::run(args),
             Self::Growth(args) => growth::run(args),
             Self::Pods(args) => pods::run(args),
+            Self::Policies(args) => services::policies::run(args),
             Self::Pull(args) => pull::run(args),
             Self::PullOnce(args) => pull::pull_once(args),
             Self::Services(args) => services::run(args),

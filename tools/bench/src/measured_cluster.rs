@@ -53,12 +53,12 @@ impl MeasuredCluster {
     }
 
     /// Starts three masters, and three nodes that run real containers and have [`IMAGE`]. Needs root.
-    pub fn start_with_containers(binary: PathBuf, port_base: u16) -> Result<Self> {
+    pub fn start_with_containers(binary: PathBuf, port_base: u16, more_flags: &[&str]) -> Result<Self> {
         let folder = std::env::temp_dir().join(format!("trireme-bench-{}", std::process::id()));
         let archive = folder.join("busybox.tar");
         let port = port_base.to_string();
         let flags = ["--masters", "3", "--nodes", "3", "--runtime", "embedded", "--netns", "nodes", "--port-base", &port];
-        let cluster = Self::start_with(binary, folder, &flags)?;
+        let cluster = Self::start_with(binary, folder, &[&flags, more_flags].concat())?;
         busybox_image(Path::new("/bin/busybox"))?.write_docker_archive(&archive, IMAGE)?;
         cluster.local.run(&["image", "load", &archive.to_string_lossy(), "--name", IMAGE])?;
         Ok(cluster)

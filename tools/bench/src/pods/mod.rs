@@ -44,7 +44,7 @@ pub struct PodsArgs {
 /// # Errors
 /// When the cluster or a pod does not start. Needs root.
 pub fn run(args: &PodsArgs) -> Result<()> {
-    let cluster = MeasuredCluster::start_with_containers(binary(args.binary.as_ref())?, args.port_base)?;
+    let cluster = MeasuredCluster::start_with_containers(binary(args.binary.as_ref())?, args.port_base, &[])?;
     let agent = cluster.local.processes()?.into_iter().find(|process| process.name == NODES[0]);
     let agent = agent.and_then(|agent| agent.pid).context("the first node's agent does not run")?;
     tokio::runtime::Runtime::new()?.block_on(async {

@@ -23,7 +23,7 @@ const CONCURRENT_REQUESTS: usize = 16;
 pub struct Api(pub Client);
 
 impl Api {
-    async fn create(&self, path: &str, object: &Value) -> Result<Value> {
+    pub async fn create(&self, path: &str, object: &Value) -> Result<Value> {
         let request = Request::post(path).header("content-type", "application/json").body(serde_json::to_vec(object)?)?;
         Ok(self.0.request(request).await?)
     }
@@ -47,9 +47,12 @@ impl Api {
     /// Sets the pod's readiness gate to `True` or `False`. Its node then changes its condition `Ready`.
     pub async fn set_ready(&self, pod: &str, status: &str) -> Result<()> {
         let patch = json!({ "status": { "conditions": [{ "type": READINESS_GATE, "status": status }] } });
-        let request =
-            Request::patch(format!("{PODS}/{pod}/status")).header("content-type", "application/strategic-merge-patch+json");
-        self.0.request::<Value>(request.body(serde_json::to_vec(&patch)?)?).await?;
+        self.patch(&format!("{PODS}/{pod}/status"), &patch).await
+    }
+
+    pub async fn patch(&self, path: &str, patch: &Value) -> Result<()> {
+        let request = Request::patch(path).header("content-type", "application/strategic-merge-patch+json");
+        self.0.request::<Value>(request.body(serde_json::to_vec(patch)?)?).await?;
         Ok(())
     }
 

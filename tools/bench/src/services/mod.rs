@@ -3,6 +3,7 @@
 
 mod api;
 mod pod;
+pub mod policies;
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
@@ -47,7 +48,7 @@ pub struct ServicesArgs {
 /// When the cluster does not start, or a Service does not work. Needs root.
 pub fn run(args: &ServicesArgs) -> Result<()> {
     ensure!(args.times > 0 && args.services.is_sorted(), "nothing to measure, or the numbers of Services do not ascend");
-    let cluster = MeasuredCluster::start_with_containers(binary(args.binary.as_ref())?, args.port_base)?;
+    let cluster = MeasuredCluster::start_with_containers(binary(args.binary.as_ref())?, args.port_base, &[])?;
     let runtime = Runtime::new()?;
     let api = Api(runtime.block_on(cluster.client())?);
     let start = |role: &str, node: &str| {

@@ -68,6 +68,10 @@ impl Pod {
         self.wait(address, |connected| connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused))
     }
 
+    pub fn wait_until_dropped(&self, address: SocketAddr) -> Result<()> {
+        self.wait(address, |connected| connected.is_err_and(|error| error.kind() == ErrorKind::TimedOut))
+    }
+
     pub fn wait_until_connected(&self, address: SocketAddr) -> Result<()> {
         self.wait(address, |connected| connected.is_ok())
     }
