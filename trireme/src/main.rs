@@ -169,7 +169,8 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::StopPods(args) => node::stop_pods(&args.settings).await,
         Command::EncryptInterface { name } => Ok(encrypt(&name).await?),
         Command::ServeGateway { folder } => {
-            logging::start(&LogArgs::to_stderr())?;
+            // rustls would log a line for each odd handshake, which anybody can send.
+            logging::start(&LogArgs { log_level: "info,rustls=off".to_owned(), ..LogArgs::to_stderr() })?;
             trireme_gateway::proxy::run(&folder, &uuid::Uuid::new_v4().to_string(), Arc::new(SystemClock)).await;
             Ok(())
         }

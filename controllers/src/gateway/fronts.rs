@@ -63,12 +63,15 @@ impl GatewayNode {
     }
 }
 
+/// What was applied to an object, and its resourceVersion after that.
+type Applied = (Value, Option<String>);
+
 pub struct Fronts {
     pub client: Client,
     pub services: Arc<Informer<Service>>,
     pub slices: Arc<Informer<EndpointSlice>>,
-    /// What was applied to each object of a kind, and its resourceVersion after that.
-    pub applied: Mutex<BTreeMap<(String, ObjectKey), (Value, Option<String>)>>,
+    /// By kind and key.
+    pub applied: Mutex<BTreeMap<(String, ObjectKey), Applied>>,
 }
 
 impl Fronts {

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::Node;
 use tokio::{
     sync::{Notify, mpsc, oneshot},
@@ -138,7 +139,7 @@ impl Gateway {
                 () = changed.notified() => return,
                 Ok(()) = config.avoided.changed() => return,
                 () = &mut check => return,
-                Some(()) = async { Some(child.as_mut()?.ended().await) } => return,
+                Some(_) = OptionFuture::from(child.as_mut().map(Child::ended)) => return,
                 Some(request) = config.metrics.0.recv() => request,
             };
             let Some(running) = child else { continue };
