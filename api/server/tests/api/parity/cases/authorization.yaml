@@ -115,4 +115,5 @@
 - request: GET /apis/rbac.authorization.k8s.io/v1/clusterroles/system:public-info-viewer
 - request: GET /apis/rbac.authorization.k8s.io/v1/clusterrolebindings/system:node
 - request: GET /apis/rbac.authorization.k8s.io/v1/namespaces/kube-public/roles
-- request: GET /apis/rbac.authorization.k8s.io/v1/namespaces/kube-system/rolebindings
+# Without those of the two controllers that Kubernetes does not have.
+- request: "GET /apis/rbac.authorization.k8s.io/v1/namespaces/kube-system/rolebindings?fieldSelector=metadata.name!%3Dtrireme:controller:gateway,metadata.name!%3Dtrireme:controller:external-dns"
