@@ -9,6 +9,7 @@ pub mod local_volumes;
 pub mod nodes;
 pub mod pod_claims;
 pub mod pod_summary;
+pub mod resource_claims;
 pub mod traffic;
 pub mod volumes;
 pub mod zones;

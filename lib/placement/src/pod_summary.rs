@@ -15,10 +15,10 @@ use kube::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
-use trireme_controlloop::{Lean, ObjectKey, summary_of};
+use trireme_controlloop::{Lean, ObjectKey, meta::namespace, summary_of};
 use trireme_primitives::quantity::Quantity;
 
-use crate::{nodes::NodeAffinity, pod_claims::PodClaims};
+use crate::{nodes::NodeAffinity, pod_claims::PodClaims, resource_claims::PodResourceClaims, volumes::attachment::Attachable};
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(from = "Lean<Pod>")]
@@ -26,6 +26,24 @@ pub struct PodSummary {
     pub metadata: ObjectMeta,
     pub spec: Option<SpecSummary>,
     pub status: Option<StatusSummary>,
+    /// `None` for most pods.
+    pub hardware: Option<Box<HardwareSummary>>,
+}
+
+/// The disks that a pod names without a claim, and its claims of devices.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct HardwareSummary {
+    pub inline_disks: Box<[Attachable]>,
+    pub resource_claims: PodResourceClaims,
+}
+
+impl HardwareSummary {
+    fn of(pod: &Pod) -> Option<Box<Self>> {
+        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        let inline_disks = volumes.filter_map(|volume| Attachable::of_inline(volume, namespace(&pod.metadata))?.ok()).collect();
+        let summary = Self { inline_disks, resource_claims: PodResourceClaims::of(pod) };
+        (summary != Self::default()).then(|| Box::new(summary))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -113,7 +131,15 @@ impl PodSummary {
     pub fn of(pod: &Pod) -> Self {
         let spec = pod.spec.as_ref().map(SpecSummary::of);
         let status = pod.status.as_ref().map(StatusSummary::of);
-        Self { metadata: pod.metadata.clone(), spec, status }
+        Self { metadata: pod.metadata.clone(), spec, status, hardware: HardwareSummary::of(pod) }
+    }
+
+    pub fn inline_disks(&self) -> &[Attachable] {
+        self.hardware.as_ref().map_or(&[], |hardware| &hardware.inline_disks)
+    }
+
+    pub fn resource_claims(&self) -> Option<&PodResourceClaims> {
+        self.hardware.as_ref().map(|hardware| &hardware.resource_claims)
     }
 
     /// What the running pod requests of `cpu` or `memory`, in thousandths.

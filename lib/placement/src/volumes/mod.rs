@@ -1,8 +1,11 @@
 //! What the scheduler and the controllers share about PersistentVolumes and their claims: the fields that they read, which
 //! volume fits which claim, and the writes that bind them.
 
+pub mod attachment;
 mod index;
+pub mod migration;
 mod objects;
+mod topology;
 mod write;
 
 pub use index::{Assumable, VolumeIndex, mismatch};
