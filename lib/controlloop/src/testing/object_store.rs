@@ -273,7 +273,8 @@ impl ObjectStore {
 /// Only pods that may run on a node have a grace period.
 fn grace_seconds(object: &Value, options: &Value) -> i64 {
     let is_finished = matches!(object["status"]["phase"].as_str(), Some("Succeeded" | "Failed"));
-    if object["spec"]["nodeName"].is_string() && !is_finished { options["gracePeriodSeconds"].as_i64().unwrap_or(30) } else { 0 }
+    let is_on_a_node = object["kind"] == "Pod" && object["spec"]["nodeName"].is_string();
+    if is_on_a_node && !is_finished { options["gracePeriodSeconds"].as_i64().unwrap_or(30) } else { 0 }
 }
 
 fn scale_of(object: Value) -> Value {
