@@ -20,5 +20,5 @@ pub use controller::{NAME, start};
 pub use health::is_unknown;
 pub use monitor::mark_unknown;
 pub use pod_index::node_of;
-pub use taints::UNREACHABLE;
+pub use taints::{UNREACHABLE, is_out_of_service};
 pub use zones::{ZoneKey, zone_of};

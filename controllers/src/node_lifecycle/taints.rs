@@ -10,6 +10,8 @@ use super::health::condition;
 
 pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
 pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+/// The taint with which an operator confirms that a node is off and its pods no longer run.
+const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
 /// A condition, its status, and the NoSchedule taint for it.
@@ -31,6 +33,10 @@ pub enum Eviction {
     Permitted,
     /// No zone has a ready node, so the masters are cut off and not the nodes.
     Forbidden,
+}
+
+pub fn is_out_of_service(node: &Node) -> bool {
+    node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).any(|taint| taint.key == OUT_OF_SERVICE)
 }
 
 /// All taints that the node should have; `None` if it has them. Taints of other clients stay as they are.

@@ -1,4 +1,5 @@
-//! The pod garbage collector: it checks all pods periodically and deletes those that [`selection`] finds.
+//! The pod garbage collector: it checks all pods periodically and deletes those that [`selection`] finds. The pods of a node
+//! that is out of service do not wait for the next period, since their volumes and replacements wait for them.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -8,12 +9,15 @@ use kube::{
     Api, Client,
     api::{DeleteParams, Preconditions},
 };
-use tokio::time::Instant;
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
 use tracing::{info, warn};
 use trireme_controlloop::{
-    ControllerError, Informer, ObjectKey,
+    Change, ControllerError, Informer, ObjectKey,
     error::{Doing, is_conflict, is_not_found},
-    meta::{name, uid},
+    meta::{is_deleting, name, uid},
 };
 use trireme_placement::pod_summary::PodSummary;
 use trireme_primitives::clock::Clock;
@@ -26,6 +30,9 @@ pub const NAME: &str = "pod-garbage-collector";
 
 /// How often all pods are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(20);
+/// Pods that are evicted within this time share one early check.
+const EARLY_CHECK_DELAY: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How long a node must be missing before its pods are deleted.
 const QUARANTINE_TIME: Duration = Duration::from_secs(40);
 const CONCURRENT_DELETIONS: usize = 16;
@@ -60,11 +67,17 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
 /// The message of the condition that explains the deletion; `None` if the pod needs no such condition.
 type DisruptionMessage = Option<&'static str>;
 
+/// Whether the pod is terminating, and more than finalizers keep it.
+fn awaits_its_node(pod: &PodSummary) -> bool {
+    is_deleting(&pod.metadata) && pod.metadata.deletion_grace_period_seconds != Some(0)
+}
+
 impl Collector {
     async fn run(&self) {
         tokio::join!(self.nodes.synced(), self.pods.synced());
         // Since when each node that pods are bound to is missing.
         let mut missing: HashMap<String, Instant> = HashMap::new();
+        let has_stranded_pods = self.watch_for_stranded_pods();
         loop {
             let pods = self.pods.list();
             let nodes = self.nodes.list();
@@ -72,8 +85,8 @@ impl Collector {
             let mut victims: Vec<(Arc<PodSummary>, DisruptionMessage)> = Vec::new();
             victims.extend(selection::surplus(&pods, self.threshold).into_iter().map(|pod| (pod, None)));
             victims.extend(selection::unscheduled(&pods).into_iter().map(|pod| (pod, None)));
-            let out_of_service = selection::out_of_service(&pods, &nodes).into_iter();
-            victims.extend(out_of_service.map(|pod| (pod, Some("PodGC: node is out of service"))));
+            let stranded = selection::out_of_service(&pods, &nodes);
+            victims.extend(stranded.iter().map(|pod| (pod.clone(), Some("PodGC: node is out of service"))));
             let orphaned = self.orphaned(&pods, &nodes, &mut missing).await;
             victims.extend(orphaned.into_iter().map(|pod| (pod, Some("PodGC: node no longer exists"))));
             futures::stream::iter(&victims)
@@ -83,8 +96,29 @@ impl Collector {
                     }
                 })
                 .await;
-            tokio::time::sleep(CHECK_INTERVAL).await;
+            // No change may follow a request that has failed.
+            let pause = if stranded.iter().any(|pod| awaits_its_node(pod)) { RETRY_DELAY } else { CHECK_INTERVAL };
+            if timeout(pause, has_stranded_pods.notified()).await.is_ok() {
+                sleep(EARLY_CHECK_DELAY).await;
+            }
         }
+    }
+
+    /// Notifies when a node that is off may have new terminating pods.
+    fn watch_for_stranded_pods(&self) -> Arc<Notify> {
+        let notify = Arc::new(Notify::new());
+        let of_nodes = notify.clone();
+        self.nodes.on_later_change_of(|node| selection::is_off(node).then_some(()), move || of_nodes.notify_one());
+        let of_pods = notify.clone();
+        let nodes = self.nodes.clone();
+        self.pods.on_later_change(move |change| {
+            let pod = change.object();
+            let node = node_of(pod).filter(|_| awaits_its_node(pod) && !matches!(change, Change::Deleted(_)));
+            if node.and_then(|node| nodes.get(&ObjectKey::new("", node))).is_some_and(|node| selection::is_off(&node)) {
+                of_pods.notify_one();
+            }
+        });
+        notify
     }
 
     /// The pods of nodes that have been missing for the quarantine time. A live read confirms that the node is gone.

@@ -4,12 +4,13 @@ use std::{collections::HashSet, sync::Arc};
 
 use k8s_openapi::api::core::v1::Node;
 use trireme_controlloop::meta::{is_deleting, name};
-use trireme_placement::pod_summary::PodSummary;
+use trireme_placement::{nodes::is_ready, pod_summary::PodSummary};
 
-use crate::{node_lifecycle::node_of, pod_status::is_finished};
+use crate::{
+    node_lifecycle::{is_out_of_service, node_of},
+    pod_status::is_finished,
+};
 
-/// The taint with which an operator confirms that a node is off and its pods no longer run.
-const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 const PODS_PER_YIELD: usize = 1000;
 
 /// The pods that the other functions may select. Yields to other tasks from time to time, because there may be very many.
@@ -51,11 +52,8 @@ pub fn out_of_service(pods: &[Arc<PodSummary>], nodes: &[Arc<Node>]) -> Vec<Arc<
     pods.iter().filter(stuck).cloned().collect()
 }
 
-fn is_off(node: &Node) -> bool {
-    let conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    let ready = conditions.filter(|condition| condition.type_ == "Ready").any(|condition| condition.status == "True");
-    let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
-    !ready && taints.any(|taint| taint.key == OUT_OF_SERVICE)
+pub fn is_off(node: &Node) -> bool {
+    is_out_of_service(node) && !is_ready(node)
 }
 
 /// Pods that are bound to nodes that do not exist.
@@ -77,6 +75,8 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
     fn pod(name: &str, node: &str, phase: &str, deleting: bool) -> Arc<PodSummary> {
         let created = format!("2026-01-01T00:00:{:02}Z", 59 - name.len());
