@@ -174,3 +174,29 @@
       spec: {storageClassName: x}
     pvc/q-v: {metadata: {ownerReferences: null}}
   events: ["q FailedBinding: ephemeral volume v: PVC ns/q-v was not created for pod ns/q (pod is not owner)"]
+
+- name: in-tree cloud disks are left to their CSI drivers
+  given:
+    sc/ebs: {provisioner: kubernetes.io/aws-ebs}
+    sc/rbd: {provisioner: kubernetes.io/rbd}
+    pvc/new: {spec: {storageClassName: ebs}}
+    pvc/removed: {spec: {storageClassName: rbd}}
+    pvc/grows:
+      metadata: {annotations: {volume.beta.kubernetes.io/storage-provisioner: kubernetes.io/cinder, pv.kubernetes.io/bind-completed: "yes"}}
+      spec: {volumeName: small, resources: {requests: {storage: 2Gi}}}
+    pv/small: {spec: {cinder: {volumeID: a}, claimRef: {namespace: ns, name: grows, uid: uid-of-grows}}}
+    pv/released:
+      metadata: {annotations: {pv.kubernetes.io/provisioned-by: kubernetes.io/cinder}, finalizers: [kubernetes.io/pv-controller, other]}
+      spec: {cinder: {volumeID: b}, persistentVolumeReclaimPolicy: Delete, claimRef: {namespace: ns, name: gone, uid: gone}}
+  end:
+    pvc/new: {metadata: {annotations: {volume.kubernetes.io/storage-provisioner: ebs.csi.aws.com}}}
+    pvc/grows:
+      metadata:
+        annotations: {pv.kubernetes.io/migrated-to: cinder.csi.openstack.org, volume.kubernetes.io/storage-resizer: cinder.csi.openstack.org}
+    pv/released:
+      metadata: {annotations: {pv.kubernetes.io/migrated-to: cinder.csi.openstack.org}, finalizers: [other]}
+      status: {phase: Released}
+  events:
+    - "new ExternalProvisioning: Waiting for a volume to be created either by the external provisioner 'ebs.csi.aws.com'"
+    - "removed ProvisioningFailed: no volume plugin matched name: kubernetes.io/rbd. This provisioner is no longer built in"
+    - grows ExternalExpanding

@@ -12,13 +12,15 @@ use trireme_placement::{
     local_volumes,
     volumes::{
         BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, ClaimExt, ClassExt, PROVISIONED_BY, SELECTED_NODE, STORAGE_PROVISIONER,
-        Volume, VolumeExt, VolumeIndex, VolumeWrite, mismatch, storage_bytes,
+        Volume, VolumeExt, VolumeIndex, VolumeWrite, migration::driver_of_plugin, mismatch, storage_bytes,
     },
 };
 
+use super::migration::{BETA_STORAGE_PROVISIONER, hand_over_claim, hand_over_expansion};
 use crate::volume_step::VolumeStep;
 
-const BETA_STORAGE_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
+/// The provisioner of a class whose volumes are created by hand.
+const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 /// On a volume that has grown while its file system has not yet.
 const PRE_RESIZE_CAPACITY: &str = "volume.alpha.kubernetes.io/pre-resize-capacity";
 
@@ -33,6 +35,9 @@ pub struct ClaimPlanner<'a> {
 
 impl ClaimPlanner<'_> {
     pub fn next_step(&self) -> VolumeStep {
+        if let Some(step) = hand_over_claim(self.claim) {
+            return step;
+        }
         match (annotation(&self.claim.metadata, BIND_COMPLETED), self.claim.volume_name()) {
             (None, None) => self.find_volume(),
             (None, Some(volume)) => self.request_volume(volume),
@@ -93,8 +98,13 @@ impl ClaimPlanner<'_> {
     }
 
     fn ask_provisioner(&self, provisioner: &str) -> VolumeStep {
+        let provisioner = driver_of_plugin(provisioner).unwrap_or(provisioner);
         if provisioner.starts_with("kubernetes.io/") {
-            return self.pending().with_warning("ProvisioningFailed", format!("no volume plugin matched name: {provisioner}"));
+            let mut message = format!("no volume plugin matched name: {provisioner}");
+            if provisioner != NO_PROVISIONER {
+                message.push_str(". This provisioner is no longer built in: use a class whose provisioner is a CSI driver");
+            }
+            return self.pending().with_warning("ProvisioningFailed", message);
         }
         if annotation(&self.claim.metadata, STORAGE_PROVISIONER) != Some(provisioner) {
             let annotations = [STORAGE_PROVISIONER, BETA_STORAGE_PROVISIONER].map(|key| (key.to_owned(), provisioner.to_owned()));
@@ -173,7 +183,8 @@ impl ClaimPlanner<'_> {
         }
         let is_external = annotation(&volume.metadata, PROVISIONED_BY) != Some(local_volumes::PROVISIONER);
         if is_external && storage_bytes(claim.requests()) > storage_bytes(volume.capacity()) {
-            return VolumeStep::NONE.with_note("ExternalExpanding", "waiting for an external controller to expand this PVC");
+            let step = hand_over_expansion(&claim, volume).unwrap_or_default();
+            return step.with_note("ExternalExpanding", "waiting for an external controller to expand this PVC");
         }
         VolumeStep::NONE
     }

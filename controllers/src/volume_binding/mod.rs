@@ -6,6 +6,7 @@
 
 mod claim_plan;
 mod controller;
+mod migration;
 mod volume_plan;
 
 pub use controller::{NAME, start};

@@ -3,9 +3,12 @@
 use trireme_controlloop::meta::{annotation, name};
 use trireme_placement::{
     local_volumes,
-    volumes::{BOUND_BY_CONTROLLER, Claim, ClaimExt, PROVISIONED_BY, Volume, VolumeExt, VolumeWrite},
+    volumes::{
+        BOUND_BY_CONTROLLER, Claim, ClaimExt, PROVISIONED_BY, Volume, VolumeExt, VolumeWrite, migration::driver_of_plugin,
+    },
 };
 
+use super::migration::hand_over_volume;
 use crate::volume_step::VolumeStep;
 
 pub fn is_released(volume: &Volume) -> bool {
@@ -14,6 +17,9 @@ pub fn is_released(volume: &Volume) -> bool {
 
 /// `claim` is the one with the uid in the volume's `claimRef`. `None` must mean that it is certainly gone.
 pub fn next_step(volume: &Volume, claim: Option<&Claim>) -> VolumeStep {
+    if let Some(step) = hand_over_volume(volume) {
+        return step;
+    }
     if volume.claim_uid().is_none() {
         return set_phase(volume, "Available", None);
     }
@@ -33,7 +39,8 @@ pub fn next_step(volume: &Volume, claim: Option<&Claim>) -> VolumeStep {
 
 /// The provisioner of a Released volume applies its reclaim policy. The volume fails if there is none that can.
 fn release(volume: &Volume) -> VolumeStep {
-    let provisioner = annotation(&volume.metadata, PROVISIONED_BY).filter(|name| !name.starts_with("kubernetes.io/"));
+    let provisioner = annotation(&volume.metadata, PROVISIONED_BY).map(|name| driver_of_plugin(name).unwrap_or(name));
+    let provisioner = provisioner.filter(|name| !name.starts_with("kubernetes.io/"));
     let is_csi = volume.spec.as_ref().is_some_and(|spec| spec.csi.is_some());
     let (reason, message) = match (volume.phase(), volume.reclaim_policy()) {
         ("Failed", _) => return VolumeStep::NONE,
