@@ -16,11 +16,14 @@
 //! - **Invariant**: a claim that is only missing from a cache never causes the release of its volume. The controllers of volumes
 //!   make one write in each pass.
 //! - **Invariant**: a volume of the built-in provisioner with the policy `Delete` exists until its node has removed the folder.
+//! - **Invariant**: a volume for one node is not attached to a second one while the first reports it in use, unless that node is
+//!   deleted or out of service.
 //! - **Invariant**: an autoscaler has the condition `ScaledToZero` before it sets its workload to zero.
 
 #![forbid(unsafe_code)]
 
 pub mod address_pool;
+pub mod attach_detach;
 pub mod autoscaler;
 pub mod bootstrap_token;
 mod context;
@@ -189,6 +192,7 @@ const CONTROLLERS: &[ControllerEntry] = &[
     ControllerEntry { name: network_policies::NAME, account: "network-policies", start: network_policies::start },
     ControllerEntry { name: gateway::NAME, account: "gateway", start: gateway::start },
     ControllerEntry { name: external_dns::NAME, account: "external-dns", start: external_dns::start },
+    ControllerEntry { name: attach_detach::NAME, account: "attachdetach-controller", start: attach_detach::start },
 ];
 
 /// The names of all controllers.
