@@ -60,6 +60,7 @@ pub mod pod_gc;
 mod pod_status;
 pub mod replica_set;
 pub mod replication_controller;
+pub mod resource_claim;
 mod revision_history;
 pub mod role_aggregation;
 pub mod service_account;
@@ -193,6 +194,7 @@ const CONTROLLERS: &[ControllerEntry] = &[
     ControllerEntry { name: gateway::NAME, account: "gateway", start: gateway::start },
     ControllerEntry { name: external_dns::NAME, account: "external-dns", start: external_dns::start },
     ControllerEntry { name: attach_detach::NAME, account: "attachdetach-controller", start: attach_detach::start },
+    ControllerEntry { name: resource_claim::NAME, account: "resource-claim-controller", start: resource_claim::start },
 ];
 
 /// The names of all controllers.
