@@ -33,6 +33,7 @@ pub mod daemon_set;
 mod deadline;
 mod definitions;
 pub mod deployment;
+pub mod device_taint_eviction;
 mod disruption;
 pub mod disruption_budget;
 pub mod endpoint_slice;
@@ -195,6 +196,11 @@ const CONTROLLERS: &[ControllerEntry] = &[
     ControllerEntry { name: external_dns::NAME, account: "external-dns", start: external_dns::start },
     ControllerEntry { name: attach_detach::NAME, account: "attachdetach-controller", start: attach_detach::start },
     ControllerEntry { name: resource_claim::NAME, account: "resource-claim-controller", start: resource_claim::start },
+    ControllerEntry {
+        name: device_taint_eviction::NAME,
+        account: "device-taint-eviction-controller",
+        start: device_taint_eviction::start,
+    },
 ];
 
 /// The names of all controllers.
