@@ -19,6 +19,7 @@ pub fn kind() -> Kind {
         _ => cells::NONE.to_owned(),
     };
     shared::kind("resource.k8s.io/v1alpha3", "ResourcePoolStatusRequest")
+        .without_effect()
         .put_needs_version()
         .status_keeps_metadata()
         .validate(|request, old, _| request.declared_rules(STRUCT, old))

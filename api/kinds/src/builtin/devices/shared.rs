@@ -15,7 +15,7 @@ const IDENTIFIER_LIMIT_BYTES: usize = 32;
 const BINDING_CONDITION_LIMIT: usize = 4;
 
 pub fn kind(api_version: &'static str, name: &'static str) -> Kind {
-    Kind::new(api_version, name).delete_returns_object().without_effect().columns([cells::name(), cells::age()])
+    Kind::new(api_version, name).delete_returns_object().columns([cells::name(), cells::age()])
 }
 
 /// Checks the items, unless there are too many.

@@ -19,7 +19,6 @@ const NODE_ID_LIMIT_BYTES: usize = 256;
 
 pub fn driver() -> Kind {
     Kind::new("storage.k8s.io/v1", "CSIDriver")
-        .without_effect()
         .put_needs_version()
         .delete_returns_object()
         .defaults(|driver| set_driver_defaults(driver.place("spec")))
@@ -60,7 +59,7 @@ pub fn node() -> Kind {
 }
 
 pub fn capacity() -> Kind {
-    Kind::new("storage.k8s.io/v1", "CSIStorageCapacity").without_effect().put_needs_version().validate(validate_capacity)
+    Kind::new("storage.k8s.io/v1", "CSIStorageCapacity").put_needs_version().validate(validate_capacity)
 }
 
 fn set_driver_defaults(spec: &mut Value) {
