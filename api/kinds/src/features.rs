@@ -29,6 +29,7 @@ gates! {
     ContainerRestartRules,
     CrossNamespaceVolumeDataSource,
     DRAConsumableCapacity,
+    DRAResourceClaimGranularStatusAuthorization,
     GenericWorkload,
     HPAScaleToZero,
     InPlacePodLevelResourcesVerticalScaling,

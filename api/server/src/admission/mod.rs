@@ -9,6 +9,7 @@ mod default_class;
 mod definition;
 mod definition_limit;
 mod device_admin;
+mod device_status_rights;
 pub mod dynamic;
 mod dynamic_plugin;
 mod escalation;
@@ -102,6 +103,7 @@ impl Admission {
             ("EventRateLimit", Arc::new(event_rate::EventRateLimit { limits: settings.event_limits })),
             ("ExtendedResourceToleration", Arc::new(pods::ExtendedResourceToleration)),
             (ALWAYS, Arc::new(device_admin::DeviceAdminAccess)),
+            (ALWAYS, Arc::new(device_status_rights::DeviceStatusRights { access: access() })),
             (ALWAYS, Arc::new(service::ServiceAllocator { configured: service_cidrs })),
             (ALWAYS, Arc::new(policy_parameters::ParameterRights { access: access() })),
             ("DefaultStorageClass", Arc::new(default_class::OF_CLAIMS)),

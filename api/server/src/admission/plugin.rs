@@ -24,6 +24,8 @@ pub struct WriteRequest<'a> {
     /// The name by which the request was authorized. A POST has none.
     pub name_in_path: &'a str,
     pub is_dry_run: bool,
+    /// Whether the request was authorized with the verb `patch`.
+    pub is_patch: bool,
 }
 
 /// An object on its way through the phases of a write, in the version that the client uses.

@@ -154,6 +154,7 @@ impl<'a> Write<'a> {
             target,
             name_in_path,
             is_dry_run: self.persistence == Persistence::DryRun,
+            is_patch: self.api_request.is_some_and(|request| request.options_kind == "PatchOptions"),
         }
     }
 

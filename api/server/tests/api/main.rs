@@ -12,6 +12,7 @@ mod connections;
 mod conversion;
 mod custom_resources;
 mod discovery;
+mod drivers;
 mod dry_run;
 mod encryption;
 mod every_kind;

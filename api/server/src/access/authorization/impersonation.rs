@@ -11,14 +11,13 @@ use trireme_transport::identity::{MASTERS, NODES};
 use super::Attributes;
 use crate::{
     access::Access,
-    caller::user::{ACCOUNT_USER_PREFIX, ANONYMOUS, AUTHENTICATED, NODE_USER_PREFIX, UNAUTHENTICATED, UserInfo},
+    caller::user::{ANONYMOUS, AUTHENTICATED, NODE_USER_PREFIX, UNAUTHENTICATED, UserInfo, service_account},
     query::percent_decode,
 };
 
 const HEADER_PREFIX: &str = "impersonate-";
 const AUTHENTICATION_GROUP: &str = "authentication.k8s.io";
 /// The extra field in which the token of a pod names its node.
-const NODE_NAME_KEY: &str = "authentication.kubernetes.io/node-name";
 /// From this number of groups or extra values on, a permission for the name `*` stands for all of them.
 const WILDCARD_FROM_VALUES: usize = 4;
 
@@ -37,13 +36,10 @@ impl Mode {
     /// The modes that can permit this identity, in the order in which they are tried.
     fn candidates(caller: &UserInfo, wanted: &UserInfo) -> &'static [Self] {
         let is_only_name = wanted.uid.is_empty() && wanted.groups.is_empty() && wanted.extra.is_empty();
-        let runs_on = |node: &str| {
-            service_account(&caller.name).is_some() && caller.extra.get(NODE_NAME_KEY).is_some_and(|names| *names == [node])
-        };
         match (node(&wanted.name), service_account(&wanted.name)) {
             (None, None) => &[Self::UserInfo, Self::Unconstrained],
             _ if !is_only_name => &[Self::Unconstrained],
-            (Some(node), _) if runs_on(node) => &[Self::AssociatedNode, Self::ArbitraryNode, Self::Unconstrained],
+            (Some(node), _) if caller.is_account_on(node) => &[Self::AssociatedNode, Self::ArbitraryNode, Self::Unconstrained],
             (Some(_), _) => &[Self::ArbitraryNode, Self::Unconstrained],
             (None, Some(_)) => &[Self::ServiceAccount, Self::Unconstrained],
         }
@@ -215,12 +211,6 @@ fn wanted_user(headers: &HeaderMap) -> Result<Option<UserInfo>, Status> {
 
 fn node(user: &str) -> Option<&str> {
     user.strip_prefix(NODE_USER_PREFIX).filter(|name| names::is_dns1123_subdomain(name).is_empty())
-}
-
-/// The namespace and the name of a service account.
-fn service_account(user: &str) -> Option<(&str, &str)> {
-    let (namespace, name) = user.strip_prefix(ACCOUNT_USER_PREFIX)?.split_once(':')?;
-    (names::is_dns1123_label(namespace).is_empty() && names::is_dns1123_subdomain(name).is_empty()).then_some((namespace, name))
 }
 
 /// Adds the groups that authentication would have given to the user.

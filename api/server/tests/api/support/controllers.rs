@@ -1,19 +1,23 @@
-//! The controllers that keep roles, storage, address ranges, tokens and signing requests, each with its own rights.
+//! The controllers that keep roles, storage, devices, address ranges, tokens and signing requests, each with its own rights.
 
 use std::sync::Arc;
 
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_apiserver::{ApiServer, CONTROLLER_MANAGER, RequestContext};
 use trireme_controllers::{
-    ControllersConfig, bootstrap_token, role_aggregation, service_cidr, signing_request, storage_protection,
+    ControllersConfig, attach_detach, bootstrap_token, device_taint_eviction, resource_claim, role_aggregation, service_cidr,
+    signing_request, storage_protection,
 };
 use trireme_controlloop::Informers;
 
 use super::MovedClock;
 
-const ENABLED: [&str; 9] = [
+const ENABLED: [&str; 12] = [
+    attach_detach::NAME,
     bootstrap_token::cleaner::NAME,
     bootstrap_token::signer::NAME,
+    device_taint_eviction::NAME,
+    resource_claim::NAME,
     role_aggregation::NAME,
     service_cidr::NAME,
     signing_request::approver::NAME,
