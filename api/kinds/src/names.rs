@@ -33,6 +33,7 @@ built_in! {
     ConfigMaps = "" "configmaps",
     CsiDrivers = "storage.k8s.io" "csidrivers",
     CustomResourceDefinitions = "apiextensions.k8s.io" "customresourcedefinitions",
+    DeviceClasses = "resource.k8s.io" "deviceclasses",
     EndpointSlices = "discovery.k8s.io" "endpointslices",
     Endpoints = "" "endpoints",
     Events = "" "events",

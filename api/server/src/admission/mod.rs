@@ -124,7 +124,7 @@ impl Admission {
             (ALWAYS, Arc::new(escalation::EscalationCheck { access: access() })),
             (ALWAYS, dynamic.clone()),
             // Last, so that any other reason to refuse a write comes first.
-            ("ResourceQuota", Arc::new(resource_quota::ResourceQuota { limited: settings.limited_resources })),
+            ("ResourceQuota", Arc::new(resource_quota::ResourceQuota { limited: settings.limited_resources, access: access() })),
             ("AlwaysDeny", Arc::new(namespaces::AlwaysDeny)),
         ];
         let plugins =

@@ -4,31 +4,54 @@
 //! Invariant: `status.used` rises in the transaction that writes the object, and only if the quota has not changed since it was
 //! checked.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use serde_json::Value;
 use trireme_kinds::{
     builtin::quota::{
         accounting::{self, Charge},
+        extended,
         usage::{self, Usage},
     },
     names::BuiltIn,
     registry::{Resource, Scope},
     status::Status,
 };
+use trireme_schema::json::Json;
 use trireme_storage::model::{Compare, Operation};
 
 use super::{
+    device_status_rights::may_allocate,
     limited_resources::LimitedResources,
     limits_fence::can_raise_usage,
     plugin::{Draft, Plugin, WriteRequest},
 };
 use crate::{
+    access::Access,
     objects::{form, form::to_stored, keys, target::TransactionExtras},
     watched_file::WatchedFile,
 };
 
 pub struct ResourceQuota {
     pub limited: WatchedFile<LimitedResources>,
+    pub access: Arc<Access>,
+}
+
+impl ResourceQuota {
+    /// What a new ResourceClaim adds to extended resources. Only a scheduler is believed that a pod has requested them already.
+    async fn extended_usage(&self, write: &WriteRequest<'_>, claim: &Value, usage: &Usage) -> Usage {
+        let objects = write.objects;
+        let mut pod = extended::pod_of(claim).and_then(|(name, uid)| {
+            let pod = objects.cached(BuiltIn::Pods, &keys::object_path(write.target.namespace.as_deref(), name))?.value();
+            (pod.at("metadata.uid") == uid).then_some(pod)
+        });
+        if pod.is_some() && !may_allocate(&self.access, write).await {
+            pod = None;
+        }
+        let class = |name: &str| objects.cached(BuiltIn::DeviceClasses, name).map(|class| class.value());
+        extended::usage(usage, class, pod.as_ref(), objects.now())
+    }
 }
 
 #[async_trait]
@@ -50,7 +73,11 @@ impl Plugin for ResourceQuota {
             return Ok(extras);
         }
         let Some(quota_resource) = objects.resource(BuiltIn::ResourceQuotas) else { return Ok(extras) };
-        let new = usage_of(write, &draft.object)?;
+        let mut new = usage_of(write, &draft.object)?;
+        if draft.old.is_none() && target.resource.is(BuiltIn::ResourceClaims) {
+            let more = self.extended_usage(write, &draft.object, &new).await;
+            new.amounts.extend(more.amounts);
+        }
         let old = draft.old.map(|old| usage_of(write, old)).transpose()?;
         if old.as_ref() == Some(&new) {
             return Ok(extras);

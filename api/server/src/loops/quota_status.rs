@@ -5,7 +5,7 @@
 //! quota is unchanged.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     mem,
     sync::Arc,
     time::Duration,
@@ -16,7 +16,8 @@ use jiff::Timestamp;
 use trireme_kinds::{
     builtin::quota::{
         accounting::{self, Total},
-        usage::{self, Usage},
+        extended,
+        usage::{self, DEVICE_CLAIMS, Usage},
     },
     names::BuiltIn,
     registry::{Part, Scope},
@@ -33,6 +34,7 @@ use crate::{
     objects::{
         Objects,
         cache::{CachedObject, Snapshot},
+        keys::object_path,
         metadata,
         target::{Current, Target},
     },
@@ -75,11 +77,54 @@ fn snapshot(objects: &Objects, resource: &str) -> Option<Snapshot> {
     is_counted.then(|| cache.snapshot(objects.caches().applied()))
 }
 
+fn snapshot_of(objects: &Objects, resource: BuiltIn) -> Option<Snapshot> {
+    Some(objects.cache_of(resource)?.snapshot(objects.caches().applied()))
+}
+
+fn classes_revision(objects: &Objects) -> Option<Revision> {
+    snapshot_of(objects, BuiltIn::DeviceClasses).map(|classes| classes.since)
+}
+
+/// What decides how much the ResourceClaims add to extended resources.
+struct DeviceUse {
+    claims: Snapshot,
+    classes: Snapshot,
+    pods: Snapshot,
+}
+
+impl DeviceUse {
+    fn of(objects: &Objects) -> Option<Self> {
+        Some(Self {
+            claims: snapshot_of(objects, BuiltIn::ResourceClaims)?,
+            classes: snapshot_of(objects, BuiltIn::DeviceClasses)?,
+            pods: snapshot_of(objects, BuiltIn::Pods)?,
+        })
+    }
+
+    /// The requests of a pod cover one claim: that in its status, or the first one while the status has none.
+    fn add_to(&self, total: &mut Total, namespace: Option<&str>, now: Timestamp) {
+        let mut covered_pods = HashSet::new();
+        for cached in self.claims.iter(namespace, None) {
+            let claim = cached.value();
+            let pod = extended::pod_of(&claim).and_then(|(name, uid)| {
+                let pod = self.pods.objects.get(object_path(namespace, name).as_str())?.value();
+                let is_named =
+                    pod.at("status.extendedResourceClaimStatus.resourceClaimName").as_str().is_none_or(|it| it == cached.name());
+                (pod.at("metadata.uid") == uid && is_named && covered_pods.insert(uid.to_owned())).then_some(pod)
+            });
+            let class = |name: &str| self.classes.objects.get(name).map(|class| class.value());
+            total.add(&extended::usage(&Usage::of(DEVICE_CLAIMS, &claim, now), class, pod.as_ref(), now));
+        }
+    }
+}
+
 /// Keeps the status of one quota.
 #[derive(Default)]
 struct Counter {
     /// The quota's revision at the last successful count.
     revision: Revision,
+    /// That of the DeviceClasses, which name extended resources.
+    classes_revision: Option<Revision>,
     tallies: BTreeMap<String, Tally>,
 }
 
@@ -89,7 +134,8 @@ impl Counter {
         let is_current = |(resource, tally): (&String, &mut Tally)| {
             tally.is_current(snapshot(write.objects(), resource), quota.namespace(), now)
         };
-        if self.revision == quota.revision && self.tallies.iter_mut().all(is_current) {
+        let is_same = self.revision == quota.revision && self.classes_revision == classes_revision(write.objects());
+        if is_same && self.tallies.iter_mut().all(is_current) {
             return;
         }
         let Some(status) = write.run(self).await.err().filter(|status| !status.is_not_found()) else { return };
@@ -112,20 +158,26 @@ impl Modification for Counter {
         let now = objects.now();
         let inputs: Vec<_> =
             accounting::consumers(&quota).into_iter().map(|name| (name.to_owned(), snapshot(objects, name))).collect();
+        let classes_revision = classes_revision(objects);
+        let limits_devices = quota.at("spec.hard").entries().any(|(name, _)| extended::may_limit_devices(name));
+        let device_use = DeviceUse::of(objects).filter(|_| limits_devices);
         let mut before = mem::take(&mut self.tallies);
         let count = move || {
             let mut tallies = BTreeMap::new();
-            let mut totals = BTreeMap::new();
+            let mut totals: BTreeMap<String, Total> = BTreeMap::new();
             for (resource, snapshot) in inputs {
                 let mut tally = before.remove(&resource).filter(|_| snapshot.is_some()).unwrap_or_default();
                 totals.extend(snapshot.map(|all| (resource.clone(), tally.count(&resource, &all, namespace.as_deref(), now))));
                 tallies.insert(resource, tally);
             }
+            if let (Some(device_use), Some(total)) = (device_use, totals.get_mut(DEVICE_CLAIMS)) {
+                device_use.add_to(total, namespace.as_deref(), now);
+            }
             quota.set("status", accounting::recount(&quota, &totals));
             (quota, tallies)
         };
         let (quota, tallies) = run_blocking(count).await;
-        *self = Self { revision: current.revision, tallies };
+        *self = Self { revision: current.revision, classes_revision, tallies };
         plan_update(write, quota, current, Part::Status).await
     }
 }

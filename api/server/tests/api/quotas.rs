@@ -6,7 +6,9 @@ use std::{
 };
 
 use futures::future::join_all;
+use http::Method;
 use serde_json::{Value, json};
+use trireme_apiserver::RequestContext;
 use trireme_schema::json::Json;
 
 use crate::support::{TestServer, store::MemberStore};
@@ -190,4 +192,39 @@ async fn quotas_that_one_write_charges_get_different_resource_versions() {
         assert_eq!(quota.at("status.used.secrets"), "1");
         assert!(versions.insert(quota.at("metadata.resourceVersion").clone()), "{quota}");
     }
+}
+
+#[tokio::test]
+async fn devices_count_once_as_an_extended_resource_however_they_are_requested() {
+    const CLAIMS: &str = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims";
+    let server = TestServer::start().await.leading();
+    let amounts = |own: &str, implicit: &str| json!({ "requests.example.com/gpu": own, "requests.deviceclass.resource.kubernetes.io/gpus": implicit });
+    let claim = |metadata: &Value| {
+        let request = json!({ "name": "gpu", "exactly": { "deviceClassName": "gpus" } });
+        json!({ "metadata": metadata, "spec": { "devices": { "requests": [request] } } })
+    };
+    add_quota(&server, json!({ "hard": amounts("2", "9") })).await;
+    assert_eq!(server.post(CLAIMS, &claim(&json!({ "name": "own" }))).await.code, 201);
+    until_used(&server, amounts("0", "1")).await;
+    let class = json!({ "metadata": { "name": "gpus" }, "spec": { "extendedResourceName": "example.com/gpu" } });
+    assert_eq!(server.post("/apis/resource.k8s.io/v1/deviceclasses", &class).await.code, 201);
+    until_used(&server, amounts("1", "1")).await;
+
+    let mut pod = pod("p", "1");
+    pod["spec"]["containers"][0]["resources"]["limits"] = json!({ "example.com/gpu": "1" });
+    let uid = server.post(PODS, &pod).await.json()["metadata"]["uid"].take();
+    let refused = server.post(CLAIMS, &claim(&json!({ "name": "more" }))).await;
+    assert!(refused.message().contains("exceeded quota: q, requested: requests.example.com/gpu=1"), "{}", refused.message());
+
+    let owner = json!({ "apiVersion": "v1", "kind": "Pod", "name": "p", "uid": uid, "controller": true });
+    let annotations = json!({ "resource.kubernetes.io/extended-resource-claim": "true" });
+    let of_pod = claim(&json!({ "name": "of-pod", "annotations": annotations, "ownerReferences": [owner] })).to_string();
+    server.grant_rules("ann", &["create resource.k8s.io resourceclaims"]).await;
+    for (user, code) in [("ann", 403), ("system:kube-scheduler", 201)] {
+        let headers = [("content-type", "application/json")];
+        let reply = server.send_as(RequestContext::authenticated(user, []), Method::POST, CLAIMS, &headers, of_pod.clone()).await;
+        assert_eq!(reply.code, code, "{user}: {}", reply.message());
+    }
+    assert_eq!(server.delete(&format!("{CLAIMS}/own")).await.code, 200);
+    until_used(&server, amounts("1", "1")).await;
 }

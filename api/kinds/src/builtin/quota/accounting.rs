@@ -7,8 +7,9 @@ use trireme_primitives::{pod_resources::Amounts, quantity::Quantity};
 use trireme_schema::json::Json;
 
 use super::{
+    extended::may_limit_devices,
     scopes::Scopes,
-    usage::{Usage, consumer_of},
+    usage::{DEVICE_CLAIMS, Usage, consumer_of},
 };
 use crate::{builtin::pod::amounts::parse, cells::joined};
 
@@ -40,7 +41,7 @@ impl Charge<'_> {
     /// Adds the increase to `status.used`, and returns whether there is any. An error is the reason for a 403.
     pub fn add_to(&self, quota: &mut Value) -> Result<bool, String> {
         let mut hard = parse(quota.at("status.hard"));
-        hard.retain(|name, _| consumer_of(name) == Some(self.resource));
+        hard.retain(|name, _| consumers_of(name).any(|consumer| consumer == self.resource));
         if !self.new.scopes.match_quota(quota) {
             return Ok(false);
         }
@@ -75,7 +76,11 @@ impl Charge<'_> {
 /// Whether the spec has a limit for this resource that the status does not have yet.
 pub fn awaits_first_count(quota: &Value, resource: &str) -> bool {
     let is_new = |name: &str| quota.at("status.hard").get(name).is_none();
-    quota.at("spec.hard").entries().any(|(name, _)| is_new(name) && consumer_of(name) == Some(resource))
+    quota.at("spec.hard").entries().any(|(name, _)| is_new(name) && consumers_of(name).any(|consumer| consumer == resource))
+}
+
+fn consumers_of(name: &str) -> impl Iterator<Item = &str> {
+    consumer_of(name).into_iter().chain(may_limit_devices(name).then_some(DEVICE_CLAIMS))
 }
 
 fn amount(amounts: &Amounts, name: &str) -> Quantity {
@@ -113,7 +118,7 @@ impl Total {
 
 /// The resources whose totals the status of a quota needs.
 pub fn consumers(quota: &Value) -> BTreeSet<&str> {
-    quota.at("spec.hard").entries().filter_map(|(name, _)| consumer_of(name)).collect()
+    quota.at("spec.hard").entries().flat_map(|(name, _)| consumers_of(name)).collect()
 }
 
 /// The correct status. A name whose resource has no total keeps its usage, because another controller may count it.
@@ -126,8 +131,9 @@ pub fn recount(quota: &Value, totals: &BTreeMap<String, Total>) -> Value {
     let (mut status, before) = (json!({}), parse(quota.at("status.used")));
     for (name, hard) in quota.at("spec.hard").entries() {
         status.set_entry("hard", name, hard.clone());
-        let sums = consumer_of(name).and_then(|resource| counted.get(resource));
-        let sum: Option<Quantity> = sums.map(|sums| sums.iter().map(|amounts| amount(amounts, name)).sum());
+        let sums = consumers_of(name).filter_map(|resource| counted.get(resource));
+        let sums = sums.map(|sums| sums.iter().map(|amounts| amount(amounts, name)).sum::<Quantity>());
+        let sum = sums.reduce(|left, right| if right.sign() == 0 { left } else { left + right });
         // An equal amount keeps its notation.
         if let Some(used) = before.get(name).copied().filter(|before| sum.is_none_or(|sum| sum == *before)).or(sum) {
             status.set_entry("used", name, used.to_string());

@@ -1,6 +1,7 @@
 //! LimitRange and ResourceQuota: the two kinds, and the arithmetic with which admission enforces them.
 
 pub mod accounting;
+pub mod extended;
 mod limit_range;
 pub mod limits;
 mod resource_quota;

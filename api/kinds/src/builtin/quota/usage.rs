@@ -20,9 +20,9 @@ use crate::{
 };
 
 const VOLUME_CLAIMS: &str = "persistentvolumeclaims";
-const DEVICE_CLAIMS: &str = "resourceclaims.resource.k8s.io";
+pub const DEVICE_CLAIMS: &str = "resourceclaims.resource.k8s.io";
 const BY_STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
-const BY_DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
+pub(super) const BY_DEVICE_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
 /// A request for all devices counts as the most that one claim can get.
 const ALL_DEVICES: i64 = 32;
 
