@@ -81,6 +81,8 @@ pub(crate) enum Macro {
     SortBy,
     OptMap,
     OptFlatMap,
+    /// `cel.bind`. The variable has the value of the first operand.
+    Bind,
 }
 
 impl Macro {
@@ -91,6 +93,7 @@ impl Macro {
             Macro::Exists => 4,
             Macro::ExistsOne | Macro::ToEntries | Macro::OptFlatMap => 2,
             Macro::ToList | Macro::SortBy => 12,
+            Macro::Bind => 0,
         }
     }
 }

@@ -19,6 +19,8 @@ pub(crate) enum Dialect {
     Plain,
     /// With the types and the function in `patches.rs`.
     Patches,
+    /// With `cel.bind`.
+    Devices,
 }
 
 pub(crate) fn check(root: &mut Expr, variables: &[(&str, Type)], dialect: Dialect) -> Result<(), Vec<Issue>> {
@@ -46,6 +48,16 @@ fn type_named(name: &str) -> Option<Ty> {
 
 fn common_type<'e>(items: impl Iterator<Item = &'e Expr>) -> Ty {
     items.fold(Ty::Open, |common, item| common.join(&item.ty).unwrap_or(Ty::Dyn))
+}
+
+/// The `x` of `cel.bind(x, value, body)`.
+fn bound_variable(expr: &Expr) -> Option<String> {
+    let Node::Call { name, style: CallStyle::Method, .. } = &*expr.node else { return None };
+    let [receiver, variable, _, _] = &expr.operands[..] else { return None };
+    match (&*receiver.node, &*variable.node) {
+        (Node::Name(receiver), Node::Name(variable)) if receiver == "cel" && name == "bind" => Some(variable.clone()),
+        _ => None,
+    }
 }
 
 struct Checker {
@@ -93,6 +105,9 @@ impl Checker {
             if let Some(node) = variable.or_else(|| type_named(&name).map(|ty| Node::TypeName(ty.name()))) {
                 *expr = Expr::new(expr.at, node, Vec::new());
             }
+        } else if let Some(variable) = bound_variable(expr).filter(|_| self.dialect == Dialect::Devices) {
+            *expr.node = Node::Macro(Macro::Bind, vec![variable]);
+            expr.operands.drain(..2);
         } else if let Node::Call { name, style: style @ CallStyle::Method, .. } = &mut *expr.node
             && let Some(qualified) = expr.operands[0].dotted_name(1).map(|prefix| format!("{prefix}.{name}"))
             && library::overloads(&qualified).is_some()
@@ -105,6 +120,7 @@ impl Checker {
 
     fn declare(&mut self, at: usize, kind: Macro, variables: &[String], range: &Expr) {
         let types = match (&range.ty, kind) {
+            (ty, Macro::Bind) => vec![ty.clone()],
             (ty, _) if ty.is_unknown() => vec![Ty::Dyn; 2],
             (Ty::Optional(inner), Macro::OptMap | Macro::OptFlatMap) => vec![Ty::clone(inner)],
             (ty, Macro::OptMap | Macro::OptFlatMap) => {
@@ -232,6 +248,7 @@ impl Checker {
             }
             Macro::SortBy if !matches!(range, Ty::Map(_)) && (body.is_unknown() || Ty::ORDERED.contains(body)) => range.clone(),
             Macro::SortBy => self.no_overload(at, "@sortByAssociatedKeys", CallStyle::Method, &[range, &Ty::list(body.clone())]),
+            Macro::Bind => body.clone(),
             Macro::OptMap => Ty::optional(body.clone()),
             Macro::OptFlatMap => self.conditional(at, &Ty::Bool, body, &Ty::optional(Ty::Open)),
         };

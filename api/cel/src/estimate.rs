@@ -104,6 +104,7 @@ impl<'t> Estimator<'t> {
         let value = variable(self.part(range.origin, Type::element), value_size);
         match (kind, count, ty) {
             (Macro::OptMap | Macro::OptFlatMap, ..) => self.scope.push(Estimate::default()),
+            (Macro::Bind, ..) => self.scope.push(Estimate { cost: 0, ..*range }),
             (_, 1, Ty::List(_)) => self.scope.push(value),
             (_, 1, _) => self.scope.push(key),
             _ => self.scope.extend([key, value]),
@@ -213,6 +214,7 @@ fn comprehension<'t>(expr: &Expr, kind: Macro, operands: &[Estimate<'t>]) -> Est
             let (sorting, size) = rule.of(std::iter::once(Operand { size: count, ..Operand::default() }));
             looping(sorting.saturating_add(2 * NEW_LIST_COST + 3), size)
         }
+        Macro::Bind => Estimate { cost: total(operands, 0), ..body },
         // cel-go evaluates the receiver twice.
         Macro::OptMap | Macro::OptFlatMap => {
             Estimate { cost: total(&[range, range], step.saturating_add(NEW_LIST_COST)), ..Estimate::default() }

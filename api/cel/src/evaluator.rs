@@ -72,7 +72,7 @@ impl<'a> Accumulator<'a> {
             Macro::ToMap => Accumulator::Values(Entries::default()),
             Macro::ToEntries => Accumulator::Entries(Entries::default()),
             Macro::SortBy => Accumulator::SortKeys(Vec::new()),
-            Macro::ToList | Macro::OptMap | Macro::OptFlatMap => Accumulator::Items(Vec::new()),
+            Macro::ToList | Macro::OptMap | Macro::OptFlatMap | Macro::Bind => Accumulator::Items(Vec::new()),
         }
     }
 
@@ -155,6 +155,7 @@ impl<'a> Evaluator<'_, 'a> {
             Node::Message(name) => self.map(Entries::of_message(name), operands),
             Node::IfPresent => self.evaluate(&operands[0]),
             Node::Macro(kind @ (Macro::OptMap | Macro::OptFlatMap), _) => self.map_optional(*kind, operands),
+            Node::Macro(Macro::Bind, _) => self.bind(operands),
             Node::Macro(kind, variables) => self.comprehension(*kind, variables.len(), operands),
             // The checker refuses it.
             Node::Name(_) => Err(no_overload()),
@@ -259,6 +260,14 @@ impl<'a> Evaluator<'_, 'a> {
         let result = self.evaluate(&operands[1]);
         self.locals.pop();
         if kind == Macro::OptMap { Value::optional(Some(result?)) } else { result }
+    }
+
+    fn bind(&mut self, operands: &'a [Expr]) -> Computed<'a> {
+        let value = self.evaluate(&operands[0])?;
+        self.locals.push(value);
+        let result = self.evaluate(&operands[1]);
+        self.locals.pop();
+        result
     }
 
     fn comprehension(&mut self, kind: Macro, variables: usize, operands: &'a [Expr]) -> Computed<'a> {

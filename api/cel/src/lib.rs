@@ -10,6 +10,7 @@ mod checked;
 mod checker;
 mod comparison;
 mod cost;
+mod devices;
 mod error;
 mod estimate;
 mod evaluator;
@@ -30,6 +31,7 @@ mod value;
 
 pub use access::{AccessCheck, AccessDecision};
 pub use checked::Program;
+pub use devices::{DeviceAttribute, DeviceInput, DeviceSelector};
 pub use error::{CompileError, EvalError};
 pub use pattern::{check_pattern, matches_pattern};
 pub use program::{Output, ResultType, check_syntax, compile, compile_patch};

@@ -48,7 +48,7 @@ pub fn compile_patch(source: &str, variables: &[(&str, Type)]) -> Result<Program
     compile_in(Dialect::Patches, source, variables)
 }
 
-fn compile_in(dialect: Dialect, source: &str, variables: &[(&str, Type)]) -> Result<Program, CompileError> {
+pub(crate) fn compile_in(dialect: Dialect, source: &str, variables: &[(&str, Type)]) -> Result<Program, CompileError> {
     let mut root = parser::parse(source).map_err(|issue| report(source, vec![issue]))?;
     checker::check(&mut root, variables, dialect).map_err(|issues| report(source, issues))?;
     literals::check(&root).map_err(|issues| report(source, issues))?;

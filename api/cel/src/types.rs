@@ -39,6 +39,19 @@ struct Declaration {
     /// In bytes, items or entries; 0 for other types.
     max_size: u64,
     min_json_bytes: u64,
+    reading: Reading,
+}
+
+/// How JSON becomes a value, where the shape does not say it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reading {
+    Plain,
+    /// A string is a quantity.
+    Quantity,
+    /// `{"version": "1.2.3"}` is a semantic version.
+    Attribute,
+    /// A map in which every missing key has an empty map.
+    Domains,
 }
 
 #[derive(Debug)]
@@ -86,7 +99,21 @@ impl Fields {
 
 impl Type {
     fn new(shape: Shape, max_size: u64, min_json_bytes: u64) -> Type {
-        Type(Arc::new(Declaration { shape, max_size, min_json_bytes }))
+        Type(Arc::new(Declaration { shape, max_size, min_json_bytes, reading: Reading::Plain }))
+    }
+
+    /// For a type that was just made.
+    pub(crate) fn read_as(mut self, reading: Reading) -> Type {
+        Arc::get_mut(&mut self.0).expect("a new type has no clones").reading = reading;
+        self
+    }
+
+    pub(crate) fn reading(&self) -> Reading {
+        self.0.reading
+    }
+
+    pub(crate) fn quantity() -> Type {
+        Type::new(Shape::Scalar(Ty::Opaque(QUANTITY)), 0, 3).read_as(Reading::Quantity)
     }
 
     pub fn boolean() -> Type {

@@ -15,7 +15,7 @@ use crate::{
         url::Url,
     },
     meter::{ENTRY_WORK, ITEM_WORK, Meter, STEP_WORK},
-    types::{self, DYNAMIC, ListKind, Shape, Ty, Type},
+    types::{self, DYNAMIC, ListKind, Reading, Shape, Ty, Type},
 };
 
 /// Macros can nest values far deeper than the source is nested, and comparing or dropping a value recurses.
@@ -150,6 +150,12 @@ impl<'a> Value<'a> {
                     _ => (Time::parse_from_schema(text).map(Value::Timestamp), "date-time formatted string"),
                 };
                 value.ok_or_else(|| failed(format!("Invalid {expected} {text}")))?
+            }
+            (Json::String(text), _) if of.reading() == Reading::Quantity => {
+                Value::Quantity(Rc::new(Quantity::parse(text).map_err(failed)?))
+            }
+            (Json::Object(_), _) if of.reading() == Reading::Attribute => {
+                Value::Semver(Rc::new(Semver::parse(json["version"].as_str().unwrap_or_default()).map_err(failed)?))
             }
             (Json::String(text), _) => Value::borrowed(text),
             (Json::Array(items), _) => Value::List(List::Json(items, of)),
@@ -355,6 +361,14 @@ impl<'a> Map<'a> {
             return found.map(|(json, of)| Value::from_json(json, of, meter)).transpose();
         }
         self.get_stored(key, meter)
+    }
+
+    /// What indexing gives for a key that the map lacks.
+    pub fn default_entry(&self) -> Evaluated<Option<Value<'a>>> {
+        match self {
+            Map::Json(_, of) if of.reading() == Reading::Domains => Entries::default().finish().map(Some),
+            _ => Ok(None),
+        }
     }
 
     /// Looks up a key that `entries` gave.

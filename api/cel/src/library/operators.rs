@@ -31,7 +31,7 @@ pub(super) const FUNCTIONS: &[Function] = &[
     ("_{<,<=,>,>=}_ $ $ -> bool for $ in bool,duration,timestamp", Fixed(1), relation),
     ("_{<,<=,>,>=}_ $ $ -> bool for $ in string,bytes", Compare, relation),
     ("@in A list:A -> bool", InList, |c| Ok(Bool(position(c.list(1)?.items(c.meter), &c[0], c.meter)?.is_some()))),
-    ("@in A map:A:B -> bool", Lookup, |c| Ok(Bool(find(&c[1], &c[0], c.meter)?.is_some()))),
+    ("@in A map:A:B -> bool", Lookup, |c| has_key(&c[1], &c[0], c.meter).map(Bool)),
     ("_[_] {list:B int,map:A:B A} -> B", Lookup, |c| index(&c[0], &c[1], c.meter)),
     ("_[_] optional:{list:B int,map:A:B A} -> optional:B", Lookup, |c| index(&c[0], &c[1], c.meter)),
     ("_[?_] {,optional:}{list:B int,map:A:B A} -> optional:B", Lookup, |c| Value::optional(find(&c[0], &c[1], c.meter)?)),
@@ -107,7 +107,7 @@ pub(super) fn calculate<'a>(operator: &str, a: &Value, b: &Value) -> Evaluated<V
 /// The item or entry at `key`, if there is one. Looks through optionals.
 pub(crate) fn find<'a>(container: &Value<'a>, key: &Value, meter: &Meter) -> Evaluated<Option<Value<'a>>> {
     match container {
-        Value::Map(map) => map.get(key, meter),
+        Value::Map(map) => map.get(key, meter)?.map_or_else(|| map.default_entry(), |found| Ok(Some(found))),
         Value::List(list) => {
             let position =
                 key.as_whole_number().ok_or_else(|| failed(format!("unsupported index type '{}' in list", key.type_name())))?;
@@ -120,6 +120,12 @@ pub(crate) fn find<'a>(container: &Value<'a>, key: &Value, meter: &Meter) -> Eva
         Value::Optional(Some(inner)) => find(&inner.content, key, meter),
         _ => Ok(None),
     }
+}
+
+/// Unlike indexing, `in` does not see a map's default entry.
+fn has_key(container: &Value, key: &Value, meter: &Meter) -> Evaluated<bool> {
+    let Value::Map(map) = container else { return Err(no_overload()) };
+    Ok(map.get(key, meter)?.is_some())
 }
 
 pub(crate) fn index<'a>(container: &Value<'a>, key: &Value, meter: &Meter) -> Evaluated<Value<'a>> {

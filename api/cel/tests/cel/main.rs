@@ -1,5 +1,6 @@
 //! Tests of the crate through its public interface.
 
+mod devices;
 mod fixture;
 mod fuzz;
 mod hostile;
