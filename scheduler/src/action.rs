@@ -2,14 +2,27 @@
 
 use std::sync::Arc;
 
-use k8s_openapi::api::{core::v1 as core, scheduling::v1alpha2::PodGroup, storage::v1::StorageClass};
+use k8s_openapi::api::{
+    core::v1 as core,
+    resource::{
+        v1::{DeviceClass, ResourceClaim, ResourceSlice},
+        v1beta2::DeviceTaintRule,
+    },
+    scheduling::v1alpha2::PodGroup,
+    storage::v1::{CSIDriver, CSINode, CSIStorageCapacity, StorageClass, VolumeAttachment},
+};
+use kube::Resource;
 use trireme_controlloop::{ObjectKey, Update};
 use trireme_placement::{
     disruption_budget::DisruptionBudget,
     volumes::{Claim, Volume, VolumeWrite},
 };
 
-use crate::{pod::PodInfo, preemption::PreemptionPlan};
+use crate::{
+    devices::writes::{ClaimRelease, ClaimWrite},
+    pod::PodInfo,
+    preemption::PreemptionPlan,
+};
 
 /// An update from one of the watches.
 #[derive(Debug)]
@@ -24,12 +37,36 @@ pub enum ObjectUpdate {
     Namespace(Update<core::Namespace>),
     Service(Update<core::Service>),
     Group(Update<PodGroup>),
+    CsiDriver(Update<CSIDriver>),
+    CsiNode(Update<CSINode>),
+    StorageCapacity(Update<CSIStorageCapacity>),
+    Attachment(Update<VolumeAttachment>),
+    DeviceClass(Update<DeviceClass>),
+    Slice(Update<ResourceSlice>),
+    ResourceClaim(Update<ResourceClaim>),
+    TaintRule(Update<DeviceTaintRule>),
+}
+
+/// The key of the object, and the object unless it is gone. `None` for the end of a list.
+pub(crate) fn split_update<K: Resource>(update: Update<K>) -> Option<(ObjectKey, Option<K>)> {
+    match update {
+        Update::Present(object) => Some((ObjectKey::of(&object), Some(object))),
+        Update::Gone { key, .. } => Some((key, None)),
+        Update::Listed => None,
+    }
 }
 
 impl ObjectUpdate {
-    /// The ends of the lists without which no pod is scheduled.
-    pub fn first_lists() -> [Self; 6] {
+    /// The ends of the lists that pods with devices or CSI volumes wait for, and then those without which no pod is scheduled.
+    pub fn first_lists() -> [Self; 13] {
         [
+            Self::CsiDriver(Update::Listed),
+            Self::CsiNode(Update::Listed),
+            Self::StorageCapacity(Update::Listed),
+            Self::Attachment(Update::Listed),
+            Self::DeviceClass(Update::Listed),
+            Self::Slice(Update::Listed),
+            Self::ResourceClaim(Update::Listed),
             Self::Node(Update::Listed),
             Self::Pod(Update::Listed),
             Self::Claim(Update::Listed),
@@ -52,8 +89,19 @@ pub enum Action {
         pod: Arc<PodInfo>,
         writes: Vec<VolumeWrite>,
     },
-    /// Report that the binding of the pod's claims is slow or has failed.
-    ReportVolumes {
+    /// Allocate the pod's ResourceClaims, and reserve them for it. The core must get the result.
+    ReserveClaims {
+        pod: Arc<PodInfo>,
+        node: Arc<str>,
+        writes: Vec<ClaimWrite>,
+    },
+    /// Take ResourceClaims away from a pod without a node. The core must learn when that has ended.
+    ReleaseClaims {
+        pod: Arc<PodInfo>,
+        claims: Vec<ClaimRelease>,
+    },
+    /// Report that the binding of the pod's volumes or devices is slow or has failed.
+    ReportBinding {
         pod: Arc<PodInfo>,
         message: String,
     },
@@ -61,6 +109,8 @@ pub enum Action {
     ReportUnschedulable {
         pod: Arc<PodInfo>,
         message: String,
+        /// Of the pod's condition: `Unschedulable` or `SchedulerError`.
+        reason: &'static str,
         preemption: Option<PreemptionPlan>,
         /// Pods of lower priority that lose their nomination for the same node.
         no_longer_nominated: Vec<Arc<PodInfo>>,

@@ -8,12 +8,14 @@ use std::{
     sync::Arc,
 };
 
+use k8s_openapi::api::resource::v1::DeviceClass;
 use trireme_placement::nodes::LabelMap;
 use trireme_primitives::selector::LabelSelector;
 
 use crate::{
     budgets::Budgets,
     constraints::Namespaces,
+    devices::view::DeviceView,
     journal::{Change, Journal},
     node::{NodeIndex, NodeSpec, NodeState},
     pod::PodInfo,
@@ -47,6 +49,7 @@ pub struct Cluster {
     pub(crate) controllers: ControllerIndex,
     pub(crate) terms: TermIndex,
     pub storage: StorageView,
+    devices: DeviceView,
     /// The number of nodes that have each image.
     image_nodes: HashMap<Arc<str>, usize>,
     namespaces: Namespaces,
@@ -217,6 +220,30 @@ impl Cluster {
 
     pub fn nominated_node(&self, uid: &str) -> Option<NodeIndex> {
         self.nominated.get(uid).copied()
+    }
+
+    pub fn devices(&self) -> &DeviceView {
+        &self.devices
+    }
+
+    /// Changes the view of devices, and records the nodes whose own devices that affects.
+    pub fn change_devices<T>(&mut self, change: impl FnOnce(&mut DeviceView) -> T) -> T {
+        let result = change(&mut self.devices);
+        let mut nodes = std::mem::take(&mut self.devices.inventory.changed_nodes);
+        nodes.dedup();
+        for index in nodes.iter().filter_map(|node| self.by_name.get(node)) {
+            self.journal.record(*index, Change::Devices);
+        }
+        result
+    }
+
+    /// `None` removes the class. Returns whether anything has changed.
+    pub fn set_device_class(&mut self, name: &str, class: Option<DeviceClass>) -> bool {
+        let is_changed = self.devices.set_class(name, class);
+        if is_changed {
+            self.journal.interrupt();
+        }
+        is_changed
     }
 
     pub fn set_namespace(&mut self, name: &str, labels: LabelMap) {

@@ -5,7 +5,10 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use trireme_controlloop::ObjectKey;
+
 use crate::{
+    devices::demand::Obstacle,
     node::NodeIndex,
     rejection::{Plugin, Rejection, RejectionCode},
 };
@@ -50,6 +53,10 @@ pub struct Diagnosis {
     pub plugins: BTreeSet<Plugin>,
     /// Nodes that may fit once other pods are preempted. Empty for a pod with a ranking, which knows them itself.
     pub preemptible: Vec<NodeIndex>,
+    /// Set if the pod's ResourceClaims rule out all nodes.
+    pub device_obstacle: Option<Box<Obstacle>>,
+    /// An allocated claim that keeps the pod from a node, and that no other pod uses.
+    pub claim_to_deallocate: Option<Box<ObjectKey>>,
 }
 
 impl Diagnosis {
@@ -59,6 +66,17 @@ impl Diagnosis {
 
     pub fn of_claims(nodes: usize, obstacle: &str) -> Self {
         Self { claim_obstacle: Some(obstacle.to_owned()), plugins: [Plugin::VolumeBinding].into(), ..Self::new(nodes) }
+    }
+
+    /// `plugin` says which events may help.
+    pub fn of_devices(nodes: usize, obstacle: Obstacle, plugin: Plugin) -> Self {
+        let claim_obstacle = Some(obstacle.message().to_owned());
+        Self { claim_obstacle, device_obstacle: Some(obstacle.into()), plugins: [plugin].into(), ..Self::new(nodes) }
+    }
+
+    /// Whether the pod has a mistake that more nodes would not help with.
+    pub fn is_error(&self) -> bool {
+        matches!(self.device_obstacle.as_deref(), Some(Obstacle::Error(_)))
     }
 
     pub fn add_rejection(&mut self, node: NodeIndex, rejection: &Rejection) {
@@ -86,10 +104,20 @@ impl Diagnosis {
         if self.nodes == 0 {
             return "no nodes available to schedule pods".to_owned();
         }
+        if let Some(Obstacle::Error(why)) = self.device_obstacle.as_deref() {
+            return format!("running \"DynamicResources\" filter plugin: {why}");
+        }
         let filtering = match &self.claim_obstacle {
             Some(obstacle) => format!("0/{} nodes are available: {obstacle}.", self.nodes),
             None => self.reasons.message(self.nodes),
         };
-        preemption.map_or(filtering.clone(), |text| format!("{filtering} preemption: {text}"))
+        match preemption {
+            _ if self.claim_to_deallocate.is_some() => format!("{filtering} deallocation of ResourceClaim completed"),
+            Some(text) if self.plugins.contains(&Plugin::DynamicResources) => {
+                format!("{filtering} still not schedulable, preemption: {text}")
+            }
+            Some(text) => format!("{filtering} preemption: {text}"),
+            None => filtering,
+        }
     }
 }

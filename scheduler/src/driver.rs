@@ -16,6 +16,7 @@ use trireme_primitives::clock::Clock;
 use crate::{
     action::{Action, ObjectUpdate},
     config::SchedulerConfig,
+    devices::{claims::has_binding_conditions, writes::Outcome},
     reports::UnschedulableReports,
     scheduler_core::SchedulerCore,
     writer::ApiWriter,
@@ -30,6 +31,8 @@ enum WriteResult {
     BindingFailed(Arc<str>),
     /// Has the writes that were not made, and the reason.
     VolumeWritesFailed(Arc<str>, Vec<VolumeWrite>, String),
+    ClaimsWritten(Arc<str>, Vec<Outcome>, Result<(), String>),
+    ClaimsReleased(Arc<str>),
     /// The core need not know the result.
     Done,
 }
@@ -87,9 +90,17 @@ fn subscribe_to_all(informers: &Informers, config: &SchedulerConfig) -> BoxStrea
         subscribe(informers, ObjectUpdate::Budget),
         subscribe(informers, ObjectUpdate::Namespace),
         subscribe(informers, ObjectUpdate::Service),
+        subscribe(informers, ObjectUpdate::CsiDriver),
+        subscribe(informers, ObjectUpdate::CsiNode),
+        subscribe(informers, ObjectUpdate::StorageCapacity),
+        subscribe(informers, ObjectUpdate::Attachment),
+        subscribe(informers, ObjectUpdate::DeviceClass),
+        subscribe(informers, ObjectUpdate::Slice),
+        subscribe(informers, ObjectUpdate::ResourceClaim),
     ];
     let groups = config.has_pod_groups.then(|| subscribe(informers, ObjectUpdate::Group));
-    stream::select_all(kinds.into_iter().chain(groups)).boxed()
+    let taint_rules = config.has_device_taint_rules.then(|| subscribe(informers, ObjectUpdate::TaintRule));
+    stream::select_all(kinds.into_iter().chain(groups).chain(taint_rules)).boxed()
 }
 
 fn subscribe<K: Watched>(informers: &Informers, wrap: fn(Update<K>) -> ObjectUpdate) -> BoxStream<'static, ObjectUpdate> {
@@ -181,16 +192,29 @@ impl Driver {
                 });
             }
             Action::BindVolumes { pod, writes } => drop(self.writes.spawn(write_volumes(writer, Arc::clone(&pod.uid), writes))),
+            Action::ReserveClaims { pod, node, writes } => drop(self.writes.spawn(async move {
+                let (outcomes, result) = writer.claims.reserve(&pod, &writes).await;
+                if result.is_ok() && writes.iter().any(|write| has_binding_conditions(&write.allocation)) {
+                    writer.record_pending_conditions(&pod, &node);
+                }
+                WriteResult::ClaimsWritten(Arc::clone(&pod.uid), outcomes, result)
+            })),
+            Action::ReleaseClaims { pod, claims } => drop(self.writes.spawn(async move {
+                if let Err(error) = writer.claims.release(&pod, &claims).await {
+                    tracing::warn!(pod = pod.full_name(), error, "failed to release a pod's resource claims");
+                }
+                WriteResult::ClaimsReleased(Arc::clone(&pod.uid))
+            })),
             Action::ReportGroup { group, result } => drop(self.writes.spawn(async move {
                 writer.report_group(&group, result).await;
                 WriteResult::Done
             })),
-            Action::ReportVolumes { pod, message } => writer.record_failure(&pod, message),
-            Action::ReportUnschedulable { pod, message, preemption, no_longer_nominated } => {
+            Action::ReportBinding { pod, message } => writer.record_failure(&pod, message),
+            Action::ReportUnschedulable { pod, message, reason, preemption, no_longer_nominated } => {
                 tracing::debug!(pod = pod.full_name(), message, "no node fits");
                 let report = self.reports.update(&pod.uid, pod.generation, message, self.clock.now());
                 self.writes.spawn(async move {
-                    writer.report_unschedulable(&pod, &report, preemption.as_ref()).await;
+                    writer.report_unschedulable(&pod, reason, &report, preemption.as_ref()).await;
                     if let Some(plan) = &preemption {
                         writer.preempt(&pod, plan).await;
                     }
@@ -210,6 +234,10 @@ impl Driver {
             Ok(WriteResult::VolumeWritesFailed(uid, writes, why)) => {
                 self.core.on_volume_writes_failed(&uid, &writes, &why, self.now())
             }
+            Ok(WriteResult::ClaimsWritten(uid, outcomes, result)) => {
+                self.core.on_claims_written(&uid, &outcomes, result, self.now())
+            }
+            Ok(WriteResult::ClaimsReleased(uid)) => self.core.on_claims_released(&uid, self.now()),
             Ok(WriteResult::Done) => {}
             Err(error) => tracing::error!(%error, "a write task failed"),
         }

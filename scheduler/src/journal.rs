@@ -15,13 +15,15 @@ pub enum Change {
     Unassigned(Arc<PodInfo>),
     /// A pod was nominated for the node, or is not nominated any longer.
     Nominations,
+    /// The node's own devices, or their use.
+    Devices,
 }
 
 impl Change {
     fn size_bytes(&self) -> usize {
         match self {
             Self::Assigned(pod) | Self::Unassigned(pod) => pod.size_bytes,
-            Self::Nominations => 0,
+            Self::Nominations | Self::Devices => 0,
         }
     }
 }

@@ -13,6 +13,8 @@ use trireme_primitives::pod_resources::pod_requests;
 
 use crate::{
     constraints::{AffinityTerm, SpreadConstraint},
+    pod_devices::PodDevices,
+    pod_disks::PodDisks,
     profile::Profile,
     resize::effective_spec,
     resources::Resources,
@@ -78,6 +80,8 @@ pub struct PodInfo {
     pub scored_memory_bytes: i64,
     pub host_ports: Vec<HostPort>,
     pub claims: PodClaims,
+    pub disks: PodDisks,
+    pub devices: PodDevices,
     pub required_node: Option<Arc<str>>,
     pub node_affinity: NodeAffinity,
     pub tolerations: Vec<Toleration>,
@@ -104,10 +108,11 @@ pub struct PodInfo {
 fn size_bytes(labels: &LabelMap, spec: &core::PodSpec) -> usize {
     let containers = spec.init_containers.iter().flatten().chain(&spec.containers);
     let containers: Vec<_> = containers.map(|container| (&container.image, &container.ports, &container.resources)).collect();
-    let claims =
-        spec.volumes.iter().flatten().filter(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some());
+    let is_from_api =
+        |volume: &core::Volume| volume.projected.is_some() || volume.config_map.is_some() || volume.secret.is_some();
+    let volumes: Vec<_> = spec.volumes.iter().flatten().filter(|volume| !is_from_api(volume)).collect();
     let placement = (&spec.node_selector, &spec.affinity, &spec.tolerations, &spec.topology_spread_constraints);
-    serde_json::to_vec(&(labels, containers, claims.collect::<Vec<_>>(), placement)).map_or(0, |json| json.len())
+    serde_json::to_vec(&(labels, containers, volumes, &spec.resource_claims, placement)).map_or(0, |json| json.len())
 }
 
 impl PodInfo {
@@ -138,6 +143,8 @@ impl PodInfo {
             scored_memory_bytes,
             host_ports: host_ports(spec),
             claims: PodClaims::of(spec),
+            disks: PodDisks::new(spec, namespace),
+            devices: PodDevices::new(spec, pod.status.as_ref()),
             required_node: spec.node_name.as_deref().filter(|name| !name.is_empty()).map(Into::into),
             node_affinity: NodeAffinity::new(spec),
             tolerations: spec.tolerations.iter().flatten().filter_map(Toleration::new).collect(),
@@ -174,6 +181,11 @@ impl PodInfo {
     pub fn needs(&self) -> impl PartialEq + std::fmt::Debug {
         let amounts = (self.scored_cpu_milli, self.scored_memory_bytes, &self.requests, &self.host_ports);
         (amounts, self.priority, self.may_preempt, &self.images, &self.node_affinity, &self.tolerations, &self.profile.name)
+    }
+
+    /// Whether the pod's volumes can rule out nodes.
+    pub fn has_volumes(&self) -> bool {
+        !self.claims.0.is_empty() || !self.disks.is_empty()
     }
 
     pub fn claim_keys(&self) -> impl Iterator<Item = ObjectKey> {

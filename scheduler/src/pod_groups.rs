@@ -19,6 +19,8 @@ pub struct Group {
     uid: Option<String>,
     min_count: usize,
     topology_key: Option<Arc<str>>,
+    /// Whether it has `resourceClaims` of its own, which are not supported.
+    pub has_claims: bool,
     /// Each attempt involves all pods of the group, so the group has a back-off of its own.
     pub retry_at: Duration,
     /// The status of the condition `PodGroupScheduled`, as far as this scheduler has written it.
@@ -41,6 +43,7 @@ impl Groups {
             uid: object.metadata.uid.clone(),
             min_count: gang.and_then(|gang| usize::try_from(gang.min_count).ok()).unwrap_or(1),
             topology_key: topology.map(|topology| topology.key.as_str().into()),
+            has_claims: object.spec.resource_claims.as_ref().is_some_and(|claims| !claims.is_empty()),
             retry_at: Duration::ZERO,
             reported: None,
         };
@@ -72,7 +75,7 @@ impl Group {
     ) -> Result<Vec<Reservation>, String> {
         let needed = self.needed(key, cluster);
         let Some(topology_key) = &self.topology_key else {
-            return reserve_all(pods, needed, cluster, |pod, cluster| algorithm.schedule(pod, cluster));
+            return reserve_all(pods, needed, algorithm, cluster, |algorithm, pod, cluster| algorithm.schedule(pod, cluster));
         };
         let domains = algorithm.domains(topology_key, cluster);
         let mut placements: Vec<&[NodeIndex]> = match cluster.groups.nodes(key).find_map(|node| domains.of(node)) {
@@ -85,7 +88,9 @@ impl Group {
         placements.retain(|nodes| smallest.fitting(nodes, cluster) >= needed);
         placements.sort_by_cached_key(|nodes| std::cmp::Reverse(smallest.fitting(nodes, cluster)));
         for nodes in placements {
-            match reserve_all(pods, needed, cluster, |pod, cluster| algorithm.schedule_among(pod, cluster, nodes)) {
+            match reserve_all(pods, needed, algorithm, cluster, |algorithm, pod, cluster| {
+                algorithm.schedule_among(pod, cluster, nodes)
+            }) {
                 Ok(reservations) => return Ok(reservations),
                 Err(why) => message = format!("no {topology_key} has room for the group; in the last one, {why}"),
             }
@@ -97,16 +102,18 @@ impl Group {
 fn reserve_all(
     pods: &[Arc<PodInfo>],
     needed: usize,
+    algorithm: &mut ScheduleAlgorithm,
     cluster: &mut Cluster,
-    mut schedule: impl FnMut(&Arc<PodInfo>, &mut Cluster) -> Decision,
+    schedule: impl Fn(&mut ScheduleAlgorithm, &Arc<PodInfo>, &mut Cluster) -> Decision,
 ) -> Result<Vec<Reservation>, String> {
     let mut reservations = Vec::new();
     let mut failures = 0;
     for pod in pods {
-        match schedule(pod, cluster) {
-            Decision::Node(node) => reservations.push(Reservation::make(Arc::clone(pod), node, cluster)),
-            Decision::Unschedulable(_) if failures + needed < pods.len() => failures += 1,
-            Decision::Unschedulable(diagnosis) => {
+        let decision = schedule(algorithm, pod, cluster);
+        match Reservation::of(pod, decision, cluster, algorithm.rng()) {
+            Ok(reservation) => reservations.push(reservation),
+            Err(_) if failures + needed < pods.len() => failures += 1,
+            Err(diagnosis) => {
                 let message = format!("only {} of {needed} pods fit: {}", reservations.len(), diagnosis.message(None));
                 reservations.into_iter().for_each(|reservation| reservation.cancel(cluster));
                 return Err(message);

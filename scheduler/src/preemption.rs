@@ -13,7 +13,7 @@ use crate::{
     cluster::Cluster,
     diagnosis::ReasonCounts,
     node::NodeIndex,
-    plugins::{self, VolumeFilter},
+    plugins::{self, DeviceFilter, VolumeFilter},
     pod::PodInfo,
     rejection::{Rejection, RejectionCode},
     tallies::Tallies,
@@ -107,14 +107,17 @@ impl VictimSearch {
             outdated.into_iter().for_each(|node| self.forget(node));
         }
         let enough = pod.profile.preemption.map_or(0, |limit| limit.absolute.max(cluster.node_count() * limit.percentage / 100));
+        let devices = DeviceFilter::new(pod, cluster.devices()).ok().flatten();
         // The search goes on while all candidates violate a disruption budget.
         while self.candidates.len() < enough || self.candidates.keys().next().is_none_or(|cost| cost.budget_violations > 0) {
             let Some(node) = self.unexamined.pop_front() else { break };
-            let result = Trial { pod, node, tallies: &mut *tallies, cluster: &mut *cluster }.find_victims().map(|victims| {
-                let cost = Cost::new(&victims, node, cluster);
-                self.candidates.insert(cost, victims);
-                cost
-            });
+            let result = Trial { pod, node, tallies: &mut *tallies, cluster: &mut *cluster }.find_victims(devices.as_ref()).map(
+                |victims| {
+                    let cost = Cost::new(&victims, node, cluster);
+                    self.candidates.insert(cost, victims);
+                    cost
+                },
+            );
             result.as_ref().err().into_iter().flatten().for_each(|reason| self.reasons.add(reason.clone(), 1));
             self.examined.insert(node, result);
         }
@@ -135,13 +138,21 @@ struct Trial<'a> {
 
 impl Trial<'_> {
     /// The fewest pods to delete so that the pod fits, or the reasons why it cannot fit.
-    fn find_victims(mut self) -> Result<Vec<Arc<PodInfo>>, Reasons> {
-        if self.check().is_err_and(|rejection| rejection.code == RejectionCode::UnschedulableAndUnresolvable) {
+    fn find_victims(mut self, devices: Option<&DeviceFilter>) -> Result<Vec<Arc<PodInfo>>, Reasons> {
+        let first = self.check();
+        // If the other filters pass, the devices have rejected the node.
+        if first.as_ref().is_err_and(|rejection| rejection.code != RejectionCode::Unschedulable)
+            || first.is_ok() && devices.is_some()
+        {
             return Err(vec![NOT_HELPFUL.into()]);
         }
         let lower = self.possible_victims();
         if lower.is_empty() {
             return Err(vec![NO_VICTIMS.into()]);
+        }
+        // Victims keep their devices, so one check is enough.
+        if let Some((devices, (node, spec))) = devices.zip(self.cluster.node(self.node)) {
+            devices.check(&node.name, spec, self.cluster.devices()).map_err(|rejection| rejection.reasons)?;
         }
         lower.iter().for_each(|other| self.remove(other));
         let result = self.check();
@@ -189,8 +200,8 @@ impl Trial<'_> {
 
     fn check(&self) -> Result<(), Rejection> {
         let Some((node, spec)) = self.cluster.node(self.node) else { unreachable!("a node exists while it is examined") };
-        plugins::check_alone(self.pod, node, spec)?;
-        VolumeFilter::new(self.pod, &self.cluster.storage).check(&node.name, spec)?;
+        plugins::check_alone(self.pod, node, spec, self.cluster)?;
+        VolumeFilter::new(self.pod, &self.cluster.storage).check(node, spec)?;
         self.tallies.check(&self.tallies.cells(self.node))
     }
 }

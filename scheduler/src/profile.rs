@@ -36,6 +36,8 @@ pub struct Profile {
     pub default_spread: Option<Vec<SpreadConstraint>>,
     /// A pod loses its place if its claims are not bound after this time.
     pub bind_timeout: Duration,
+    /// The same for the binding conditions of its devices.
+    pub device_binding_timeout: Duration,
 }
 
 impl Default for Profile {
@@ -56,6 +58,7 @@ impl Default for Profile {
             ignores_preferred_terms_of_existing_pods: false,
             default_spread: None,
             bind_timeout: Duration::from_secs(600),
+            device_binding_timeout: Duration::from_secs(600),
         }
     }
 }
@@ -81,6 +84,7 @@ pub struct Weights {
     pub inter_pod_affinity: i64,
     pub balanced_allocation: i64,
     pub image_locality: i64,
+    pub dynamic_resources: i64,
 }
 
 impl Default for Weights {
@@ -93,6 +97,7 @@ impl Default for Weights {
             inter_pod_affinity: 2,
             balanced_allocation: 1,
             image_locality: 1,
+            dynamic_resources: 2,
         }
     }
 }

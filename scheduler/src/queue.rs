@@ -13,7 +13,7 @@ use std::{
 
 use trireme_controlloop::ObjectKey;
 
-use crate::{config::Backoff, node::NodeIndex, pod::PodInfo, queueing_hints::line_name, rejection::Plugin};
+use crate::{config::Backoff, pod::PodInfo, rejection::Plugin};
 
 /// An unschedulable pod is retried after this time even without an event that may help it.
 const MAX_UNSCHEDULABLE_TIME: Duration = Duration::from_secs(5 * 60);
@@ -69,6 +69,8 @@ pub struct SchedulingQueue {
     lines: HashMap<Arc<str>, Line>,
     /// The pods of each PodGroup that are neither gated nor in flight, in the order of `active`.
     groups: HashMap<ObjectKey, Ordered<Reverse<i32>>>,
+    /// The uids of the pods that use each ResourceClaim.
+    claim_users: BTreeSet<(ObjectKey, Arc<str>)>,
     next_sequence: u64,
 }
 
@@ -89,13 +91,33 @@ impl SchedulingQueue {
         if !matches!(entry.state, PodState::InFlight | PodState::Backoff { .. }) {
             entry.state = ready(&pod);
         }
+        // The controller has just created a claim for it.
+        if entry.pod.devices.claims != pod.devices.claims && entry.state != PodState::InFlight {
+            entry.state = ready(&pod);
+        }
+        self.remove_claim_user(&entry.pod);
+        self.claim_users.extend(pod.devices.claim_keys(pod.namespace()).map(|claim| (claim, Arc::clone(&pod.uid))));
         entry.pod = pod;
         self.put(entry);
     }
 
     pub fn remove(&mut self, uid: &str, now: Duration) {
         self.wake_next(uid, now);
-        self.take(uid);
+        if let Some(entry) = self.take(uid) {
+            self.remove_claim_user(&entry.pod);
+        }
+    }
+
+    fn remove_claim_user(&mut self, pod: &PodInfo) {
+        for claim in pod.devices.claim_keys(pod.namespace()) {
+            self.claim_users.remove(&(claim, Arc::clone(&pod.uid)));
+        }
+    }
+
+    /// The uids of the pods that use a ResourceClaim.
+    pub fn users_of(&self, claim: &ObjectKey) -> impl Iterator<Item = Arc<str>> {
+        let entries = self.claim_users.range((claim.clone(), Arc::from(""))..).take_while(move |(key, _)| key == claim);
+        entries.map(|(_, uid)| Arc::clone(uid))
     }
 
     /// Removes an entry from all indexes. Only this function and [`Self::put`] change them.
@@ -150,6 +172,24 @@ impl SchedulingQueue {
         self.change(uid, |entry| entry.state = ready(&entry.pod));
     }
 
+    /// Retries an unschedulable pod when its back-off ends.
+    pub fn wake(&mut self, uid: &str, now: Duration) {
+        if let Some(&PodState::Unschedulable { backoff_until: until, .. }) = self.entries.get(uid).map(|entry| &entry.state) {
+            self.change(uid, |entry| entry.state = if until > now { PodState::Backoff { until } } else { ready(&entry.pod) });
+        }
+    }
+
+    /// Retries a waiting pod at once.
+    pub fn hurry(&mut self, uid: &str) {
+        if self.entries.get(uid).is_some_and(|it| matches!(it.state, PodState::Unschedulable { .. } | PodState::Backoff { .. })) {
+            self.activate(uid);
+        }
+    }
+
+    pub fn attempts(&self, uid: &str) -> u32 {
+        self.entries.get(uid).map_or(0, |entry| entry.attempts)
+    }
+
     /// Starts an attempt for the next active pod.
     pub fn pop(&mut self) -> Option<Arc<PodInfo>> {
         let pod = self.active.values().next().cloned()?;
@@ -178,9 +218,8 @@ impl SchedulingQueue {
         });
     }
 
-    /// No node fits the pod. `plugins` are the filters that rejected nodes. A nominated pod has a line of its own.
-    pub fn mark_unschedulable(&mut self, pod: &PodInfo, plugins: BTreeSet<Plugin>, nominated: Option<NodeIndex>, now: Duration) {
-        let name = line_name(pod, &plugins, nominated);
+    /// No node fits the pod. `plugins` are the filters that rejected nodes. `name` is that of the pod's line.
+    pub fn mark_unschedulable(&mut self, pod: &PodInfo, plugins: BTreeSet<Plugin>, name: String, now: Duration) {
         let line = self.lines.get_key_value(name.as_str()).map_or_else(|| name.into(), |(known, _)| Arc::clone(known));
         if let Some(entry) = self.entries.get_mut(&pod.uid) {
             entry.woken_from.take_if(|earlier| *earlier == line);

@@ -7,6 +7,10 @@ use trireme_controlloop::ObjectKey;
 
 use crate::{
     constraints::{AffinityTerm, Namespaces, WhenUnsatisfiable},
+    devices::{
+        demand::{Demand, Obstacle},
+        view::DeviceView,
+    },
     node::{NodeIndex, NodeSpec},
     pod::PodInfo,
     rejection::Plugin,
@@ -34,15 +38,26 @@ pub enum ClusterEvent<'a> {
     ClaimChanged(&'a ObjectKey),
     /// A StorageClass, or a volume that any claim can take.
     StorageOfferChanged,
+    /// A CSINode or a CSIDriver has changed, or a volume was detached.
+    VolumeLimitsChanged,
+    /// A slice or a rule for taints has changed, or devices have become free. The pods of a changed claim are woken one by one.
+    DevicesChanged,
+    DeviceClassChanged,
     GroupAdded(&'a ObjectKey),
 }
 
 /// A text that is equal for pods that these plugins rejected, if the same events help them and all fail as long as one does.
-pub fn line_name(pod: &PodInfo, plugins: &BTreeSet<Plugin>, nominated: Option<NodeIndex>) -> String {
-    let own = (nominated.is_some() || !pod.claims.0.is_empty()).then_some(&pod.uid);
+pub fn line_name(pod: &PodInfo, plugins: &BTreeSet<Plugin>, nominated: Option<NodeIndex>, view: &DeviceView) -> String {
+    let own = (nominated.is_some() || pod.has_volumes()).then_some(&pod.uid);
     let counts_pods = plugins.contains(&Plugin::PodTopologySpread) || plugins.contains(&Plugin::InterPodAffinity);
     let relations = counts_pods.then_some((&pod.class, &pod.controller));
-    format!("{:?}", (plugins, own, pod.needs(), &pod.group, &pod.affinity, &pod.spread, relations))
+    let devices = match Demand::of(pod, view) {
+        Ok(None) => String::new(),
+        Ok(Some(demand)) => format!("{:?}", demand.shape()),
+        Err(Obstacle::Transient(_) | Obstacle::Claim(_)) => "its own claims".to_owned(),
+        Err(obstacle) => obstacle.message().to_owned(),
+    };
+    format!("{:?}", (plugins, own, devices, pod.needs(), &pod.group, &pod.affinity, &pod.spread, relations))
 }
 
 /// Whether `plugin`, which rejected nodes for the pod, may accept one after the event.
@@ -66,11 +81,17 @@ pub fn may_help(event: ClusterEvent<'_>, pod: &PodInfo, plugin: Plugin, namespac
         }
         ClusterEvent::NamespaceLabelsChanged => plugin == Plugin::InterPodAffinity,
         ClusterEvent::ClaimChanged(claim) => {
-            matches!(plugin, Plugin::VolumeRestrictions | Plugin::VolumeBinding | Plugin::VolumeZone)
+            matches!(plugin, Plugin::VolumeRestrictions | Plugin::NodeVolumeLimits | Plugin::VolumeBinding | Plugin::VolumeZone)
                 && claim.namespace == pod.namespace()
                 && pod.claim_keys().any(|own| own == *claim)
         }
         ClusterEvent::StorageOfferChanged => plugin == Plugin::VolumeBinding,
+        ClusterEvent::VolumeLimitsChanged => plugin == Plugin::NodeVolumeLimits,
+        ClusterEvent::DevicesChanged => plugin == Plugin::DynamicResources,
+        ClusterEvent::DeviceClassChanged => match plugin {
+            Plugin::NodeResourcesFit => !pod.devices.resources.is_empty(),
+            _ => matches!(plugin, Plugin::DynamicResources | Plugin::DynamicResourcesPreFilter),
+        },
         ClusterEvent::GroupAdded(group) => pod.group.as_ref() == Some(group),
     }
 }
@@ -79,19 +100,21 @@ fn node_may_help(name: &str, old: Option<&NodeSpec>, new: &NodeSpec, pod: &PodIn
     let is_new = old.is_none();
     let changed = |differs: fn(&NodeSpec, &NodeSpec) -> bool| old.is_none_or(|old| differs(old, new));
     match plugin {
-        Plugin::SchedulingGates | Plugin::GangScheduling => false,
+        Plugin::SchedulingGates | Plugin::GangScheduling | Plugin::DynamicResourcesPreFilter => false,
+        Plugin::DynamicResources => changed(|old, new| old.labels != new.labels || old.allocatable != new.allocatable),
         Plugin::NodeUnschedulable => {
             new.is_schedulable_for(pod) && changed(|old, new| old.unschedulable != new.unschedulable || old.taints != new.taints)
         }
         Plugin::NodeName => is_new && pod.required_node.as_deref() == Some(name),
         Plugin::TaintToleration => new.untolerated_taint(pod).is_none() && changed(|old, new| old.taints != new.taints),
         Plugin::NodeAffinity => pod.node_affinity.matches(name, &new.labels) && changed(|old, new| old.labels != new.labels),
-        Plugin::NodePorts | Plugin::VolumeRestrictions => is_new,
+        Plugin::NodePorts | Plugin::VolumeRestrictions | Plugin::NodeVolumeLimits => is_new,
         Plugin::VolumeBinding | Plugin::VolumeZone => {
             changed(|old, new| old.labels != new.labels || old.has_volume_directory != new.has_volume_directory)
         }
         Plugin::NodeResourcesFit => {
-            !new.allocatable.any_below(&pod.requests)
+            // A class may stand behind an extended resource that the node lacks.
+            (!new.allocatable.any_below(&pod.requests) || !pod.devices.resources.is_empty())
                 && changed(|old, new| old.allocatable.any_below(&new.allocatable) || old.max_pods < new.max_pods)
         }
         Plugin::PodTopologySpread | Plugin::InterPodAffinity => {
@@ -104,7 +127,10 @@ fn deletion_may_help(deleted: &PodInfo, pod: &PodInfo, plugin: Plugin, namespace
     match plugin {
         // Even a pod without requests counts towards the node's maximum number of pods.
         Plugin::NodeResourcesFit => true,
-        Plugin::VolumeRestrictions => deleted.namespace() == pod.namespace() && !deleted.claims.0.is_empty(),
+        Plugin::VolumeRestrictions => {
+            deleted.namespace() == pod.namespace() && !deleted.claims.0.is_empty() || pod.disks.conflicts_with(&deleted.disks)
+        }
+        Plugin::NodeVolumeLimits => deleted.has_volumes(),
         Plugin::NodePorts => deleted.host_ports.iter().any(|port| pod.host_ports.iter().any(|wanted| wanted.conflicts(port))),
         Plugin::PodTopologySpread => is_counted(pod, deleted),
         Plugin::InterPodAffinity => {

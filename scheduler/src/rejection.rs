@@ -13,10 +13,14 @@ pub enum Plugin {
     NodePorts,
     NodeResourcesFit,
     VolumeRestrictions,
+    NodeVolumeLimits,
     VolumeBinding,
     VolumeZone,
     PodTopologySpread,
     InterPodAffinity,
+    DynamicResources,
+    /// The part of DynamicResources that looks at claims and classes, and at no node or device.
+    DynamicResourcesPreFilter,
     GangScheduling,
 }
 
@@ -27,6 +31,8 @@ pub enum RejectionCode {
     Unschedulable,
     /// The node does not fit, whatever pods it has.
     UnschedulableAndUnresolvable,
+    /// Something is wrong with the pod. It gets no node, not even another one.
+    Error,
 }
 
 /// Why a node does not fit a pod.

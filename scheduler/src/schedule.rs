@@ -9,12 +9,14 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use crate::{
     cluster::Cluster,
+    devices::demand::Obstacle,
     diagnosis::Diagnosis,
     node::NodeIndex,
     plugins::{self, Filters},
     pod::PodInfo,
     preemption::{PreemptionPlan, VictimSearch},
     ranking::{Ranking, Rankings},
+    rejection::{Plugin, RejectionCode},
     tallies::{
         Tallies,
         domains::{DomainCache, Domains},
@@ -53,13 +55,17 @@ impl ScheduleAlgorithm {
         self.rankings.get(pod, cluster, &mut self.domains, &mut self.rng)
     }
 
+    pub(crate) fn rng(&mut self) -> &mut StdRng {
+        &mut self.rng
+    }
+
     pub fn domains(&mut self, topology_key: &Arc<str>, cluster: &Cluster) -> Arc<Domains> {
         self.domains.get(topology_key, cluster)
     }
 
     /// Chooses the node for one pod. The caller must assign the pod to it ([`Cluster::assign`]) before it schedules the next one.
     pub fn schedule(&mut self, pod: &Arc<PodInfo>, cluster: &mut Cluster) -> Decision {
-        if let Some(ranking) = self.ranking(pod, cluster) {
+        if let Some(ranking) = self.ranking(pod, cluster).filter(|ranking| !ranking.has_error()) {
             return decide(ranking.best_node().ok_or_else(|| ranking.diagnosis(cluster)), cluster);
         }
         if let Some(names) = pod.node_affinity.only_names() {
@@ -75,6 +81,10 @@ impl ScheduleAlgorithm {
         let filters = Filters::new(pod, cluster);
         if let Some(obstacle) = filters.claim_obstacle() {
             return Decision::Unschedulable(Diagnosis::of_claims(cluster.node_count(), obstacle));
+        }
+        if let Err(obstacle) = &filters.devices {
+            let plugin = Plugin::DynamicResourcesPreFilter;
+            return Decision::Unschedulable(Diagnosis::of_devices(cluster.node_count(), obstacle.clone(), plugin));
         }
         let is_candidate = |index: &NodeIndex| candidates.len() == cluster.node_count() || candidates.contains(index);
         let passes = |index: &NodeIndex| cluster.node(*index).is_some_and(|(node, spec)| filters.check(node, spec).is_ok());
@@ -105,7 +115,19 @@ impl ScheduleAlgorithm {
             let Some((node, spec)) = cluster.node(index) else { continue };
             match filters.check(node, spec) {
                 Ok(()) => feasible.push(index),
+                Err(rejection) if rejection.code == RejectionCode::Error => {
+                    let obstacle = Obstacle::Error(rejection.reasons.concat());
+                    return Err(Diagnosis::of_devices(cluster.node_count(), obstacle, rejection.plugin));
+                }
                 Err(rejection) => diagnosis.add_rejection(index, &rejection),
+            }
+        }
+        if let Ok(Some(devices)) = &filters.devices {
+            if devices.is_out_of_steps() {
+                // The next attempt searches other nodes first.
+                self.next_start = self.rng.random_range(0..=candidates.len());
+            } else if feasible.is_empty() {
+                diagnosis.claim_to_deallocate = devices.claim_to_deallocate(pod, cluster.devices()).map(Box::new);
             }
         }
         if feasible.is_empty() { Err(diagnosis) } else { Ok(feasible) }

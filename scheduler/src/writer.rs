@@ -1,6 +1,6 @@
 //! The scheduler's writes to the API server: bindings, pod conditions, events, and the deletion of preempted pods.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc};
 
 use k8s_openapi::api::{core::v1 as core, scheduling::v1alpha2::PodGroup};
 use kube::{
@@ -15,24 +15,20 @@ use trireme_controlloop::{
 use trireme_placement::volumes::VolumeWrite;
 use trireme_primitives::clock::Clock;
 
-use crate::{config::SchedulerConfig, pod::PodInfo, preemption::PreemptionPlan, reports::UnschedulableReport};
-
-/// The delay before a binding without a response is sent again.
-const BINDING_RETRY_DELAY: Duration = Duration::from_millis(200);
-
-/// Whether a request that failed with this error may have been applied.
-fn may_be_applied(error: &kube::Error) -> bool {
-    match error {
-        kube::Error::Api(status) => status.code == 504,
-        _ => true,
-    }
-}
+use crate::{
+    claim_writer::{ClaimWriter, RETRY_DELAY, may_be_applied},
+    config::SchedulerConfig,
+    pod::PodInfo,
+    preemption::PreemptionPlan,
+    reports::UnschedulableReport,
+};
 
 /// Cheap to clone.
 #[derive(Clone)]
 pub struct ApiWriter {
     client: Client,
     clock: Arc<dyn Clock>,
+    pub claims: ClaimWriter,
     /// By the name of each profile.
     recorders: Arc<HashMap<String, Recorder>>,
 }
@@ -51,7 +47,8 @@ fn reference(pod: &PodInfo) -> core::ObjectReference {
 impl ApiWriter {
     pub fn new(client: Client, events: &RecorderSink, config: &SchedulerConfig, clock: Arc<dyn Clock>) -> Self {
         let recorders = config.profiles.iter().map(|profile| (profile.name.clone(), events.recorder(&profile.name)));
-        Self { client, clock, recorders: Arc::new(recorders.collect()) }
+        let claims = ClaimWriter::new(client.clone(), Arc::clone(&clock));
+        Self { client, clock, claims, recorders: Arc::new(recorders.collect()) }
     }
 
     fn recorder(&self, pod: &PodInfo) -> &Recorder {
@@ -89,7 +86,7 @@ impl ApiWriter {
                 Err(error) if may_be_applied(&error) => {
                     tracing::warn!(pod = pod.full_name(), %node, %error, "no response to a binding; retrying");
                     may_be_bound = true;
-                    tokio::time::sleep(BINDING_RETRY_DELAY).await;
+                    tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error),
             }
@@ -103,19 +100,31 @@ impl ApiWriter {
         write.send(&self.client).await
     }
 
+    pub fn record_pending_conditions(&self, pod: &PodInfo, node: &str) {
+        let message = format!("waiting for binding conditions for device on node {node}");
+        let recorder = self.recorder(pod);
+        recorder.record(recorder.now(), details(pod, EventKind::Normal, "BindingConditionsPending", "Scheduling", message));
+    }
+
     pub fn record_failure(&self, pod: &PodInfo, message: String) {
         let recorder = self.recorder(pod);
         recorder.record(recorder.now(), details(pod, EventKind::Warning, "FailedScheduling", "Scheduling", message));
     }
 
     /// Writes an event and the pod's status: why no node fits, and with a plan the node to which the pod is nominated.
-    pub async fn report_unschedulable(&self, pod: &PodInfo, report: &UnschedulableReport, plan: Option<&PreemptionPlan>) {
+    pub async fn report_unschedulable(
+        &self,
+        pod: &PodInfo,
+        reason: &str,
+        report: &UnschedulableReport,
+        plan: Option<&PreemptionPlan>,
+    ) {
         self.record_failure(pod, report.message.clone());
         if report.must_update_status || plan.is_some() {
             let mut status = json!({ "conditions": [{
                 "type": "PodScheduled",
                 "status": "False",
-                "reason": "Unschedulable",
+                "reason": reason,
                 "message": report.message,
                 "observedGeneration": pod.generation,
                 "lastProbeTime": null,

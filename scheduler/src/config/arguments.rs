@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1 as core;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 use trireme_placement::nodes::{LabelMap, NodeAffinity};
+use trireme_primitives::duration;
 
 use crate::{
     constraints::SpreadConstraint,
@@ -16,6 +17,7 @@ pub fn apply(plugin: &str, mut arguments: Map<String, Value>, profile: &mut Prof
     arguments.retain(|name, _| name != "apiVersion" && name != "kind");
     match plugin {
         "DefaultPreemption" => decode::<Preemption>(arguments)?.apply(profile),
+        "DynamicResources" => decode::<DynamicResources>(arguments)?.apply(profile),
         "InterPodAffinity" => decode::<InterPodAffinity>(arguments)?.apply(profile),
         "NodeAffinity" => decode::<AddedAffinity>(arguments)?.apply(profile),
         "NodeResourcesBalancedAllocation" => decode::<Balance>(arguments)?.apply(profile),
@@ -213,5 +215,27 @@ impl VolumeBinding {
             profile.bind_timeout = Duration::from_secs(seconds.into());
         }
         require(!profile.bind_timeout.is_zero(), "bindTimeoutSeconds must be at least 1")
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct DynamicResources {
+    binding_timeout: Option<String>,
+    filter_timeout: Option<String>,
+}
+
+impl DynamicResources {
+    fn apply(self, profile: &mut Profile) -> Result<(), String> {
+        require(
+            self.filter_timeout.is_none(),
+            "remove filterTimeout: the search for devices is limited by its steps, not by time",
+        )?;
+        if let Some(text) = self.binding_timeout {
+            let timeout = duration::parse(&text).and_then(|timeout| Duration::try_from(timeout).ok());
+            let timeout = timeout.filter(|timeout| timeout.as_secs() >= 1);
+            profile.device_binding_timeout = timeout.ok_or("bindingTimeout must be a duration of at least 1s")?;
+        }
+        Ok(())
     }
 }

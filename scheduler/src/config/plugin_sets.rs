@@ -9,7 +9,7 @@ use crate::{profile::Profile, rejection::Plugin};
 const MULTI_POINT: &str = "multiPoint";
 const EXTENSION_POINTS: &str = "multiPoint preEnqueue queueSort preFilter filter postFilter preScore score reserve permit preBind bind \
                                 postBind placementGenerate placementScore";
-const FILTERS: [(&str, Plugin); 8] = [
+const FILTERS: [(&str, Plugin); 10] = [
     ("NodeUnschedulable", Plugin::NodeUnschedulable),
     ("NodeName", Plugin::NodeName),
     ("TaintToleration", Plugin::TaintToleration),
@@ -18,6 +18,8 @@ const FILTERS: [(&str, Plugin); 8] = [
     ("NodeResourcesFit", Plugin::NodeResourcesFit),
     ("PodTopologySpread", Plugin::PodTopologySpread),
     ("InterPodAffinity", Plugin::InterPodAffinity),
+    ("NodeVolumeLimits", Plugin::NodeVolumeLimits),
+    ("DynamicResources", Plugin::DynamicResources),
 ];
 /// The plugins that always run, with their extension points.
 const REQUIRED: [(&str, &str); 6] = [
@@ -28,9 +30,8 @@ const REQUIRED: [(&str, &str); 6] = [
     ("VolumeZone", "filter"),
     ("DefaultBinder", "bind"),
 ];
-/// The other plugins of kube-scheduler. Trireme has no CSI volumes and no devices, so some of them have nothing to do.
-const OTHERS: &str = "NodeResourcesBalancedAllocation ImageLocality DefaultPreemption NodeVolumeLimits DynamicResources \
-                      NodeDeclaredFeatures GangScheduling";
+/// The other plugins of kube-scheduler.
+const OTHERS: &str = "NodeResourcesBalancedAllocation ImageLocality DefaultPreemption NodeDeclaredFeatures GangScheduling";
 
 /// The sets by extension point.
 #[derive(Default, Deserialize)]
@@ -68,6 +69,7 @@ impl PluginSets {
             ("InterPodAffinity", &mut weights.inter_pod_affinity),
             ("NodeResourcesBalancedAllocation", &mut weights.balanced_allocation),
             ("ImageLocality", &mut weights.image_locality),
+            ("DynamicResources", &mut weights.dynamic_resources),
         ] {
             *weight = self.weight(name, "score").unwrap_or(*weight);
         }

@@ -11,6 +11,8 @@ pub struct SchedulerConfig {
     pub backoff: Backoff,
     /// Whether the API has PodGroups.
     pub has_pod_groups: bool,
+    /// Whether the API has DeviceTaintRules.
+    pub has_device_taint_rules: bool,
     /// The seed for tie-breaking and jitter. The same seed and the same updates lead to the same decisions.
     pub seed: u64,
     /// How many bindings and status updates may be in flight at once.
@@ -19,7 +21,14 @@ pub struct SchedulerConfig {
 
 impl Default for SchedulerConfig {
     fn default() -> Self {
-        Self { profiles: vec![Arc::default()], backoff: Backoff::default(), has_pod_groups: false, seed: 0, max_in_flight: 256 }
+        Self {
+            profiles: vec![Arc::default()],
+            backoff: Backoff::default(),
+            has_pod_groups: false,
+            has_device_taint_rules: false,
+            seed: 0,
+            max_in_flight: 256,
+        }
     }
 }
 

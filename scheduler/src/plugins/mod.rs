@@ -1,6 +1,7 @@
 //! Filters decide which nodes fit a pod, and scores which of these are best. Names, reasons and weights are those of Kubernetes'
 //! default plugins. [`Filters`] and [`score`] combine the plugins of all modules.
 
+mod dynamic_resources;
 mod image_locality;
 mod inter_pod_affinity;
 pub(crate) mod node_filters;
@@ -8,8 +9,9 @@ mod node_resources;
 pub(crate) mod normalize;
 pub(crate) mod topology_spread;
 mod volume_filters;
+mod volume_limits;
 
-pub use self::volume_filters::VolumeFilter;
+pub use self::{dynamic_resources::DeviceFilter, volume_filters::VolumeFilter};
 use self::{
     inter_pod_affinity::AffinityFilter,
     normalize::{normalize, normalize_reversed},
@@ -17,6 +19,7 @@ use self::{
 };
 use crate::{
     cluster::Cluster,
+    devices::demand::Obstacle,
     node::{NodeIndex, NodeSpec, NodeState},
     pod::PodInfo,
     rejection::{Plugin, Rejection},
@@ -25,39 +28,47 @@ use crate::{
 /// All filters for one pod. What they need from the cluster is computed once, not for each node.
 pub struct Filters<'a> {
     pod: &'a PodInfo,
+    cluster: &'a Cluster,
     volumes: VolumeFilter<'a>,
     spread: SpreadFilter<'a>,
     affinity: Option<AffinityFilter<'a>>,
+    pub(crate) devices: Result<Option<DeviceFilter>, Obstacle>,
 }
 
 impl<'a> Filters<'a> {
     pub fn new(pod: &'a PodInfo, cluster: &'a Cluster) -> Self {
         Self {
             pod,
+            cluster,
+            devices: DeviceFilter::new(pod, cluster.devices()),
             volumes: VolumeFilter::new(pod, &cluster.storage),
             spread: SpreadFilter::new(pod, cluster),
             affinity: pod.profile.runs(Plugin::InterPodAffinity).then(|| AffinityFilter::new(pod, cluster)),
         }
     }
 
-    /// Why the pod's claims rule out all nodes. [`Self::check`] must not be asked then.
+    /// Why the pod's volumes rule out all nodes. [`Self::check`] must not be asked then, nor if its devices do.
     pub fn claim_obstacle(&self) -> Option<&str> {
         self.volumes.obstacle.as_deref()
     }
 
     /// Runs the filters in Kubernetes' order until one rejects the node.
     pub fn check(&self, node: &NodeState, spec: &NodeSpec) -> Result<(), Rejection> {
-        check_alone(self.pod, node, spec)?;
-        self.volumes.check(&node.name, spec)?;
+        check_alone(self.pod, node, spec, self.cluster)?;
+        self.volumes.check(node, spec)?;
         self.spread.check(spec)?;
-        self.affinity.as_ref().map_or(Ok(()), |affinity| affinity.check(spec))
+        self.affinity.as_ref().map_or(Ok(()), |affinity| affinity.check(spec))?;
+        match &self.devices {
+            Ok(Some(devices)) => devices.check(&node.name, spec, self.cluster.devices()).map(drop),
+            _ => Ok(()),
+        }
     }
 }
 
-/// The filters that look at no other node and no volume.
-pub fn check_alone(pod: &PodInfo, node: &NodeState, spec: &NodeSpec) -> Result<(), Rejection> {
+/// The filters that look at no other node, no volume and no device.
+pub fn check_alone(pod: &PodInfo, node: &NodeState, spec: &NodeSpec, cluster: &Cluster) -> Result<(), Rejection> {
     node_filters::check(pod, node, spec)?;
-    if pod.profile.runs(Plugin::NodeResourcesFit) { node_resources::check(pod, node, spec) } else { Ok(()) }
+    if pod.profile.runs(Plugin::NodeResourcesFit) { node_resources::check(pod, node, spec, cluster.devices()) } else { Ok(()) }
 }
 
 /// The weighted sum of the scores that do not depend on which other nodes are feasible.
@@ -88,5 +99,13 @@ pub fn score(pod: &PodInfo, cluster: &Cluster, nodes: &[NodeIndex]) -> Vec<i64> 
     add(weights.inter_pod_affinity, inter_pod_affinity::scores(pod, cluster, &candidates));
     add(weights.topology_spread, topology_spread::scores(pod, cluster, &candidates));
     add(1, topology_spread::default_zone_penalties(pod, cluster, &candidates));
+    if let Ok(Some(devices)) = DeviceFilter::new(pod, cluster.devices())
+        && devices.demand().has_prioritized_lists()
+    {
+        add(
+            weights.dynamic_resources,
+            normalize(each(&|node, spec| devices.check(&node.name, spec, cluster.devices()).unwrap_or(0))),
+        );
+    }
     totals
 }

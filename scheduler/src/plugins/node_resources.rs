@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use super::{node_filters::counts_against, normalize::MAX_NODE_SCORE};
 use crate::{
+    devices::view::DeviceView,
     node::{NodeSpec, NodeState},
     pod::PodInfo,
     profile::ScoringStrategy,
@@ -12,7 +13,7 @@ use crate::{
 
 /// Checks that the node has enough free resources. Those reserved for nominated pods of the same or a higher priority are not
 /// free. A rejection lists everything that is short.
-pub fn check(pod: &PodInfo, node: &NodeState, spec: &NodeSpec) -> Result<(), Rejection> {
+pub fn check(pod: &PodInfo, node: &NodeState, spec: &NodeSpec, devices: &DeviceView) -> Result<(), Rejection> {
     let reserved: Vec<&PodInfo> = node.nominated.iter().map(AsRef::as_ref).filter(|other| counts_against(other, pod)).collect();
     let mut used = Cow::Borrowed(&node.requested);
     for other in &reserved {
@@ -42,7 +43,11 @@ pub fn check(pod: &PodInfo, node: &NodeState, spec: &NodeSpec) -> Result<(), Rej
     compare("memory", wanted.memory_bytes, all.memory_bytes, used.memory_bytes);
     compare("ephemeral-storage", wanted.ephemeral_bytes, all.ephemeral_bytes, used.ephemeral_bytes);
     for (name, amount) in wanted.extended.iter().filter(|(name, _)| !pod.profile.ignores_resource(name)) {
-        compare(name, *amount, all.get(name), used.get(name));
+        // DynamicResources decides about a resource that has a class, on nodes without a device plug-in for it.
+        let allocatable = all.get(name);
+        if allocatable > 0 || devices.class_of_resource(name).is_none() || !pod.profile.runs(Plugin::DynamicResources) {
+            compare(name, *amount, allocatable, used.get(name));
+        }
     }
     if reasons.is_empty() { Ok(()) } else { Err(Rejection { plugin: Plugin::NodeResourcesFit, code, reasons }) }
 }

@@ -14,14 +14,17 @@ use trireme_placement::{
     volumes::{Claim, ClaimExt, ClassExt, SELECTED_NODE, Volume, VolumeExt, VolumeWrite, storage_bytes},
 };
 
+use super::volume_limits::VolumeLimits;
 use crate::{
-    node::NodeSpec,
+    node::{NodeSpec, NodeState},
     pod::PodInfo,
+    pod_disks::PodDisks,
     rejection::{
         Plugin, Rejection,
         RejectionCode::{Unschedulable, UnschedulableAndUnresolvable},
     },
     volumes::{
+        csi::CsiView,
         topology::{Candidates, PlacedVolume},
         view::StorageView,
     },
@@ -39,13 +42,20 @@ struct UnboundClaim<'a> {
     candidates: Candidates<'a>,
     /// `None` if the claim cannot get a new volume.
     provisioning_class: Option<&'a StorageClass>,
+    /// Set if a new volume needs room that its driver has reported.
+    capacities: Option<&'a CsiView>,
 }
+
+/// An unbound claim with its volume, or without one if it needs a new one.
+type VolumeChoice<'a> = (&'a Claim, Option<&'a Volume>);
 
 /// Empty for a pod without claims.
 #[derive(Default)]
 pub struct VolumeFilter<'a> {
     /// Why no node fits, whatever it is like.
     pub obstacle: Option<String>,
+    disks: Option<&'a PodDisks>,
+    limits: Option<VolumeLimits<'a>>,
     /// Whether another pod has a claim that only one may use.
     is_excluded: bool,
     /// For each claim that is in use and limited to one node, the nodes that use it.
@@ -56,8 +66,11 @@ pub struct VolumeFilter<'a> {
 }
 
 impl<'a> VolumeFilter<'a> {
-    pub fn new(pod: &PodInfo, storage: &'a StorageView) -> Self {
+    pub fn new(pod: &'a PodInfo, storage: &'a StorageView) -> Self {
         let mut filter = Self::default();
+        if !pod.has_volumes() {
+            return filter;
+        }
         let mut seen = HashSet::new();
         let added = pod.claims.0.iter().try_for_each(|used| {
             let claim = storage.usable_claim(pod, used)?;
@@ -67,7 +80,12 @@ impl<'a> VolumeFilter<'a> {
                 Ok(())
             }
         });
-        filter.obstacle = added.err();
+        let limits = VolumeLimits::new(pod, storage);
+        let unlisted = storage.csi.unlisted.first().filter(|_| limits.is_some());
+        let waiting = unlisted.map(|kind| format!("waiting for the API server to list the objects of kind {kind}"));
+        filter.obstacle = added.err().or(waiting);
+        filter.limits = limits.filter(|_| pod.profile.runs(Plugin::NodeVolumeLimits));
+        filter.disks = Some(&pod.disks).filter(|disks| !disks.is_empty());
         filter.unbound.sort_by_cached_key(|unbound| storage_bytes(unbound.claim.requests()));
         filter
     }
@@ -87,7 +105,8 @@ impl<'a> VolumeFilter<'a> {
                     None if annotation(&claim.metadata, SELECTED_NODE).is_some() => (Candidates::default(), Some(class)),
                     None => (Candidates::new(storage.volumes.available_for(claim).take(max_candidates)), Some(class)),
                 };
-                self.unbound.push(UnboundClaim { claim, candidates, provisioning_class });
+                let capacities = Some(&storage.csi).filter(|csi| csi.driver(&class.provisioner).reports_capacity);
+                self.unbound.push(UnboundClaim { claim, candidates, provisioning_class, capacities });
             }
             _ => return Err("pod has unbound immediate PersistentVolumeClaims".to_owned()),
         }
@@ -98,14 +117,21 @@ impl<'a> VolumeFilter<'a> {
         Ok(())
     }
 
-    pub fn check(&self, node: &str, spec: &NodeSpec) -> Result<(), Rejection> {
+    pub fn check(&self, state: &NodeState, spec: &NodeSpec) -> Result<(), Rejection> {
         let reject = |plugin, reason: &'static str| Err(Rejection::new(plugin, UnschedulableAndUnresolvable, reason));
-        if self.is_excluded {
+        let node = &*state.name;
+        if self.disks.is_some_and(|disks| state.pods.values().any(|other| disks.conflicts_with(&other.disks))) {
+            Err(Rejection::new(Plugin::VolumeRestrictions, Unschedulable, "node(s) had no available disk"))
+        } else if self.is_excluded {
             Err(Rejection::new(Plugin::VolumeRestrictions, Unschedulable, USED_BY_POD))
+        } else if let Some(Err(rejection)) = self.limits.as_ref().map(|limits| limits.check(state)) {
+            Err(rejection)
         } else if !self.bound.iter().all(|volume| volume.has_affinity_to(node, &spec.labels)) {
             reject(Plugin::VolumeBinding, "node(s) didn't match PersistentVolume's node affinity")
-        } else if !self.unbound.is_empty() && self.choose_volumes(node, spec).is_none() {
-            reject(Plugin::VolumeBinding, "node(s) didn't find available persistent volumes to bind")
+        } else if !self.unbound.is_empty()
+            && let Err(reason) = self.choose_volumes(node, spec)
+        {
+            reject(Plugin::VolumeBinding, reason)
         } else if !self.bound.iter().all(|volume| volume.is_in_zone_of(&spec.labels)) {
             reject(Plugin::VolumeZone, "node(s) had no available volume zone")
         } else if !self.single_nodes.iter().all(|nodes| nodes.contains_key(node)) {
@@ -115,15 +141,21 @@ impl<'a> VolumeFilter<'a> {
         }
     }
 
-    /// If the node fits: each unbound claim with its volume, or without one if it needs a new one.
-    fn choose_volumes(&self, node: &str, spec: &NodeSpec) -> Option<Vec<(&'a Claim, Option<&'a Volume>)>> {
+    fn choose_volumes(&self, node: &str, spec: &NodeSpec) -> Result<Vec<VolumeChoice<'a>>, &'static str> {
         let mut taken = HashSet::new();
-        let choices = self.unbound.iter().map(|UnboundClaim { claim, candidates, provisioning_class }| {
+        let choices = self.unbound.iter().map(|UnboundClaim { claim, candidates, provisioning_class, capacities }| {
             let volume = candidates.best_for(node, &spec.labels, |volume| !taken.contains(name(&volume.metadata)));
             taken.extend(volume.map(|volume| name(&volume.metadata)));
             let may_select = annotation(&claim.metadata, SELECTED_NODE).is_none_or(|selected| selected == node);
-            let fits = volume.is_some() || may_select && provisioning_class.is_some_and(|class| can_provision(class, spec));
-            fits.then_some((*claim, volume))
+            if volume.is_none() {
+                let class = provisioning_class.filter(|class| may_select && can_provision(class, spec));
+                let class = class.ok_or("node(s) didn't find available persistent volumes to bind")?;
+                let bytes = storage_bytes(claim.requests());
+                if capacities.is_some_and(|csi| !csi.has_room(name(&class.metadata), bytes, &spec.labels)) {
+                    return Err("node(s) did not have enough free storage");
+                }
+            }
+            Ok((*claim, volume))
         });
         choices.collect()
     }
@@ -131,7 +163,7 @@ impl<'a> VolumeFilter<'a> {
     /// What the binding controller and the provisioners need to bind the claims for a node that has passed [`Self::check`].
     /// `None` if all claims are bound.
     pub fn writes(&self, node: &str, spec: &NodeSpec) -> Option<Vec<VolumeWrite>> {
-        let choices = self.choose_volumes(node, spec).filter(|choices| !choices.is_empty())?;
+        let choices = self.choose_volumes(node, spec).ok().filter(|choices| !choices.is_empty())?;
         let writes = choices.into_iter().filter_map(|(claim, volume)| match volume {
             Some(volume) => volume.claim_key().is_none().then(|| VolumeWrite::Volume(volume.bound_to(claim).into())),
             None => {

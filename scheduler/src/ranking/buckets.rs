@@ -14,6 +14,8 @@ pub struct Traits {
     pub untolerated_preferences: i64,
     pub preferred_affinity: i64,
     pub cells: Vec<Cell>,
+    /// The result of DynamicResources, the last filter.
+    pub devices: Result<i64, Rejection>,
 }
 
 /// What the nodes of a bucket have in common: a filter rejects each by itself, or they have these traits.

@@ -7,6 +7,7 @@ use rand::rngs::StdRng;
 use super::nodes::Ranking;
 use crate::{
     cluster::Cluster,
+    plugins::DeviceFilter,
     pod::PodInfo,
     tallies::{domains::DomainCache, rule::rules},
 };
@@ -34,22 +35,28 @@ impl Rankings {
         rng: &mut StdRng,
     ) -> Option<&mut Ranking> {
         let names_nodes = pod.required_node.is_some() || pod.node_affinity.only_names().is_some();
-        if names_nodes || !pod.claims.0.is_empty() || cluster.nominated_node(&pod.uid).is_some() {
+        if names_nodes || pod.has_volumes() || cluster.nominated_node(&pod.uid).is_some() {
+            return None;
+        }
+        let devices = DeviceFilter::new(pod, cluster.devices()).ok()?;
+        if devices.as_ref().is_some_and(|devices| !devices.demand().allocated.is_empty()) {
             return None;
         }
         let rules = Some(rules(pod, cluster)).filter(|rules| rules.len() <= MAX_RULES)?;
-        self.rankings.retain(|ranking| cluster.journal.can_continue_from(ranking.position));
-        let similar = || self.rankings.iter().enumerate().rev().filter(|(_, ranking)| ranking.can_serve(pod, &rules));
+        self.rankings.retain(|ranking| ranking.can_catch_up(cluster));
+        let similar =
+            || self.rankings.iter().enumerate().rev().filter(|(_, ranking)| ranking.can_serve(pod, &rules, devices.as_ref()));
         let found = similar()
             .find(|(_, ranking)| ranking.counts_the_pods_of(&rules))
             .or_else(|| similar().find(|(_, ranking)| ranking.counted_nodes() <= MAX_NODES_TO_RECOUNT));
         let ranking = match found.map(|(at, _)| at) {
             Some(at) => {
                 let mut ranking = self.rankings.remove(at);
-                ranking.update(pod, rules, cluster, rng);
+                ranking.update(pod, rules, devices, cluster, rng);
                 ranking
             }
-            None => Ranking::new(pod, rules, cluster, domains, rng),
+            None if devices.as_ref().is_some_and(|devices| !devices.is_local(cluster.devices())) => return None,
+            None => Ranking::new(pod, rules, devices, cluster, domains, rng),
         };
         if self.rankings.len() == MAX_RANKINGS {
             self.rankings.remove(0);

@@ -13,10 +13,10 @@ use crate::{
     diagnosis::Diagnosis,
     journal::Change,
     node::NodeIndex,
-    plugins::{self, node_filters},
+    plugins::{self, DeviceFilter, node_filters},
     pod::PodInfo,
     preemption::{PreemptionPlan, VictimSearch},
-    rejection::Rejection,
+    rejection::{Rejection, RejectionCode},
     tallies::{Tallies, domains::DomainCache, rule::Rule},
 };
 
@@ -25,32 +25,54 @@ pub struct Ranking {
     /// The latest pod of this shape. It is not nominated for a node while the ranking is used.
     pod: Arc<PodInfo>,
     tallies: Tallies,
+    /// That of the latest pod.
+    devices: Option<DeviceFilter>,
+    /// The version of the shared pools for which the pod can only get devices of single nodes.
+    shared_pools_version: u64,
+    /// The nodes for which the latest pod had no steps left to search devices. The next pod goes on with them.
+    unsearched: Vec<NodeIndex>,
     buckets: Buckets,
     /// What the last preemption for this shape has found out, as far as it is still true.
     search: Option<VictimSearch>,
     /// Up to where the cluster's journal is applied.
-    pub(super) position: u64,
+    position: u64,
 }
 
 impl Ranking {
     pub(super) fn new(
         pod: &Arc<PodInfo>,
         rules: Vec<Rule>,
+        devices: Option<DeviceFilter>,
         cluster: &Cluster,
         cache: &mut DomainCache,
         rng: &mut StdRng,
     ) -> Self {
         let tallies = Tallies::new(rules, pod, cluster, cache);
         let position = cluster.journal.end();
-        let mut ranking = Self { pod: Arc::clone(pod), tallies, buckets: Buckets::default(), search: None, position };
+        let mut ranking = Self {
+            pod: Arc::clone(pod),
+            tallies,
+            devices,
+            shared_pools_version: cluster.devices().inventory.shared_version,
+            unsearched: Vec::new(),
+            buckets: Buckets::default(),
+            search: None,
+            position,
+        };
         cluster.nodes().for_each(|(index, ..)| ranking.place(index, cluster, rng));
         ranking
     }
 
+    pub(super) fn can_catch_up(&self, cluster: &Cluster) -> bool {
+        cluster.journal.can_continue_from(self.position)
+            && (self.devices.is_none() || self.shared_pools_version == cluster.devices().inventory.shared_version)
+    }
+
     /// Whether the pod's shape differs from this one at most in the pods that its rules count.
-    pub(super) fn can_serve(&self, pod: &PodInfo, rules: &[Rule]) -> bool {
+    pub(super) fn can_serve(&self, pod: &PodInfo, rules: &[Rule], devices: Option<&DeviceFilter>) -> bool {
         self.tallies.0.len() == rules.len()
             && self.pod.needs() == pod.needs()
+            && self.devices.as_ref().map(|own| own.demand().shape()) == devices.map(|other| other.demand().shape())
             && self.tallies.0.iter().zip(rules).all(|(tally, rule)| tally.rule.is_like(rule))
     }
 
@@ -64,16 +86,25 @@ impl Ranking {
     }
 
     /// Makes this the current ranking for a pod that it [can serve](Self::can_serve).
-    pub(super) fn update(&mut self, pod: &Arc<PodInfo>, rules: Vec<Rule>, cluster: &Cluster, rng: &mut StdRng) {
+    pub(super) fn update(
+        &mut self,
+        pod: &Arc<PodInfo>,
+        rules: Vec<Rule>,
+        devices: Option<DeviceFilter>,
+        cluster: &Cluster,
+        rng: &mut StdRng,
+    ) {
         self.pod = Arc::clone(pod);
-        let mut changed = Vec::new();
+        self.devices = devices;
+        let mut changed = std::mem::take(&mut self.unsearched);
         for (node, change) in cluster.journal.since(self.position) {
-            changed.push(*node);
             let affects_other_nodes = match change {
                 Change::Assigned(other) => self.tallies.count(other, *node, 1, pod, cluster),
                 Change::Unassigned(other) => self.tallies.count(other, *node, -1, pod, cluster),
-                Change::Nominations => false,
+                Change::Devices if self.devices.is_none() => continue,
+                Change::Nominations | Change::Devices => false,
             };
+            changed.push(*node);
             self.search.take_if(|_| affects_other_nodes);
         }
         self.position = cluster.journal.end();
@@ -91,11 +122,15 @@ impl Ranking {
     fn place(&mut self, index: NodeIndex, cluster: &Cluster, rng: &mut StdRng) {
         let Some((node, spec)) = cluster.node(index) else { return };
         let pod = &*self.pod;
-        let key = plugins::check_alone(pod, node, spec).map(|()| Traits {
+        let key = plugins::check_alone(pod, node, spec, cluster).map(|()| Traits {
             untolerated_preferences: node_filters::untolerated_preferences(pod, spec),
             preferred_affinity: node_filters::preferred_affinity(pod, &node.name, spec),
             cells: self.tallies.cells(index),
+            devices: self.devices.as_ref().map_or(Ok(0), |devices| devices.check(&node.name, spec, cluster.devices())),
         });
+        if key.is_ok() && self.devices.as_ref().is_some_and(DeviceFilter::is_out_of_steps) {
+            self.unsearched.push(index);
+        }
         let score = if key.is_ok() { plugins::score_alone(pod, node, spec, cluster) } else { 0 };
         self.buckets.place(key, Member { score: Reverse(score), lot: rng.random(), node: index });
         if let Some(search) = &mut self.search {
@@ -108,6 +143,7 @@ impl Ranking {
         let mut feasible = Vec::new();
         for (key, members) in self.buckets.iter() {
             match key.as_ref().map(|traits| (traits, self.tallies.check(&traits.cells))) {
+                Ok((Traits { devices: Err(rejection), .. }, Ok(()))) => reject(rejection, members),
                 Ok((traits, Ok(()))) => feasible.push((traits, members)),
                 Ok((_, Err(rejection))) => reject(&rejection, members),
                 Err(rejection) => reject(rejection, members),
@@ -115,6 +151,12 @@ impl Ranking {
         }
         let scores = shared_scores(&feasible, &self.tallies, &self.pod.profile.weights);
         feasible.into_iter().zip(scores).collect()
+    }
+
+    /// Whether a filter has failed on some node. The text of the error can be that of another pod.
+    pub fn has_error(&self) -> bool {
+        let is_error = |traits: &Traits| traits.devices.as_ref().is_err_and(|it| it.code == RejectionCode::Error);
+        self.devices.is_some() && self.buckets.iter().any(|(key, _)| key.as_ref().is_ok_and(is_error))
     }
 
     /// One of the nodes with the highest score, if any is feasible.

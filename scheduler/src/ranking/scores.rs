@@ -28,6 +28,7 @@ pub fn shared_scores(buckets: &[Feasible<'_>], tallies: &Tallies, weights: &Weig
         (weights.node_affinity, normalize(each(&|traits| traits.preferred_affinity))),
         (weights.inter_pod_affinity, normalize_range(each(&|traits| preferences(traits, tallies)))),
         (weights.topology_spread, spread_scores(buckets, tallies)),
+        (weights.dynamic_resources, normalize(each(&|traits| *traits.devices.as_ref().unwrap_or(&0)))),
         (-zone_penalty(weights), zone_excess(buckets, tallies)),
     ] {
         totals.iter_mut().zip(scores).for_each(|(total, score)| *total += weight * score);

@@ -7,15 +7,28 @@ use std::{
 };
 
 use trireme_controlloop::ObjectKey;
+use trireme_placement::volumes::VolumeWrite;
 
 use super::SchedulerCore;
 use crate::{
-    action::Action, diagnosis::Diagnosis, pod::PodInfo, rejection::Plugin, reservation::Reservation, schedule::Decision,
+    action::Action,
+    devices::{
+        demand::Obstacle,
+        writes::{ClaimRelease, ReleaseCause},
+    },
+    diagnosis::Diagnosis,
+    pod::PodInfo,
+    queueing_hints::line_name,
+    rejection::Plugin,
+    reservation::Reservation,
     waiting_pods::WaitingPod,
 };
 
 /// The shortest time between two attempts to place a PodGroup.
 const GROUP_BACKOFF: Duration = Duration::from_secs(1);
+/// A pod that waits for a claim from a template is not reported in its first attempts. It needs two if all goes well.
+const QUIET_ATTEMPTS: u32 = 2;
+const UNSCHEDULABLE: &str = "Unschedulable";
 
 impl SchedulerCore {
     /// The next action, if there is one. A pod that fits is assigned to its node at once, before the binding is written.
@@ -31,25 +44,41 @@ impl SchedulerCore {
     }
 
     fn schedule_pod(&mut self, pod: Arc<PodInfo>, now: Duration) {
-        match self.algorithm.schedule(&pod, &mut self.cluster) {
-            Decision::Node(node) => {
-                let reservation = Reservation::make(pod, node, &mut self.cluster);
-                self.start_binding(reservation, now);
-            }
-            Decision::Unschedulable(diagnosis) => self.try_preemption(pod, diagnosis, now),
+        let decision = self.algorithm.schedule(&pod, &mut self.cluster);
+        let diagnosis = match Reservation::of(&pod, decision, &mut self.cluster, self.algorithm.rng()) {
+            Ok(reservation) => return self.start_binding(reservation, now),
+            Err(diagnosis) => diagnosis,
+        };
+        let passes_soon = matches!(diagnosis.device_obstacle.as_deref(), Some(Obstacle::Transient(_) | Obstacle::Unlisted(_)));
+        if passes_soon && self.queue.attempts(&pod.uid) <= QUIET_ATTEMPTS {
+            self.release_leftovers(&pod);
+            self.queue.wake_next(&pod.uid, now);
+            return self.queue.back_off(&pod.uid, now);
+        }
+        self.try_preemption(pod, diagnosis, now);
+    }
+
+    fn start_binding(&mut self, reservation: Reservation, now: Duration) {
+        self.assumed.insert(Arc::clone(&reservation.pod.uid));
+        self.queue.wake_next(&reservation.pod.uid, now);
+        if reservation.claim_writes.is_empty() {
+            self.bind_volumes(reservation.pod, reservation.node, reservation.volume_writes, now);
+        } else {
+            self.reserve_claims(reservation);
         }
     }
 
-    fn start_binding(&mut self, Reservation { pod, node, volume_writes }: Reservation, now: Duration) {
-        self.assumed.insert(Arc::clone(&pod.uid));
-        self.queue.wake_next(&pod.uid, now);
-        let Some(writes) = volume_writes else { return self.due.push_back(Action::Bind { pod, node }) };
+    pub(super) fn bind_volumes(&mut self, pod: Arc<PodInfo>, node: Arc<str>, writes: Option<Vec<VolumeWrite>>, now: Duration) {
+        let Some(writes) = writes else { return self.due.push_back(Action::Bind { pod, node }) };
         self.waiting.add(WaitingPod { pod: Arc::clone(&pod), node, since: now });
         self.due.push_back(Action::BindVolumes { pod, writes });
     }
 
     fn try_preemption(&mut self, pod: Arc<PodInfo>, diagnosis: Diagnosis, now: Duration) {
-        let is_possible = diagnosis.nodes > 0 && pod.profile.preemption.is_some();
+        let is_possible = diagnosis.nodes > 0
+            && pod.profile.preemption.is_some()
+            && !diagnosis.is_error()
+            && diagnosis.claim_to_deallocate.is_none();
         let result = is_possible.then(|| self.algorithm.preempt(&pod, &mut self.cluster, &diagnosis));
         let message = diagnosis.message(result.as_ref().and_then(|result| result.as_ref().err()).map(String::as_str));
         let preemption = result.and_then(Result::ok);
@@ -58,8 +87,18 @@ impl SchedulerCore {
             no_longer_nominated = self.cluster.remove_lower_nominations(&plan.node, pod.priority);
             self.cluster.nominate(&pod, Some(&plan.node));
         }
-        self.queue.mark_unschedulable(&pod, diagnosis.plugins, self.cluster.nominated_node(&pod.uid), now);
-        self.due.push_back(Action::ReportUnschedulable { pod, message, preemption, no_longer_nominated });
+        let reason = if diagnosis.is_error() { "SchedulerError" } else { UNSCHEDULABLE };
+        self.mark_unschedulable(&pod, diagnosis.plugins, now);
+        if let Some(key) = diagnosis.claim_to_deallocate {
+            self.release_claims(&pod, vec![ClaimRelease { key: *key, cause: ReleaseCause::InTheWay }]);
+        }
+        self.due.push_back(Action::ReportUnschedulable { pod, message, reason, preemption, no_longer_nominated });
+    }
+
+    fn mark_unschedulable(&mut self, pod: &Arc<PodInfo>, plugins: BTreeSet<Plugin>, now: Duration) {
+        let line = line_name(pod, &plugins, self.cluster.nominated_node(&pod.uid), self.cluster.devices());
+        self.queue.mark_unschedulable(pod, plugins, line, now);
+        self.release_leftovers(pod);
     }
 
     /// Schedules a pod together with as many of its group as must get a node at once.
@@ -68,6 +107,10 @@ impl SchedulerCore {
             let message = format!("waiting for the pod group {:?} to be created", key.name);
             return self.reject(pod, message, [Plugin::GangScheduling].into(), now);
         };
+        if group.has_claims {
+            let message = format!("the pod group {:?} has resourceClaims, which the scheduler does not support", key.name);
+            return self.reject(pod, message, [Plugin::GangScheduling].into(), now);
+        }
         let needed = group.needed(key, &self.cluster);
         if needed == 1 && !group.has_topology() {
             self.schedule_pod(pod, now);
@@ -105,8 +148,14 @@ impl SchedulerCore {
     }
 
     fn reject(&mut self, pod: Arc<PodInfo>, message: String, plugins: BTreeSet<Plugin>, now: Duration) {
-        self.queue.mark_unschedulable(&pod, plugins, self.cluster.nominated_node(&pod.uid), now);
-        self.due.push_back(Action::ReportUnschedulable { pod, message, preemption: None, no_longer_nominated: Vec::new() });
+        self.mark_unschedulable(&pod, plugins, now);
+        self.due.push_back(Action::ReportUnschedulable {
+            pod,
+            message,
+            reason: UNSCHEDULABLE,
+            preemption: None,
+            no_longer_nominated: Vec::new(),
+        });
     }
 
     /// A group that was scheduled once stays so, even if a later pod does not fit.

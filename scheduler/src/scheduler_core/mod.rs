@@ -1,6 +1,8 @@
 //! The scheduler without I/O: updates of objects in, actions out. [`crate::driver`] connects it to the API server.
 
+mod claimed_pods;
 mod decisions;
+mod devices;
 mod updates;
 
 use std::{
@@ -12,6 +14,7 @@ use std::{
 use trireme_controlloop::ObjectKey;
 use trireme_placement::volumes::VolumeWrite;
 
+use self::claimed_pods::ClaimedPods;
 use crate::{
     action::Action,
     cluster::Cluster,
@@ -46,6 +49,8 @@ pub struct SchedulerCore {
     assumed: HashSet<Arc<str>>,
     /// The assumed pods whose claims are not bound yet.
     waiting: WaitingPods,
+    /// The assumed pods with ResourceClaims.
+    claimed: ClaimedPods,
     /// Actions that are decided. They come before the next pod of the queue.
     due: VecDeque<Action>,
     listed: ListedKinds,
@@ -53,14 +58,21 @@ pub struct SchedulerCore {
 
 impl SchedulerCore {
     pub fn new(config: &SchedulerConfig) -> Self {
+        // `--runtime-config` can switch these kinds off, so only the pods that need them wait for their lists.
+        let mut cluster = Cluster::new();
+        cluster.storage.csi.unlisted = ["CSIDriver", "CSINode", "CSIStorageCapacity", "VolumeAttachment"].into();
+        let kinds = ["DeviceClass", "ResourceClaim", "ResourceSlice"].into_iter();
+        let kinds = kinds.chain(config.has_device_taint_rules.then_some("DeviceTaintRule"));
+        cluster.change_devices(|view| view.unlisted = kinds.collect());
         Self {
             profiles: config.profiles.clone(),
             groups: Groups::default(),
-            cluster: Cluster::new(),
+            cluster,
             queue: SchedulingQueue::new(config.backoff),
             algorithm: ScheduleAlgorithm::new(config.seed),
             assumed: HashSet::new(),
             waiting: WaitingPods::default(),
+            claimed: ClaimedPods::default(),
             due: VecDeque::new(),
             listed: ListedKinds::default(),
         }
@@ -89,10 +101,13 @@ impl SchedulerCore {
     /// Moves pods whose back-off or longest wait is over to the active queue, and reports claims that are slow to bind.
     pub fn advance(&mut self, now: Duration) {
         self.queue.advance(now);
+        while let Some((_, uid)) = self.claimed.next_deadline().filter(|(until, _)| *until <= now).cloned() {
+            self.check_binding_conditions(&uid, now);
+        }
         while let Some(waiting) = self.waiting.pop_alarm(now) {
             if let Ok(Some(claim)) = waiting.unbound_claim(&self.cluster, now) {
                 let message = format!("waiting for persistentvolumeclaim {claim:?} to be bound for node {:?}", waiting.node);
-                self.due.push_back(Action::ReportVolumes { pod: waiting.pod, message });
+                self.due.push_back(Action::ReportBinding { pod: waiting.pod, message });
             } else {
                 self.check_waiting_pod(waiting, now);
             }
@@ -101,7 +116,8 @@ impl SchedulerCore {
 
     /// When [`Self::advance`] has something to do.
     pub fn next_wake(&self) -> Option<Duration> {
-        self.queue.next_timer().into_iter().chain(self.waiting.next_alarm()).min()
+        let deadline = self.claimed.next_deadline().map(|(until, _)| *until);
+        self.queue.next_timer().into_iter().chain(self.waiting.next_alarm()).chain(deadline).min()
     }
 
     /// Retries the unschedulable pods that the event may help.
@@ -132,7 +148,7 @@ impl SchedulerCore {
     fn stop_waiting(&mut self, uid: &str, why: &str, now: Duration) {
         if let Some(WaitingPod { pod, .. }) = self.waiting.remove(uid) {
             let message = format!("running PreBind plugin \"VolumeBinding\": binding volumes: {why}");
-            self.due.push_back(Action::ReportVolumes { pod, message });
+            self.due.push_back(Action::ReportBinding { pod, message });
             self.on_binding_failed(uid, now);
         }
     }
@@ -140,6 +156,10 @@ impl SchedulerCore {
     /// Undoes the assignment of a pod, and the assumption of those writes of [`Action::BindVolumes`] that were not made.
     pub fn on_volume_writes_failed(&mut self, uid: &str, writes: &[VolumeWrite], why: &str, now: Duration) {
         self.stop_waiting(uid, why, now);
+        self.forget_volume_writes(writes, now);
+    }
+
+    fn forget_volume_writes(&mut self, writes: &[VolumeWrite], now: Duration) {
         let claims: Vec<ObjectKey> = writes.iter().filter_map(|write| self.cluster.storage.forget(write)).collect();
         claims.iter().for_each(|claim| self.on_claim_changed(claim, now));
         self.requeue_pods(ClusterEvent::StorageOfferChanged, now);
@@ -150,6 +170,9 @@ impl SchedulerCore {
         // The watch may have shown meanwhile that the pod is bound or deleted.
         if !self.assumed.remove(uid) {
             return;
+        }
+        if let Some(claimed) = self.claimed.take(uid) {
+            self.give_up(claimed, now);
         }
         if let Some((pod, _)) = self.cluster.remove_pod(uid) {
             self.queue.back_off(uid, now);

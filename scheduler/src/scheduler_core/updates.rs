@@ -3,16 +3,18 @@
 use std::{sync::Arc, time::Duration};
 
 use k8s_openapi::api::{core::v1 as core, scheduling::v1alpha2::PodGroup, storage::v1::StorageClass};
+use kube::Resource;
 use trireme_controlloop::{ObjectKey, Update};
 use trireme_placement::volumes::{Claim, Volume, VolumeExt};
 
-use super::SchedulerCore;
+use super::{SchedulerCore, claimed_pods::Stage};
 use crate::{
-    action::ObjectUpdate,
+    action::{ObjectUpdate, split_update},
     node::NodeSpec,
     pod::{PodInfo, has_ended},
     profile::DEFAULT_SCHEDULER_NAME,
     queueing_hints::ClusterEvent,
+    volumes::csi::CsiView,
 };
 
 impl SchedulerCore {
@@ -30,6 +32,44 @@ impl SchedulerCore {
             ObjectUpdate::Namespace(update) => self.apply_namespace(update, now),
             ObjectUpdate::Service(update) => self.apply_service(update),
             ObjectUpdate::Group(update) => self.apply_group(update, now),
+            ObjectUpdate::CsiDriver(update) => {
+                self.apply_csi(update, |csi, key, driver| csi.set_driver(&key.name, driver), now);
+                self.requeue_pods(ClusterEvent::StorageOfferChanged, now);
+                self.requeue_pods(ClusterEvent::VolumeLimitsChanged, now);
+            }
+            ObjectUpdate::CsiNode(update) => {
+                self.apply_csi(update, |csi, key, node| csi.set_node(&key.name, node), now);
+                self.requeue_pods(ClusterEvent::VolumeLimitsChanged, now);
+            }
+            ObjectUpdate::StorageCapacity(update) => {
+                self.apply_csi(update, CsiView::set_capacity, now);
+                self.requeue_pods(ClusterEvent::StorageOfferChanged, now);
+            }
+            ObjectUpdate::Attachment(update) => {
+                let is_detached = matches!(update, Update::Gone { .. });
+                self.apply_csi(update, |csi, key, attachment| csi.set_attachment(&key.name, attachment), now);
+                if is_detached {
+                    self.requeue_pods(ClusterEvent::VolumeLimitsChanged, now);
+                }
+            }
+            ObjectUpdate::DeviceClass(update) => self.apply_device_class(update, now),
+            ObjectUpdate::Slice(update) => self.apply_slice(update, now),
+            ObjectUpdate::ResourceClaim(update) => self.apply_resource_claim(update, now),
+            ObjectUpdate::TaintRule(update) => self.apply_taint_rule(update, now),
+        }
+    }
+
+    fn apply_csi<K: Resource<DynamicType = ()>>(
+        &mut self,
+        update: Update<K>,
+        set: fn(&mut CsiView, &ObjectKey, Option<&K>),
+        now: Duration,
+    ) {
+        let csi = &mut self.cluster.storage.csi;
+        if let Some((key, object)) = split_update(update) {
+            set(csi, &key, object.as_ref());
+        } else if csi.unlisted.remove(&*K::kind(&())) {
+            self.requeue_pods(ClusterEvent::StorageOfferChanged, now);
         }
     }
 
@@ -74,7 +114,9 @@ impl SchedulerCore {
         if let Some(node) = &pod.required_node {
             return self.set_assigned_pod(&pod, node, now);
         }
-        if self.assumed.contains(&pod.uid) && !(pod.terminating && self.waiting.remove(&pod.uid).is_some()) {
+        let stops_waiting = pod.terminating
+            && (self.waiting.remove(&pod.uid).is_some() || self.claimed.stage(&pod.uid).is_some_and(|it| it != Stage::Binding));
+        if self.assumed.contains(&pod.uid) && !stops_waiting {
             // This update is older than the binding.
             return;
         }
@@ -93,6 +135,7 @@ impl SchedulerCore {
     fn set_assigned_pod(&mut self, pod: &Arc<PodInfo>, node: &str, now: Duration) {
         self.queue.remove(&pod.uid, now);
         self.waiting.remove(&pod.uid);
+        self.forget_claimed(&pod.uid, now);
         let was_assumed = self.assumed.remove(&pod.uid);
         let old = self.cluster.assigned_pod(&pod.uid).cloned();
         if old.as_ref() == Some(pod) {
@@ -108,6 +151,7 @@ impl SchedulerCore {
     fn remove_pod(&mut self, uid: &str, now: Duration) {
         self.queue.remove(uid, now);
         self.waiting.remove(uid);
+        self.forget_claimed(uid, now);
         self.assumed.remove(uid);
         if let Some(pod) = self.cluster.remove_nomination(uid) {
             self.requeue_pods(ClusterEvent::AssignedPodDeleted(&pod), now);

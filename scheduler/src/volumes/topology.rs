@@ -2,11 +2,11 @@
 
 use std::{cell::OnceCell, collections::HashMap};
 
-use k8s_openapi::api::core::v1::NodeSelectorTerm;
+use k8s_openapi::api::core::v1::{NodeSelectorTerm, PersistentVolumeSpec};
 use kube::ResourceExt;
 use trireme_placement::{
     nodes::{LabelMap, NodeTerm},
-    volumes::Volume,
+    volumes::{Volume, migration::translate_object},
 };
 
 use crate::node::{HOSTNAME_LABEL, REGION_LABEL, ZONE_LABEL};
@@ -19,13 +19,13 @@ const TOPOLOGY_LABELS: [(&str, &str); 4] = [
     ("failure-domain.beta.kubernetes.io/region", REGION_LABEL),
 ];
 
-fn required_terms(volume: &Volume) -> Option<&[NodeSelectorTerm]> {
-    Some(&volume.spec.as_ref()?.node_affinity.as_ref()?.required.as_ref()?.node_selector_terms)
+fn required_terms(spec: &PersistentVolumeSpec) -> Option<&[NodeSelectorTerm]> {
+    Some(&spec.node_affinity.as_ref()?.required.as_ref()?.node_selector_terms)
 }
 
 /// The only hostnames that the volume's affinity can match, if it is one term with such a list.
 fn hostnames(volume: &Volume) -> Option<&[String]> {
-    let [term] = required_terms(volume)? else { return None };
+    let [term] = required_terms(volume.spec.as_ref()?)? else { return None };
     term.match_expressions.iter().flatten().find(|it| it.key == HOSTNAME_LABEL && it.operator == "In")?.values.as_deref()
 }
 
@@ -40,7 +40,11 @@ impl<'a> PlacedVolume<'a> {
     }
 
     pub fn has_affinity_to(&self, node: &str, labels: &LabelMap) -> bool {
-        let terms = self.affinity.get_or_init(|| Some(required_terms(self.object)?.iter().map(NodeTerm::new).collect()));
+        let terms = self.affinity.get_or_init(|| {
+            // The driver of a migrated type has labels of its own for the zones.
+            let translated = translate_object(self.object).and_then(Result::ok);
+            Some(required_terms(translated.as_ref().or(self.object.spec.as_ref())?)?.iter().map(NodeTerm::new).collect())
+        });
         terms.as_ref().is_none_or(|terms| terms.iter().any(|term| term.matches(node, labels)))
     }
 

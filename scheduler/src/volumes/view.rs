@@ -10,6 +10,7 @@ use trireme_placement::{
     volumes::{Assumable, Claim, ClaimExt, VolumeExt, VolumeIndex, VolumeWrite, check_ephemeral_owner},
 };
 
+use super::csi::CsiView;
 use crate::pod::PodInfo;
 
 #[derive(Clone, Debug, Default)]
@@ -17,6 +18,7 @@ pub struct StorageView {
     claims: HashMap<ObjectKey, Assumable<Claim>>,
     pub volumes: VolumeIndex,
     pub classes: HashMap<String, StorageClass>,
+    pub csi: CsiView,
     /// For each claim, how often the pods of each node use it.
     users: HashMap<ObjectKey, HashMap<Arc<str>, usize>>,
 }
@@ -25,6 +27,10 @@ impl StorageView {
     pub fn observe_claim(&mut self, claim: Claim) {
         let claim = Arc::new(claim);
         self.claims.entry(ObjectKey::of(&*claim)).or_insert_with(|| Assumable::new(Arc::clone(&claim))).observe(claim);
+    }
+
+    pub fn claim(&self, key: &ObjectKey) -> Option<&Claim> {
+        self.claims.get(key).map(|claim| &**claim.get())
     }
 
     pub fn remove_claim(&mut self, key: &ObjectKey) {

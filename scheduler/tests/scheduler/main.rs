@@ -3,6 +3,7 @@
 mod cases;
 mod common;
 mod core;
+mod devices;
 mod driver;
 mod properties;
 mod ranking;

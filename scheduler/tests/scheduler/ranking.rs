@@ -123,7 +123,7 @@ fn profile() -> impl Strategy<Value = Arc<Profile>> {
         .prop_map(|profile| common::config(&[profile]).profiles.remove(0))
 }
 
-fn plugin_results(pod: &PodInfo, cluster: &Cluster) -> Vec<(NodeIndex, Result<i64, Rejection>)> {
+pub fn plugin_results(pod: &PodInfo, cluster: &Cluster) -> Vec<(NodeIndex, Result<i64, Rejection>)> {
     let filters = Filters::new(pod, cluster);
     let checked: Vec<_> = cluster.nodes().map(|(index, node, spec)| (index, filters.check(node, spec))).collect();
     let feasible: Vec<NodeIndex> = checked.iter().filter(|(_, result)| result.is_ok()).map(|(index, _)| *index).collect();

@@ -14,6 +14,8 @@ use trireme_scheduler::{
     scheduler_core::SchedulerCore,
 };
 
+const DRIVER: &str = "disks.example.com";
+
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Step {
@@ -29,6 +31,7 @@ fn expand(kind: &str, name: &str, short: &Value) -> Value {
     let is_in = |key: &str, field: &str| short.get(field).map(|value| json!([{"key": key, "operator": "In", "values": [value]}]));
     let (modes, size) = ([or("mode", "ReadWriteOnce")], json!({"storage": or("size", "1Gi")}));
     let volume = |claim: &Value| match claim.as_str() {
+        None => claim.clone(),
         Some("ephemeral") => json!({"name": claim, "ephemeral": {}}),
         _ => json!({"name": claim, "persistentVolumeClaim": {"claimName": claim}}),
     };
@@ -42,8 +45,19 @@ fn expand(kind: &str, name: &str, short: &Value) -> Value {
             "volumes": short.as_array().unwrap().iter().map(volume).collect::<Value>(),
         }}),
         "sc" => json!({
-            "provisioner": or("provisioner", "example.com/disks"), "volumeBindingMode": "WaitForFirstConsumer",
+            "provisioner": or("provisioner", DRIVER), "volumeBindingMode": "WaitForFirstConsumer",
             "allowedTopologies": is_in(ZONE_LABEL, "zone").map(|zones| json!([{"matchLabelExpressions": zones}])),
+        }),
+        "driver" => json!({"spec": short}),
+        "csinode" => {
+            json!({"spec": {"drivers": [{"name": or("driver", DRIVER), "nodeID": name, "allocatable": {"count": short["limit"]}}]}})
+        }
+        "attachment" => {
+            json!({"spec": {"attacher": DRIVER, "nodeName": short["node"], "source": {"persistentVolumeName": short["volume"]}}})
+        }
+        "capacity" => json!({
+            "storageClassName": "late", "capacity": short["size"], "maximumVolumeSize": short["largest"],
+            "nodeTopology": short.get("zone").map(|zone| json!({"matchLabels": {ZONE_LABEL: zone}})),
         }),
         "pvc" => json!({
             "metadata": {"deletionTimestamp": short["deleted"], "annotations": short.get("selected").map(|it| json!({SELECTED_NODE: it}))},
@@ -54,6 +68,7 @@ fn expand(kind: &str, name: &str, short: &Value) -> Value {
             "metadata": {"labels": short["labels"]},
             "spec": {
                 "accessModes": modes, "capacity": size, "storageClassName": "manual",
+                "csi": short.get("handle").map(|handle| json!({"driver": DRIVER, "volumeHandle": handle})),
                 "claimRef": short.get("claim").map(|claim| json!({"namespace": "ns", "name": claim, "uid": claim})),
                 "nodeAffinity": is_in(HOSTNAME_LABEL, "host").map(|hosts| json!({"required": {"nodeSelectorTerms": [
                     {"matchExpressions": hosts, "matchFields": is_in("metadata.name", "node")},
@@ -85,6 +100,10 @@ fn set(core: &mut SchedulerCore, id: &str, short: &Value, now: Duration) {
         "pod" => ObjectUpdate::Pod(update(id, short, now)),
         "sc" => ObjectUpdate::StorageClass(update(id, short, now)),
         "pvc" => ObjectUpdate::Claim(update(id, short, now)),
+        "driver" => ObjectUpdate::CsiDriver(update(id, short, now)),
+        "csinode" => ObjectUpdate::CsiNode(update(id, short, now)),
+        "attachment" => ObjectUpdate::Attachment(update(id, short, now)),
+        "capacity" => ObjectUpdate::StorageCapacity(update(id, short, now)),
         _ => ObjectUpdate::Volume(update(id, short, now)),
     };
     core.apply(update, now);
@@ -102,10 +121,10 @@ fn describe(action: &Action) -> String {
         Action::ReportUnschedulable { pod, preemption: Some(plan), .. } => {
             format!("{} preempts {}", pod.name, plan.victims[0].name)
         }
-        Action::ReportUnschedulable { pod, message, .. } | Action::ReportVolumes { pod, message } => {
+        Action::ReportUnschedulable { pod, message, .. } | Action::ReportBinding { pod, message } => {
             format!("{}: {message}", pod.name)
         }
-        Action::ReportGroup { .. } => panic!("no pod has a group"),
+        other => panic!("no pod has a group or devices: {other:?}"),
     }
 }
 

@@ -1,6 +1,6 @@
 # Each step changes objects, lets 11 seconds pass, and lists a part of each action of the scheduler. `null` deletes an object.
 # Nodes a and b are in the zones za and zb. The class `late` has an external provisioner, `manual` has none; both wait for a pod.
-# A pod is the list of its claims. The priority of the pod `urgent` is higher than that of the others.
+# A pod is the list of its claims and inline volumes. The priority of the pod `urgent` is higher than that of the others.
 
 claims that rule out all nodes:
   - set: {pod/p: [c]}
@@ -78,3 +78,49 @@ ReadWriteOnce is for one node:
 a class that comes after its claim:
   - {set: {pod/p: [c], pvc/c: {class: new}}, expect: [unbound immediate]}
   - {set: {sc/new: {zone: za}}, expect: ["p: c on a"]}
+
+a node takes as many volumes as its driver allows, and one that is still attached counts:
+  - set: {node/b: null, csinode/a: {limit: 1}, pod/p: [c], pod/q: [c], pod/r: [d], pvc/c: *bound, pv/v: {claim: c, handle: one}, pvc/d: {class: late}}
+    expect: [bind p to a, bind q to a, "r: 0/1 nodes are available: 1 node(s) exceed max volume count"]
+  - {set: {attachment/x: {volume: v, node: a}, pod/p: null, pod/q: null}, expect: [exceed max volume count]}
+  - {set: {pod/s: [c]}, expect: [bind s to a]}
+  - {set: {pod/s: null}, expect: [exceed max volume count]}
+  - {set: {attachment/x: null}, expect: ["r: d on a"]}
+
+volumes that do not exist yet count, and a pod can preempt for one:
+  - set: {node/b: null, csinode/a: {limit: 1}, pod/p: [c], pod/q: [d], pvc/c: {class: late}, pvc/d: {class: late}}
+    expect: ["p: c on a", exceed max volume count]
+  - {set: {pod/q: null, pod/urgent: [d]}, expect: ["p: waiting", urgent preempts p]}
+  - {set: {csinode/a: {limit: 2}}, expect: ["urgent: d on a"]}
+
+cloud disks count for their CSI driver:
+  - set:
+      csinode/a: {driver: ebs.csi.aws.com, limit: 1}
+      node/b: null
+      sc/late: {provisioner: kubernetes.io/aws-ebs}
+      pvc/c: {class: late}
+      pod/p: [{name: disk, awsElasticBlockStore: {volumeID: vol-1}}]
+      pod/q: [c]
+    expect: [bind p to a, exceed max volume count]
+
+a driver can keep pods from nodes without it:
+  - set: {driver/disks.example.com: {preventPodSchedulingIfMissing: true}, pod/p: [c], pvc/c: {class: late}}
+    expect: [2 disks.example.com CSI driver is not installed on the node]
+  - {set: {csinode/b: {}}, expect: ["p: c on b"]}
+
+a new volume needs room that its driver has reported:
+  - set: {driver/disks.example.com: {storageCapacity: true}, pod/p: [c], pvc/c: {class: late, size: 5Gi}}
+    expect: [2 node(s) did not have enough free storage]
+  - {set: {capacity/x: {zone: za, size: 9Gi, largest: 4Gi}, capacity/y: {size: 9Gi}}, expect: [2 node(s) did not have enough]}
+  - {set: {capacity/x: {zone: zb, size: 5Gi}}, expect: ["p: c on b"]}
+  - {set: {capacity/x: null, pvc/c: {class: late, size: 5Gi}}, expect: [provisioning failed, 2 node(s) did not have enough]}
+
+pods on one node share a disk only if they all just read it:
+  - set:
+      node/b: null
+      pod/p: [&reader {name: disk, iscsi: {targetPortal: portal, iqn: one, lun: 0, readOnly: true}}]
+      pod/q: [*reader]
+      pod/r: [{name: disk, iscsi: {targetPortal: portal, iqn: one, lun: 0}}]
+      pod/s: [{name: disk, iscsi: {targetPortal: portal, iqn: two, lun: 0}}]
+    expect: [bind p, bind q, "r: 0/1 nodes are available: 1 node(s) had no available disk", bind s]
+  - {set: {pod/p: null, pod/q: null}, expect: [bind r]}
