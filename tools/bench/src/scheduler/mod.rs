@@ -1,5 +1,6 @@
 //! `trireme bench scheduler`: the scheduler alone, on one thread and without I/O.
 
+mod devices;
 mod simulation;
 mod workload;
 

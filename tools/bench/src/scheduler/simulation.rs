@@ -3,16 +3,24 @@
 use std::{collections::HashMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::{
+    api::{core::v1::Pod, resource::v1::ResourceClaim},
+    jiff::Timestamp,
+};
 use tokio::time::Instant;
 use trireme_controlloop::{ObjectKey, Update};
 use trireme_scheduler::{
     SchedulerConfig,
     action::{Action, ObjectUpdate},
+    devices::writes::{ClaimWrite, Outcome, Step},
+    pod::PodInfo,
     scheduler_core::SchedulerCore,
 };
 
-use super::workload::{NAMESPACE, Workload, node};
+use super::{
+    devices::Devices,
+    workload::{NAMESPACE, Workload, node},
+};
 use crate::measure::load::{Measurement, latencies, micros};
 
 /// A pod that is not retried within this time waits for an event that will not come.
@@ -23,24 +31,34 @@ pub struct Simulation {
     now: Duration,
     /// The pods without a node, by uid.
     pending: HashMap<String, Pod>,
+    /// The resourceVersion of the latest change of a claim.
+    version: u64,
 }
 
 impl Simulation {
-    /// The time includes parsing each pod when it is created and again when it is bound. Latencies are those from one binding to
-    /// the next.
+    /// The time includes parsing each pod when it is created and again when it is bound, and each state of its claim. Latencies are
+    /// those from one binding to the next.
     pub fn measure(workload: &Workload, nodes: u32, max_pods: u32, seed: u64) -> Result<Measurement> {
-        let mut simulation = Self::new(nodes, seed)?;
+        let mut simulation = Self::new(nodes, workload.devices, seed)?;
         for number in 0..workload.existing.count(nodes) {
             let pod = simulation.track(workload.existing.pod("existing", number)?);
             simulation.apply(ObjectUpdate::Pod(Update::Present(pod)));
             while simulation.bind_next()? {}
         }
         let count = workload.measured.count(nodes).min(max_pods);
-        let pods = (0..count).map(|number| Ok(simulation.track(workload.measured.pod("measured", number)?)));
-        let pods: Vec<Pod> = pods.collect::<Result<_>>()?;
+        let mut pods = Vec::new();
+        let mut claims = Vec::new();
+        for number in 0..count {
+            let mut pod = workload.measured.pod("measured", number)?;
+            if let Some(devices) = workload.devices {
+                claims.extend(devices.request(&mut pod)?);
+            }
+            pods.push(simulation.track(pod));
+        }
 
         let started = Instant::now();
         let mut latencies = latencies();
+        claims.into_iter().for_each(|claim| drop(simulation.store_claim(claim)));
         pods.into_iter().for_each(|pod| simulation.apply(ObjectUpdate::Pod(Update::Present(pod))));
         for bound in 1..=count {
             let previous = Instant::now();
@@ -55,11 +73,18 @@ impl Simulation {
         Ok(Measurement::since(started, latencies))
     }
 
-    fn new(nodes: u32, seed: u64) -> Result<Self> {
+    fn new(nodes: u32, devices: Option<Devices>, seed: u64) -> Result<Self> {
         let core = SchedulerCore::new(&SchedulerConfig { seed, ..SchedulerConfig::default() });
-        let mut simulation = Self { core, now: Duration::ZERO, pending: HashMap::new() };
+        let mut simulation = Self { core, now: Duration::ZERO, pending: HashMap::new(), version: 0 };
         for number in 0..nodes {
-            simulation.apply(ObjectUpdate::Node(Update::Present(node(number)?)));
+            let mut node = node(number)?;
+            if let Some(slice) = devices.map_or(Ok(None), |devices| devices.equip(&mut node))? {
+                simulation.apply(ObjectUpdate::Slice(Update::Present(slice)));
+            }
+            simulation.apply(ObjectUpdate::Node(Update::Present(node)));
+        }
+        if let Some(class) = devices.map_or(Ok(None), Devices::class)? {
+            simulation.apply(ObjectUpdate::DeviceClass(Update::Present(class)));
         }
         ObjectUpdate::first_lists().into_iter().for_each(|listed| simulation.apply(listed));
         Ok(simulation)
@@ -74,6 +99,28 @@ impl Simulation {
         self.core.apply(update, self.now);
     }
 
+    /// Gives the claim its next resourceVersion, and delivers it as the watch would.
+    fn store_claim(&mut self, mut claim: ResourceClaim) -> ResourceClaim {
+        self.version += 1;
+        claim.metadata.uid.get_or_insert_with(|| format!("claim-{}", self.version));
+        claim.metadata.resource_version = Some(self.version.to_string());
+        self.apply(ObjectUpdate::ResourceClaim(Update::Present(claim.clone())));
+        claim
+    }
+
+    fn write_claim(&mut self, pod: &PodInfo, write: &ClaimWrite) -> Result<Outcome> {
+        let mut claim = (*write.claim).clone();
+        if claim.metadata.uid.is_none() {
+            claim = self.store_claim(claim);
+        }
+        while let Step::Update(next) | Step::UpdateStatus(next) =
+            write.next_step(&claim, pod, Timestamp::UNIX_EPOCH).map_err(anyhow::Error::msg)?
+        {
+            claim = self.store_claim(next);
+        }
+        Ok(Outcome::Seen { uid: claim.metadata.uid.unwrap_or_default(), version: self.version })
+    }
+
     /// Carries out actions until a pod is bound. Returns false if none can be bound now.
     fn bind_next(&mut self) -> Result<bool> {
         loop {
@@ -85,6 +132,11 @@ impl Simulation {
                     pod.spec.get_or_insert_default().node_name = Some(node.to_string());
                     self.apply(ObjectUpdate::Pod(Update::Present(pod)));
                     return Ok(true);
+                }
+                Some(Action::ReserveClaims { pod, writes, .. }) => {
+                    let outcomes: Vec<Outcome> =
+                        writes.iter().map(|write| self.write_claim(&pod, write)).collect::<Result<_>>()?;
+                    self.core.on_claims_written(&pod.uid, &outcomes, Ok(()), self.now);
                 }
                 Some(Action::ReportUnschedulable { preemption: Some(plan), .. }) => {
                     for victim in plan.victims {

@@ -5,6 +5,8 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use super::devices::Devices;
+
 pub const NAMESPACE: &str = "bench";
 const ZONES: u32 = 3;
 
@@ -15,6 +17,8 @@ pub struct Workload {
     #[serde(default)]
     pub existing: Pods,
     pub measured: Pods,
+    /// For all nodes and the measured pods.
+    pub devices: Option<Devices>,
     /// A node joins each time this many pods are bound.
     pub pods_per_new_node: Option<u64>,
 }

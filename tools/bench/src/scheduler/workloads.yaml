@@ -108,3 +108,15 @@
   existing: { perNode: 1 }
   measured: { perNode: 20 }
   podsPerNewNode: 500
+
+- name: SchedulingWithDevicePlugin
+  devices: Plugin
+  measured: { perNode: 8, replicas: 1000000 }
+
+- name: SchedulingWithResourceClaimTemplate
+  devices: Claims
+  measured: { perNode: 8, replicas: 1000000 }
+
+- name: SchedulingWithExtendedResource
+  devices: Class
+  measured: { perNode: 8, replicas: 1000000 }
