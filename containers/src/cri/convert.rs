@@ -1,6 +1,6 @@
 //! Converts between our types and those of the CRI.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, path::Path};
 
 use jiff::Timestamp;
 
@@ -92,15 +92,8 @@ pub fn container_config(
         args: config.args.clone(),
         working_dir: config.working_directory.clone().unwrap_or_default(),
         envs: config.environment.iter().map(|(key, value)| api::KeyValue { key: key.clone(), value: value.clone() }).collect(),
-        devices: config
-            .devices
-            .iter()
-            .map(|device| api::Device {
-                container_path: device.container_path.to_string_lossy().into_owned(),
-                host_path: device.host_path.to_string_lossy().into_owned(),
-                permissions: device.permissions().to_owned(),
-            })
-            .collect(),
+        devices: devices(config),
+        cdi_devices: config.cdi_devices.iter().map(|name| api::CdiDevice { name: name.clone() }).collect(),
         mounts: config
             .mounts
             .iter()
@@ -131,6 +124,17 @@ pub fn container_config(
             security_context: Some(security::of_container(sandbox, config, image_user)),
         }),
     }
+}
+
+fn devices(config: &ContainerConfig) -> Vec<api::Device> {
+    let device = |host_path: &Path, container_path: &Path, permissions: &str| api::Device {
+        container_path: container_path.to_string_lossy().into_owned(),
+        host_path: host_path.to_string_lossy().into_owned(),
+        permissions: permissions.to_owned(),
+    };
+    let of_volumes = config.devices.iter().map(|one| device(&one.host_path, &one.container_path, one.permissions()));
+    let of_plugins = config.host_devices.iter().map(|one| device(&one.host_path, &one.container_path, &one.permissions));
+    of_volumes.chain(of_plugins).collect()
 }
 
 pub fn resources(limits: &ContainerResources) -> api::LinuxContainerResources {

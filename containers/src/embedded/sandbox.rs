@@ -284,6 +284,8 @@ mod tests {
                 environment: Vec::new(),
                 mounts: Vec::new(),
                 devices: Vec::new(),
+                host_devices: Vec::new(),
+                cdi_devices: Vec::new(),
                 resources: ContainerResources::default(),
                 security: ContainerSecurity::default(),
                 stdin: false,

@@ -104,6 +104,11 @@ pub struct ContainerConfig {
     pub mounts: Vec<Mount>,
     #[serde(default)]
     pub devices: Vec<BlockDevice>,
+    #[serde(default)]
+    pub host_devices: Vec<HostDevice>,
+    /// Qualified names of the Container Device Interface, such as `vendor.com/gpu=0`.
+    #[serde(default)]
+    pub cdi_devices: Vec<String>,
     pub resources: ContainerResources,
     pub security: ContainerSecurity,
     pub stdin: bool,
@@ -148,6 +153,15 @@ impl BlockDevice {
     pub(crate) fn permissions(&self) -> &'static str {
         if self.read_only { "r" } else { "rwm" }
     }
+}
+
+/// A character or block device that a device plug-in gives to the container.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct HostDevice {
+    pub host_path: PathBuf,
+    pub container_path: PathBuf,
+    /// Any of `r` (read), `w` (write) and `m` (create the node).
+    pub permissions: String,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

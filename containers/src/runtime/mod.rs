@@ -22,7 +22,7 @@ use jiff::Timestamp;
 
 pub use self::{
     config::{
-        Bandwidth, BlockDevice, ContainerConfig, ContainerResources, DnsConfig, Mount, MountPropagation, PodIdentity,
+        Bandwidth, BlockDevice, ContainerConfig, ContainerResources, DnsConfig, HostDevice, Mount, MountPropagation, PodIdentity,
         PodResources, PortMapping, SandboxConfig,
     },
     error::{ImageFailure, RuntimeError},

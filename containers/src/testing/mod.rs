@@ -199,6 +199,8 @@ pub fn container(name: &str, script: &str) -> ContainerConfig {
         environment: Vec::new(),
         mounts: Vec::new(),
         devices: Vec::new(),
+        host_devices: Vec::new(),
+        cdi_devices: Vec::new(),
         resources: ContainerResources::default(),
         security: ContainerSecurity::default(),
         stdin: false,

@@ -39,6 +39,8 @@ fn records() -> (SandboxRecord, ShimRecord, ContainerRecord) {
             environment: Vec::new(),
             mounts: Vec::new(),
             devices: Vec::new(),
+            host_devices: Vec::new(),
+            cdi_devices: Vec::new(),
             resources: ContainerResources::default(),
             security: ContainerSecurity::default(),
             stdin: false,
