@@ -264,4 +264,13 @@ mod tests {
         assert!(matches(selector(&owner("n1"), Some(&pod))));
         assert!(!matches(selector(&owner("n2"), None)));
     }
+
+    #[test]
+    fn cdi_devices_are_in_the_field_of_the_cri() {
+        let config = ContainerConfig { cdi_devices: vec!["a.io/b=0".to_owned()], ..crate::testing::container("main", "true") };
+        let converted = container_config(&owner("n1"), &SandboxConfig::default(), &config, &ImageUser::default());
+        let only_devices = api::ContainerConfig { cdi_devices: converted.cdi_devices, ..Default::default() };
+        // Field 17, with the name in its field 1.
+        assert_eq!(prost::Message::encode_to_vec(&only_devices), b"\x8a\x01\x0a\x0a\x08a.io/b=0");
+    }
 }

@@ -5,11 +5,14 @@
 //! adopts the pods that run. Start with `runtime.rs`, then read `state.rs` (what is on disk) and `shim/` (the process of a pod).
 
 mod app_armor;
+mod cdi;
 mod cgroup;
 mod child;
 mod client;
 mod config;
 mod descriptors;
+mod devices;
+mod edits;
 mod failure;
 mod file_owner;
 mod files;

@@ -46,6 +46,11 @@ pub fn copy_tree(source: &OwnedFd) -> io::Result<OwnedFd> {
     Ok(open_tree(source, "", flags | OpenTreeFlags::AT_EMPTY_PATH)?)
 }
 
+/// Like [`copy_tree`], without the mounts below the file.
+pub fn copy_mount(source: &OwnedFd) -> io::Result<OwnedFd> {
+    Ok(open_tree(source, "", OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_EMPTY_PATH)?)
+}
+
 /// Opens a path of the machine, and follows its links.
 pub fn open_path(path: &Path) -> io::Result<OwnedFd> {
     Ok(open_tree(rustix::fs::CWD, path, OpenTreeFlags::OPEN_TREE_CLOEXEC)?)

@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use super::{
     app_armor, cgroup,
     config::EmbeddedConfig,
+    devices,
     files::{check_format, lock_folder, restrict},
     handlers,
     in_root::Root,
@@ -178,6 +179,12 @@ impl Runtime for EmbeddedRuntime {
             SeccompProfile::Localhost(path) => Some(load_seccomp_profile(path).map_err(RuntimeError::Container)?),
             SeccompProfile::RuntimeDefault | SeccompProfile::Unconfined => None,
         };
+        let inputs = (self.config.clone(), sandbox.clone(), container.clone());
+        let resolved = blocking(move || {
+            let (config, sandbox, container) = inputs;
+            devices::resolve(&config.data_dir, &sandbox.folder, &sandbox.record, &container).map_err(io::Error::other)
+        });
+        let device_edits = resolved.await.map_err(|error| RuntimeError::Container(error.to_string()))?;
         let reference = container.image.clone();
         let id = new_id();
         let user = id.clone();
@@ -205,6 +212,7 @@ impl Runtime for EmbeddedRuntime {
             log_path: sandbox.record.config.log_directory.join(&container.log_path),
             created_at: self.config.clock.now(),
             app_armor_profile,
+            device_edits,
         };
         let folder = sandbox.folder.container(&id);
         let made = blocking(move || {

@@ -306,6 +306,7 @@ mod tests {
             log_path: "/l".into(),
             created_at: jiff::Timestamp::UNIX_EPOCH,
             app_armor_profile: None,
+            device_edits: Default::default(),
         }
     }
 
@@ -341,7 +342,11 @@ mod tests {
         let run = || state::load::<RunRecord>(&container.run_record()).unwrap().unwrap();
         state::save(&container.run_record(), &RunRecord::default()).unwrap();
         let process = i32::try_from(std::process::id()).unwrap();
-        state::save(&folder.shim_record(), &ShimRecord { process, pause: None, user_namespace: None }).unwrap();
+        state::save(
+            &folder.shim_record(),
+            &ShimRecord { process, pause: None, user_namespace: None, applies_device_edits: true },
+        )
+        .unwrap();
         let busy = busy_socket(&folder.socket());
 
         let sandbox_record = SandboxRecord {

@@ -9,6 +9,7 @@
 //! sandboxes/<id>/containers/<id>/config.json      its OCI configuration, by the shim
 //! sandboxes/<id>/handler/                         the state of the pod's OCI runtime, if it has one
 //! handlers/<name>                                 programs that the administrator has made handlers of RuntimeClasses
+//! cdi/                                            CDI specs that only this node sees
 //! ```
 
 use std::{
@@ -20,6 +21,7 @@ use std::{
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use super::edits::DeviceEdits;
 use crate::{
     files::write_atomically,
     image::ProcessDefaults,
@@ -54,6 +56,9 @@ pub struct ShimRecord {
     /// The path of the user namespace, if the pod has one.
     #[serde(default)]
     pub user_namespace: Option<PathBuf>,
+    /// False for the shim of an earlier version, which would ignore [`ContainerRecord::device_edits`].
+    #[serde(default)]
+    pub applies_device_edits: bool,
 }
 
 /// A container, as the agent created it: all that the shim needs to start it.
@@ -75,6 +80,9 @@ pub struct ContainerRecord {
     pub created_at: Timestamp,
     #[serde(default)]
     pub app_armor_profile: Option<String>,
+    /// From `config.host_devices` and the CDI devices, as the machine had them when the container was created.
+    #[serde(default)]
+    pub device_edits: DeviceEdits,
 }
 
 /// One run of a container. The shim writes it when the container has started, and again when it has exited.

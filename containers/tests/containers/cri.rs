@@ -10,8 +10,8 @@ use trireme_containers::{
     cri::CriRuntime,
     mounts::unmount_under,
     runtime::{
-        BlockDevice, ContainerState, ContainerStatus, ImageFailure, Runtime, RuntimeError, SandboxConfig, SandboxState,
-        StreamOptions,
+        BlockDevice, ContainerState, ContainerStatus, HostDevice, ImageFailure, Runtime, RuntimeError, SandboxConfig,
+        SandboxState, StreamOptions,
     },
     testing::{
         IMAGE, RuntimeFixture, container,
@@ -155,6 +155,8 @@ async fn containerd_runs_a_pod() {
     let mut wanted = container("main", "trap 'exit 7' TERM; echo hello $WHO; while true; do sleep 0.1; done");
     wanted.environment = vec![("WHO".to_owned(), "world".to_owned())];
     wanted.devices = vec![BlockDevice { host_path: "/dev/zero".into(), container_path: "/dev/disk".into(), read_only: true }];
+    wanted.host_devices =
+        vec![HostDevice { host_path: "/dev/zero".into(), container_path: "/dev/widget".into(), permissions: "r".to_owned() }];
     wanted.security.run_as_group = Some(4242);
     let id = runtime.create_container(&sandbox, &config, &wanted).await.unwrap();
     assert_eq!(status(&runtime, &id).await.state, ContainerState::Created);
@@ -168,6 +170,8 @@ async fn containerd_runs_a_pod() {
     assert_eq!(groups.stdout, b"4242\n");
     let device = runtime.run_command(&id, &words(&["head", "-c1", "/dev/disk"]), Duration::from_secs(10)).await.unwrap();
     assert_eq!(device.stdout, [0]);
+    let widget = runtime.run_command(&id, &words(&["head", "-c1", "/dev/widget"]), Duration::from_secs(10)).await.unwrap();
+    assert_eq!(widget.stdout, [0]);
     let slow = runtime.run_command(&id, &words(&["sleep", "1000"]), Duration::from_secs(1)).await;
     assert!(matches!(slow, Err(RuntimeError::Timeout(..))), "{slow:?}");
 

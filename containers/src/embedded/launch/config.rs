@@ -5,14 +5,22 @@ use std::path::PathBuf;
 use oci_spec::runtime::LinuxSeccomp;
 use serde::Deserialize;
 
-use crate::embedded::cgroup::DeviceRule;
+use crate::embedded::{cgroup::DeviceRule, edits::Hook};
 
 #[derive(Debug, Deserialize)]
 pub struct Configuration {
     pub process: Process,
     pub root: RootFolder,
     pub mounts: Vec<Mount>,
+    #[serde(default)]
+    pub hooks: Hooks,
     pub linux: Linux,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Hooks {
+    pub create_container: Vec<Hook>,
 }
 
 #[derive(Debug, Deserialize)]

@@ -7,6 +7,7 @@
 mod command;
 pub mod config;
 mod devices;
+mod hooks;
 mod rights;
 mod root;
 mod streams;
@@ -34,10 +35,11 @@ use super::{
     file_owner::creating_files_as,
     in_root::{Kind, Root},
     kernel,
+    state::ContainerFolder,
 };
 
-/// Starts the first process of a container. Its root is mounted at `root`, and its cgroup exists.
-pub fn start(configuration: &Configuration, root: &Path, streams: InnerStreams) -> Result<Pid, Failure> {
+/// Starts the first process of a container. Its root is mounted in the bundle, and its cgroup exists.
+pub fn start(configuration: &Configuration, bundle: &ContainerFolder, streams: InnerStreams) -> Result<Pid, Failure> {
     let command = Command::new(configuration)?;
     let namespaces = &configuration.linux.namespaces;
     let existing = |kind: NamespaceKind| {
@@ -57,13 +59,18 @@ pub fn start(configuration: &Configuration, root: &Path, streams: InnerStreams) 
         let mut own = CloneFlags::CLONE_NEWNS;
         own.set(CloneFlags::CLONE_NEWCGROUP, configuration.has_namespace(NamespaceKind::Cgroup));
         unshare(own).step("create the container's namespaces")?;
-        creating_files_as(configuration.id_on_machine(0), || {
-            let root = root::build(configuration, root)?;
+        let owner = configuration.id_on_machine(0);
+        let root = creating_files_as(owner, || {
+            let root = root::build(configuration, &bundle.root())?;
             let directory = &configuration.process.cwd;
             root.create(directory, Kind::Folder).step(format_args!("create the working directory {directory:?}"))?;
             streams.connect(configuration, &root, streams::Console::Mount)?;
-            root::seal_and_enter(configuration, root)
+            Ok(root)
         })?;
+        hooks::run_all(&configuration.hooks.create_container, bundle)?;
+        // After the hooks, which would inherit the profile.
+        apply_app_armor(configuration)?;
+        creating_files_as(owner, || root::seal_and_enter(configuration, root))?;
         enter_working_directory(configuration)?;
         if let Some(users) = &users {
             setns(users, CloneFlags::CLONE_NEWUSER).step("enter the pod's user namespace")?;
@@ -85,6 +92,7 @@ pub fn exec(configuration: &Configuration, first: i32, streams: InnerStreams) ->
     fork_among(&Processes::Of(of_container("pid")?), |report| {
         cgroup::enter_beside(&configuration.linux.cgroups_path, first).step("enter the container's cgroup")?;
         prepare_process(configuration)?;
+        apply_app_armor(configuration)?;
         if let Some(cgroups) = &cgroups {
             setns(cgroups, CloneFlags::CLONE_NEWCGROUP).step("enter the container's cgroup namespace")?;
         }
@@ -124,20 +132,21 @@ fn open_namespace(path: &Path) -> Result<File, Failure> {
     File::open(path).step(format_args!("open the namespace {}", path.display()))
 }
 
-/// The steps that write to `/proc`. They come first, as a container can mount anything over its own `/proc`.
+/// Writes to `/proc`, so it must come before the container's root is entered: a container can mount anything over its own `/proc`.
 fn prepare_process(configuration: &Configuration) -> Result<(), Failure> {
-    let process = &configuration.process;
-    fs::write("/proc/self/oom_score_adj", process.oom_score_adj.to_string()).step("set the out-of-memory score")?;
-    if let Some(profile) = &process.apparmor_profile {
-        // Linux has the first file since 5.8.
-        let file = ["/proc/self/attr/apparmor/exec", "/proc/self/attr/exec"].into_iter().find(|file| Path::new(file).exists());
-        let applied = fs::write(file.unwrap_or_default(), format!("exec {profile}"));
-        applied.step(format_args!("apply the AppArmor profile {profile}"))?;
-    }
+    fs::write("/proc/self/oom_score_adj", configuration.process.oom_score_adj.to_string()).step("set the out-of-memory score")?;
     setsid().step("start a session")?;
     // A kernel may have no keyrings.
     drop(kernel::join_new_session_keyring());
     Ok(())
+}
+
+/// Takes effect with the next program. Writes to `/proc`, like [`prepare_process`].
+fn apply_app_armor(configuration: &Configuration) -> Result<(), Failure> {
+    let Some(profile) = &configuration.process.apparmor_profile else { return Ok(()) };
+    // Linux has the first file since 5.8.
+    let file = ["/proc/self/attr/apparmor/exec", "/proc/self/attr/exec"].into_iter().find(|file| Path::new(file).exists());
+    fs::write(file.unwrap_or_default(), format!("exec {profile}")).step(format_args!("apply the AppArmor profile {profile}"))
 }
 
 fn own_root() -> Result<Root, Failure> {

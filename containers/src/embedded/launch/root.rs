@@ -29,7 +29,8 @@ pub fn build(configuration: &Configuration, folder: &Path) -> Result<Root, Failu
     // The sources are copied first: a copy shares its later mounts with the node only as long as its source does.
     let mut trees = Vec::new();
     for wanted in &configuration.mounts {
-        let tree = (wanted.kind == "bind").then(|| mount::open_path(&wanted.source).and_then(|source| mount::copy_tree(&source)));
+        let copy = if wanted.options.iter().any(|option| option == "rbind") { mount::copy_tree } else { mount::copy_mount };
+        let tree = (wanted.kind == "bind").then(|| mount::open_path(&wanted.source).and_then(|source| copy(&source)));
         trees.push(tree.transpose().step(describe(wanted))?);
     }
     mount::change(Path::new("/"), MsFlags::MS_REC | MsFlags::MS_SLAVE).step("separate the container's mounts")?;

@@ -1,6 +1,7 @@
 //! Gathers what a container's OCI configuration depends on: the image's users, the machine, and the seccomp profile.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
@@ -31,6 +32,9 @@ pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, roo
     if let Some(home) = Accounts::home_in_volumes(&record.config.mounts, credentials.user) {
         credentials.home = home;
     }
+    let new_groups: BTreeSet<u32> =
+        record.device_edits.groups.iter().copied().filter(|group| !credentials.additional_groups.contains(group)).collect();
+    credentials.additional_groups.extend(new_groups);
     if let Some(ids) = pod.sandbox.config.user_namespace
         && let Some(id) = credentials.additional_groups.iter().chain([&credentials.user]).find(|id| **id >= ids.length)
     {
@@ -53,9 +57,6 @@ pub fn configuration(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, roo
         masked_paths: protected_paths::masked(),
     };
     let mut configuration = spec::configuration(&pod.sandbox, shim, record, &credentials, &files, &host)?;
-    for device in &record.config.devices {
-        devices::add_block_device(&mut configuration, device, &host)?;
-    }
     if let Some(profile) = seccomp_profile(pod, record, &configuration)? {
         configuration["linux"]["seccomp"] = json!(profile);
     }

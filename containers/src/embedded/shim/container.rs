@@ -21,6 +21,7 @@ use super::{
     },
     configure,
     container_files::ContainerFiles,
+    devices,
     handler::Handler,
     pod::Pod,
     stdio::{Stdio, Streams},
@@ -56,7 +57,7 @@ pub fn start(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord) -> Result<S
             cgroup::create(&record.cgroup).step("create the container's cgroup")?;
             set_limits()?;
             cgroup::restrict_devices(&record.cgroup, &configuration.linux.resources.devices).step("restrict the devices")?;
-            launch::start(&configuration, &bundle.root(), stdio.take_inner().step("connect the standard streams")?)
+            launch::start(&configuration, &bundle, stdio.take_inner().step("connect the standard streams")?)
         }
     })
 }
@@ -66,6 +67,12 @@ fn prepare(pod: &Pod, shim: &ShimRecord, record: &ContainerRecord, files: &mut C
     let root = files.mount_root(record).step("mount rootfs")?;
     let mut prepared = record.clone();
     prepared.config.mounts = files.mounts(record, &root)?;
+    for mount in &mut prepared.device_edits.mounts {
+        files.prepare_device_mount(mount)?;
+    }
+    for device in &record.config.devices {
+        prepared.device_edits.nodes.push(devices::of_volume(device)?);
+    }
     configure::configuration(pod, shim, &prepared, &root)
 }
 

@@ -21,6 +21,7 @@ use nix::{
 use super::{
     super::{
         cgroup,
+        edits::DeviceMount,
         failure::{Failure, Step},
         file_owner::creating_files_as,
         in_root::{Kind, Root},
@@ -93,6 +94,28 @@ impl<'a> ContainerFiles<'a> {
             }
         }
         Ok(mounts)
+    }
+
+    /// Gives a device's bind mount a source that a plain bind mount can take.
+    pub fn prepare_device_mount(&mut self, mount: &mut DeviceMount) -> Result<(), Failure> {
+        if mount.kind != "bind" {
+            return Ok(());
+        }
+        let has = |wanted: &str| mount.options.iter().any(|option| option == wanted);
+        let propagation = match (has("rshared"), has("rslave")) {
+            (true, _) => MountPropagation::Bidirectional,
+            (false, true) => MountPropagation::HostToContainer,
+            (false, false) => MountPropagation::Private,
+        };
+        let wanted = Mount { host_path: mount.source.clone(), propagation, recursive_read_only: has("rro"), ..Mount::default() };
+        // Unlike the folder of a volume, a missing file of a driver is not created.
+        let source = fs::metadata(&mount.source).and_then(|_| self.source(&wanted));
+        mount.source = source.step(format_args!("mount {:?} at {:?}", mount.source, mount.destination))?;
+        mount.options.retain(|option| option != "rro");
+        if wanted.recursive_read_only {
+            mount.options.push("ro".to_owned());
+        }
+        Ok(())
     }
 
     /// A `VOLUME` of the image is a second mount of the root's own folder. So it has the image's files without a copy, and stays

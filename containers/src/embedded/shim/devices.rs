@@ -7,34 +7,18 @@ use std::{
 };
 
 use nix::sys::stat::{major, minor};
-use serde_json::{Value, json};
 
 use crate::{
-    embedded::spec::{Device, HostInfo},
+    embedded::{edits::DeviceNode, spec::Device},
     runtime::BlockDevice,
 };
 
-/// Adds a device node and the permission to use it to the container's configuration.
-pub fn add_block_device(configuration: &mut Value, device: &BlockDevice, host: &HostInfo) -> Result<(), String> {
-    let path = Path::new("/").join(&device.container_path);
-    let found = fs::metadata(&device.host_path).ok().filter(|found| found.file_type().is_block_device());
+/// The node of a volume. It belongs to the container's user.
+pub fn of_volume(device: &BlockDevice) -> Result<DeviceNode, String> {
+    let found = fs::metadata(&device.host_path).ok().and_then(|found| DeviceNode::like(&found, &device.container_path));
+    let found = found.filter(|node| node.kind == 'b');
     let found = found.ok_or_else(|| format!("{} is not a block device", device.host_path.display()))?;
-    if !host.filters_devices && (device.read_only || !path.starts_with("/dev")) {
-        return Err(
-            "this kernel filters no devices (CONFIG_CGROUP_BPF), so a block device must be writable and in /dev".to_owned()
-        );
-    }
-    let major = major(found.rdev());
-    let minor = minor(found.rdev());
-    let user = &configuration["process"]["user"];
-    let node = json!({ "path": path, "type": "b", "major": major, "minor": minor, "fileMode": 0o660, "uid": user["uid"], "gid": user["gid"] });
-    let linux = &mut configuration["linux"];
-    let others = linux["devices"].as_array().into_iter().flatten().filter(|other| other["path"] != node["path"]);
-    linux["devices"] = others.chain([&node]).cloned().collect();
-    if let Some(rules) = linux["resources"]["devices"].as_array_mut() {
-        rules.push(json!({ "allow": true, "type": "b", "major": major, "minor": minor, "access": device.permissions() }));
-    }
-    Ok(())
+    Ok(DeviceNode { mode: 0o660, user: None, group: None, permissions: device.permissions().to_owned(), ..found })
 }
 
 /// The machine's device nodes, without those that each container gets anyway.

@@ -81,7 +81,8 @@ pub fn become_sandbox(folder: SandboxFolder) -> io::Result<(Pod, UnixListener)> 
     let listener = UnixListener::bind("shim.sock")?;
     listener.set_nonblocking(true)?;
     let process = i32::try_from(std::process::id()).map_err(io::Error::other)?;
-    let shim = ShimRecord { process, pause, user_namespace: users.as_ref().map(descriptor_for_others) };
+    let shim =
+        ShimRecord { process, pause, user_namespace: users.as_ref().map(descriptor_for_others), applies_device_edits: true };
     state::save(&folder.shim_record(), &shim)?;
     let pod = Pod { folder, sandbox, shim, node_mounts, users };
     hand_over_files(&pod)?;

@@ -2,6 +2,7 @@
 //! CRI runtimes. No I/O.
 
 mod capabilities;
+mod devices;
 mod inputs;
 mod mounts;
 mod resources;
@@ -80,6 +81,7 @@ pub fn configuration(
         configuration["linux"]["maskedPaths"] = json!(host.masked_paths);
         configuration["linux"]["readonlyPaths"] = json!(protected_paths::READ_ONLY);
     }
+    devices::apply(&mut configuration, &container.device_edits, host)?;
     Ok(configuration)
 }
 

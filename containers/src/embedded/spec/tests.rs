@@ -66,8 +66,9 @@ fn records() -> (SandboxRecord, ShimRecord, ContainerRecord) {
         log_path: "/var/log/pods/x/main/0.log".into(),
         created_at: jiff::Timestamp::UNIX_EPOCH,
         app_armor_profile: None,
+        device_edits: Default::default(),
     };
-    (sandbox, ShimRecord { process: 4711, pause: None, user_namespace: None }, container)
+    (sandbox, ShimRecord { process: 4711, pause: None, user_namespace: None, applies_device_edits: true }, container)
 }
 
 fn host() -> HostInfo {

@@ -2,6 +2,7 @@
 //! root and the packages busybox-static, runc and crun.
 
 mod confinement;
+mod devices;
 mod handlers;
 mod images;
 mod mounts;

@@ -1,0 +1,140 @@
+//! A CDI spec as a driver writes it, and the rules that make it valid (`SPEC.md` of the Container Device Interface).
+
+use std::{collections::HashSet, path::PathBuf};
+
+use serde::{Deserialize, de::IgnoredAny};
+use trireme_text::yaml;
+
+use super::names;
+use crate::embedded::edits::{CREATE_CONTAINER, parse_permissions};
+
+const VERSIONS: [&str; 8] = ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "1.0.0", "1.1.0"];
+const HOOK_NAMES: [&str; 6] = ["prestart", "createRuntime", CREATE_CONTAINER, "startContainer", "poststart", "poststop"];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Spec {
+    cdi_version: String,
+    /// `vendor/class`.
+    pub kind: String,
+    /// Notes of the driver. They have no effect on containers.
+    #[serde(default, rename = "annotations")]
+    _annotations: IgnoredAny,
+    pub devices: Vec<Device>,
+    /// For each container that has any of the devices.
+    #[serde(default)]
+    pub container_edits: Edits,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Device {
+    pub name: String,
+    #[serde(default, rename = "annotations")]
+    _annotations: IgnoredAny,
+    #[serde(default)]
+    pub container_edits: Edits,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct Edits {
+    pub env: Vec<String>,
+    pub device_nodes: Vec<Node>,
+    pub mounts: Vec<Mount>,
+    pub hooks: Vec<Hook>,
+    pub additional_gids: Vec<u32>,
+    pub intel_rdt: Option<IgnoredAny>,
+    pub net_devices: Vec<IgnoredAny>,
+}
+
+/// What is empty or 0 comes from the machine's node.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct Node {
+    pub path: String,
+    pub host_path: String,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub major: u32,
+    pub minor: u32,
+    pub file_mode: Option<u32>,
+    pub permissions: String,
+    pub uid: Option<u32>,
+    pub gid: Option<u32>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct Mount {
+    pub host_path: String,
+    pub container_path: String,
+    #[serde(rename = "type")]
+    pub kind: String,
+    pub options: Vec<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct Hook {
+    pub hook_name: String,
+    pub path: PathBuf,
+    pub args: Vec<String>,
+    pub env: Vec<String>,
+    pub timeout: Option<u32>,
+}
+
+impl Spec {
+    /// Reads YAML or JSON.
+    pub fn parse(text: &str) -> Result<Spec, String> {
+        let spec: Spec = yaml::from_str(text).map_err(|error| error.to_string())?;
+        if !VERSIONS.contains(&spec.cdi_version.trim_start_matches('v')) {
+            return Err(format!("cdiVersion {:?} is not one of {}", spec.cdi_version, VERSIONS.join(", ")));
+        }
+        if !names::is_kind(&spec.kind) {
+            return Err(format!("kind {:?} does not have the form vendor.com/class", spec.kind));
+        }
+        spec.container_edits.validate()?;
+        let mut seen = HashSet::new();
+        for device in &spec.devices {
+            if !names::is_device(&device.name) {
+                return Err(format!("invalid device name {:?}", device.name));
+            }
+            if !seen.insert(device.name.clone()) {
+                return Err(format!("two devices have the name {:?}", device.name));
+            }
+            device.container_edits.validate().map_err(|cause| format!("device {:?}: {cause}", device.name))?;
+        }
+        Ok(spec)
+    }
+}
+
+impl Edits {
+    fn validate(&self) -> Result<(), String> {
+        let mut variables = self.env.iter().chain(self.hooks.iter().flat_map(|hook| &hook.env));
+        if let Some(variable) = variables.find(|variable| variable.find('=').is_none_or(|position| position == 0)) {
+            return Err(format!("invalid environment variable {variable:?}"));
+        }
+        for node in &self.device_nodes {
+            if node.path.is_empty() {
+                return Err("a device node has no path".to_owned());
+            }
+            if !["", "b", "c", "u", "p"].contains(&node.kind.as_str()) {
+                return Err(format!("the device node {:?} has the invalid type {:?}", node.path, node.kind));
+            }
+            parse_permissions(&node.permissions)?;
+        }
+        if self.mounts.iter().any(|mount| mount.host_path.is_empty() || mount.container_path.is_empty()) {
+            return Err("a mount needs hostPath and containerPath".to_owned());
+        }
+        for hook in &self.hooks {
+            if !HOOK_NAMES.contains(&hook.hook_name.as_str()) {
+                return Err(format!("invalid hook name {:?}", hook.hook_name));
+            }
+            if !hook.path.is_absolute() {
+                return Err(format!("the path {:?} of a hook is not absolute", hook.path));
+            }
+        }
+        Ok(())
+    }
+}

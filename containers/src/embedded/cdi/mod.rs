@@ -1,0 +1,140 @@
+//! The Container Device Interface (CDI): finds devices such as `vendor.com/gpu=0` in the files that their drivers have written.
+//!
+//! The files are read for each container that has such devices, so a driver's last write always counts.
+
+mod file;
+mod names;
+mod translate;
+
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    fs::{self, File},
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+use self::file::Spec;
+pub use self::names::requested;
+use super::edits::DeviceEdits;
+
+/// The file of a machine with eight partitioned GPUs has about a fortieth of this.
+const MAX_FILE_BYTES: u64 = 4 << 20;
+/// How many conflicts and broken files an error names.
+const MAX_CAUSES: usize = 3;
+
+/// The folders of specs. A later one overrides an earlier one. The last is the node's own, for nodes that share a machine.
+pub fn folders(data_dir: &Path) -> [PathBuf; 3] {
+    ["/etc/cdi".into(), "/var/run/cdi".into(), data_dir.join("cdi")]
+}
+
+/// Adds the edits of the named devices. The errors start as those of containerd do.
+pub fn add_devices(edits: &mut DeviceEdits, folders: &[PathBuf], names: &[String]) -> Result<(), String> {
+    if names.is_empty() {
+        return Ok(());
+    }
+    Catalog::read(folders, names).add_to(edits, names).map_err(|cause| format!("CDI device injection failed: {cause}"))
+}
+
+/// The specs that may have the wanted devices.
+#[derive(Default)]
+struct Catalog {
+    specs: Vec<(PathBuf, Spec)>,
+    devices: HashMap<String, Definition>,
+    /// Why files were left out.
+    broken: Vec<String>,
+}
+
+#[derive(Clone, Copy)]
+struct Definition {
+    /// The position of the spec's folder.
+    priority: usize,
+    /// The position in [`Catalog::specs`].
+    spec: usize,
+    /// The position in the spec.
+    device: usize,
+    /// Another spec of the same folder that has a device of this name. Then neither counts.
+    rival: Option<usize>,
+}
+
+impl Catalog {
+    fn read(folders: &[PathBuf], names: &[String]) -> Catalog {
+        let vendors: BTreeSet<&str> = names.iter().filter_map(|name| name.split('/').next()).collect();
+        let mut catalog = Catalog::default();
+        for (priority, folder) in folders.iter().enumerate() {
+            for path in spec_files(folder) {
+                match read_spec(&path, &vendors) {
+                    Ok(Some(spec)) => catalog.insert(priority, path, spec),
+                    Ok(None) => {}
+                    Err(cause) => catalog.broken.push(format!("{} is ignored: {cause}", path.display())),
+                }
+            }
+        }
+        catalog
+    }
+
+    fn insert(&mut self, priority: usize, path: PathBuf, spec: Spec) {
+        for (position, device) in spec.devices.iter().enumerate() {
+            let name = format!("{}={}", spec.kind, device.name);
+            let rival = self.devices.get(&name).filter(|known| known.priority == priority).map(|known| known.spec);
+            self.devices.insert(name, Definition { priority, spec: self.specs.len(), device: position, rival });
+        }
+        self.specs.push((path, spec));
+    }
+
+    fn add_to(&self, edits: &mut DeviceEdits, names: &[String]) -> Result<(), String> {
+        let mut found = Vec::new();
+        let mut unresolved = Vec::new();
+        for name in names {
+            match self.devices.get(name) {
+                Some(definition) if definition.rival.is_none() => found.push((name, definition)),
+                _ => unresolved.push(name.as_str()),
+            }
+        }
+        if !unresolved.is_empty() {
+            return Err(self.explain(&unresolved));
+        }
+        let mut applied_specs = HashSet::new();
+        for (name, definition) in found {
+            let (path, spec) = &self.specs[definition.spec];
+            let with_source = |cause: String| format!("failed to inject devices: {cause} (device {name} in {})", path.display());
+            if applied_specs.insert(definition.spec) {
+                translate::add(edits, &spec.container_edits).map_err(with_source)?;
+            }
+            translate::add(edits, &spec.devices[definition.device].container_edits).map_err(with_source)?;
+        }
+        Ok(())
+    }
+
+    fn explain(&self, unresolved: &[&str]) -> String {
+        let conflicts = unresolved.iter().filter_map(|name| {
+            let definition = self.devices.get(*name)?;
+            let [first, second] = [definition.rival?, definition.spec].map(|spec| &self.specs[spec].0);
+            Some(format!("conflicting device {name:?} (specs {first:?}, {second:?})"))
+        });
+        let mut parts = vec![format!("unresolvable CDI devices {}", unresolved.join(", "))];
+        parts.extend(conflicts.chain(self.broken.iter().cloned()).take(MAX_CAUSES));
+        parts.join("; ")
+    }
+}
+
+/// In the order of their names. A missing folder has none.
+fn spec_files(folder: &Path) -> BTreeSet<PathBuf> {
+    let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.filter(|path| path.extension().is_some_and(|ending| ending == "json" || ending == "yaml") && path.is_file()).collect()
+}
+
+/// `None` if the file mentions none of the vendors, or if its driver has just removed it.
+fn read_spec(path: &Path, vendors: &BTreeSet<&str>) -> Result<Option<Spec>, String> {
+    let mut bytes = Vec::new();
+    match File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) => return Err(error.to_string()),
+        Ok(length) if length as u64 > MAX_FILE_BYTES => return Err(format!("it is larger than {} MiB", MAX_FILE_BYTES >> 20)),
+        Ok(_) => {}
+    }
+    let text = String::from_utf8_lossy(&bytes);
+    vendors.iter().any(|vendor| text.contains(vendor)).then(|| Spec::parse(&text)).transpose()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,40 @@
+//! The names of CDI devices: `vendor/class=name`.
+
+use std::collections::HashSet;
+
+use crate::runtime::ContainerConfig;
+
+/// Device plug-ins named their devices in annotations before the CRI had a field for them.
+const ANNOTATION_PREFIX: &str = "cdi.k8s.io/";
+
+/// The devices of a container, each once.
+pub fn requested(container: &ContainerConfig) -> Result<Vec<String>, String> {
+    let mut names: Vec<&str> = container.cdi_devices.iter().map(String::as_str).collect();
+    let lists = container.annotations.iter().filter(|(key, _)| key.starts_with(ANNOTATION_PREFIX));
+    for name in lists.flat_map(|(_, list)| list.split(',')) {
+        if !name.split_once('=').is_some_and(|(kind, device)| is_kind(kind) && is_device(device)) {
+            return Err(format!("failed to parse CDI device annotations: invalid CDI device name {name:?}"));
+        }
+        names.push(name);
+    }
+    let mut seen = HashSet::new();
+    Ok(names.into_iter().filter(|name| seen.insert(*name)).map(str::to_owned).collect())
+}
+
+/// `vendor/class`.
+pub fn is_kind(text: &str) -> bool {
+    let is_part = |part: &str| part.starts_with(|first: char| first.is_ascii_alphabetic()) && is_word(part, "_-.");
+    text.split_once('/').is_some_and(|(vendor, class)| is_part(vendor) && is_part(class))
+}
+
+pub fn is_device(text: &str) -> bool {
+    is_word(text, "_-.:")
+}
+
+/// Letters and digits, with `punctuation` only between them.
+fn is_word(text: &str, punctuation: &str) -> bool {
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric();
+    text.starts_with(is_plain)
+        && text.ends_with(is_plain)
+        && text.chars().all(|letter| is_plain(letter) || punctuation.contains(letter))
+}

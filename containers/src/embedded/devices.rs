@@ -1,0 +1,51 @@
+//! Resolves the devices of a new container, and refuses those that its pod cannot get.
+
+use std::path::Path;
+
+use super::{
+    cdi,
+    edits::{CREATE_CONTAINER, DeviceEdits},
+    state::{self, SandboxFolder, SandboxRecord, ShimRecord},
+};
+use crate::runtime::ContainerConfig;
+
+/// Reads the machine's device nodes and CDI specs.
+pub fn resolve(
+    data_dir: &Path,
+    folder: &SandboxFolder,
+    sandbox: &SandboxRecord,
+    container: &ContainerConfig,
+) -> Result<DeviceEdits, String> {
+    let mut edits = DeviceEdits::default();
+    for device in &container.host_devices {
+        edits.add_host_device(device)?;
+    }
+    cdi::add_devices(&mut edits, &cdi::folders(data_dir), &cdi::requested(container)?)?;
+    if edits.is_empty() {
+        return Ok(edits);
+    }
+    let shim: Option<ShimRecord> = state::load(&folder.shim_record()).map_err(|error| error.to_string())?;
+    if shim.is_some_and(|shim| !shim.applies_device_edits) {
+        return Err("an earlier version has started this pod, so its containers cannot get devices; delete the pod".to_owned());
+    }
+    if sandbox.handler_program.is_none() {
+        check_hooks(&edits, sandbox)?;
+    }
+    Ok(edits)
+}
+
+fn check_hooks(edits: &DeviceEdits, sandbox: &SandboxRecord) -> Result<(), String> {
+    for (name, hook) in &edits.hooks {
+        let limit = match sandbox.config.user_namespace {
+            _ if name != CREATE_CONTAINER => "runs only createContainer hooks",
+            // The hook would work on the image's files as the machine's root, which such a pod is meant to rule out.
+            Some(_) => "runs no hooks with hostUsers: false",
+            None => continue,
+        };
+        return Err(format!(
+            "a CDI device has the {name} hook {}, and the embedded runtime {limit}; give the pod a RuntimeClass with the handler runc or crun",
+            hook.path.display()
+        ));
+    }
+    Ok(())
+}
