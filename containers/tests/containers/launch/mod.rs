@@ -7,3 +7,4 @@ mod handlers;
 mod images;
 mod mounts;
 mod pod;
+mod storage_drivers;
