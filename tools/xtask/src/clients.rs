@@ -11,7 +11,7 @@ const PYTHON_PACKAGES: &str = include_str!("../python-packages.txt");
 const MOTO_PACKAGES: &str = "moto[s3]==5.* flask flask-cors";
 const HELM_PACKAGE: &str = "kubernetes-helm=4.2.0";
 
-/// Makes a virtual environment with the packages `kubernetes` and `kopf`, and a generator of clients.
+/// Makes a virtual environment with the packages `kubernetes`, `kopf` and `grpcio`, and a generator of clients.
 pub fn install_python_packages() -> Result<()> {
     let installed = workspace::install_once(&workspace::cache()?.join("python"), PYTHON_PACKAGES, |folder| {
         process::run(Command::new("python3").args(["-m", "venv"]).arg(folder))?;
