@@ -11,11 +11,8 @@ use serde_json::{Value, json};
 use super::inputs::HostInfo;
 use crate::embedded::edits::{DeviceEdits, DeviceNode};
 
-/// The edits override the pod's own variables and mounts, as in containerd. Their groups are among the credentials already.
+/// The edits override the pod's own mounts, as in containerd. Their variables and groups are in the process already.
 pub(super) fn apply(configuration: &mut Value, edits: &DeviceEdits, host: &HostInfo) -> Result<(), String> {
-    let name = |variable: &Value| variable.as_str().and_then(|text| text.split('=').next()).map(str::to_owned);
-    replace(&mut configuration["process"]["env"], edits.environment.iter().map(|variable| json!(variable)), name);
-
     let destination = |mount: &Value| PathBuf::from(mount["destination"].as_str().unwrap_or_default());
     replace(&mut configuration["mounts"], edits.mounts.iter().map(|mount| json!(mount)), destination);
     if !edits.mounts.is_empty()

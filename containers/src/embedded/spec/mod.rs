@@ -119,7 +119,8 @@ fn arguments(container: &ContainerRecord) -> Result<Vec<String>, String> {
     Ok(arguments)
 }
 
-/// The image's variables, overridden by the pod's. `HOME` is never missing or empty, as in runc.
+/// The image's variables, overridden by the pod's, and those by its devices'. `HOME` is never missing or empty. As in runc, its
+/// default comes last.
 fn environment(sandbox: &SandboxRecord, container: &ContainerRecord, home: &str) -> Vec<String> {
     let mut environment: Vec<String> = Vec::new();
     let mut set = |variable: String| {
@@ -139,6 +140,9 @@ fn environment(sandbox: &SandboxRecord, container: &ContainerRecord, home: &str)
     }
     for (name, value) in &container.config.environment {
         set(format!("{name}={value}"));
+    }
+    for variable in &container.device_edits.environment {
+        set(variable.clone());
     }
     environment.retain(|variable| variable != "HOME=" && variable.contains('='));
     if !environment.iter().any(|variable| variable.starts_with("HOME=")) {

@@ -124,6 +124,8 @@ fn the_pods_variables_override_the_images() {
     container.config.environment = vec![("A".to_owned(), "pod".to_owned())];
     let environment = environment(&sandbox, &container, "/root");
     assert_eq!(environment, [DEFAULT_PATH, "HOSTNAME=web", "A=pod", "AB=image", "HOME=/root"]);
+    container.device_edits.environment = vec!["A=device".to_owned(), "GPU=0".to_owned()];
+    assert_eq!(super::environment(&sandbox, &container, "/root")[2..], ["A=device", "AB=image", "GPU=0", "HOME=/root"]);
 }
 
 #[test]
