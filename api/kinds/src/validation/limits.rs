@@ -50,11 +50,4 @@ impl Field<'_> {
             self.invalid_value(text, reasons.join(","));
         }
     }
-
-    /// Checks the syntax of a CEL expression, but not its types.
-    pub fn cel_syntax(&self) {
-        if let Err(error) = trireme_cel::check_syntax(self.text()) {
-            self.invalid(format!("compilation failed: {error}"));
-        }
-    }
 }

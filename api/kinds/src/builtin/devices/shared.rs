@@ -104,8 +104,10 @@ pub fn validate_selector(selector: &Field) {
     let expression = selector.at("cel.expression");
     if expression.text().len() > TEXT_LIMIT_BYTES {
         expression.too_long(TEXT_LIMIT_BYTES);
-    } else if selector.at("cel").require() {
-        expression.cel_syntax();
+    } else if selector.at("cel").require()
+        && let Err(error) = trireme_cel::DeviceSelector::compile(expression.text())
+    {
+        expression.invalid(format!("compilation failed: {error}"));
     }
 }
 
