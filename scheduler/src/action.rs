@@ -26,7 +26,6 @@ use crate::{
 
 /// An update from one of the watches.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "only one exists at a time, because each is handled at once")]
 pub enum ObjectUpdate {
     Node(Update<core::Node>),
     Pod(Update<core::Pod>),

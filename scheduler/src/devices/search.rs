@@ -181,7 +181,7 @@ impl<'a, 's> Search<'a, 's> {
         Ok(false)
     }
 
-    /// `None` if the request does not mean this device, whoever uses it.
+    /// `None` if the request does not mean this device, even if it were free.
     fn consumption_if_selected(&self, choice: Choice<'a>, offer: Offer<'a>) -> Result<Option<Vec<Quantity>>, Abort> {
         let alternative = choice.alternative();
         let device = offer.device();
