@@ -11,7 +11,7 @@ use kube::Client;
 use parking_lot::RwLock;
 use tokio::{
     net::TcpListener,
-    sync::{Semaphore, watch},
+    sync::{Notify, Semaphore, watch},
 };
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use trireme_containers::{
@@ -24,8 +24,9 @@ use trireme_primitives::clock::Clock;
 
 use crate::{
     capacity::{allocatable::Capacity, machine},
-    config::NodeAgentConfig,
+    config::{NodeAgentConfig, SizeLimits},
     context::AgentContext,
+    drivers::host::DriverHost,
     events::KubeletEvents,
     eviction::manager::Manager,
     housekeeping,
@@ -34,7 +35,8 @@ use crate::{
     log::folders::LogFolders,
     node,
     node::reporter,
-    pod::{ledger::Ledger, resources, status::NodeFacts},
+    node_drivers::NodeDrivers,
+    pod::{resources, status::NodeFacts},
     references::services::Services,
     server,
     stats::{counters::Counters, sampler::Sampler, storage::StorageMeter},
@@ -85,26 +87,58 @@ pub async fn run(
     }
     let volumes = config.data_dir.as_deref().map(|folder| provisioner::directory(folder).to_string_lossy().into_owned());
     config.annotations.insert(local_volumes::DIRECTORY.to_owned(), volumes);
-    let shared_pods = config.data_dir.as_deref().filter(|_| runtime.kind() == RuntimeKind::Real).map(share_pods_directory);
     let listener = match &config.serving_tls {
         None => None,
         Some(tls) => Some((listen(&config).await?, Arc::clone(tls))),
     };
     let events = RecorderSink::new(Arc::clone(&clock));
+    let recorder = KubeletEvents::new(&events.recorder("kubelet"), &config.name);
+    let node = watch::Sender::new(None);
+    let open_drivers = |data_dir: &Path| {
+        let host = DriverHost {
+            client: client.clone(),
+            node_name: config.name.clone(),
+            data_dir: data_dir.to_owned(),
+            runtime_kind: runtime.kind(),
+            recorder: recorder.clone(),
+            clock: Arc::clone(&clock),
+            node: node.subscribe(),
+            status_changed: Notify::new(),
+            shutdown: shutdown.clone(),
+        };
+        let context = format!("failed to read the volumes and devices in {}", data_dir.display());
+        NodeDrivers::open(host, config.volume_plugin_dir.clone()).map_err(|source| NodeAgentError::Io { context, source })
+    };
+    let drivers = config.data_dir.as_deref().map(open_drivers).transpose()?;
+    let is_real = runtime.kind() == RuntimeKind::Real;
+    let shared_folders = config.data_dir.as_deref().filter(|_| is_real).map(share_folders).unwrap_or_default();
+    let provisioner = config.data_dir.as_deref().map(|folder| {
+        let recorder = events.recorder(local_volumes::PROVISIONER).on_host(&config.name);
+        let size_limits = if is_real { config.volume_size_limits } else { SizeLimits::Disabled };
+        Provisioner::new(&client, &config.name, folder, recorder, size_limits)
+    });
+    let remote_volumes = drivers.as_ref().map(|drivers| Arc::clone(&drivers.volumes));
     let agent = Arc::new(AgentContext {
         client,
-        recorder: KubeletEvents::new(&events.recorder("kubelet"), &config.name),
+        recorder,
+        drivers,
+        provisioner,
         facts,
         capacity,
         allocatable,
-        ledger: Ledger::default(),
+        ledger: Arc::default(),
         sampler: Sampler::new(Arc::clone(&runtime), Arc::clone(&clock), config.machine, capacity.memory_bytes),
-        storage: StorageMeter::new(Arc::clone(&runtime), config.data_dir.clone(), config.status_check_interval / 2),
+        storage: StorageMeter::new(
+            Arc::clone(&runtime),
+            config.data_dir.clone(),
+            remote_volumes,
+            config.status_check_interval / 2,
+        ),
         counters: Counters::default(),
         pressure: watch::Sender::default(),
         pulled_images: config.data_dir.as_deref().map(PulledImages::open).unwrap_or_default(),
         logs: config.data_dir.as_deref().map(|folder| LogFolders::new(folder, config.machine)),
-        node: watch::Sender::new(None),
+        node,
         services: config.services.clone().map(Services::new),
         config,
         runtime,
@@ -116,13 +150,8 @@ pub async fn run(
         node_uid: RwLock::default(),
         synced: AtomicBool::new(false),
     });
-    let recorder = events.recorder(local_volumes::PROVISIONER).on_host(&agent.config.name);
-    let reclaim_volumes = async {
-        if let Some(data_dir) = &agent.config.data_dir {
-            let provisioner = Provisioner::new(&agent.client, &agent.config.name, data_dir);
-            Box::pin(provisioner.reclaim_all(recorder, agent.config.seed, shutdown.clone())).await;
-        }
-    };
+    let provision = agent.provisioner.clone().map(|provisioner| Box::pin(provisioner.run(agent.config.seed, shutdown.clone())));
+    let serve_drivers = agent.drivers.as_ref().map(|drivers| Box::pin(drivers.run(&agent.ledger)));
     if let Some(logs) = &agent.logs {
         logs.restore(&agent.runtime.list_containers().await.unwrap_or_default());
     }
@@ -145,7 +174,8 @@ pub async fn run(
             run_pods(&agent, shutdown.clone()),
             housekeeping::run(Arc::clone(&agent), shutdown.clone()),
             node::shutdown::run(&agent, &shutdown),
-            reclaim_volumes,
+            OptionFuture::from(provision),
+            shutdown.run_until_cancelled(OptionFuture::from(serve_drivers)),
             shutdown.run_until_cancelled(resources),
             serve,
         )
@@ -154,10 +184,10 @@ pub async fn run(
         () = write_events => {}
         _ = work => {}
     }
-    if let Some(folder) = &shared_pods
-        && let Err(error) = volume::shared_mount::release(folder)
-    {
-        tracing::debug!(folder = %folder.display(), %error, "failed to unmount the pods' folder");
+    for folder in &shared_folders {
+        if let Err(error) = volume::shared_mount::release(folder) {
+            tracing::debug!(folder = %folder.display(), %error, "failed to unmount a shared folder");
+        }
     }
     Ok(())
 }
@@ -205,16 +235,18 @@ fn create_data_dir(folder: &Path) -> Result<PathBuf, NodeAgentError> {
     create().map_err(|source| NodeAgentError::Io { context: format!("failed to create {}", folder.display()), source })
 }
 
-/// Makes the folder of all pods a shared mount, and returns its path.
-fn share_pods_directory(data_dir: &Path) -> PathBuf {
-    let folder = volume::pods_directory(data_dir);
-    if let Err(error) = volume::shared_mount::share(&folder) {
-        tracing::warn!(
-            folder = %folder.display(), %error,
-            "failed to share the pods' folder; pods cannot use volumes in memory and subPaths"
-        );
+/// Makes shared mounts of the folders in which the agent and its drivers mount volumes, and returns their paths.
+fn share_folders(data_dir: &Path) -> Vec<PathBuf> {
+    let folders = volume::mount_directories(data_dir);
+    for folder in &folders {
+        if let Err(error) = volume::shared_mount::share(folder) {
+            tracing::warn!(
+                folder = %folder.display(), %error,
+                "failed to share a folder; pods cannot use CSI, volumes in memory and subPaths"
+            );
+        }
     }
-    folder
+    folders.into()
 }
 
 async fn listen(config: &NodeAgentConfig) -> Result<TcpListener, NodeAgentError> {

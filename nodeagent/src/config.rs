@@ -14,16 +14,22 @@ use tokio::{runtime::Handle, sync::Semaphore};
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::Informer;
 
-pub use crate::capacity::{
-    allocatable::{Capacity, ResourceAmounts},
-    machine::Machine,
-};
 use crate::{
     capacity::eviction_thresholds::{EvictionPolicy, EvictionThresholds},
     image_collection::policy::ImagePolicy,
     pod::sysctl::SysctlPattern,
     registry::provider::CredentialProvider,
 };
+pub use crate::{
+    capacity::{
+        allocatable::{Capacity, ResourceAmounts},
+        machine::Machine,
+    },
+    volume::provisioner::SizeLimits,
+};
+
+/// Where the kubelet looks for FlexVolume drivers.
+pub const VOLUME_PLUGIN_DIR: &str = "/usr/libexec/kubernetes/kubelet-plugins/volume/exec";
 
 /// The settings of one node agent. [`NodeAgentConfig::new`] has the kubelet's defaults.
 #[derive(Clone)]
@@ -50,6 +56,9 @@ pub struct NodeAgentConfig {
     pub serving_tls: Option<Arc<rustls::ServerConfig>>,
     /// The folder of volumes, logs and hosts files. With `None`, as in hollow fleets, the agent writes nothing to disk.
     pub data_dir: Option<PathBuf>,
+    pub volume_size_limits: SizeLimits,
+    /// The folder of FlexVolume drivers.
+    pub volume_plugin_dir: PathBuf,
     pub max_pods: u32,
     /// The thresholds for `MemoryPressure`, `DiskPressure` and `PIDPressure`.
     pub eviction_hard: EvictionThresholds,
@@ -147,6 +156,8 @@ impl NodeAgentConfig {
             listen: SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 10250),
             serving_tls: None,
             data_dir: None,
+            volume_size_limits: SizeLimits::Enforced,
+            volume_plugin_dir: PathBuf::from(VOLUME_PLUGIN_DIR),
             max_pods: 110,
             eviction_hard: EvictionThresholds::default(),
             eviction: EvictionPolicy::default(),

@@ -18,9 +18,11 @@ use crate::{
     events::KubeletEvents,
     image_collection::pulled::PulledImages,
     log::folders::LogFolders,
+    node_drivers::NodeDrivers,
     pod::{admission::NodeView, ledger::Ledger, status::NodeFacts},
     references::services::Services,
     stats::{counters::Counters, sampler::Sampler, storage::StorageMeter},
+    volume::provisioner::Provisioner,
 };
 
 pub struct AgentContext {
@@ -33,7 +35,11 @@ pub struct AgentContext {
     pub capacity: Capacity,
     /// The part of the capacity that pods may request.
     pub allocatable: Capacity,
-    pub ledger: Ledger,
+    pub ledger: Arc<Ledger>,
+    /// `None` without a data folder.
+    pub drivers: Option<NodeDrivers>,
+    /// `None` without a data folder.
+    pub provisioner: Option<Provisioner>,
     pub sampler: Sampler,
     pub storage: StorageMeter,
     pub counters: Counters,

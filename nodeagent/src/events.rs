@@ -1,6 +1,6 @@
 //! Events about pods, their containers and the node, as the kubelet records them.
 
-use k8s_openapi::api::core::v1::{ObjectReference, Pod};
+use k8s_openapi::api::core::v1::{ObjectReference, PersistentVolumeClaim, Pod};
 use kube::Resource;
 use trireme_controlloop::{EventKind, Recorder};
 
@@ -17,6 +17,10 @@ impl KubeletEvents {
 
     pub fn pod(&self, pod: &Pod, kind: EventKind, reason: &'static str, message: impl Into<String>) {
         self.0.event(pod, kind, reason, message);
+    }
+
+    pub fn claim(&self, claim: &PersistentVolumeClaim, kind: EventKind, reason: &'static str, message: impl Into<String>) {
+        self.0.event(claim, kind, reason, message);
     }
 
     pub fn container(&self, pod: &Pod, name: &str, kind: EventKind, reason: &'static str, message: impl Into<String>) {

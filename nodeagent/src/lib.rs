@@ -21,7 +21,7 @@
 //! # What the agent removes
 //!
 //! Before a volume plug-in mounts anything, the agent writes a record into the pod's folder. Tear-down and statistics use only
-//! the records.
+//! the records. A remote volume is removed only by its plug-in, and a device is given back only through its driver.
 //!
 //! - **Invariant**: an agent removes only the images that it has pulled, and only the folders in `/var/log/pods` that it has
 //!   created.
@@ -42,6 +42,8 @@ pub mod agent;
 pub mod capacity;
 pub mod config;
 pub mod context;
+pub mod devices;
+pub mod drivers;
 pub mod events;
 pub mod eviction;
 pub mod fleet;
@@ -50,6 +52,7 @@ pub mod housekeeping;
 pub mod image_collection;
 pub mod log;
 pub mod node;
+pub mod node_drivers;
 pub mod pod;
 mod pod_metrics;
 pub mod probe;

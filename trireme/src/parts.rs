@@ -16,9 +16,12 @@ pub const LOAD_BALANCERS: &str = "load-balancers";
 pub const DNS: &str = "dns";
 /// A line for each request that the gateway of a node has passed on.
 pub const GATEWAY_ACCESS_LOG: &str = "gateway-access-log";
+/// Gives each new volume of the built-in provisioner a file system of its size, on each node.
+pub const VOLUME_SIZE_LIMITS: &str = "volume-size-limits";
 
 /// The parts that are no controllers. A controller is a part with the name of the controller.
-const OTHER_PARTS: &[&str] = &[SCHEDULER, SERVICES, LOAD_BALANCERS, DNS, INGRESS_PART, GATEWAY_API_PART, GATEWAY_ACCESS_LOG];
+const OTHER_PARTS: &[&str] =
+    &[SCHEDULER, SERVICES, LOAD_BALANCERS, DNS, INGRESS_PART, GATEWAY_API_PART, GATEWAY_ACCESS_LOG, VOLUME_SIZE_LIMITS];
 
 /// The name of a built-in part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

@@ -29,6 +29,7 @@ gates! {
     ContainerRestartRules,
     CrossNamespaceVolumeDataSource,
     DRAConsumableCapacity,
+    DRADeviceTaintRules,
     DRAResourceClaimGranularStatusAuthorization,
     GenericWorkload,
     HPAScaleToZero,

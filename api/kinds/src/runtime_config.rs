@@ -55,6 +55,10 @@ impl ResourceRow {
 pub struct RuntimeConfig(Switches);
 
 impl RuntimeConfig {
+    pub fn serves_kind(&self, api_version: &str, kind: &str, gates: &FeatureGates) -> bool {
+        ResourceRow::all().any(|row| row.api_version == api_version && row.kind == kind && self.serves(&row, gates))
+    }
+
     pub(crate) fn serves(&self, row: &ResourceRow, gates: &FeatureGates) -> bool {
         let is_on = row.keys().iter().find_map(|key| self.0.0.get(key).copied()).unwrap_or(row.is_default);
         is_on && row.gate.is_none_or(|gate| gates.is_named_on(gate))

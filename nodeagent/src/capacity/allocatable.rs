@@ -111,12 +111,13 @@ pub fn is_extended(resource: &str) -> bool {
     resource.contains('/') && !resource.contains("kubernetes.io/")
 }
 
-/// The patch that makes the extended resources in a Node's capacity allocatable, and no others. `None` if they are.
-pub fn extended_resources_patch(node: &Node) -> Option<Value> {
+/// The patch that makes the extended resources in a Node's capacity allocatable, and no others. `None` if they are. The resources
+/// of device plug-ins are left alone, as only their healthy devices are allocatable.
+pub fn extended_resources_patch(node: &Node, is_of_plugin: impl Fn(&str) -> bool) -> Option<Value> {
     let status = node.status.as_ref()?;
     let none = BTreeMap::new();
     let [capacity, allocatable] = [&status.capacity, &status.allocatable].map(|amounts| amounts.as_ref().unwrap_or(&none));
-    let differs = |name: &&String| is_extended(name) && capacity.get(*name) != allocatable.get(*name);
+    let differs = |name: &&String| is_extended(name) && !is_of_plugin(name) && capacity.get(*name) != allocatable.get(*name);
     let names = capacity.keys().chain(allocatable.keys()).filter(differs);
     let changes: Map<String, Value> = names.map(|name| (name.clone(), json!(capacity.get(name)))).collect();
     (!changes.is_empty()).then(|| json!({ "status": { "allocatable": changes } }))

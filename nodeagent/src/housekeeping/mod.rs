@@ -3,15 +3,18 @@
 pub mod images;
 
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     io,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use tokio_util::sync::CancellationToken;
-use trireme_containers::runtime::{ContainerState, RuntimeError};
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use trireme_containers::{
+    files::blocking,
+    runtime::{ContainerState, RuntimeError},
+};
 
 use crate::{context::AgentContext, log, volume};
 
@@ -23,6 +26,8 @@ const ORPHAN_GRACE_PERIOD: Duration = Duration::from_secs(1);
 pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
     // Only hollow agents have no data folder. They write no logs, and their runtime has no old sandboxes at the start.
     let Some(data_dir) = agent.config.data_dir.clone() else { return };
+    // By uid. A driver can take minutes, so each pod has a task.
+    let mut removals: HashMap<String, AbortOnDropHandle<()>> = HashMap::new();
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
@@ -36,9 +41,9 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
         }
         if agent.synced.load(Ordering::Relaxed) {
             if let Err(error) = remove_orphaned_sandboxes(&agent).await {
+                // Their containers may still use volumes and devices.
                 tracing::warn!(%error, "failed to remove sandboxes without a pod; retrying later");
-            }
-            if let Err(error) = remove_orphaned_folders(&agent, &data_dir) {
+            } else if let Err(error) = remove_orphaned_folders(&agent, &data_dir, &mut removals) {
                 tracing::warn!(%error, "failed to remove folders without a pod; retrying later");
             }
         }
@@ -72,15 +77,20 @@ async fn remove_orphaned_sandboxes(agent: &AgentContext) -> Result<(), RuntimeEr
 }
 
 /// Removes the volumes and logs of pods that are not in the API.
-fn remove_orphaned_folders(agent: &AgentContext, data_dir: &Path) -> io::Result<()> {
+fn remove_orphaned_folders(
+    agent: &Arc<AgentContext>,
+    data_dir: &Path,
+    removals: &mut HashMap<String, AbortOnDropHandle<()>>,
+) -> io::Result<()> {
     let volumes = volume::names_in(&data_dir.join("pods"))?;
     let logs = volume::names_in(&log::root(data_dir))?;
     let known: HashSet<String> = agent.pods.read().keys().cloned().collect();
     agent.storage.retain(|uid| known.contains(uid));
-    for uid in volumes.iter().filter(|uid| !known.contains(*uid)) {
-        if let Err(error) = volume::setup::tear_down(data_dir, uid) {
-            tracing::warn!(uid, %error, "failed to remove the volumes of a pod that is gone; retrying later");
-        }
+    removals.retain(|_, task| !task.is_finished());
+    for uid in volumes.into_iter().filter(|uid| !known.contains(uid)) {
+        removals.entry(uid).or_insert_with_key(|uid| {
+            AbortOnDropHandle::new(tokio::spawn(remove_volumes(Arc::clone(agent), data_dir.to_owned(), uid.clone())))
+        });
     }
     // The name of a log folder is `<namespace>_<name>_<uid>`. None of the three parts has an underscore.
     let without_pod = |folder: &&String| folder.rsplit('_').next().is_none_or(|uid| !known.contains(uid));
@@ -90,4 +100,17 @@ fn remove_orphaned_folders(agent: &AgentContext, data_dir: &Path) -> io::Result<
         }
     }
     Ok(())
+}
+
+async fn remove_volumes(agent: Arc<AgentContext>, data_dir: PathBuf, uid: String) {
+    let remove = async {
+        if let Some(drivers) = &agent.drivers {
+            drivers.release(&uid).await.map_err(io::Error::other)?;
+        }
+        let uid = uid.clone();
+        blocking(move || volume::setup::tear_down(&data_dir, &uid)).await
+    };
+    if let Err(error) = remove.await {
+        tracing::warn!(uid, %error, "failed to remove the volumes of a pod that is gone; retrying later");
+    }
 }

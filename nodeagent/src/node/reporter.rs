@@ -2,7 +2,7 @@
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, future::OptionFuture};
 use k8s_openapi::api::core::v1::{Node, NodeCondition, NodeStatus};
 use kube::{
     Api,
@@ -23,6 +23,7 @@ use crate::{
         lease, object,
         object::{Health, UntimedCondition},
     },
+    node_drivers::{DriverStatus, NodeDrivers},
     pod::admission::NodeView,
 };
 
@@ -53,6 +54,7 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
         next_report: None,
         jitter: Jitter::new(&agent.config.name, agent.config.seed),
         must_read: true,
+        drivers: DriverStatus::default(),
     };
     tokio::select! {
         () = shutdown.cancelled() => {}
@@ -111,6 +113,8 @@ struct Reporter {
     jitter: Jitter,
     /// Whether the next check must read the Node.
     must_read: bool,
+    /// What the stored Node says about the volumes in use and the devices.
+    drivers: DriverStatus,
 }
 
 impl Reporter {
@@ -140,6 +144,7 @@ impl Reporter {
                 () = changed.notified() => self.must_read = true,
                 () = sleep(interval.saturating_sub(MIN_CHECK_PAUSE)) => {}
                 _ = pressure.changed() => {}
+                Some(()) = OptionFuture::from(self.agent.drivers.as_ref().map(|drivers| drivers.host.status_changed.notified())) => {}
                 () = &mut power_off => {}
             }
             let name = self.agent.config.name.clone();
@@ -194,7 +199,9 @@ impl Reporter {
         let conditions = object::with_times(&current, &self.conditions, now);
         let images = self.images().await;
         let changed = !object::same_conditions(&conditions, &self.conditions) || images != self.images;
-        if !changed && !is_due {
+        let (drivers, version) = self.driver_status();
+        if !changed && !is_due && drivers == self.drivers {
+            self.confirm_in_use(version);
             return Ok(());
         }
         self.record_transitions(&conditions);
@@ -208,7 +215,7 @@ impl Reporter {
     async fn on_read(&mut self, node: Node) {
         self.must_read = false;
         self.adopt(&node).await;
-        if let Some(patch) = allocatable::extended_resources_patch(&node)
+        if let Some(patch) = allocatable::extended_resources_patch(&node, |name| self.drivers.devices.contains_key(name))
             && let Err(error) =
                 self.nodes.patch_status(&self.agent.config.name, &PatchParams::default(), &Patch::Merge(patch)).await
         {
@@ -234,6 +241,8 @@ impl Reporter {
         let images = (!self.images.is_empty()).then(|| self.images.clone());
         let status = NodeStatus { conditions: Some(self.conditions.clone()), images, ..self.fixed_status() };
         let mut patch = json!({ "status": status });
+        let (drivers, version) = self.driver_status();
+        drivers.write_to(&mut patch["status"]);
         // Addresses would be merged by their type, which those of both IP versions share.
         if let Some(addresses) = patch["status"]["addresses"].as_array_mut() {
             addresses.push(json!({ "$patch": "replace" }));
@@ -242,6 +251,7 @@ impl Reporter {
             Ok(Lean(node)) => {
                 self.next_report = Some(Instant::now() + self.jitter.around(self.agent.config.status_report_interval));
                 self.adopt(&node).await;
+                self.confirm_in_use(version);
                 Ok(())
             }
             Err(kube::Error::Api(refusal)) if refusal.code == 404 => {
@@ -252,8 +262,19 @@ impl Reporter {
         }
     }
 
-    /// Takes over the Node's uid, its address ranges and what admission needs.
+    fn driver_status(&self) -> (DriverStatus, u64) {
+        self.agent.drivers.as_ref().map(NodeDrivers::status).unwrap_or_default()
+    }
+
+    fn confirm_in_use(&self, version: u64) {
+        if let Some(drivers) = &self.agent.drivers {
+            drivers.volumes.confirm_in_use(version);
+        }
+    }
+
+    /// Takes over the Node's uid, its address ranges, its volumes and what admission needs.
     async fn adopt(&mut self, node: &Node) {
+        self.drivers = self.driver_status().0.as_stored_in(node);
         self.agent.node.send_replace(Some(Arc::new(NodeView::new(node, self.agent.allocatable, self.agent.config.max_pods))));
         let uid = node.metadata.uid.clone();
         let before = std::mem::replace(&mut *self.agent.node_uid.write(), uid.clone());

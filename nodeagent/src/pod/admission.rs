@@ -1,7 +1,7 @@
 //! The checks that a new pod must pass, with the kubelet's reasons and messages. The scheduler makes them too, but a pod can name
 //! its node itself, and a cluster can have several schedulers. No I/O.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeSet};
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt;
@@ -32,6 +32,9 @@ pub struct NodeView {
     allocatable: Amounts,
     pressures: Vec<&'static str>,
     pub is_ready: bool,
+    pub uid: String,
+    /// The unique names of the volumes that the control plane has given to the node.
+    pub attached_volumes: BTreeSet<String>,
 }
 
 impl NodeView {
@@ -52,6 +55,7 @@ impl NodeView {
             let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
             conditions.any(|condition| condition.type_ == kind && condition.status == "True")
         };
+        let attached = node.status.iter().flat_map(|status| status.volumes_attached.iter().flatten());
         Self {
             name: node.name_any(),
             labels: node.labels().clone(),
@@ -59,6 +63,8 @@ impl NodeView {
             allocatable: extended.chain(own).collect(),
             pressures: PRESSURES.into_iter().filter(|kind| holds(kind)).collect(),
             is_ready: holds("Ready"),
+            uid: node.uid().unwrap_or_default(),
+            attached_volumes: attached.map(|volume| volume.name.clone()).collect(),
         }
     }
 
@@ -120,7 +126,8 @@ impl Demand {
     pub fn new(pod: &Pod) -> Self {
         let spec = model::spec(pod);
         let requests = pod_requests(&spec).into_iter().map(|(name, quantity)| (amount(&name, quantity), name));
-        let requests = requests.filter(|(amount, _)| *amount > 0).map(|(amount, name)| (name, amount));
+        let requests = requests.filter(|(amount, name)| *amount > 0 && !model::is_claimed_resource(pod, name));
+        let requests = requests.map(|(amount, name)| (name, amount));
         let mut ports = host_ports(&spec);
         ports.sort();
         Self { requests: requests.chain([("pods".to_owned(), 1)]).collect(), ports }

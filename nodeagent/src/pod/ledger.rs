@@ -135,6 +135,13 @@ impl Ledger {
         }
     }
 
+    /// Has the pod's worker look at its pod again.
+    pub fn wake(&self, uid: &str) {
+        if let Some(entry) = self.entries.lock().get(uid) {
+            entry.wake.notify_one();
+        }
+    }
+
     /// The pods that are admitted and have not stopped, with their allocated resources.
     pub fn active(&self) -> Vec<Arc<Pod>> {
         self.entries.lock().values().filter_map(|entry| Some(Arc::clone(&entry.room.as_ref()?.0))).collect()

@@ -151,6 +151,20 @@ pub fn spec(pod: &Pod) -> Cow<'_, PodSpec> {
     pod.spec.as_ref().map_or_else(|| Cow::Owned(PodSpec::default()), Cow::Borrowed)
 }
 
+/// Whether a container mounts the volume, or has it as a device.
+pub fn uses_volume(pod: &Pod, volume: &str) -> bool {
+    all_slots(pod).iter().any(|slot| {
+        slot.container.volume_mounts.iter().flatten().any(|mount| mount.name == volume)
+            || slot.container.volume_devices.iter().flatten().any(|device| device.name == volume)
+    })
+}
+
+/// Whether the scheduler has met the pod's request for an extended resource with a ResourceClaim (KEP-5004).
+pub fn is_claimed_resource(pod: &Pod, resource: &str) -> bool {
+    let claim = pod.status.as_ref().and_then(|status| status.extended_resource_claim_status.as_ref());
+    claim.is_some_and(|claim| claim.request_mappings.iter().any(|mapping| mapping.resource_name == resource))
+}
+
 pub fn host_network(pod: &Pod) -> bool {
     pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false)
 }

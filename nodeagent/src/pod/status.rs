@@ -116,6 +116,7 @@ impl Generator<'_> {
         let actual = running.and_then(|running| self.view.tracked.allocation.actual(&running.id));
         ApiContainerStatus {
             allocated_resources: allocated.requests.clone(),
+            allocated_resources_status: self.view.tracked.device_health.get(slot.name()).filter(|all| !all.is_empty()).cloned(),
             resources: (slot.role != Role::Ephemeral).then(|| actual.cloned().unwrap_or(allocated)),
             stop_signal: slot.container.lifecycle.as_ref().and_then(|lifecycle| lifecycle.stop_signal.clone()),
             volume_mounts: slot.container.volume_mounts.as_ref().map(|all| all.iter().map(|one| self.mount(one)).collect()),

@@ -3,6 +3,7 @@
 use std::{borrow::Cow, collections::BTreeMap, fmt};
 
 use jiff::Timestamp;
+use k8s_openapi::api::core::v1::ResourceStatus;
 use trireme_containers::runtime::ContainerStatus;
 
 use crate::pod::{allocation::Allocation, backoff::Backoff};
@@ -20,6 +21,8 @@ pub struct TrackedPod {
     /// The message of the condition `DisruptionTarget`, if the node ends the pod.
     pub disruption: Option<String>,
     pub allocation: Allocation,
+    /// By the name of a container.
+    pub device_health: BTreeMap<String, Vec<ResourceStatus>>,
     /// Set when the worker has begun to stop the pod.
     pub termination: Option<Termination>,
 }
@@ -52,6 +55,12 @@ pub struct TrackedContainer {
 pub struct Waiting {
     pub reason: WaitReason,
     pub message: String,
+}
+
+impl Waiting {
+    pub fn misconfigured(message: String) -> Self {
+        Self { reason: WaitReason::CreateContainerConfigError, message }
+    }
 }
 
 /// The names are those in a pod's status.

@@ -23,8 +23,11 @@ pub struct TokenKey {
 
 impl TokenKey {
     pub fn of(source: &ServiceAccountTokenProjection) -> Self {
-        let audience = source.audience.clone().filter(|audience| !audience.is_empty());
-        Self { audience, seconds: source.expiration_seconds.unwrap_or(3600) }
+        Self::new(source.audience.as_deref(), source.expiration_seconds)
+    }
+
+    pub fn new(audience: Option<&str>, seconds: Option<i64>) -> Self {
+        Self { audience: audience.filter(|audience| !audience.is_empty()).map(str::to_owned), seconds: seconds.unwrap_or(3600) }
     }
 }
 
@@ -59,6 +62,17 @@ pub async fn current(client: &Client, pod: &Pod, key: &TokenKey, known: &Tokens,
 }
 
 async fn request(client: &Client, pod: &Pod, key: &TokenKey, now: Timestamp) -> Result<Token, String> {
+    let answer = issue(client, pod, key).await?;
+    // The server may shorten the lifetime. Unlike the time of expiry, it does not depend on the server's clock.
+    let seconds = answer.spec.and_then(|spec| spec.expiration_seconds).unwrap_or(key.seconds);
+    Ok(Token::new(answer.status.and_then(|status| status.token).ok_or("the answer has no token")?, now, seconds))
+}
+
+/// Asks the API server for a new token that ends with the pod.
+///
+/// # Errors
+/// Why there is none.
+pub async fn issue(client: &Client, pod: &Pod, key: &TokenKey) -> Result<TokenRequest, String> {
     let accounts: Api<ServiceAccount> = Api::namespaced(client.clone(), pod.metadata.namespace.as_deref().unwrap_or_default());
     let spec = spec(pod);
     let options = PostParams::default();
@@ -77,10 +91,7 @@ async fn request(client: &Client, pod: &Pod, key: &TokenKey, now: Timestamp) -> 
     };
     let requesting = accounts.create_token_request(spec.service_account_name.as_deref().unwrap_or("default"), &options, &request);
     let answer = tokio::time::timeout(REQUEST_TIMEOUT, requesting).await.map_err(|_| "the API server did not answer in time")?;
-    let answer = answer.map_err(|error| error.to_string())?;
-    // The server may shorten the lifetime. Unlike the time of expiry, it does not depend on the server's clock.
-    let seconds = answer.spec.and_then(|spec| spec.expiration_seconds).unwrap_or(key.seconds);
-    Ok(Token::new(answer.status.and_then(|status| status.token).ok_or("the answer has no token")?, now, seconds))
+    answer.map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::{
     sync::Arc,
 };
 
-use k8s_openapi::api::core::v1::{ContainerPort, Pod, VolumeDevice, VolumeMount};
+use k8s_openapi::api::core::v1::{Container, ContainerPort, Pod, VolumeDevice, VolumeMount};
 use trireme_containers::{
     resolv_conf::read_resolv_conf,
     runtime::{
@@ -22,6 +22,7 @@ use super::{bandwidth, dns, dns::PodDns, environment::environment, hosts, user_n
 use crate::{
     capacity::machine::Machine,
     context::AgentContext,
+    drivers::folder,
     log,
     pod::{
         downward_api::DownwardApi,
@@ -34,10 +35,8 @@ use crate::{
     },
     references::{objects::ReferencedData, services::Services},
     volume::{
-        HOSTS_FILE, TERMINATION_LOGS,
-        claim::Claims,
-        nested,
-        plugin::{FetchedSources, PulledImage, VolumeContext},
+        HOSTS_FILE, TERMINATION_LOGS, nested,
+        plugin::{FetchedSources, VolumeContext},
         pod_directory, pods_directory,
         record::{Location, PROJECTED},
         setup::{PodVolumes, VolumeError, VolumeReport},
@@ -84,8 +83,9 @@ pub fn sandbox_config(agent: &AgentContext, pod: &Pod, attempt: u32) -> SandboxC
 fn volumes_directory(data_dir: &Path, pod: &Pod) -> Option<PathBuf> {
     let all = pods_directory(data_dir);
     let spec = model::spec(pod);
-    let mut host_paths = spec.volumes.iter().flatten().filter_map(|volume| volume.host_path.as_ref());
-    let sees_others = host_paths.any(|source| all.starts_with(&source.path) || Path::new(&source.path).starts_with(&all));
+    let sources = spec.volumes.iter().flatten().filter_map(|volume| volume.host_path.as_ref());
+    let mut host_paths = sources.map(|source| folder::host_path(data_dir, Path::new(&source.path)));
+    let sees_others = host_paths.any(|path| all.starts_with(&path) || path.starts_with(&all));
     (!sees_others).then(|| pod_directory(data_dir, &model::identity(pod).uid))
 }
 
@@ -138,11 +138,10 @@ pub async fn volumes(
     pod: &Arc<Pod>,
     referenced: &Arc<ReferencedData>,
     pod_ips: Vec<String>,
-    images: BTreeMap<String, PulledImage>,
+    fetched: FetchedSources,
 ) -> VolumeReport {
     let no_volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_ref()).is_none_or(Vec::is_empty);
     let Some(data_dir) = agent.config.data_dir.clone().filter(|_| !no_volumes) else { return VolumeReport::default() };
-    let claims = Claims { client: &agent.client, node: &agent.config.name, data_dir: &data_dir, pod }.resolve().await;
     let agent = Arc::clone(agent);
     let pod = Arc::clone(pod);
     let referenced = Arc::clone(referenced);
@@ -153,7 +152,7 @@ pub async fn volumes(
             uid: pod.metadata.uid.as_deref().unwrap_or_default(),
             downward: DownwardApi { pod: &pod, capacity: agent.allocatable, host_ips: &agent.facts.node_ips, pod_ips: &pod_ips },
             referenced: &referenced,
-            fetched: &FetchedSources { claims, images },
+            fetched: &fetched,
             machine: agent.config.machine,
             runtime_kind: agent.runtime.kind(),
             now: agent.clock.now(),
@@ -166,16 +165,17 @@ pub async fn volumes(
 }
 
 /// What the configuration of a container instance is built from.
-pub struct ContainerInputs<'a> {
-    pub pod: &'a Pod,
-    pub slot: &'a Slot<'a>,
+pub struct ContainerInputs {
+    pub pod: Arc<Pod>,
+    /// The container's name.
+    pub container: String,
     pub attempt: u32,
-    pub referenced: &'a ReferencedData,
+    pub referenced: Arc<ReferencedData>,
     /// The environment variables of the Services.
-    pub services: &'a BTreeMap<String, String>,
-    pub volumes: &'a PodVolumes,
-    pub pod_ips: &'a [String],
-    pub image: &'a Image,
+    pub services: BTreeMap<String, String>,
+    pub volumes: PodVolumes,
+    pub pod_ips: Vec<String>,
+    pub image: Image,
     /// The id of the container whose processes this one sees, if they share no process namespace anyway.
     pub target: Option<String>,
 }
@@ -184,11 +184,14 @@ pub struct ContainerInputs<'a> {
 ///
 /// # Errors
 /// The message of `CreateContainerConfigError`.
-pub fn container_config(agent: &AgentContext, from: &ContainerInputs<'_>) -> Result<ContainerConfig, String> {
-    let ContainerInputs { pod, slot, attempt, referenced, pod_ips, .. } = *from;
+pub fn container_config(agent: &AgentContext, from: &ContainerInputs) -> Result<ContainerConfig, String> {
+    let ContainerInputs { pod, referenced, pod_ips, .. } = from;
+    let attempt = from.attempt;
+    let slots = model::all_slots(pod);
+    let slot = slots.iter().find(|slot| slot.name() == from.container).ok_or("the pod has no such container")?;
     let container = &*slot.container;
     let downward = DownwardApi { pod, capacity: agent.allocatable, host_ips: &agent.facts.node_ips, pod_ips };
-    let environment = environment(container, downward, referenced, from.services, from.volumes)?;
+    let environment = environment(container, downward, referenced, &from.services, &from.volumes)?;
     let variables: BTreeMap<&str, &str> = environment.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let expand_all = |words: &Option<Vec<String>>| -> Vec<String> {
         words.iter().flatten().map(|word| expand(word, |name| variables.get(name).copied())).collect()
@@ -198,7 +201,7 @@ pub fn container_config(agent: &AgentContext, from: &ContainerInputs<'_>) -> Res
         *profile = data_dir.join("seccomp").join(&*profile);
     }
     security.supplemental_groups.extend(from.volumes.values().filter_map(|record| record.claim.as_ref()?.group));
-    security::verify_non_root(pod, container, &security, Some(from.image))?;
+    security::verify_non_root(pod, container, &security, Some(&from.image))?;
     Ok(ContainerConfig {
         name: container.name.clone(),
         attempt,
@@ -206,8 +209,10 @@ pub fn container_config(agent: &AgentContext, from: &ContainerInputs<'_>) -> Res
         command: expand_all(&container.command),
         args: expand_all(&container.args),
         working_directory: container.working_dir.clone().filter(|folder| !folder.is_empty()),
-        mounts: mounts(agent, from, &variables)?,
-        devices: devices(agent, from)?,
+        mounts: mounts(agent, from, container, &variables)?,
+        devices: devices(agent, from, container)?,
+        host_devices: Vec::new(),
+        cdi_devices: Vec::new(),
         environment,
         resources: resources::container_resources(pod, container, agent.capacity.memory_bytes, &agent.facts.huge_pages),
         security,
@@ -238,9 +243,13 @@ fn labels(pod: &Pod, slot: &Slot<'_>) -> BTreeMap<String, String> {
     .into()
 }
 
-fn mounts(agent: &AgentContext, from: &ContainerInputs<'_>, variables: &BTreeMap<&str, &str>) -> Result<Vec<Mount>, String> {
+fn mounts(
+    agent: &AgentContext,
+    from: &ContainerInputs,
+    container: &Container,
+    variables: &BTreeMap<&str, &str>,
+) -> Result<Vec<Mount>, String> {
     let Some(data_dir) = &agent.config.data_dir else { return Ok(Vec::new()) };
-    let container = &*from.slot.container;
     let mut mounts = Vec::new();
     for (number, wanted) in container.volume_mounts.iter().flatten().enumerate() {
         let record = from
@@ -281,7 +290,7 @@ fn mounts(agent: &AgentContext, from: &ContainerInputs<'_>, variables: &BTreeMap
             },
         });
     }
-    let identity = model::identity(from.pod);
+    let identity = model::identity(&from.pod);
     let folder = pod_directory(data_dir, &identity.uid);
     let failed = |what: &str, error: io::Error| format!("failed to create the {what} of container {:?}: {error}", container.name);
     let is_free = |path: &str, mounts: &[Mount]| !mounts.iter().any(|mount| mount.container_path == Path::new(path));
@@ -302,14 +311,14 @@ fn mounts(agent: &AgentContext, from: &ContainerInputs<'_>, variables: &BTreeMap
     Ok(mounts)
 }
 
-fn devices(agent: &AgentContext, from: &ContainerInputs<'_>) -> Result<Vec<BlockDevice>, String> {
+fn devices(agent: &AgentContext, from: &ContainerInputs, container: &Container) -> Result<Vec<BlockDevice>, String> {
     let device = |wanted: &VolumeDevice| {
         let record = from.volumes.get(&wanted.name).filter(|record| record.is_raw_block());
         let why = || format!("volume {} has volumeMode Filesystem, but is specified in volumeDevices", wanted.name);
         let Location { path, read_only, .. } = record.ok_or_else(why)?.location.clone();
         Ok(BlockDevice { host_path: path, container_path: PathBuf::from(&wanted.device_path), read_only })
     };
-    from.slot.container.volume_devices.iter().flatten().filter(|_| agent.config.data_dir.is_some()).map(device).collect()
+    container.volume_devices.iter().flatten().filter(|_| agent.config.data_dir.is_some()).map(device).collect()
 }
 
 fn file_mount(host_path: PathBuf, container_path: &str) -> Mount {
@@ -324,9 +333,9 @@ fn sub_path(wanted: &VolumeMount, variables: &BTreeMap<&str, &str>) -> Result<Op
     }
 }
 
-fn hosts_file(agent: &AgentContext, from: &ContainerInputs<'_>, folder: &Path) -> io::Result<PathBuf> {
-    let node_hosts = if model::host_network(from.pod) { node_hosts(agent) } else { String::new() };
-    let text = hosts::content(from.pod, from.pod_ips, &agent.config.cluster_domain, &node_hosts);
+fn hosts_file(agent: &AgentContext, from: &ContainerInputs, folder: &Path) -> io::Result<PathBuf> {
+    let node_hosts = if model::host_network(&from.pod) { node_hosts(agent) } else { String::new() };
+    let text = hosts::content(&from.pod, &from.pod_ips, &agent.config.cluster_domain, &node_hosts);
     fs::create_dir_all(folder)?;
     let path = folder.join(HOSTS_FILE);
     // The file is only written if it has changed, as running containers have mounted it.

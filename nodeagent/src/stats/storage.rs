@@ -19,6 +19,7 @@ use crate::{
     log,
     volume::{
         self,
+        remote::manager::RemoteVolumes,
         usage::{Medium, VolumeUsage},
     },
 };
@@ -74,6 +75,7 @@ impl PodStorage {
 pub struct StorageMeter {
     runtime: Arc<dyn Runtime>,
     data_dir: Option<PathBuf>,
+    remote: Option<Arc<RemoteVolumes>>,
     ephemeral: Cache<PodStorage>,
     /// Separate, so that a large database does not delay the checks of limits.
     persistent: Cache<Vec<VolumeUsage>>,
@@ -81,8 +83,13 @@ pub struct StorageMeter {
 
 impl StorageMeter {
     /// Results are kept for at least `min_age`.
-    pub fn new(runtime: Arc<dyn Runtime>, data_dir: Option<PathBuf>, min_age: Duration) -> Self {
-        Self { runtime, data_dir, ephemeral: Cache::new(min_age), persistent: Cache::new(min_age) }
+    pub fn new(
+        runtime: Arc<dyn Runtime>,
+        data_dir: Option<PathBuf>,
+        remote: Option<Arc<RemoteVolumes>>,
+        min_age: Duration,
+    ) -> Self {
+        Self { runtime, data_dir, remote, ephemeral: Cache::new(min_age), persistent: Cache::new(min_age) }
     }
 
     pub async fn disks(&self) -> Disks {
@@ -101,10 +108,16 @@ impl StorageMeter {
     }
 
     pub async fn persistent(&self, uid: &str) -> Vec<VolumeUsage> {
-        let Some(data_dir) = self.data_dir.clone() else { return Vec::new() };
+        let (Some(data_dir), Some(remote)) = (self.data_dir.clone(), self.remote.clone()) else { return Vec::new() };
         let pod = uid.to_owned();
-        let measure = move || volume::usage::of_pod(&data_dir, &pod, &[Medium::Persistent]);
-        self.persistent.get(uid, async { spawn_blocking(measure).await.unwrap_or_default() }).await.unwrap_or_default()
+        let measure = async move {
+            let mut all = remote.measure(&pod).await;
+            all.extend(
+                spawn_blocking(move || volume::usage::of_pod(&data_dir, &pod, &[Medium::Persistent])).await.unwrap_or_default(),
+            );
+            all
+        };
+        self.persistent.get(uid, measure).await.unwrap_or_default()
     }
 
     /// Forgets the other pods.

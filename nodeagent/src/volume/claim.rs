@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use trireme_controlloop::error::message;
 use trireme_placement::{
     nodes::NodeTerm,
-    volumes::{ClaimExt, VolumeExt, check_ephemeral_owner},
+    volumes::{ClaimExt, VolumeExt, check_ephemeral_owner, migration::translate_object},
 };
 
 use super::{
@@ -28,6 +28,7 @@ pub struct Claims<'a> {
     pub client: &'a Client,
     pub node: &'a str,
     pub data_dir: &'a Path,
+    pub provisioner: &'a Provisioner,
     pub pod: &'a Pod,
 }
 
@@ -65,9 +66,9 @@ impl Claims<'_> {
         let persistent = Api::all(self.client.clone()).get(volume_name).await.map_err(failed("PV"))?;
         let node = Api::all(self.client.clone()).get(self.node).await.map_err(failed("the node"))?;
         check_volume(&persistent, &claim, &node)?;
-        let mut spec = Box::new(persistent.spec.clone().unwrap_or_default());
-        let provisioner = Provisioner::new(self.client, self.node, self.data_dir);
-        if let Some(folder) = provisioner.prepare(&persistent, &claim.uid().unwrap_or_default()).await? {
+        let translated = translate_object(&persistent).transpose().map_err(|error| error.to_string())?;
+        let mut spec = Box::new(translated.or_else(|| persistent.spec.clone()).unwrap_or_default());
+        if let Some(folder) = self.provisioner.prepare(&persistent, &claim).await? {
             spec.local.get_or_insert_default().path = folder.to_string_lossy().into_owned();
         }
         let group = persistent.annotations().get(GROUP_ANNOTATION).and_then(|group| group.parse().ok());

@@ -1,9 +1,11 @@
 //! A pod's volumes on the node. The folders are the kubelet's: `pods/<uid>/volumes/kubernetes.io~<kind>/<name>`.
 //!
-//! Start with `plugin.rs`, then read `setup.rs` and one file of `plugins/`.
+//! Start with `plugin.rs`, then read `setup.rs` and one file of `plugins/`. Volumes whose data are not on the node are in
+//! `remote/`.
 
 pub mod atomic;
 pub mod claim;
+mod disk;
 mod mount;
 pub mod nested;
 pub mod ownership;
@@ -12,8 +14,10 @@ pub mod plugin;
 pub mod plugins;
 pub mod provisioner;
 pub mod record;
+pub mod remote;
 pub mod setup;
 pub mod shared_mount;
+mod size_limit;
 pub mod subpath;
 pub mod tmpfs;
 pub mod usage;
@@ -28,9 +32,17 @@ use std::{
 pub const HOSTS_FILE: &str = "etc-hosts";
 pub const TERMINATION_LOGS: &str = "containers";
 
+/// In the folder of the provisioned volumes.
+const PROVISIONER_RECORDS: &str = ".claims";
+
 /// The folder of all pods.
 pub fn pods_directory(data_dir: &Path) -> PathBuf {
     data_dir.join("pods")
+}
+
+/// The folders in which volumes are mounted.
+pub fn mount_directories(data_dir: &Path) -> [PathBuf; 2] {
+    [pods_directory(data_dir), data_dir.join(crate::drivers::folder::PLUGINS)]
 }
 
 /// Creates the folder of all pods. Limits its mode to root and root's group, as it contains Secrets.

@@ -50,7 +50,7 @@ impl MountOptions {
 
 /// Binds a folder, without the mounts in it.
 pub fn folder(source: &Path, target: &Path, options: &MountOptions) -> io::Result<()> {
-    staged(target, options.flags, |stage| bind(source, stage))
+    staged(target, options.flags, |stage| Ok(bind(source, stage)?))
 }
 
 /// Mounts the file system of a device. The kernel shares it between all mounts of the device, of which some may be read-only.
@@ -58,12 +58,12 @@ pub fn device(source: &Path, file_system: &str, target: &Path, options: &MountOp
     let data = options.others.join(",");
     let attach = |stage: &Path, flags| mount(Some(source), stage, Some(file_system), flags, Some(data.as_str()));
     // The second attempt is for a device that cannot be written.
-    staged(target, options.flags, |stage| attach(stage, MsFlags::empty()).or_else(|_| attach(stage, options.flags)))
+    staged(target, options.flags, |stage| Ok(attach(stage, MsFlags::empty()).or_else(|_| attach(stage, options.flags))?))
 }
 
 /// Prepares a mount next to `target` and then binds it there. A new mount propagates to the namespace of the pod's sandbox, but
 /// later changes of its flags do not.
-fn staged(target: &Path, flags: MsFlags, attach: impl FnOnce(&Path) -> nix::Result<()>) -> io::Result<()> {
+pub fn staged(target: &Path, flags: MsFlags, attach: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
     let stage = target.with_extension("new");
     unmount(&stage)?;
     fs::create_dir_all(&stage)?;
@@ -75,11 +75,11 @@ fn staged(target: &Path, flags: MsFlags, attach: impl FnOnce(&Path) -> nix::Resu
         let before = statvfs(&stage)?.flags();
         let inherited: MsFlags = INHERITED.iter().filter(|(flag, _)| before.contains(*flag)).map(|(_, flag)| *flag).collect();
         change(MsFlags::MS_REMOUNT | MsFlags::MS_BIND | flags | inherited)?;
-        bind(&stage, target)
+        Ok(bind(&stage, target)?)
     });
     unmount(&stage)?;
     fs::remove_dir(&stage)?;
-    Ok(mounted?)
+    mounted
 }
 
 fn bind(source: &Path, target: &Path) -> nix::Result<()> {

@@ -43,6 +43,10 @@ impl FsGroup {
         Some(Self { group: u32::try_from(context.fs_group?).ok()?, policy })
     }
 
+    pub fn id(self) -> u32 {
+        self.group
+    }
+
     /// Lets the group read the files that the agent has written.
     pub fn allow_reading(self, folder: &Path) -> io::Result<()> {
         self.change(&File::open(folder)?, 0o440, 0)

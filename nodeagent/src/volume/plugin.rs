@@ -1,4 +1,4 @@
-//! The interface of a kind of volume. All calls block.
+//! The interface of a kind of volume on the node itself. All calls block.
 
 use std::{
     collections::BTreeMap,
@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     capacity::machine::Machine,
+    drivers::error::DriverError,
     pod::{downward_api::DownwardApi, resources::pod_resources},
     references::objects::ReferencedData,
 };
@@ -85,6 +86,8 @@ pub struct FetchedSources {
     /// The error is the reason why the claim cannot be used.
     pub claims: BTreeMap<String, Result<ClaimedVolume, String>>,
     pub images: BTreeMap<String, PulledImage>,
+    /// The remote volumes, which are set up by now.
+    pub remote: BTreeMap<String, Result<VolumeRecord, DriverError>>,
 }
 
 pub struct PulledImage {

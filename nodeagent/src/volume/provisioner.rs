@@ -1,8 +1,9 @@
 //! The node's half of the built-in provisioner (see [`trireme_placement::local_volumes`]).
 //!
 //! ```text
-//! volumes/<volume>          the data
-//! volumes/.claims/<volume>  the uid of the claim that has mounted it last, as in the volume's annotation `CREATED`
+//! volumes/<volume>                the data: a file with a file system of the claim's size, or else a folder
+//! volumes/.claims/<volume>        the uid of the claim that has mounted it last, as in the volume's annotation `CREATED`
+//! volumes/.claims/.size-<volume>  the size of that file system
 //! ```
 //! Only a PersistentVolume that says so makes the agent remove a folder. A missing one never does.
 
@@ -17,7 +18,7 @@ use std::{
 };
 
 use futures::StreamExt;
-use k8s_openapi::api::core::v1::PersistentVolume;
+use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use kube::{
     Api, Client, ResourceExt,
     api::{ListParams, Patch, PatchParams},
@@ -28,13 +29,15 @@ use trireme_containers::files::{blocking, remove_tree, write_atomically};
 use trireme_controlloop::{
     ControllerError, EventKind, Next, Recorder, Update, WorkQueue, error::Doing, object_stream::follow, retry::Retry, run_workers,
 };
-use trireme_placement::local_volumes::{CREATED, EMPTIED, NODE_LABEL, discarded_claim, is_to_be_emptied};
+use trireme_placement::{
+    local_volumes::{CREATED, EMPTIED, NODE_LABEL, discarded_claim, is_to_be_emptied},
+    volumes::storage_bytes,
+};
 
-use super::record::VolumeRecord;
+use super::{PROVISIONER_RECORDS as CLAIMS, record::VolumeRecord, size_limit::VolumeFile};
 
 /// A pod that was deleted by force can outlive its claim.
 const IN_USE_RETRY: Duration = Duration::from_secs(2);
-const CLAIMS: &str = ".claims";
 
 /// The folder of the node's provisioned volumes.
 pub fn directory(data_dir: &Path) -> PathBuf {
@@ -46,18 +49,28 @@ pub struct Provisioner {
     volumes: Api<PersistentVolume>,
     node: String,
     data_dir: PathBuf,
+    recorder: Recorder,
+    size_limits: SizeLimits,
+}
+
+/// Whether new volumes get a file system of their claim's size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SizeLimits {
+    Enforced,
+    Disabled,
 }
 
 impl Provisioner {
-    pub fn new(client: &Client, node: &str, data_dir: &Path) -> Self {
-        Self { volumes: Api::all(client.clone()), node: node.to_owned(), data_dir: data_dir.to_owned() }
+    pub fn new(client: &Client, node: &str, data_dir: &Path, recorder: Recorder, size_limits: SizeLimits) -> Self {
+        Self { volumes: Api::all(client.clone()), node: node.to_owned(), data_dir: data_dir.to_owned(), recorder, size_limits }
     }
 
-    /// Returns the folder of a provisioned volume, and creates it at the first use. `None` for other volumes.
+    /// Returns the path of a provisioned volume, and creates it at the first use. `None` for other volumes.
     ///
     /// # Errors
     /// The reason for the event `FailedMount`.
-    pub async fn prepare(&self, volume: &PersistentVolume, claim_uid: &str) -> Result<Option<PathBuf>, String> {
+    pub async fn prepare(&self, volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Result<Option<PathBuf>, String> {
+        let claim_uid = claim.metadata.uid.as_deref().unwrap_or_default();
         let Some(node) = provisioned_on(volume) else { return Ok(None) };
         if node != self.node {
             return Err(format!("the volume's data is on node {node}"));
@@ -74,7 +87,12 @@ impl Provisioner {
         check_last_claim(&folder, &claim_file, [created.map(String::as_str), Some(claim_uid)]).map_err(|why| why.to_string())?;
         let all = directory(&self.data_dir);
         let own = folder.clone();
-        blocking(move || create_folder(&all, &own)).await.map_err(failed)?;
+        let limit = size_of(volume).filter(|_| self.size_limits == SizeLimits::Enforced);
+        if let Some(why) = blocking(move || create(&all, &own, limit)).await.map_err(failed)? {
+            let text = format!("The size of this claim is not enforced on node {}: {why}", self.node);
+            self.recorder.event(claim, EventKind::Warning, "SizeNotEnforced", text);
+        }
+        self.grow(volume).await;
         if created.is_none_or(|uid| uid != claim_uid) {
             let change = json!({ "uid": volume.uid(), "annotations": { CREATED: claim_uid } });
             self.patch_metadata(volume, change).await.map_err(|error| error.to_string())?;
@@ -86,8 +104,8 @@ impl Provisioner {
         Ok(Some(folder))
     }
 
-    /// Removes the folders of released volumes until `shutdown`.
-    pub async fn reclaim_all(self, recorder: Recorder, seed: u64, shutdown: CancellationToken) {
+    /// Grows the volumes whose claims have grown, and removes the data of released ones, until `shutdown`.
+    pub async fn run(self, seed: u64, shutdown: CancellationToken) {
         let queue = WorkQueue::new("local-volumes", seed);
         let selection = ListParams::default().labels(&self.selector());
         let updates = follow::<PersistentVolume>(
@@ -95,35 +113,40 @@ impl Provisioner {
             selection,
             Retry::new("PersistentVolume", seed),
         );
+        let data_dir = self.data_dir.clone();
+        let must_grow = |volume: &PersistentVolume| {
+            size_of(volume).is_some_and(|bytes| VolumeFile(&directory(&data_dir).join(volume.name_any())).is_smaller_than(bytes))
+        };
         let watch = async {
             let mut updates = pin!(updates);
             while let Some(update) = updates.next().await {
                 if let Update::Present(volume) = update
-                    && is_to_be_emptied(&volume)
+                    && (is_to_be_emptied(&volume) || must_grow(&volume))
                 {
                     queue.add(volume.name_any());
                 }
             }
         };
-        let reclaim = move |name: String| {
+        let reconcile = move |name: String| {
             let provisioner = self.clone();
-            let recorder = recorder.clone();
-            async move { provisioner.reclaim(&name, &recorder).await }
+            async move { provisioner.reconcile(&name).await }
         };
         tokio::select! {
             () = watch => {}
-            () = run_workers(Arc::clone(&queue), 1, shutdown, reclaim) => {}
+            () = run_workers(Arc::clone(&queue), 1, shutdown, reconcile) => {}
         }
     }
 
-    async fn reclaim(&self, name: &str, recorder: &Recorder) -> Result<Next, ControllerError> {
+    async fn reconcile(&self, name: &str) -> Result<Next, ControllerError> {
         // The watch may be behind, and the policy may be `Retain` by now. A node can get only the volumes of its pods, so it lists.
         let selection = ListParams::default().labels(&self.selector()).fields(&format!("metadata.name={name}"));
         let listed = self.volumes.list(&selection).await.doing(|| format!("read volume {name}"))?;
         let volume = listed.into_iter().find(|volume| volume.name_any() == name);
-        let Some(volume) = volume.filter(|volume| is_to_be_emptied(volume) && provisioned_on(volume) == Some(&self.node)) else {
+        let Some(volume) = volume.filter(|volume| provisioned_on(volume) == Some(&self.node)) else { return Ok(Next::Done) };
+        if !is_to_be_emptied(&volume) {
+            self.grow(&volume).await;
             return Ok(Next::Done);
-        };
+        }
         let provisioner = self.clone();
         let released = volume.clone();
         match blocking(move || provisioner.remove_folder(&released)).await {
@@ -134,9 +157,21 @@ impl Provisioner {
             }
             Ok(later) => Ok(later),
             Err(error) => {
-                recorder.event(&volume, EventKind::Warning, "VolumeFailedDelete", error.to_string());
+                self.recorder.event(&volume, EventKind::Warning, "VolumeFailedDelete", error.to_string());
                 Ok(Next::Retry)
             }
+        }
+    }
+
+    /// A volume that cannot grow now stays usable. Its next pod tries again.
+    async fn grow(&self, volume: &PersistentVolume) {
+        let (path, _) = self.paths(volume);
+        let Some(bytes) = size_of(volume).filter(|bytes| VolumeFile(&path).is_smaller_than(*bytes)) else { return };
+        if let Err(error) = blocking(move || VolumeFile(&path).grow(bytes)).await
+            && let Some(claim) = volume.spec.as_ref().and_then(|spec| spec.claim_ref.clone())
+        {
+            let text = format!("The volume keeps its old size; its next pod tries again: {error}");
+            self.recorder.event_about(claim, EventKind::Warning, "FileSystemResizeFailed", text);
         }
     }
 
@@ -152,6 +187,7 @@ impl Provisioner {
             // After a power failure, the next claim of a recycled volume must not find the old data.
             File::open(directory(&self.data_dir))?.sync_all()?;
         }
+        VolumeFile(&folder).remove_records()?;
         remove_tree(&claim_file).map(|()| Next::Done)
     }
 
@@ -188,19 +224,28 @@ fn check_last_claim(folder: &Path, claim_file: &Path, known: [Option<&str>; 2]) 
     Ok(())
 }
 
-/// Every user of a pod can write to the folder. The other users of the machine cannot reach it.
-fn create_folder(all: &Path, folder: &Path) -> io::Result<()> {
+fn size_of(volume: &PersistentVolume) -> Option<u64> {
+    u64::try_from(storage_bytes(volume.spec.as_ref()?.capacity.as_ref())).ok().filter(|bytes| *bytes > 0)
+}
+
+/// Creates a volume unless it exists. Returns why it has no size limit although it should. Every user of a pod can write to it. The
+/// other users of the machine cannot reach it.
+fn create(all: &Path, path: &Path, limit: Option<u64>) -> io::Result<Option<String>> {
     static CREATING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
     let _lock = CREATING.lock();
     DirBuilder::new().recursive(true).mode(0o700).create(all.join(CLAIMS))?;
-    if folder.try_exists()? {
-        return Ok(());
+    if path.try_exists()? {
+        return Ok(limit.filter(|_| path.is_dir()).map(|_| "the volume was created as a folder".to_owned()));
     }
     fs::set_permissions(all, fs::Permissions::from_mode(0o700))?;
     let unfinished = all.join(CLAIMS).join(".new");
-    fs::create_dir_all(&unfinished)?;
-    fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o777))?;
-    fs::rename(unfinished, folder)?;
+    let failure = limit.and_then(|bytes| VolumeFile(path).create(bytes).err());
+    if !path.try_exists()? {
+        fs::create_dir_all(&unfinished)?;
+        fs::set_permissions(&unfinished, fs::Permissions::from_mode(0o777))?;
+        fs::rename(unfinished, path)?;
+    }
     // A database flushes its own files, but not the folders above them.
-    all.ancestors().take(2).try_for_each(|folder| File::open(folder)?.sync_all())
+    all.ancestors().take(2).try_for_each(|folder| File::open(folder)?.sync_all())?;
+    Ok(failure.map(|error| format!("it needs xfsprogs, XFS and loop devices: {error}")))
 }

@@ -7,7 +7,9 @@ use std::{
 };
 
 use k8s_openapi::api::core::v1::PersistentVolumeSpec;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use trireme_containers::files::{remove_tree, write_atomically};
 
 use super::{names_in, pod_directory, pods_directory};
 
@@ -24,6 +26,28 @@ pub struct VolumeRecord {
     pub claim: Option<ClaimedVolume>,
     /// False until the volume of a claim has been set up completely for the first time.
     pub is_ready: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remote: Option<RemoteVolume>,
+}
+
+/// What the agent needs to undo its steps for a volume whose data are not on the node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RemoteVolume {
+    /// Also for a volume that its pod describes itself.
+    pub spec: Box<PersistentVolumeSpec>,
+    /// Whether a CSI driver creates it for the pod, and deletes it with the pod.
+    pub is_ephemeral: bool,
+    /// Whether the control plane gives it to the node.
+    pub is_attached: bool,
+    pub progress: Progress,
+}
+
+/// The last step that may have had an effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Progress {
+    None,
+    Staged,
+    Published,
 }
 
 /// What containers get of a volume.
@@ -70,14 +94,36 @@ impl VolumeRecord {
         self.claim.as_ref().is_some_and(ClaimedVolume::is_raw_block)
     }
 
-    /// Does not wait for the disk, which would slow down every pod's start. A power failure also ends all mounts.
+    /// Does not wait for the disk, which would slow down every pod's start. A power failure also ends all mounts. But a
+    /// driver outlives it, so the record of a remote volume does wait.
     pub fn save(&self, data_dir: &Path, uid: &str) -> io::Result<()> {
         let folder = directory(data_dir, uid);
         let path = folder.join(&self.name);
         let unfinished = path.with_extension("new");
         fs::create_dir_all(folder)?;
+        if self.remote.is_some() {
+            return write_atomically(&path, &serde_json::to_vec(self)?);
+        }
         fs::write(&unfinished, serde_json::to_vec(self)?)?;
         fs::rename(unfinished, path)
+    }
+
+    /// Saves a new record. The scheduler also checks `ReadWriteOncePod`, but it does not know a pod that was deleted by force and
+    /// still runs.
+    pub fn reserve(&self, data_dir: &Path, uid: &str) -> io::Result<()> {
+        static RESERVING: Mutex<()> = Mutex::new(());
+        let is_exclusive =
+            |claim: &&ClaimedVolume| claim.spec.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod");
+        let Some(claim) = self.claim.as_ref().filter(is_exclusive) else { return self.save(data_dir, uid) };
+        let _lock = RESERVING.lock();
+        if Self::any_of_volume(data_dir, &claim.volume_name, |other, _| other != uid)? {
+            return Err(io::Error::other("volume uses the ReadWriteOncePod access mode and is already in use by another pod"));
+        }
+        self.save(data_dir, uid)
+    }
+
+    pub fn remove(data_dir: &Path, uid: &str, name: &str) -> io::Result<()> {
+        remove_tree(&directory(data_dir, uid).join(name))
     }
 
     /// `None` if there is no record, or a power failure has damaged it.

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, io, path::Path};
 
 use k8s_openapi::api::core::v1::Volume;
-use parking_lot::Mutex;
 use serde_json::json;
 use trireme_containers::{files::remove_tree, mounts::unmount_under};
 
@@ -11,9 +10,9 @@ use super::{
     plugin::{Source, VolumeContext},
     plugins::PLUGINS,
     pod_directory,
-    record::{self, ClaimedVolume, VolumeRecord},
+    record::{self, VolumeRecord},
 };
-use crate::pod::model::all_slots;
+use crate::pod::model::uses_volume;
 
 /// The volumes of a pod that are ready, by name.
 pub type PodVolumes = BTreeMap<String, VolumeRecord>;
@@ -46,7 +45,7 @@ impl VolumeContext<'_> {
             let record = match self.set_up(volume) {
                 Ok(record) => Some(record),
                 // The kubelet does not even try such a volume.
-                Err(error) if error.kind() != io::ErrorKind::Unsupported && !self.is_used(volume) => None,
+                Err(error) if error.kind() != io::ErrorKind::Unsupported && !uses_volume(self.downward.pod, &volume.name) => None,
                 Err(error) => {
                     report.failures.push(VolumeError { volume: volume.name.clone(), message: error.to_string() });
                     self.usable_record(volume)
@@ -57,13 +56,6 @@ impl VolumeContext<'_> {
         report
     }
 
-    fn is_used(&self, volume: &Volume) -> bool {
-        all_slots(self.downward.pod).iter().any(|slot| {
-            slot.container.volume_mounts.iter().flatten().any(|mount| mount.name == volume.name)
-                || slot.container.volume_devices.iter().flatten().any(|device| device.name == volume.name)
-        })
-    }
-
     fn usable_record(&self, volume: &Volume) -> Option<VolumeRecord> {
         let record = VolumeRecord::load(self.data_dir, self.uid, &volume.name).ok()??;
         PLUGINS.iter().any(|plugin| plugin.name() == record.plugin && plugin.is_usable(&record)).then_some(record)
@@ -72,6 +64,9 @@ impl VolumeContext<'_> {
     fn set_up(&self, volume: &Volume) -> io::Result<VolumeRecord> {
         let claim = self.fetched.claims.get(&volume.name).cloned().transpose().map_err(io::Error::other)?;
         let source = Source { volume, claim: claim.as_ref() };
+        if let Some(remote) = self.fetched.remote.get(&volume.name) {
+            return remote.clone().map_err(|error| io::Error::other(format!("{}: {error}", type_of(source))));
+        }
         let located = PLUGINS.iter().find_map(|plugin| Some((plugin, plugin.locate(self, source)?)));
         let (plugin, location) = located.ok_or_else(|| unsupported(source))?;
         let known = VolumeRecord::load(self.data_dir, self.uid, &volume.name)?;
@@ -83,11 +78,12 @@ impl VolumeContext<'_> {
             location,
             claim: claim.clone(),
             is_ready,
+            remote: None,
         };
         if known.as_ref() != Some(&record) {
             // An attempt that failed may have mounted another PersistentVolume, or with other options.
             known.iter().filter(|known| !known.is_ready).try_for_each(tear_down_one)?;
-            self.reserve(&record)?;
+            record.reserve(self.data_dir, self.uid)?;
         }
         plugin.set_up(self, source, &record)?;
         if !record.is_ready {
@@ -96,28 +92,24 @@ impl VolumeContext<'_> {
         }
         Ok(record)
     }
-
-    /// Saves a new record. The scheduler also checks `ReadWriteOncePod`, but it does not know a pod that was deleted by force and
-    /// still runs.
-    fn reserve(&self, record: &VolumeRecord) -> io::Result<()> {
-        static RESERVING: Mutex<()> = Mutex::new(());
-        let is_exclusive =
-            |claim: &&ClaimedVolume| claim.spec.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod");
-        let Some(claim) = record.claim.as_ref().filter(is_exclusive) else { return record.save(self.data_dir, self.uid) };
-        let _lock = RESERVING.lock();
-        if VolumeRecord::any_of_volume(self.data_dir, &claim.volume_name, |uid, _| uid != self.uid)? {
-            return Err(io::Error::other("volume uses the ReadWriteOncePod access mode and is already in use by another pod"));
-        }
-        record.save(self.data_dir, self.uid)
-    }
 }
 
-fn unsupported(source: Source<'_>) -> io::Error {
+/// The name of the field that gives the volume its type.
+fn type_of(source: Source<'_>) -> String {
     let fields = source.persistent().map_or_else(|| json!(source.volume), |spec| json!(spec));
     let mut objects =
         fields.as_object().into_iter().flatten().filter(|(_, value)| value.is_object()).map(|(name, _)| name.as_str());
-    let kind = objects.find(|name| !["capacity", "claimRef", "nodeAffinity"].contains(name)).unwrap_or_default();
-    io::Error::new(io::ErrorKind::Unsupported, format!("volumes of type {kind:?} are not supported by this node"))
+    objects.find(|name| !["capacity", "claimRef", "nodeAffinity"].contains(name)).unwrap_or_default().to_owned()
+}
+
+fn unsupported(source: Source<'_>) -> io::Error {
+    let kind = type_of(source);
+    let message = match kind.as_str() {
+        "gitRepo" => "git-repo volume plugin has been disabled; instead of gitRepo, let an init container clone into an emptyDir"
+            .to_owned(),
+        _ => format!("volumes of type {kind:?} are not supported by this node or by Kubernetes 1.36; use a CSI driver"),
+    };
+    io::Error::new(io::ErrorKind::Unsupported, message)
 }
 
 fn tear_down_one(record: &VolumeRecord) -> io::Result<()> {
@@ -129,11 +121,23 @@ fn tear_down_one(record: &VolumeRecord) -> io::Result<()> {
 /// # Errors
 /// If something cannot be unmounted or removed. The records stay for the next attempt.
 pub fn release(data_dir: &Path, uid: &str) -> io::Result<()> {
-    VolumeRecord::of_pod(data_dir, uid)?.iter().try_for_each(tear_down_one)?;
+    let records = VolumeRecord::of_pod(data_dir, uid)?;
+    if let Some(record) = records.iter().find(|record| record.remote.is_some()) {
+        return Err(io::Error::other(format!("the volume {:?} must first be removed by its plug-in", record.name)));
+    }
+    records.iter().try_for_each(tear_down_one)?;
     let folder = pod_directory(data_dir, uid);
-    remove_with_mounts(&folder.join("volume-subpaths"))?;
+    release_sub_paths(&folder)?;
     remove_with_mounts(&folder.join("volumes"))?;
     remove_tree(&record::directory(data_dir, uid))
+}
+
+/// Blocking.
+///
+/// # Errors
+/// If something cannot be unmounted or removed.
+pub fn release_sub_paths(pod_folder: &Path) -> io::Result<()> {
+    remove_with_mounts(&pod_folder.join("volume-subpaths"))
 }
 
 /// Removes the volumes of a pod, then its folder. Blocking.
@@ -211,9 +215,13 @@ mod tests {
         fs::write(records["scratch"].location.path.join("kept"), "x").unwrap();
         assert_eq!(setup.set_up_all(volumes).ready, records);
         assert!(records["scratch"].location.path.join("kept").exists(), "setting up again keeps the content");
-        let unsupported: Volume = serde_json::from_value(json!({ "name": "x", "nfs": { "path": "/", "server": "s" } })).unwrap();
-        let refusal =
-            VolumeError { volume: "x".to_owned(), message: "volumes of type \"nfs\" are not supported by this node".to_owned() };
+        let unsupported: Volume =
+            serde_json::from_value(json!({ "name": "x", "glusterfs": { "path": "/", "endpoints": "s" } })).unwrap();
+        let refusal = VolumeError {
+            volume: "x".to_owned(),
+            message: "volumes of type \"glusterfs\" are not supported by this node or by Kubernetes 1.36; use a CSI driver"
+                .to_owned(),
+        };
         assert_eq!(setup.set_up_all(&[unsupported]).failures, [refusal]);
         tear_down(folder.path(), "u").unwrap();
         assert!(!pod_directory(folder.path(), "u").exists());

@@ -4,11 +4,11 @@ use std::{io, path::Path};
 
 use trireme_containers::{
     mounts::is_mount_point,
-    usage::{file_system, tree_usage},
+    usage::{FileSystem, file_system, tree_usage},
 };
 
 pub use super::record::Medium;
-use super::record::VolumeRecord;
+use super::record::{ClaimedVolume, VolumeRecord};
 
 /// Capacity and free space are those of the file system that contains the volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,11 +25,29 @@ pub struct VolumeUsage {
     pub inodes_free: u64,
 }
 
-/// Measures the volumes on these media. Leaves out those that fail, for example because they are being removed. Blocking.
+impl VolumeUsage {
+    /// For a volume that is a whole file system.
+    pub fn of_file_system(name: &str, claim: Option<&ClaimedVolume>, medium: Medium, whole: FileSystem) -> Self {
+        Self {
+            name: name.to_owned(),
+            claim: claim.map(|claim| claim.claim_name.clone()),
+            medium,
+            used_bytes: whole.used_bytes,
+            capacity_bytes: whole.capacity_bytes,
+            available_bytes: whole.available_bytes,
+            inodes_used: whole.inodes.saturating_sub(whole.inodes_free),
+            inodes: whole.inodes,
+            inodes_free: whole.inodes_free,
+        }
+    }
+}
+
+/// Measures the volumes on these media of the node. Leaves out those that fail, for example because they are being removed. Blocking.
 pub fn of_pod(data_dir: &Path, uid: &str, media: &[Medium]) -> Vec<VolumeUsage> {
     let records = VolumeRecord::of_pod(data_dir, uid).unwrap_or_default();
     let medium = |record: &VolumeRecord| record.location.medium.filter(|medium| record.is_ready && media.contains(medium));
-    records.iter().filter_map(|record| measure(record, medium(record)?).ok()).collect()
+    let records = records.iter().filter(|record| record.remote.is_none());
+    records.filter_map(|record| measure(record, medium(record)?).ok()).collect()
 }
 
 fn measure(record: &VolumeRecord, medium: Medium) -> io::Result<VolumeUsage> {
@@ -37,20 +55,10 @@ fn measure(record: &VolumeRecord, medium: Medium) -> io::Result<VolumeUsage> {
     let whole = file_system(path)?;
     let local = record.claim.as_ref().and_then(|claim| claim.spec.local.as_ref());
     let has_own_file_system = medium == Medium::Memory || local.is_some_and(|local| !Path::new(&local.path).is_dir());
-    let (used_bytes, inodes_used) = if has_own_file_system && is_mount_point(path)? {
-        (whole.used_bytes, whole.inodes.saturating_sub(whole.inodes_free))
-    } else {
-        tree_usage(path).map(|tree| (tree.bytes, tree.inodes))?
-    };
-    Ok(VolumeUsage {
-        name: record.name.clone(),
-        claim: record.claim.as_ref().map(|claim| claim.claim_name.clone()),
-        medium,
-        used_bytes,
-        capacity_bytes: whole.capacity_bytes,
-        available_bytes: whole.available_bytes,
-        inodes_used,
-        inodes: whole.inodes,
-        inodes_free: whole.inodes_free,
-    })
+    let usage = VolumeUsage::of_file_system(&record.name, record.claim.as_ref(), medium, whole);
+    if has_own_file_system && is_mount_point(path)? {
+        return Ok(usage);
+    }
+    let tree = tree_usage(path)?;
+    Ok(VolumeUsage { used_bytes: tree.bytes, inodes_used: tree.inodes, ..usage })
 }

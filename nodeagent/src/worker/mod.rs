@@ -15,6 +15,7 @@ mod steps;
 pub mod stop;
 mod terminate;
 pub mod termination_message;
+mod volumes;
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -82,7 +83,7 @@ pub fn new(
         identity,
         referenced: Arc::default(),
         volumes: None,
-        volume_retry: None,
+        retry: None,
         handled,
         desired: receiver,
         wake: Arc::clone(&wake),
@@ -132,9 +133,9 @@ impl Worker {
         }
         if self.tracked.termination == Some(Termination::Stopped) {
             if pod.metadata.deletion_timestamp.is_some() {
-                self.allow_deletion().await;
+                Box::pin(self.allow_deletion(&pod)).await;
             } else {
-                self.release_volumes().await;
+                Box::pin(self.release_volumes(&pod)).await;
             }
             return Ok(NextSync::AfterChange { wake_at: None });
         }
@@ -147,6 +148,9 @@ impl Worker {
         };
         self.probes.update(&pod, &observed);
         self.tracked.probe_results = self.probes.results();
+        if let Some(drivers) = &self.agent.drivers {
+            self.tracked.device_health = drivers.devices.health(&pod);
+        }
         match Box::pin(self.allocate(&pod, &observed, ending)).instrument(debug_span!("allocate")).await {
             Ok(Progress::None) => {}
             Ok(Progress::Made) | Err(Interrupted::Deleted) => return Ok(NextSync::Now),
@@ -180,8 +184,8 @@ impl Worker {
 
     /// Waits for a change of the pod, or until `wake_at`.
     async fn wait(&mut self, wake_at: Option<Timestamp>) -> Result<(), Finished> {
-        let resync = self.agent.config.resync_interval.min(self.volume_retry.unwrap_or(Duration::MAX));
-        self.volume_retry = self.volume_retry.map(|pause| pause.saturating_mul(2));
+        let resync = self.agent.config.resync_interval.min(self.retry.unwrap_or(Duration::MAX));
+        self.retry = self.retry.map(|pause| pause.saturating_mul(2));
         let until_wake =
             wake_at.map(|at| Duration::try_from(at.duration_since(self.agent.clock.now())).unwrap_or(Duration::ZERO));
         // One millisecond longer, so that `wake_at` has certainly passed.

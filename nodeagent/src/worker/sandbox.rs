@@ -1,46 +1,66 @@
 //! Creates a pod's sandbox, unless the pod asks for something that this node cannot give.
 
+use std::sync::Arc;
+
 use k8s_openapi::api::{core::v1::Pod, node::v1::RuntimeClass};
 use kube::Api;
 use trireme_containers::files::blocking;
 use trireme_controlloop::EventKind;
 
-use super::state::{Progress, Worker};
+use super::state::{Interrupted, Progress, Worker};
 use crate::{
+    devices,
     node::reporter::NO_POD_CIDR,
     pod::{model, security, sysctl, tracked::PodFailure},
     setup::{bandwidth, hosts, prepare, user_namespace},
 };
 
 impl Worker {
-    pub async fn run_sandbox(&mut self, pod: &Pod, attempt: u32) -> Progress {
+    pub async fn run_sandbox(&mut self, pod: &Arc<Pod>, attempt: u32) -> Result<Progress, Interrupted> {
         if let Some(refusal) = self.refusal(pod) {
             self.reject(pod, refusal);
-            return Progress::Made;
+            return Ok(Progress::Made);
         }
-        if model::spec(pod).resource_claims.iter().flatten().next().is_some() {
-            let text = "Failed to prepare dynamic resources: spec.resourceClaims is not supported by this node";
-            self.agent.recorder.pod(pod, EventKind::Warning, "FailedPrepareDynamicResources", text);
-            return Progress::None;
+        if !self.interruptible(Box::pin(self.get_devices(pod))).await? {
+            self.retry_soon();
+            return Ok(Progress::None);
         }
         let has_range = self.pod_cidrs.borrow_and_update().is_some() || !self.agent.runtime.needs_pod_cidrs();
         if !has_range && !model::host_network(pod) {
             let text = format!("network is not ready: {NO_POD_CIDR}");
             self.agent.recorder.pod(pod, EventKind::Warning, "NetworkNotReady", text);
-            return Progress::None;
+            return Ok(Progress::None);
         }
         if attempt > 0 {
             let text = "Pod sandbox changed, it will be killed and re-created.";
             self.agent.recorder.pod(pod, EventKind::Normal, "SandboxChanged", text);
         }
         match self.create_sandbox(pod, attempt).await {
-            Ok(()) => Progress::Made,
+            Ok(()) => Ok(Progress::Made),
             Err(error) => {
                 let text = format!("Failed to create pod sandbox: {error}");
                 self.agent.recorder.pod(pod, EventKind::Warning, "FailedCreatePodSandBox", text);
-                Progress::None
+                Ok(Progress::None)
             }
         }
+    }
+
+    /// Whether the pod has all its devices. If not, an event says why.
+    async fn get_devices(&self, pod: &Arc<Pod>) -> bool {
+        let warn = |reason, text| self.agent.recorder.pod(pod, EventKind::Warning, reason, text);
+        let prepared = match &self.agent.drivers {
+            Some(drivers) => {
+                if let Err(error) = drivers.devices.allocate(pod).await {
+                    warn("FailedAllocateDevices", format!("Failed to allocate devices: {error}"));
+                    return false;
+                }
+                drivers.devices.prepare_claims(pod).await
+            }
+            None => devices::check_reserved(&self.agent.client, pod).await,
+        };
+        prepared
+            .map_err(|error| warn("FailedPrepareDynamicResources", format!("Failed to prepare dynamic resources: {error}")))
+            .is_ok()
     }
 
     /// Why the pod can never run on this node.

@@ -4,16 +4,17 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
-use tokio::time::Instant;
 use tracing::Instrument;
-use trireme_containers::runtime::ContainerState;
+use trireme_containers::runtime::{ContainerConfig, ContainerState};
 use trireme_controlloop::EventKind;
 
 use super::{
     hooks::Hooks,
-    state::{Interrupted, Progress, Worker},
+    state::{Interrupted, Progress, StartError, Worker},
 };
 use crate::{
+    devices::ContainerDevices,
+    drivers::host::on_own_thread,
     pod::{
         deadline, model,
         model::Slot,
@@ -21,35 +22,8 @@ use crate::{
         tracked::{TrackedContainer, WaitReason, Waiting},
     },
     probe::handler::Target,
-    references::objects,
     setup::{images, prepare},
-    volume::{plugin::PulledImage, setup::PodVolumes},
 };
-
-/// In a new namespace, a pod can arrive a moment before its service account and the root CA.
-const FIRST_VOLUME_RETRY: Duration = Duration::from_millis(250);
-
-/// Why a container has not started.
-enum StartError {
-    Interrupted(Interrupted),
-    Waiting(Waiting),
-}
-
-impl From<Interrupted> for StartError {
-    fn from(interrupted: Interrupted) -> Self {
-        Self::Interrupted(interrupted)
-    }
-}
-
-impl From<Waiting> for StartError {
-    fn from(waiting: Waiting) -> Self {
-        Self::Waiting(waiting)
-    }
-}
-
-fn misconfigured(message: String) -> Waiting {
-    Waiting { reason: WaitReason::CreateContainerConfigError, message }
-}
 
 /// The text of the event `Failed`. Volumes and hooks have events of their own.
 fn event_text(waiting: &Waiting) -> Option<String> {
@@ -65,49 +39,6 @@ fn event_text(waiting: &Waiting) -> Option<String> {
 }
 
 impl Worker {
-    /// Updates the files of volumes at regular intervals, so that running containers see changes.
-    pub async fn refresh_volumes(&mut self, pod: &Arc<Pod>, observed: &ObservedPod) {
-        let interval = self.agent.config.volume_refresh_interval;
-        let due = self.volumes.as_ref().is_none_or(|(_, at)| at.elapsed() >= interval);
-        if !due || observed.running().next().is_none() {
-            return;
-        }
-        if let Err(waiting) = self.make_volumes(pod, observed, BTreeMap::new()).await {
-            tracing::debug!(
-                pod = model::display(&self.identity),
-                waiting.message,
-                "failed to update the pod's volumes; retrying later"
-            );
-        }
-    }
-
-    /// Fetches the ConfigMaps, Secrets and tokens of the pod, then makes or updates its volumes.
-    async fn make_volumes(
-        &mut self,
-        pod: &Arc<Pod>,
-        observed: &ObservedPod,
-        images: BTreeMap<String, PulledImage>,
-    ) -> Result<(), Waiting> {
-        // An agent without a data folder makes no volumes.
-        let wanted = match self.agent.config.data_dir {
-            Some(_) => objects::references(pod),
-            None => objects::environment_references(pod),
-        };
-        let fetched = objects::fetch(&self.agent.client, pod, wanted, &self.referenced, self.agent.clock.now()).await;
-        self.referenced = Arc::new(fetched.map_err(misconfigured)?);
-        let pod_ips = prepare::addresses(&self.agent, pod, observed);
-        let report = prepare::volumes(&self.agent, pod, &self.referenced, pod_ips, images).await;
-        for failure in &report.failures {
-            let text = format!("MountVolume.SetUp failed for volume {:?} : {}", failure.volume, failure.message);
-            self.agent.recorder.pod(pod, EventKind::Warning, "FailedMount", text);
-        }
-        if !report.containers_can_start() {
-            return Err(Waiting { reason: WaitReason::ContainerCreating, message: String::new() });
-        }
-        self.volumes = Some((report.ready, Instant::now()));
-        Ok(())
-    }
-
     pub async fn start_container(
         &mut self,
         pod: &Arc<Pod>,
@@ -156,37 +87,35 @@ impl Worker {
         tracked: &mut TrackedContainer,
     ) -> Result<(), StartError> {
         let images = self.interruptible(images::ensure_for_volumes(&self.agent, pod, slot, tracked)).await??;
-        if let Err(waiting) = self.make_volumes(pod, observed, images).await {
-            self.volume_retry.get_or_insert(FIRST_VOLUME_RETRY);
-            return Err(waiting.into());
-        }
-        self.volume_retry = None;
+        self.make_volumes(pod, observed, images).await.inspect_err(|_| self.retry_soon())?;
+        self.retry = None;
         let image = self.interruptible(images::ensure(&self.agent, pod, slot, tracked)).await??;
         if let Some(exited_at) = exited_at {
             tracked.restarts.advance(exited_at, self.agent.clock.now());
         }
         let services = self.service_variables(pod).await?;
-        let no_volumes = PodVolumes::new();
+        let devices = self.container_devices(pod, slot).await?;
         let pod_ips = prepare::addresses(&self.agent, pod, observed);
         let target = match model::target_container(pod, slot.name()) {
             Some(target) => match observed.latest(target) {
                 Some(container) if container.state == ContainerState::Running => Some(container.id.clone()),
-                _ => return Err(misconfigured(format!("target container {target} is not running")).into()),
+                _ => return Err(Waiting::misconfigured(format!("target container {target} is not running")).into()),
             },
             None => None,
         };
         let inputs = prepare::ContainerInputs {
-            pod,
-            slot,
+            pod: Arc::clone(pod),
+            container: slot.name().to_owned(),
             attempt,
-            referenced: &self.referenced,
-            services: &services,
-            volumes: self.volumes.as_ref().map_or(&no_volumes, |(volumes, _)| volumes),
-            pod_ips: &pod_ips,
-            image: &image,
+            referenced: Arc::clone(&self.referenced),
+            services,
+            volumes: self.volumes.as_ref().map(|(volumes, _)| volumes.clone()).unwrap_or_default(),
+            pod_ips: pod_ips.clone(),
+            image,
             target,
         };
-        let config = prepare::container_config(&self.agent, &inputs).map_err(misconfigured)?;
+        let mut config = self.container_config(inputs).await?;
+        devices.apply(&mut config);
         let attempt_of_sandbox = observed.ready_sandbox().map_or(0, |sandbox| sandbox.attempt);
         let sandbox_config = prepare::sandbox_config(&self.agent, pod, attempt_of_sandbox);
         let name = slot.name();
@@ -203,10 +132,28 @@ impl Worker {
         self.post_start(pod, slot, &id, pod_ips.first().map_or("", String::as_str)).await
     }
 
+    /// Sub paths and nested mounts are prepared inside the volumes, where a dead server can make a call hang.
+    async fn container_config(&self, inputs: prepare::ContainerInputs) -> Result<ContainerConfig, StartError> {
+        let may_hang = inputs.volumes.values().any(|record| record.remote.is_some());
+        let agent = Arc::clone(&self.agent);
+        let build = move || prepare::container_config(&agent, &inputs);
+        let config = match may_hang {
+            true => self.interruptible(on_own_thread(move || Ok(build()))).await?.unwrap_or_else(|error| Err(error.to_string())),
+            false => build(),
+        };
+        Ok(config.map_err(Waiting::misconfigured)?)
+    }
+
+    async fn container_devices(&self, pod: &Pod, slot: &Slot<'_>) -> Result<ContainerDevices, StartError> {
+        let Some(drivers) = &self.agent.drivers else { return Ok(ContainerDevices::default()) };
+        let devices = self.interruptible(Box::pin(drivers.devices.for_container(pod, &slot.container))).await?;
+        Ok(devices.map_err(|error| Waiting::misconfigured(error.to_string()))?)
+    }
+
     /// The variables of Services. Simulated containers have none.
     async fn service_variables(&self, pod: &Pod) -> Result<BTreeMap<String, String>, StartError> {
         match &self.agent.services {
-            Some(services) => Ok(self.interruptible(services.variables(pod)).await?.map_err(misconfigured)?),
+            Some(services) => Ok(self.interruptible(services.variables(pod)).await?.map_err(Waiting::misconfigured)?),
             None => Ok(BTreeMap::new()),
         }
     }

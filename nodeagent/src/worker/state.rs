@@ -13,13 +13,24 @@ use trireme_containers::runtime::{ContainerState, ContainerStatus, PodIdentity, 
 use super::{publish::Publication, stop::StopAttempts, termination_message};
 use crate::{
     context::AgentContext,
-    pod::{desired::DesiredPod, model, model::compact, observed::ObservedPod, plan::PodView, status, tracked::TrackedPod},
+    pod::{
+        desired::DesiredPod,
+        model,
+        model::compact,
+        observed::ObservedPod,
+        plan::PodView,
+        status,
+        tracked::{TrackedPod, Waiting},
+    },
     probe::manager::Probes,
     references::objects::ReferencedData,
     setup::prepare,
     volume,
     volume::setup::PodVolumes,
 };
+
+/// In a new namespace, a pod can arrive a moment before its service account and the root CA.
+const FIRST_RETRY: Duration = Duration::from_millis(250);
 
 pub(super) struct Worker {
     pub agent: Arc<AgentContext>,
@@ -42,8 +53,8 @@ pub(super) struct Worker {
     pub referenced: Arc<ReferencedData>,
     /// The volumes, and when they were last updated.
     pub volumes: Option<(PodVolumes, Instant)>,
-    /// The next pause while a container waits for its volumes. It doubles each time.
-    pub volume_retry: Option<Duration>,
+    /// The next pause while the pod waits for its volumes or devices. It doubles each time.
+    pub retry: Option<Duration>,
     pub shutdown: CancellationToken,
 }
 
@@ -54,6 +65,24 @@ pub(super) enum Interrupted {
     Shutdown,
     /// The pod was deleted or ended, so the step is no longer needed.
     Deleted,
+}
+
+/// Why a container has not started.
+pub(super) enum StartError {
+    Interrupted(Interrupted),
+    Waiting(Waiting),
+}
+
+impl From<Interrupted> for StartError {
+    fn from(interrupted: Interrupted) -> Self {
+        Self::Interrupted(interrupted)
+    }
+}
+
+impl From<Waiting> for StartError {
+    fn from(waiting: Waiting) -> Self {
+        Self::Waiting(waiting)
+    }
 }
 
 /// The worker has nothing left to do.
@@ -126,6 +155,11 @@ impl Worker {
             () = deletion(self.desired.clone()) => Err(Interrupted::Deleted),
             result = work => Ok(result),
         }
+    }
+
+    /// Makes the worker try again soon, and then less and less often.
+    pub fn retry_soon(&mut self) {
+        self.retry.get_or_insert(FIRST_RETRY);
     }
 
     /// Waits a second before an attempt is repeated.

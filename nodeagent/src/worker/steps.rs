@@ -46,7 +46,7 @@ impl Worker {
             let made = match step {
                 Step::BackOff { .. } => Progress::None,
                 Step::StopSandbox { id } => self.log_failure(self.agent.runtime.stop_sandbox(&id).await),
-                Step::RunSandbox { attempt } => return Ok(self.run_sandbox(pod, attempt).await),
+                Step::RunSandbox { attempt } => return self.run_sandbox(pod, attempt).await,
                 Step::RemoveContainer { id } => {
                     let container = observed.containers.iter().find(|container| container.id == id);
                     if self.remove_container(observed, &id).await == Progress::None {

@@ -4,6 +4,7 @@ use std::{io, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
 use tokio::{sync::watch, time::Instant};
+use trireme_controlloop::EventKind;
 
 use super::{
     publish::Deletion,
@@ -22,6 +23,7 @@ impl Worker {
         self.tracked.termination = Some(Termination::Stopping);
         let observed = self.stop_everything(pod).await?;
         self.tracked.termination = Some(Termination::Stopped);
+        self.retry = None;
         self.publish(pod, &observed);
         Ok(())
     }
@@ -94,9 +96,9 @@ impl Worker {
         }
     }
 
-    /// Removes the pod's volumes. Then lets the publisher delete the pod from the API.
-    pub async fn allow_deletion(&mut self) {
-        if self.tear_down_volumes().await {
+    /// Removes the pod's volumes and frees its devices. Then lets the publisher delete the pod from the API.
+    pub async fn allow_deletion(&mut self, pod: &Pod) {
+        if self.remove_files(pod, volume::setup::tear_down).await {
             self.publications.send_if_modified(|publication| {
                 let changed = publication.deletion != Deletion::Due;
                 publication.deletion = Deletion::Due;
@@ -105,16 +107,25 @@ impl Worker {
         }
     }
 
-    /// Frees the volumes of a pod that has ended and stays in the API. Its termination messages stay.
-    pub async fn release_volumes(&mut self) {
-        self.remove_files(volume::setup::release).await;
+    /// Frees the volumes and devices of a pod that has ended and stays in the API. Its termination messages stay.
+    pub async fn release_volumes(&mut self, pod: &Pod) {
+        self.remove_files(pod, volume::setup::release).await;
     }
 
-    async fn tear_down_volumes(&mut self) -> bool {
-        self.remove_files(volume::setup::tear_down).await
+    /// Whether the drivers have taken back all that the pod had. If not, an event says why.
+    async fn release_from_drivers(&mut self, pod: &Pod) -> bool {
+        let Some(drivers) = &self.agent.drivers else { return true };
+        let Some(released) = self.shutdown.run_until_cancelled(drivers.release(&self.identity.uid)).await else { return false };
+        let Err(error) = released else { return true };
+        self.agent.recorder.pod(pod, EventKind::Warning, error.event_reason(), error.to_string());
+        self.retry_soon();
+        false
     }
 
-    async fn remove_files(&mut self, remove: fn(&Path, &str) -> io::Result<()>) -> bool {
+    async fn remove_files(&mut self, pod: &Pod, remove: fn(&Path, &str) -> io::Result<()>) -> bool {
+        if !self.release_from_drivers(pod).await {
+            return false;
+        }
         let Some(data_dir) = self.agent.config.data_dir.clone() else { return true };
         let uid = self.identity.uid.clone();
         let work = tokio::task::spawn_blocking(move || remove(&data_dir, &uid));
@@ -140,7 +151,7 @@ impl Worker {
                 self.log_failure(self.agent.runtime.remove_sandbox(&sandbox.id).await);
             }
         }
-        self.tear_down_volumes().await;
+        self.remove_files(pod, volume::setup::tear_down).await;
         if let Some(Err(error)) = self.agent.logs.as_ref().map(|logs| logs.remove_pod(&log::folders::folder_name(&self.identity)))
         {
             tracing::warn!(pod = model::display(&self.identity), %error, "failed to remove the pod's logs");

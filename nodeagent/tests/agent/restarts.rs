@@ -46,7 +46,7 @@ async fn a_pod_with_resource_claims_does_not_start_without_its_devices() {
     let spec =
         json!({ "nodeName": "n1", "containers": [{ "name": "c", "image": "i:1" }], "resourceClaims": [{ "name": "gpu" }] });
     node.api.put_at(&path("job"), json!({ "metadata": { "name": "job", "namespace": "default" }, "spec": spec }));
-    let names_field = |event: &Value| event["message"].as_str().unwrap().contains("spec.resourceClaims is not supported");
+    let names_field = |event: &Value| event["message"].as_str().unwrap().contains("spec.resourceClaims is not created yet");
     node.api.until("the refusal", |api| api.list("events").iter().any(names_field)).await;
     assert!(node.runtime.list_sandboxes().await.unwrap().is_empty());
 }

@@ -1,6 +1,6 @@
 # The fields of a pod that have no case which shows their effect. `Struct.field` stands for everything below the field too.
 
-# The node refuses the pod. The value is the case that shows the event.
+# The node refuses the pod, or holds it while its driver is missing; `e2e/drivers/` has real ones. The value is the case that shows the event.
 refused:
   PodSpec.resourceClaims: admission-resource-claim
   VolumeSource.awsElasticBlockStore: refused-aws-elastic-block-store
@@ -41,7 +41,7 @@ elsewhere:
   PodSpec.serviceAccount: the API server, which copies it to `serviceAccountName`
   PodSpec.tolerations: the scheduler, and the controller that evicts pods from tainted nodes
   PodSpec.topologySpreadConstraints: the scheduler
-  ResourceRequirements.claims: it names an entry of `resourceClaims`, which is refused
+  ResourceRequirements.claims: a driver for dynamic resource allocation
   SecurityContext.windowsOptions: nodes with Windows
   VolumeProjection.clusterTrustBundle: the API server drops it, as long as Kubernetes has ClusterTrustBundleProjection off
   VolumeProjection.podCertificate: the API server drops it, as long as Kubernetes has PodCertificateRequest off

@@ -9,6 +9,7 @@ Release: 1
 Summary: Highly available, multi-zone, Kubernetes-compatible cluster
 License: Apache-2.0
 Requires: ca-certificates, iproute, nftables, util-linux
+Recommends: xfsprogs
 Suggests: wireguard-tools
 
 %description

@@ -65,6 +65,7 @@ const PACKAGES: &[Package] = &[
     package("nftables", Content::Program("nft"), Purpose::Up, "lets local nodes and pods reach other machines"),
     package("wireguard-tools", Content::Program("wg"), Purpose::Up, "encrypts the traffic between local nodes, if asked to"),
     package("util-linux", Content::Program("nsenter"), Purpose::Up, "starts local nodes in their namespaces"),
+    package("xfsprogs", Content::Program("mkfs.xfs"), Purpose::Up, "gives provisioned volumes the size of their claims"),
     package("busybox-static", Content::Program("busybox"), Purpose::Up, "gives a small image to try the cluster with"),
     package("kubernetes-client", Content::Program("kubectl"), Purpose::Up, "kubectl, to use the cluster"),
     package("curl", Content::Program("curl"), Purpose::Bench, "writes to the masters that are measured"),

@@ -94,8 +94,10 @@ impl AddressRanges {
 /// When the file of `--scheduler-config` is unreadable or invalid.
 pub fn scheduler_config(settings: &MasterSettings) -> Result<SchedulerConfig> {
     let config = settings.scheduler_config.as_deref().map(read_scheduler_config).transpose()?.unwrap_or_default();
-    let (_, gates) = parse_api_switches(&settings.api_switches)?;
-    Ok(SchedulerConfig { has_pod_groups: gates.is_on(Gate::GenericWorkload), ..config })
+    let (versions, gates) = parse_api_switches(&settings.api_switches)?;
+    let serves_taint_rules = versions.serves_kind("resource.k8s.io/v1beta2", "DeviceTaintRule", &gates);
+    let has_device_taint_rules = serves_taint_rules && gates.is_on(Gate::DRADeviceTaintRules);
+    Ok(SchedulerConfig { has_pod_groups: gates.is_on(Gate::GenericWorkload), has_device_taint_rules, ..config })
 }
 
 /// Refuses a range of pods that is too small for one node, or too large to keep track of its parts.

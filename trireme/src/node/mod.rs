@@ -21,7 +21,8 @@ use trireme_network::{
     policy::PolicyConfig,
 };
 use trireme_nodeagent::{
-    NodeAgentConfig, capacity::machine, log::folders::LogFolders, registry::provider::CredentialProvider, volume::pods_directory,
+    NodeAgentConfig, capacity::machine, config::SizeLimits, log::folders::LogFolders, registry::provider::CredentialProvider,
+    volume::mount_directories,
 };
 use trireme_placement::traffic::{AT_NODE_ADDRESS, ENFORCES_POLICIES, GATEWAY_PART, IN_POD_RANGE, POLICIES_PART, RUNS_GATEWAY};
 use trireme_primitives::clock::SystemClock;
@@ -36,7 +37,7 @@ use self::{
     runtime::{OpenRuntime, owner},
 };
 use crate::{
-    parts::{DNS, is_enabled},
+    parts::{DNS, VOLUME_SIZE_LIMITS, is_enabled},
     random_seed::short_seed,
     settings::NodeSettings,
 };
@@ -134,6 +135,10 @@ fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeAgent
     config.listen = SocketAddr::new(settings.address, settings.port);
     config.serving_tls = Some(Arc::new(serving_tls));
     config.data_dir = Some(agent_folder(settings));
+    if !is_enabled(&settings.disable, VOLUME_SIZE_LIMITS) {
+        config.volume_size_limits = SizeLimits::Disabled;
+    }
+    config.volume_plugin_dir = settings.volume_plugin_dir.clone();
     config.max_pods = settings.max_pods;
     let whole = machine::capacity(Some(&settings.data_dir));
     config.capacity = settings.capacity.as_ref().map(|amounts| amounts.resolve(whole, whole));
@@ -172,10 +177,9 @@ pub async fn stop_pods(settings: &NodeSettings) -> Result<()> {
         }
         networking::remove(settings, network).await?;
     }
-    let pods = pods_directory(&agent_folder(settings));
-    if pods.exists() {
+    for folder in mount_directories(&agent_folder(settings)).iter().filter(|folder| folder.exists()) {
         // Mounted volumes would keep the data folder from being deleted.
-        unmount_under(&pods.canonicalize()?).context("the pods' volumes cannot be unmounted")?;
+        unmount_under(&folder.canonicalize()?).context("the pods' volumes cannot be unmounted")?;
     }
     if settings.managed {
         // They are outside the data folder.

@@ -26,7 +26,10 @@ use trireme_containers::{
 use trireme_controllers::address_pool::AddressRange;
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_localcluster::api_switches::ApiSwitches;
-use trireme_nodeagent::{config::ResourceAmounts, pod::sysctl::SysctlPattern};
+use trireme_nodeagent::{
+    config::{ResourceAmounts, VOLUME_PLUGIN_DIR},
+    pod::sysctl::SysctlPattern,
+};
 use trireme_output::MAX_DURATION_SECONDS;
 use trireme_primitives::{
     ip_cidr::IpCidr,
@@ -229,6 +232,9 @@ pub struct NodeSettings {
     /// Labels of the Node, `key=value`, separated by commas. Of Kubernetes' own labels, only those that a kubelet may set.
     #[arg(long, env = "TRIREME_LABELS", value_name = "LABELS", value_delimiter = ',')]
     pub labels: Vec<NodeLabel>,
+    /// The folder of FlexVolume drivers.
+    #[arg(long, env = "TRIREME_VOLUME_PLUGIN_DIR", value_name = "DIR", default_value = VOLUME_PLUGIN_DIR)]
+    pub volume_plugin_dir: PathBuf,
     /// How many pods the node may run.
     #[arg(long, env = "TRIREME_MAX_PODS", value_name = "COUNT", default_value_t = 110)]
     pub max_pods: u32,

@@ -9,6 +9,7 @@ use std::{
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 
 use crate::{
+    drivers::folder,
     log::folders::LogFolders,
     volume::{
         plugin::{Source, VolumeContext, VolumePlugin},
@@ -31,7 +32,7 @@ impl VolumePlugin for HostPath {
         let path = Path::new(&host_path(source)?.path);
         let path = match source.claim {
             Some(_) => path.to_owned(),
-            None => LogFolders::new(context.data_dir, context.machine).host_path(path),
+            None => LogFolders::new(context.data_dir, context.machine).host_path(&folder::host_path(context.data_dir, path)),
         };
         Some(Location { path, read_only: source.is_read_only_claim(), medium: None })
     }

@@ -1,25 +1,21 @@
-//! `local` PersistentVolumes with a file system: a folder or a disk of the node.
+//! `local` PersistentVolumes with a file system: a folder or a disk of the node, or a file of the built-in provisioner.
 
-use std::{
-    fs::{self, File},
-    io::{self, Read},
-    os::unix::fs::FileTypeExt,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{fs, io, os::unix::fs::FileTypeExt, path::Path};
 
+use k8s_openapi::api::core::v1::LocalVolumeSource;
 use nix::mount::MsFlags;
 use parking_lot::Mutex;
 use trireme_containers::mounts::is_mount_point;
 
 use crate::volume::{
+    disk,
     mount::{self, MountOptions},
     plugin::{Source, VolumeContext, VolumePlugin},
+    provisioner,
     record::{Location, Medium, VolumeRecord},
+    size_limit::VolumeFile,
 };
 
-/// blkid's exit code for a device on which it recognizes nothing.
-const NOTHING_FOUND: i32 = 2;
 /// Two pods must not both find a disk empty.
 static FORMATTING: Mutex<()> = Mutex::new(());
 
@@ -44,8 +40,7 @@ impl VolumePlugin for Local {
             return fs::create_dir_all(target);
         }
         if !is_mount_point(target)? {
-            let file_system = local.fs_type.as_deref().filter(|name| !name.is_empty());
-            attach(Path::new(&local.path), file_system, target, &options(source))
+            attach(context.data_dir, local, target, &options(source))
                 .map_err(|error| io::Error::other(format!("failed to mount {:?}: {error}", local.path)))?;
         }
         // As in the kubelet, files do not change their group while another pod uses them.
@@ -70,61 +65,18 @@ fn options(source: Source<'_>) -> MountOptions {
     options
 }
 
-fn attach(path: &Path, wanted: Option<&str>, target: &Path, options: &MountOptions) -> io::Result<()> {
-    let path = Path::new("/").join(path);
+fn attach(data_dir: &Path, local: &LocalVolumeSource, target: &Path, options: &MountOptions) -> io::Result<()> {
+    let path = Path::new("/").join(&local.path);
     let kind = fs::metadata(&path)?.file_type();
     if kind.is_dir() {
         return mount::folder(&path, target, options);
+    }
+    if kind.is_file() && path.parent() == Some(&provisioner::directory(data_dir)) {
+        return VolumeFile(&path).mount(target, options);
     }
     if !kind.is_block_device() {
         return Err(io::Error::other("only directory and block device are supported"));
     }
     let _lock = FORMATTING.lock();
-    let file_system = match (probe(&path)?, wanted) {
-        (Some(found), Some(wanted)) if found != wanted => {
-            return Err(io::Error::other(format!("the disk contains {found}, not {wanted}")));
-        }
-        (Some(found), _) => found,
-        (None, _) if options.flags.contains(MsFlags::MS_RDONLY) => {
-            return Err(io::Error::other("cannot mount an unformatted disk read-only"));
-        }
-        (None, wanted) => format(&path, wanted.unwrap_or("ext4"))?,
-    };
-    mount::device(&path, &file_system, target, options)
-}
-
-/// The type of the file system. `None` only if the disk has no known content at all.
-fn probe(device: &Path) -> io::Result<Option<String>> {
-    // blkid also reports a disk that it cannot read as empty.
-    File::open(device)?.read_exact(&mut vec![0; 1 << 20])?;
-    let output = run("blkid", &["--probe", "--output", "export"], device)?;
-    if output.status.code() == Some(NOTHING_FOUND) && output.stderr.is_empty() {
-        return Ok(None);
-    }
-    let text = String::from_utf8_lossy(&output.stdout);
-    let value = |key| text.lines().find_map(|line| line.strip_prefix(key));
-    match (value("TYPE="), value("PTTYPE=")) {
-        _ if !output.status.success() => Err(failure("blkid", &output)),
-        (_, Some(_)) => Err(io::Error::other("the disk has partitions")),
-        (found, None) => Ok(found.map(str::to_owned)),
-    }
-}
-
-fn format(device: &Path, file_system: &str) -> io::Result<String> {
-    if !file_system.chars().all(|character| character.is_ascii_alphanumeric()) {
-        return Err(io::Error::other(format!("{file_system:?} is not a type of file system")));
-    }
-    let program = format!("mkfs.{file_system}");
-    // No blocks are reserved for root.
-    let output = run(&program, if file_system.starts_with("ext") { &["-m0"] } else { &[] }, device)?;
-    if output.status.success() { Ok(file_system.to_owned()) } else { Err(failure(&program, &output)) }
-}
-
-fn run(program: &str, arguments: &[&str], device: &Path) -> io::Result<Output> {
-    let output = Command::new(program).args(arguments).arg(device).output();
-    output.map_err(|error| io::Error::other(format!("failed to run {program}: {error}")))
-}
-
-fn failure(program: &str, output: &Output) -> io::Error {
-    io::Error::other(format!("{program} failed with {}: {}", output.status, String::from_utf8_lossy(&output.stderr).trim()))
+    disk::mount(&path, local.fs_type.as_deref(), target, options)
 }

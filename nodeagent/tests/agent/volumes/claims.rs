@@ -69,8 +69,10 @@ async fn an_event_says_why_a_volume_cannot_be_used() {
         ("taken", claim("taken"), "not bound to this claim"),
         ("elsewhere", claim("elsewhere"), "NodeAffinity check failed"),
         ("foreign", json!({ "ephemeral": {} }), "pod is not owner"),
-        ("csi", claim("csi"), "type \"csi\" are not supported"),
-        ("nfs", json!({ "nfs": { "server": "s", "path": "/" } }), "type \"nfs\" are not supported"),
+        ("csi", claim("csi"), "driver name d not found in the list of registered CSI drivers"),
+        ("cloud", json!({ "cinder": { "volumeID": "disk" } }), "driver name cinder.csi.openstack.org not found"),
+        ("rbd", json!({ "rbd": { "image": "i", "monitors": [] } }), "type \"rbd\" are not supported"),
+        ("git", json!({ "gitRepo": { "repository": "r" } }), "git-repo volume plugin has been disabled"),
     ];
     let runs = cases.iter().map(|(name, volume, _)| node.run(name, script(volume.clone(), "true")));
     for (event, (name, _, expected)) in futures::future::join_all(runs).await.iter().zip(&cases) {

@@ -1,8 +1,9 @@
-//! Tests volumes and private images in real containers. Needs root and the packages busybox-static, curl, docker-registry and
-//! e2fsprogs.
+//! Tests volumes and private images in real containers. Needs root and the packages busybox-static, curl, docker-registry,
+//! e2fsprogs and xfsprogs.
 
 mod claims;
 mod content;
+mod flex;
 mod isolation;
 mod node;
 mod providers;

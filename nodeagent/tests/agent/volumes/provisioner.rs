@@ -92,3 +92,43 @@ async fn a_restored_claim_does_not_get_the_data_of_a_later_one() {
     assert_eq!(fs::read_to_string(folder.join(".claims/restored")).unwrap(), "a later claim");
     node.finish().await;
 }
+
+#[tokio::test]
+async fn a_volume_has_the_size_of_its_claim_and_grows_while_a_pod_uses_it() {
+    let mut node = Node::new().await;
+    let resize = |size: &str| node.api.edit(VOLUMES, "data", |volume| volume["spec"]["capacity"] = json!({ "storage": size }));
+    provision(&node, "data", "Delete");
+    resize("20Mi");
+    let fill = |file: &str| {
+        let fill =
+            format!("ls -A /data; head -c 100000000 /dev/zero > /data/{file}; echo $(( $(cat /data/* | wc -c) / 10000000 ))");
+        let mut spec = script(claim("data"), &fill);
+        spec["securityContext"] = json!({ "runAsUser": 1000 });
+        spec
+    };
+    node.keep_running("user", claim("data")).await;
+    assert_eq!(node.run("first", fill("first")).await, "2\n", "tens of megabytes");
+    resize("42Mi");
+    let size_record = node.path("agent/volumes/.claims/.size-data");
+    node.api.until("grown", |_| fs::read_to_string(&size_record).is_ok_and(|size| size == (42 << 20).to_string())).await;
+    assert_eq!(node.run("second", fill("second")).await, "first\n4\n");
+    assert_eq!(node.event("data", "SizeNotEnforced"), None);
+
+    node.api.delete_gracefully(&pod_path("user"), 1);
+    node.api.edit(VOLUMES, "data", release);
+    node.api.until("emptied", |api| is_emptied(api, "data")).await;
+    assert_eq!(fs::read_dir(node.path("agent/volumes/.claims")).unwrap().count(), 0);
+    node.finish().await;
+}
+
+#[tokio::test]
+async fn a_folder_from_before_keeps_its_data_and_its_claim_says_that_it_has_no_limit() {
+    let mut node = Node::new().await;
+    provision(&node, "old", "Delete");
+    node.api.edit(VOLUMES, "old", |volume| volume["spec"]["capacity"] = json!({ "storage": "1Gi" }));
+    fs::create_dir_all(node.path("agent/volumes/old")).unwrap();
+    fs::write(node.path("agent/volumes/old/table"), "rows").unwrap();
+    assert_eq!(node.run("reader", script(claim("old"), "cat /data/table")).await, "rows");
+    node.api.until("the warning", |_| node.event("old", "SizeNotEnforced").is_some()).await;
+    node.finish().await;
+}

@@ -1,4 +1,4 @@
-# Kinds of volumes that Trireme's nodes do not have. A kubelet needs a driver or a server for each, or has dropped it. So these
+# Kinds of volumes that need a driver or a server that is not there, or that Kubernetes has dropped. These
 # answers are not recorded: they say that the pod waits, and that an event names the kind.
 
 refused-aws-elastic-block-store:
@@ -86,14 +86,14 @@ refused-glusterfs:
     source: cmd/kubelet/app/plugins.go
     answer: ["pod: Pending", "main: waiting, ContainerCreating", "Warning, FailedMount: mentions [glusterfs]"]
 refused-iscsi:
-  pod: { volumes: [{ name: data, iscsi: { targetPortal: 192.0.2.1, iqn: "iqn.2001-04.test.example:disk", lun: 0 } }] }
+  pod: { volumes: [{ name: data, iscsi: { targetPortal: "127.0.0.1:1", iqn: "iqn.2001-04.test.example:disk", lun: 0 } }] }
   container: { volumeMounts: [{ name: data, mountPath: /data }] }
   mentions: [iscsi]
   upstream:
     source: cmd/kubelet/app/plugins.go
     answer: ["pod: Pending", "main: waiting, ContainerCreating", "Warning, FailedMount: mentions [iscsi]"]
 refused-nfs:
-  pod: { volumes: [{ name: data, nfs: { server: 192.0.2.1, path: /disk } }] }
+  pod: { volumes: [{ name: data, nfs: { server: 127.0.0.1, path: /absent } }] }
   container: { volumeMounts: [{ name: data, mountPath: /data }] }
   mentions: [nfs]
   upstream:

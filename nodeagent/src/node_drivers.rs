@@ -1,0 +1,154 @@
+//! Puts together the parts of an agent that work with drivers, and runs them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::DirBuilder,
+    io,
+    os::unix::fs::DirBuilderExt,
+    path::PathBuf,
+    sync::Arc,
+};
+
+use k8s_openapi::api::core::v1::Node;
+use serde_json::{Value, json};
+
+use crate::{
+    devices::{manager::Devices, plugins::DeviceCount, pod_resources},
+    drivers::{
+        discovery::{self, Registrar},
+        error::DriverError,
+        folder,
+        host::{DriverHost, on_own_thread},
+    },
+    pod::{ledger::Ledger, resources::amount_in},
+    volume::{
+        self,
+        remote::{
+            csi::{driver::CsiDrivers, node_info},
+            manager::RemoteVolumes,
+        },
+    },
+};
+
+pub struct NodeDrivers {
+    pub host: Arc<DriverHost>,
+    pub volumes: Arc<RemoteVolumes>,
+    pub devices: Arc<Devices>,
+    csi: Arc<CsiDrivers>,
+}
+
+/// What the Node's status says about volumes and devices.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DriverStatus {
+    pub volumes_in_use: BTreeSet<String>,
+    /// By resource.
+    pub devices: BTreeMap<String, DeviceCount>,
+}
+
+impl DriverStatus {
+    /// Adds it to the patch of a Node's status.
+    pub fn write_to(&self, status: &mut Value) {
+        status["volumesInUse"] = json!((!self.volumes_in_use.is_empty()).then_some(&self.volumes_in_use));
+        for (resource, count) in &self.devices {
+            status["capacity"][resource] = json!(count.capacity.to_string());
+            status["allocatable"][resource] = json!(count.healthy.to_string());
+        }
+    }
+
+    /// What a Node says about the volumes, and about the same resources.
+    pub fn as_stored_in(&self, node: &Node) -> Self {
+        let Some(status) = &node.status else { return Self::default() };
+        let count_of = |resource: &String| {
+            let [capacity, healthy] = [&status.capacity, &status.allocatable]
+                .map(|amounts| amount_in(amounts.as_ref(), resource).and_then(|count| usize::try_from(count).ok()));
+            Some((resource.clone(), DeviceCount { capacity: capacity?, healthy: healthy? }))
+        };
+        Self {
+            volumes_in_use: status.volumes_in_use.iter().flatten().cloned().collect(),
+            devices: self.devices.keys().filter_map(count_of).collect(),
+        }
+    }
+}
+
+/// Why something of a pod stays on the node.
+#[derive(Debug, thiserror::Error)]
+pub enum ReleaseError {
+    #[error("UnmountVolume.TearDown failed for volume {0:?} : {1}")]
+    Volume(String, DriverError),
+    #[error("Failed to unprepare dynamic resources: {0}")]
+    Devices(DriverError),
+    #[error("Failed to unmount the sub paths of volumes: {0}")]
+    SubPaths(io::Error),
+}
+
+impl ReleaseError {
+    pub fn event_reason(&self) -> &'static str {
+        match self {
+            Self::Volume(..) | Self::SubPaths(_) => "FailedUnmount",
+            Self::Devices(_) => "FailedUnprepareDynamicResources",
+        }
+    }
+}
+
+impl NodeDrivers {
+    /// Creates the kubelet's folders, and reads what an earlier process has recorded.
+    ///
+    /// # Errors
+    /// If the data folder cannot be read or written.
+    pub fn open(host: DriverHost, flex_folder: PathBuf) -> io::Result<Self> {
+        for name in [folder::PLUGINS, folder::REGISTRY, folder::DEVICE_PLUGINS, folder::POD_RESOURCES] {
+            DirBuilder::new().recursive(true).mode(0o750).create(host.data_dir.join(name))?;
+        }
+        let host = Arc::new(host);
+        let csi = CsiDrivers::new(&host);
+        Ok(Self { volumes: RemoteVolumes::open(&host, &csi, flex_folder)?, devices: Devices::open(&host)?, csi, host })
+    }
+
+    /// Never returns.
+    pub async fn run(&self, ledger: &Arc<Ledger>) {
+        let Self { host, devices, csi, .. } = self;
+        let registrars: [Arc<dyn Registrar>; 3] = [csi.clone(), devices.claim_drivers.clone(), devices.plugins.clone()];
+        let log_failure = |socket: &str, served: io::Result<()>| {
+            if let Err(error) = served {
+                tracing::error!(socket, %error, "failed to serve a socket for drivers");
+            }
+        };
+        tokio::join!(
+            discovery::run(&host.data_dir, Arc::new(registrars)),
+            node_info::run(csi),
+            devices.claim_drivers.wipe_slices_of_absent_drivers(),
+            devices.follow_health(|uid| ledger.wake(uid)),
+            async { log_failure(folder::DEVICE_PLUGINS, devices.plugins.serve().await) },
+            async {
+                let served = pod_resources::serve(&host.data_dir, Arc::clone(devices), Arc::clone(ledger)).await;
+                log_failure(folder::POD_RESOURCES, served);
+            },
+        );
+    }
+
+    /// Also returns the version of the volumes in use.
+    pub fn status(&self) -> (DriverStatus, u64) {
+        let (volumes_in_use, version) = self.volumes.in_use();
+        (DriverStatus { volumes_in_use, devices: self.devices.plugins.counts() }, version)
+    }
+
+    /// Gives back the devices and the remote volumes of a pod whose containers have ended. The pod's folder may be removed only
+    /// after this has succeeded.
+    ///
+    /// # Errors
+    /// The first failure. The rest is given back all the same.
+    pub async fn release(&self, uid: &str) -> Result<(), ReleaseError> {
+        let (devices, volumes) = tokio::join!(self.devices.release(uid), self.release_volumes(uid));
+        volumes.and(devices.map_err(ReleaseError::Devices))
+    }
+
+    async fn release_volumes(&self, uid: &str) -> Result<(), ReleaseError> {
+        if !self.volumes.is_used_by(uid) {
+            return Ok(());
+        }
+        // They would keep a volume's file system mounted.
+        let folder = volume::pod_directory(&self.host.data_dir, uid);
+        on_own_thread(move || volume::setup::release_sub_paths(&folder)).await.map_err(ReleaseError::SubPaths)?;
+        self.volumes.tear_down_all(uid).await.map_err(|(name, error)| ReleaseError::Volume(name, error))
+    }
+}

@@ -1,0 +1,7 @@
+//! The node's side of the Container Storage Interface. `driver.rs` registers drivers, and `volume.rs` calls them.
+
+pub mod driver;
+mod expansion;
+pub mod node_info;
+mod requests;
+pub(super) mod volume;

@@ -1,0 +1,253 @@
+//! `iscsi`: logs in with the machine's `iscsiadm`. The volumes of one target share its sessions.
+
+use std::{
+    collections::BTreeMap,
+    ffi::OsStr,
+    fs,
+    net::{Ipv6Addr, SocketAddr},
+    path::{Path, PathBuf},
+};
+
+use async_trait::async_trait;
+use k8s_openapi::api::core::v1::{ISCSIPersistentVolumeSource, Pod};
+use trireme_containers::files::remove_tree;
+use trireme_placement::volumes::attachment::exclusive_name;
+
+use super::{
+    plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, wrong_plugin},
+    program::Program,
+    scsi::{self, SYSFS, attribute},
+};
+use crate::{
+    drivers::{error::DriverError, locks::NamedLocks},
+    volume::names_in,
+};
+
+const DEFAULT_PORT: u16 = 3260;
+/// Exit codes of iscsiadm(8).
+const SESSION_EXISTS: i32 = 15;
+const NOT_FOUND: i32 = 21;
+/// The entries of a CHAP Secret are these names after the prefix of their settings.
+const CHAP_SETTINGS: [&str; 4] = ["username", "password", "username_in", "password_in"];
+
+#[derive(Default)]
+pub struct Iscsi {
+    /// By the folder of a target. One volume must not log out while another logs in.
+    targets: NamedLocks,
+}
+
+#[async_trait]
+impl RemotePlugin for Iscsi {
+    fn name(&self) -> &'static str {
+        "iscsi"
+    }
+
+    fn locate(&self, volume: &PodVolume) -> Option<Place> {
+        let path = scsi::path(volume, "iscsi", &Target::of(volume).ok()?.staging);
+        Some(Place { unique_name: exclusive_name(volume.spec())?, path })
+    }
+
+    async fn needs_attaching(&self, _: &PodVolume) -> Result<bool, DriverError> {
+        Ok(true)
+    }
+
+    async fn stage(&self, volume: &PodVolume, _: &Pod) -> Result<(), DriverError> {
+        let target = Target::of(volume)?;
+        let secret = volume.host.secret_texts(target.source.secret_ref.as_ref()).await?;
+        let portals = target.portals().await?;
+        {
+            let _lock = self.targets.lock(&target.folder.to_string_lossy()).await;
+            target.create_interface().await?;
+            fs::create_dir_all(&target.staging)?;
+            let mut logins = Vec::new();
+            for portal in &portals {
+                logins.push(target.log_in(*portal, &secret).await);
+            }
+            // One path is enough to start with.
+            logins.into_iter().reduce(Result::or).unwrap_or(Ok(()))?;
+        }
+        let ISCSIPersistentVolumeSource { iqn, lun, fs_type, .. } = target.source;
+        let device = scsi::wait_for_device(|| disks(Path::new(SYSFS), iqn, &portals, *lun)).await;
+        let device =
+            device.ok_or_else(|| DriverError::Uncertain(format!("the iSCSI target {iqn} shows no disk as LUN {lun}")))?;
+        scsi::stage(volume, &target.staging, device, fs_type.as_deref()).await
+    }
+
+    async fn publish(&self, volume: &PodVolume, path: &Path, _: &Pod) -> Result<Ownership, DriverError> {
+        scsi::publish(volume, &Target::of(volume)?.staging, path).await
+    }
+
+    async fn unpublish(&self, volume: &PodVolume, path: &Path) -> Result<(), DriverError> {
+        scsi::unpublish(volume, path).await
+    }
+
+    async fn unstage(&self, volume: &PodVolume) -> Result<(), DriverError> {
+        let target = Target::of(volume)?;
+        if !target.staging.exists() {
+            return Ok(());
+        }
+        let portals = target.portals().await?;
+        scsi::unstage(&target.staging, disks(Path::new(SYSFS), &target.source.iqn, &portals, target.source.lun)).await?;
+        let _lock = self.targets.lock(&target.folder.to_string_lossy()).await;
+        if names_in(&target.folder)?.len() > 1 {
+            return Ok(remove_tree(&target.staging)?);
+        }
+        for portal in portals {
+            target.log_out(portal).await?;
+        }
+        Ok(remove_tree(&target.folder)?)
+    }
+}
+
+struct Target<'a> {
+    source: &'a ISCSIPersistentVolumeSource,
+    /// Has a folder for each logical unit in use.
+    folder: PathBuf,
+    staging: PathBuf,
+    /// The name of an `iface` of open-iscsi.
+    interface: String,
+}
+
+impl<'a> Target<'a> {
+    fn of(volume: &'a PodVolume) -> Result<Self, DriverError> {
+        let source = volume.spec().iscsi.as_ref().ok_or_else(wrong_plugin)?;
+        let portal = with_port(&source.target_portal);
+        let folder = volume.plugin_directory("iscsi").join(digest(&format!("{portal} {}", source.iqn)));
+        let interface = match &source.initiator_name {
+            Some(initiator) => format!("trireme-{}", &digest(initiator)[..16]),
+            None => source.iscsi_interface.clone().unwrap_or_else(|| "default".to_owned()),
+        };
+        Ok(Self { source, staging: folder.join(source.lun.to_string()), folder, interface })
+    }
+
+    /// With addresses, as the kernel names its sessions.
+    async fn portals(&self) -> Result<Vec<SocketAddr>, DriverError> {
+        let mut portals = Vec::new();
+        for portal in std::iter::once(&self.source.target_portal).chain(self.source.portals.iter().flatten()) {
+            let failed = |error| DriverError::Refused(format!("failed to resolve the iSCSI portal {portal:?}: {error}"));
+            portals.extend(tokio::net::lookup_host(with_port(portal)).await.map_err(failed)?.next());
+        }
+        portals.sort_unstable();
+        portals.dedup();
+        Ok(portals)
+    }
+
+    /// Only an interface can have an initiator name of its own.
+    async fn create_interface(&self) -> Result<(), DriverError> {
+        let Some(initiator) = &self.source.initiator_name else { return Ok(()) };
+        if self.source.iscsi_interface.as_deref().is_some_and(|name| name != "default") {
+            let text = "initiatorName needs the default iscsiInterface; set iface.initiatorname in that interface instead";
+            return Err(DriverError::Refused(text.to_owned()));
+        }
+        let interface = ["--mode", "iface", "--interface", &self.interface];
+        if iscsiadm(&interface, &[], &[]).await.is_err() {
+            iscsiadm(&interface, &["--op", "new"], &[]).await?;
+        }
+        // It refuses to change an interface that has a session, and then the name is set already.
+        iscsiadm(&interface, &["--op", "update", "--name", "iface.initiatorname", "--value", initiator], &[SESSION_EXISTS]).await
+    }
+
+    async fn log_in(&self, portal: SocketAddr, secret: &BTreeMap<String, String>) -> Result<(), DriverError> {
+        let address = portal.to_string();
+        let node = ["--mode", "node", "--portal", &address, "--targetname", &self.source.iqn, "--interface", &self.interface];
+        if sessions(Path::new(SYSFS), &self.source.iqn, &[portal]).is_empty() {
+            let discovery =
+                ["--mode", "discoverydb", "--type", "sendtargets", "--portal", &address, "--interface", &self.interface];
+            iscsiadm(&discovery, &["--op", "new"], &[]).await?;
+            if self.source.chap_auth_discovery == Some(true) {
+                set_chap(&discovery, "discovery.sendtargets.auth", secret).await?;
+            }
+            iscsiadm(&discovery, &["--discover", "--op", "new"], &[]).await?;
+            if self.source.chap_auth_session == Some(true) {
+                set_chap(&node, "node.session.auth", secret).await?;
+            }
+            // After a restart of the machine, the volume may belong to another node.
+            set(&node, "node.startup", "manual").await?;
+            iscsiadm(&node, &["--login"], &[SESSION_EXISTS]).await?;
+        }
+        iscsiadm(&node, &["--rescan"], &[]).await
+    }
+
+    /// Also removes the record, which has the password.
+    async fn log_out(&self, portal: SocketAddr) -> Result<(), DriverError> {
+        let address = portal.to_string();
+        let node = ["--mode", "node", "--portal", &address, "--targetname", &self.source.iqn, "--interface", &self.interface];
+        let result = match iscsiadm(&node, &["--logout"], &[NOT_FOUND]).await {
+            Ok(()) => iscsiadm(&node, &["--op", "delete"], &[NOT_FOUND]).await,
+            failed => failed,
+        };
+        // Without a session nothing is left to undo, and a machine without iscsiadm or iscsid must be able to drop the pod.
+        result
+            .or_else(|error| if sessions(Path::new(SYSFS), &self.source.iqn, &[portal]).is_empty() { Ok(()) } else { Err(error) })
+    }
+}
+
+async fn iscsiadm(record: &[&str], action: &[&str], harmless: &[i32]) -> Result<(), DriverError> {
+    let program = Program { path: OsStr::new("iscsiadm"), remedy: "install open-iscsi or iscsi-initiator-utils on the node" };
+    program.succeed(&[record, action].concat(), harmless).await
+}
+
+async fn set(record: &[&str], name: &str, value: &str) -> Result<(), DriverError> {
+    iscsiadm(record, &["--op", "update", "--name", name, "--value", value], &[]).await
+}
+
+async fn set_chap(record: &[&str], prefix: &str, secret: &BTreeMap<String, String>) -> Result<(), DriverError> {
+    set(record, &format!("{prefix}.authmethod"), "CHAP").await?;
+    for name in CHAP_SETTINGS.map(|setting| format!("{prefix}.{setting}")) {
+        let Some(value) = secret.get(&name) else { continue };
+        // The records of open-iscsi are lines of text.
+        if value.trim_end().contains('\n') {
+            return Err(DriverError::Uncertain(format!("the entry {name} of the volume's Secret has several lines")));
+        }
+        set(record, &name, value.trim_end()).await?;
+    }
+    Ok(())
+}
+
+fn with_port(portal: &str) -> String {
+    if portal.parse::<Ipv6Addr>().is_ok() {
+        return format!("[{portal}]:{DEFAULT_PORT}");
+    }
+    if portal.ends_with(']') || !portal.contains(':') { format!("{portal}:{DEFAULT_PORT}") } else { portal.to_owned() }
+}
+
+/// The folders of the sessions with a target at these portals.
+fn sessions(sysfs: &Path, iqn: &str, portals: &[SocketAddr]) -> Vec<PathBuf> {
+    let all = sysfs.join("class/iscsi_session");
+    let is_at_portal = |session: &&String| {
+        let connection = sysfs.join(format!("class/iscsi_connection/connection{}:0", session.trim_start_matches("session")));
+        let [address, port] = ["persistent_address", "persistent_port"].map(|name| attribute(&connection.join(name)));
+        portals.iter().any(|portal| address.parse() == Ok(portal.ip()) && port.parse() == Ok(portal.port()))
+    };
+    let names = names_in(&all).unwrap_or_default();
+    let folders = names.iter().filter(is_at_portal).map(|session| all.join(session));
+    folders.filter(|session| attribute(&session.join("targetname")) == iqn).collect()
+}
+
+fn disks(sysfs: &Path, iqn: &str, portals: &[SocketAddr], lun: i32) -> Vec<String> {
+    let mut disks = Vec::new();
+    for device in sessions(sysfs, iqn, portals).into_iter().map(|session| session.join("device")) {
+        for target in names_in(&device).unwrap_or_default().iter().filter(|name| name.starts_with("target")) {
+            disks.extend(scsi::disks_of_target(&device.join(target), Some(lun)));
+        }
+    }
+    disks
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_portal_gets_the_default_port() {
+        for (portal, expected) in [
+            ("10.0.0.1", "10.0.0.1:3260"),
+            ("san:860", "san:860"),
+            ("fd00::1", "[fd00::1]:3260"),
+            ("[fd00::1]", "[fd00::1]:3260"),
+            ("[fd00::1]:860", "[fd00::1]:860"),
+        ] {
+            assert_eq!(with_port(portal), expected);
+        }
+    }
+}
