@@ -1,9 +1,10 @@
-//! Every kind of workload, with real containers. `make test` runs the test in this file, and `make test-long` runs
+//! Every kind of workload, with real containers. `make test` runs the test in this file and that of [`drivers`], and `make test-long` runs
 //! [`applications`].
 
 mod applications;
 mod autoscaling;
 mod batch;
+mod drivers;
 mod namespace;
 mod operations;
 mod postgres;

@@ -105,6 +105,6 @@ impl<'a> Database<'a> {
     }
 }
 
-fn numbers(lines: &str) -> BTreeSet<u64> {
+pub fn numbers(lines: &str) -> BTreeSet<u64> {
     lines.lines().filter_map(|line| line.parse().ok()).collect()
 }
