@@ -19,7 +19,7 @@ pub enum LocalBenchmark {
     /// Measure how the masters' processor time grows with definitions, namespaces and endpoints.
     Growth(growth::GrowthArgs),
     /// Measure how soon real pods run, how soon they are gone, and what idle ones cost. Needs root.
-    Pods(pods::PodsArgs),
+    Pods(pods::plain::PodsArgs),
     /// Measure network policies: how soon a change is in force, and what a connection costs. Needs root.
     Policies(services::policies::PoliciesArgs),
     /// Measure the pull of a large image side by side with containerd. Needs root.
@@ -32,6 +32,8 @@ pub enum LocalBenchmark {
     /// Run only the DNS server, for `dns`.
     #[command(hide = true)]
     ServeNames(dns::ServeNamesArgs),
+    /// Measure how soon pods run that need a new volume of the example CSI driver. Needs root.
+    Volumes(pods::volumes::VolumesArgs),
     /// Measure what clients see when a zone or a machine is lost, and how soon pods leave and return. Needs root.
     Zones(zones::ZonesArgs),
 }
@@ -49,12 +51,13 @@ impl LocalBenchmark {
             Self::Dns(args) => dns::run(args),
             Self::Gateway(args) => gateway::run(args),
             Self::Growth(args) => growth::run(args),
-            Self::Pods(args) => pods::run(args),
+            Self::Pods(args) => pods::plain::run(args),
             Self::Policies(args) => services::policies::run(args),
             Self::Pull(args) => pull::run(args),
             Self::PullOnce(args) => pull::pull_once(args),
             Self::Services(args) => services::run(args),
             Self::ServeNames(args) => dns::serve_names(args),
+            Self::Volumes(args) => pods::volumes::run(args),
             Self::Zones(args) => zones::run(args),
         }
     }
