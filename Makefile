@@ -143,6 +143,11 @@ test-machines: packages-test build ## Upgrade, recover and replace machines of `
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test machines -- --ignored --test-threads=1 real::long::
 
+.PHONY: test-storage
+test-storage: packages-test build ## Use NFS and iSCSI volumes of real servers, in a guest
+	cargo xtask demo-image
+	cargo xtask guest bash tests/storage/servers.sh
+
 .PHONY: test-packages
 test-packages: packages-test-packages packages ## Install the packages: in a guest with systemd, for a local cluster, and arm64 under qemu
 	cargo xtask demo-image
@@ -152,7 +157,7 @@ test-packages: packages-test-packages packages ## Install the packages: in a gue
 	cargo xtask portable aarch64 test --locked --profile dist --package trireme-storage --tests
 
 .PHONY: test-long
-test-long: test-apps test-kubelet test-upgrade test-zones test-machines test-packages jepsen ## Run the six targets above, then break a cluster for half an hour and check that it keeps its promises
+test-long: test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-packages jepsen ## Run the seven targets above, then break a cluster for half an hour and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 
@@ -186,6 +191,11 @@ bench-growth: build ## Measure what ten times as many CRDs, namespaces and endpo
 bench-pods: dist packages-bench ## Measure how soon pods run and are gone, and what idle ones cost, with the release binary
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme bench pods
+
+.PHONY: bench-volumes
+bench-volumes: dist packages-test ## Measure how soon pods with new volumes of the example CSI driver run, with the release binary
+	@$(if $(AS_ROOT),sudo -v)
+	$(if $(AS_ROOT),sudo) bin/trireme bench volumes --python $(CACHE)/python/bin/python
 
 .PHONY: bench-pull
 bench-pull: dist packages-test ## Measure the pull of an image of 500 MB side by side with containerd, with the release binary
