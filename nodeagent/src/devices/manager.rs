@@ -107,6 +107,11 @@ impl Devices {
         Ok(ContainerDevices::new(pod, container, &record))
     }
 
+    /// Whether a driver may have prepared a claim for the pod.
+    pub fn has_claims(&self, uid: &str) -> bool {
+        self.records.all().get(uid).is_some_and(|record| !record.claims.is_empty())
+    }
+
     /// Gives back the devices of a pod whose containers have ended.
     ///
     /// # Errors

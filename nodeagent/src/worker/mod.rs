@@ -84,6 +84,7 @@ pub fn new(
         referenced: Arc::default(),
         volumes: None,
         retry: None,
+        withheld_phase: None,
         handled,
         desired: receiver,
         wake: Arc::clone(&wake),

@@ -55,6 +55,8 @@ pub(super) struct Worker {
     pub volumes: Option<(PodVolumes, Instant)>,
     /// The next pause while the pod waits for its volumes or devices. It doubles each time.
     pub retry: Option<Duration>,
+    /// The final phase, while the pod's claims are still prepared.
+    pub withheld_phase: Option<String>,
     pub shutdown: CancellationToken,
 }
 
@@ -136,7 +138,12 @@ impl Worker {
     pub fn publish(&mut self, pod: &Pod, observed: &ObservedPod) {
         let view = PodView { pod, observed, tracked: &self.tracked, now: self.agent.clock.now() };
         let previous = self.last_status.as_deref().or(pod.status.as_ref());
-        let status = status::generate(view, &self.agent.facts, previous);
+        let mut status = status::generate(view, &self.agent.facts, previous);
+        // With a final phase, the control plane gives the devices of the pod's claims to other pods.
+        if matches!(status.phase.as_deref(), Some("Succeeded" | "Failed")) && self.has_prepared_claims() {
+            let kept = previous.and_then(|previous| previous.phase.as_deref()).unwrap_or("Pending");
+            self.withheld_phase = status.phase.replace(kept.to_owned());
+        }
         if self.last_status.as_deref() != Some(&status) {
             let is_pending = |status: &PodStatus| status.phase.as_deref().is_none_or(|phase| phase == "Pending");
             if let Some(seen) = self.tracked.start_time.filter(|_| previous.is_none_or(is_pending) && !is_pending(&status)) {
@@ -146,6 +153,21 @@ impl Worker {
             self.last_status = Some(Arc::clone(&status));
             self.publications.send_modify(|publication| publication.status = Some(status));
         }
+    }
+
+    /// Publishes the final phase that [`Self::publish`] has withheld, once the pod's claims are unprepared.
+    pub fn publish_withheld_phase(&mut self) {
+        if self.has_prepared_claims() {
+            return;
+        }
+        let (Some(phase), Some(last)) = (self.withheld_phase.take(), self.last_status.as_deref()) else { return };
+        let status = Arc::new(PodStatus { phase: Some(phase), ..last.clone() });
+        self.last_status = Some(Arc::clone(&status));
+        self.publications.send_modify(|publication| publication.status = Some(status));
+    }
+
+    fn has_prepared_claims(&self) -> bool {
+        self.agent.drivers.as_ref().is_some_and(|drivers| drivers.devices.has_claims(&self.identity.uid))
     }
 
     /// Does work that may take long. Cancels it when the agent shuts down or the pod is deleted.

@@ -116,6 +116,7 @@ impl Worker {
     async fn release_from_drivers(&mut self, pod: &Pod) -> bool {
         let Some(drivers) = &self.agent.drivers else { return true };
         let Some(released) = self.shutdown.run_until_cancelled(drivers.release(&self.identity.uid)).await else { return false };
+        self.publish_withheld_phase();
         let Err(error) = released else { return true };
         self.agent.recorder.pod(pod, EventKind::Warning, error.event_reason(), error.to_string());
         self.retry_soon();

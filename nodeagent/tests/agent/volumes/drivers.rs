@@ -1,0 +1,30 @@
+//! Tests what a node does for pods whose drivers it cannot or must not call.
+
+use std::fs;
+
+use serde_json::json;
+
+use crate::volumes::node::{Node, pod_path, script};
+
+#[tokio::test]
+async fn a_pod_gets_its_final_phase_only_after_its_claims_are_unprepared() {
+    let mut node = Node::new().await;
+    node.stop().await;
+    // An earlier process has prepared one claim for both pods. Only its last pod needs the driver.
+    let shared = json!({ "namespace": "default", "name": "shared", "uid": "claim", "driver": "absent", "devices": [] });
+    for (name, command) in [("first", "true"), ("last", "sleep 600")] {
+        let pod = node.add("Pod", name, json!({ "spec": script(json!({ "emptyDir": {} }), command) }));
+        let folder = node.path("agent/pods").join(pod["metadata"]["uid"].as_str().unwrap());
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join("devices.json"), json!({ "allocations": [], "claims": [shared] }).to_string()).unwrap();
+    }
+    node.start();
+    node.api.until_at(&pod_path("first"), "ended", |pod| pod["status"]["phase"] == "Succeeded").await;
+    node.api.until_at(&pod_path("last"), "running", |pod| pod["status"]["phase"] == "Running").await;
+    node.api.delete_gracefully(&pod_path("last"), 1);
+    node.api.until("the driver is missed", |_| node.event("last", "FailedUnprepareDynamicResources").is_some()).await;
+    let path = pod_path("last");
+    let last =
+        node.api.until_at(&path, "stopped", |pod| pod["status"]["containerStatuses"][0]["state"]["terminated"].is_object()).await;
+    assert_eq!(last["status"]["phase"], "Running");
+}
