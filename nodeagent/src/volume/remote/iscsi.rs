@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     ffi::OsStr,
-    fs,
+    fs, io,
     net::{Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
 };
@@ -67,7 +67,7 @@ impl RemotePlugin for Iscsi {
             logins.into_iter().reduce(Result::or).unwrap_or(Ok(()))?;
         }
         let ISCSIPersistentVolumeSource { iqn, lun, fs_type, .. } = target.source;
-        let device = scsi::wait_for_device(|| disks(Path::new(SYSFS), iqn, &portals, *lun)).await;
+        let device = scsi::wait_for_device(|| disks(Path::new(SYSFS), iqn, &portals, Some(*lun))).await;
         let device =
             device.ok_or_else(|| DriverError::Uncertain(format!("the iSCSI target {iqn} shows no disk as LUN {lun}")))?;
         scsi::stage(volume, &target.staging, device, fs_type.as_deref()).await
@@ -87,13 +87,15 @@ impl RemotePlugin for Iscsi {
             return Ok(());
         }
         let portals = target.portals().await?;
-        scsi::unstage(&target.staging, disks(Path::new(SYSFS), &target.source.iqn, &portals, target.source.lun)).await?;
+        scsi::unstage(&target.staging, disks(Path::new(SYSFS), &target.source.iqn, &portals, Some(target.source.lun))).await?;
         let _lock = self.targets.lock(&target.folder.to_string_lossy()).await;
         if names_in(&target.folder)?.len() > 1 {
             return Ok(remove_tree(&target.staging)?);
         }
         for portal in portals {
-            target.log_out(portal).await?;
+            if !serves_other_volume(Path::new(SYSFS), &target.folder, &target.source.iqn, portal)? {
+                target.log_out(portal).await?;
+            }
         }
         Ok(remove_tree(&target.folder)?)
     }
@@ -224,18 +226,40 @@ fn sessions(sysfs: &Path, iqn: &str, portals: &[SocketAddr]) -> Vec<PathBuf> {
     folders.filter(|session| attribute(&session.join("targetname")) == iqn).collect()
 }
 
-fn disks(sysfs: &Path, iqn: &str, portals: &[SocketAddr], lun: i32) -> Vec<String> {
+fn disks(sysfs: &Path, iqn: &str, portals: &[SocketAddr], lun: Option<i32>) -> Vec<String> {
     let mut disks = Vec::new();
     for device in sessions(sysfs, iqn, portals).into_iter().map(|session| session.join("device")) {
         for target in names_in(&device).unwrap_or_default().iter().filter(|name| name.starts_with("target")) {
-            disks.extend(scsi::disks_of_target(&device.join(target), Some(lun)));
+            disks.extend(scsi::disks_of_target(&device.join(target), lun));
         }
     }
     disks
 }
 
+/// Whether a volume outside the folder `own` has its disk from the session at this portal. Volumes with different folders share a
+/// session if they name its portal differently, or list their portals in another order.
+fn serves_other_volume(sysfs: &Path, own: &Path, iqn: &str, portal: SocketAddr) -> io::Result<bool> {
+    let Some(all) = own.parent() else { return Ok(false) };
+    let mut devices = Vec::new();
+    for disk in disks(sysfs, iqn, &[portal], None) {
+        devices.extend(scsi::multipath_device(sysfs, std::slice::from_ref(&disk)));
+        devices.push(disk);
+    }
+    for folder in names_in(all)?.into_iter().map(|name| all.join(name)).filter(|folder| folder.as_path() != own) {
+        for unit in names_in(&folder)? {
+            let Ok(used) = fs::read_link(folder.join(unit).join("device")) else { continue };
+            if devices.iter().any(|device| used.ends_with(device)) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::symlink;
+
     use super::*;
 
     #[test]
@@ -248,6 +272,35 @@ mod tests {
             ("[fd00::1]:860", "[fd00::1]:860"),
         ] {
             assert_eq!(with_port(portal), expected);
+        }
+    }
+
+    #[test]
+    fn a_session_stays_while_a_volume_with_another_target_portal_uses_it() {
+        let root = tempfile::tempdir().unwrap();
+        let sysfs = root.path().join("sys");
+        for (path, text) in [
+            ("class/iscsi_session/session1/targetname", "iqn.x"),
+            ("class/iscsi_session/session1/device/target2:0:0/2:0:0:7/block/sdc/size", "8"),
+            ("class/iscsi_connection/connection1:0/persistent_address", "192.0.2.1"),
+            ("class/iscsi_connection/connection1:0/persistent_port", "3260"),
+            ("block/sdc/holders/dm-0", ""),
+            ("block/dm-0/dm/uuid", "mpath-1"),
+        ] {
+            let path = sysfs.join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, text).unwrap();
+        }
+        let all = root.path().join("iscsi");
+        let portal: SocketAddr = "192.0.2.1:3260".parse().unwrap();
+        for (folder, device, expected) in
+            [("other", "/dev/sdc", true), ("other", "/dev/dm-0", true), ("other", "/dev/sdd", false), ("own", "/dev/sdc", false)]
+        {
+            let staging = all.join(folder).join("7");
+            fs::create_dir_all(&staging).unwrap();
+            symlink(device, staging.join("device")).unwrap();
+            assert_eq!(serves_other_volume(&sysfs, &all.join("own"), "iqn.x", portal).unwrap(), expected, "{folder} {device}");
+            fs::remove_dir_all(&all).unwrap();
         }
     }
 }
