@@ -53,6 +53,7 @@ impl RemotePlugin for Iscsi {
 
     async fn stage(&self, volume: &PodVolume, _: &Pod) -> Result<(), DriverError> {
         let target = Target::of(volume)?;
+        check_names(target.source)?;
         let secret = volume.host.secret_texts(target.source.secret_ref.as_ref()).await?;
         let portals = target.portals().await?;
         {
@@ -184,6 +185,17 @@ impl<'a> Target<'a> {
     }
 }
 
+/// The author of a pod chooses these names. open-iscsi writes them into the lines of its records, and the interface is a file.
+fn check_names(source: &ISCSIPersistentVolumeSource) -> Result<(), DriverError> {
+    let interface = source.iscsi_interface.as_deref().unwrap_or_default();
+    let names = [source.iqn.as_str(), source.initiator_name.as_deref().unwrap_or_default(), interface];
+    if names.iter().any(|name| name.contains(char::is_control)) || interface.contains('/') {
+        let text = "iqn, initiatorName and iscsiInterface must have no control characters, and iscsiInterface no slash";
+        return Err(DriverError::Refused(text.to_owned()));
+    }
+    Ok(())
+}
+
 async fn iscsiadm(record: &[&str], action: &[&str], harmless: &[i32]) -> Result<(), DriverError> {
     let program = Program { path: OsStr::new("iscsiadm"), remedy: "install open-iscsi or iscsi-initiator-utils on the node" };
     program.succeed(&[record, action].concat(), harmless).await
@@ -301,6 +313,21 @@ mod tests {
             symlink(device, staging.join("device")).unwrap();
             assert_eq!(serves_other_volume(&sysfs, &all.join("own"), "iqn.x", portal).unwrap(), expected, "{folder} {device}");
             fs::remove_dir_all(&all).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_name_can_neither_add_a_setting_nor_leave_the_folder_of_interfaces() {
+        for (field, name, is_accepted) in [
+            ("initiatorName", "iqn.2026-01.com.example:node", true),
+            ("initiatorName", "iqn.a\niface.transport_name = b\niqn.2026-01.com.example:node", false),
+            ("iqn", "iqn.a\niqn.2026-01.com.example:disks", false),
+            ("iscsiInterface", "bnx2i.00:05:b5:d2:a0:c2", true),
+            ("iscsiInterface", "../iscsid.conf", false),
+        ] {
+            let mut source = serde_json::json!({ "targetPortal": "san", "iqn": "iqn.2026-01.com.example:disks", "lun": 1 });
+            source[field] = serde_json::json!(name);
+            assert_eq!(check_names(&serde_json::from_value(source).unwrap()).is_ok(), is_accepted, "{name:?}");
         }
     }
 }
