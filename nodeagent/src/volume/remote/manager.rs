@@ -46,6 +46,8 @@ use crate::{
 const ATTACH_WAIT: Duration = Duration::from_secs(10);
 /// Statistics leave out a volume that takes longer.
 const MEASURE_WAIT: Duration = Duration::from_secs(2);
+/// The volumes of a pod are set up at once, and each can take a process or a thread. Claims have a limit of their own.
+const MAX_INLINE_VOLUMES: usize = 256;
 
 pub struct RemoteVolumes {
     host: Arc<DriverHost>,
@@ -130,12 +132,18 @@ impl RemoteVolumes {
     ) -> BTreeMap<String, Result<VolumeRecord, DriverError>> {
         let mut results = BTreeMap::new();
         let mut mounts: BTreeMap<PathBuf, Vec<Located>> = BTreeMap::new();
-        for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
-            let error = match self.locate_source(pod, volume, claims.get(&volume.name)) {
-                None => continue,
-                Some(_) if !model::uses_volume(pod, &volume.name) => DriverError::Refused("no container uses it".to_owned()),
-                Some(Err(error)) => error,
-                Some(Ok(located)) => {
+        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        let remote: Vec<_> =
+            volumes.filter_map(|volume| Some((volume, self.locate_source(pod, volume, claims.get(&volume.name))?))).collect();
+        let inline_count = remote.iter().filter(|(volume, _)| !claims.contains_key(&volume.name)).count();
+        for (volume, located) in remote {
+            let error = match located {
+                _ if inline_count > MAX_INLINE_VOLUMES && !claims.contains_key(&volume.name) => {
+                    DriverError::Refused(format!("a pod can have at most {MAX_INLINE_VOLUMES} remote volumes without a claim"))
+                }
+                _ if !model::uses_volume(pod, &volume.name) => DriverError::Refused("no container uses it".to_owned()),
+                Err(error) => error,
+                Ok(located) => {
                     mounts.entry(located.place.path.clone()).or_default().push(located);
                     continue;
                 }

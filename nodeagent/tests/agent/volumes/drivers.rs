@@ -28,3 +28,14 @@ async fn a_pod_gets_its_final_phase_only_after_its_claims_are_unprepared() {
         node.api.until_at(&path, "stopped", |pod| pod["status"]["containerStatuses"][0]["state"]["terminated"].is_object()).await;
     assert_eq!(last["status"]["phase"], "Running");
 }
+
+#[tokio::test]
+async fn a_pod_with_too_many_remote_volumes_gets_none() {
+    let mut node = Node::new().await;
+    let source = json!({ "driver": "absent" });
+    let mut spec = script(json!({ "csi": source }), "true");
+    spec["volumes"].as_array_mut().unwrap().extend((0..256).map(|number| json!({ "name": format!("v{number}"), "csi": source })));
+    let event = node.run("many", spec).await;
+    assert!(event.contains("at most 256 remote volumes"), "{event}");
+    node.finish().await;
+}
