@@ -162,7 +162,13 @@ impl RemoteVolumes {
         names: Vec<Located>,
     ) -> Vec<(String, Result<VolumeRecord, DriverError>)> {
         let Some(mounted) = names.iter().min_by_key(|located| located.volume.read_only).cloned() else { return Vec::new() };
-        let result = self.set_up(pod, mounted).await;
+        let result = if names.iter().all(|located| located.place == mounted.place) {
+            self.set_up(pod, mounted).await
+        } else {
+            // A CSI volume's folder has the name of its PersistentVolume, or else its name in the pod.
+            let text = format!("two different volumes of the pod need the folder {:?}; rename one", mounted.volume.volume_name());
+            Err(DriverError::Refused(text))
+        };
         names.iter().map(|located| (located.volume.name.clone(), result.clone().map(|()| located.record(true)))).collect()
     }
 

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use crate::volumes::node::{Node, pod_path, script};
+use crate::volumes::node::{Node, claim, pod_path, script};
 
 #[tokio::test]
 async fn a_pod_gets_its_final_phase_only_after_its_claims_are_unprepared() {
@@ -37,5 +37,19 @@ async fn a_pod_with_too_many_remote_volumes_gets_none() {
     spec["volumes"].as_array_mut().unwrap().extend((0..256).map(|number| json!({ "name": format!("v{number}"), "csi": source })));
     let event = node.run("many", spec).await;
     assert!(event.contains("at most 256 remote volumes"), "{event}");
+    node.finish().await;
+}
+
+#[tokio::test]
+async fn an_inline_volume_never_takes_the_place_of_a_persistent_one() {
+    let mut node = Node::new().await;
+    node.bind("twin", json!({ "csi": { "driver": "absent", "volumeHandle": "disk" } }));
+    let mut spec = script(json!({ "emptyDir": {} }), "true");
+    let mut claimed = claim("twin");
+    claimed["name"] = json!("v");
+    spec["volumes"] = json!([{ "name": "twin", "csi": { "driver": "absent" } }, claimed]);
+    spec["containers"][0]["volumeMounts"].as_array_mut().unwrap().push(json!({ "name": "twin", "mountPath": "/scratch" }));
+    let event = node.run("twins", spec).await;
+    assert!(event.contains("two different volumes of the pod need the folder"), "{event}");
     node.finish().await;
 }
