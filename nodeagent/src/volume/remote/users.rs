@@ -10,6 +10,8 @@ pub type UserKey = (String, String);
 #[derive(Debug, Default)]
 pub struct Users {
     users: BTreeMap<UserKey, User>,
+    /// By unique name.
+    by_volume: BTreeMap<String, BTreeSet<UserKey>>,
     /// Grows with each user of an attached volume.
     version: u64,
 }
@@ -28,6 +30,9 @@ pub struct User {
 
 impl Users {
     pub fn add(&mut self, key: &UserKey, unique_name: &str) -> &mut User {
+        if !self.users.contains_key(key) {
+            self.by_volume.entry(unique_name.to_owned()).or_default().insert(key.clone());
+        }
         self.users.entry(key.clone()).or_insert_with(|| User {
             unique_name: unique_name.to_owned(),
             in_use_since: None,
@@ -43,7 +48,12 @@ impl Users {
     }
 
     pub fn remove(&mut self, key: &UserKey) {
-        self.users.remove(key);
+        let Some(user) = self.users.remove(key) else { return };
+        let Some(keys) = self.by_volume.get_mut(&user.unique_name) else { return };
+        keys.remove(key);
+        if keys.is_empty() {
+            self.by_volume.remove(&user.unique_name);
+        }
     }
 
     pub fn of_pod(&self, uid: &str) -> Vec<UserKey> {
@@ -67,7 +77,8 @@ impl Users {
     /// Whether another user of the same volume meets the condition.
     pub fn any_other(&self, key: &UserKey, condition: impl Fn(&User) -> bool) -> bool {
         let Some(own) = self.users.get(key) else { return false };
-        self.users.iter().any(|(other_key, other)| other_key != key && other.unique_name == own.unique_name && condition(other))
+        let sharing = self.by_volume.get(&own.unique_name).into_iter().flatten();
+        sharing.filter(|other| *other != key).filter_map(|other| self.users.get(other)).any(condition)
     }
 }
 
@@ -88,5 +99,22 @@ mod tests {
         users.add(&second, "disk");
         assert!(being_written.is_empty() && users.mark_in_use(&second) > its_version);
         assert_eq!(users.of_pod("second"), [second]);
+    }
+
+    #[test]
+    fn only_the_users_of_one_volume_see_each_other() {
+        let [first, second, third] = ["first", "second", "third"].map(|uid| (uid.to_owned(), "data".to_owned()));
+        let mut users = Users::default();
+        users.add(&first, "disk");
+        users.add(&second, "disk");
+        users.add(&third, "other");
+        // A known user keeps its volume.
+        users.add(&second, "other");
+        assert!(users.any_other(&first, |_| true) && !users.any_other(&third, |_| true));
+        users.remove(&second);
+        assert!(!users.any_other(&first, |_| true));
+        users.remove(&first);
+        users.remove(&third);
+        assert!(users.by_volume.is_empty());
     }
 }
