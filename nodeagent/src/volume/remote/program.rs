@@ -51,7 +51,8 @@ impl Program<'_> {
         if status.success() || status.code().is_some_and(|code| harmless.contains(&code)) {
             return Ok(());
         }
-        Err(DriverError::Uncertain(format!("{} failed with {status}: {}", self.path.display(), shortened(complaints.trim()))))
+        let line = complaints.split_whitespace().collect::<Vec<_>>().join(" ");
+        Err(DriverError::Uncertain(format!("{} failed with {status}: {}", self.path.display(), shortened(&line))))
     }
 }
 
@@ -59,4 +60,16 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<String> {
     let mut bytes = Vec::new();
     pipe.ok_or(io::ErrorKind::BrokenPipe)?.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_complaints_of_a_program_become_one_line() {
+        let shell = Program { path: OsStr::new("sh"), remedy: "" };
+        let error = shell.succeed(&["-c", "echo no route >&2; echo login failed >&2; exit 8"], &[]).await.unwrap_err();
+        assert_eq!(error.to_string(), "sh failed with exit status: 8: no route login failed");
+    }
 }
