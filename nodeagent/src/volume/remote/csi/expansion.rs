@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use k8s_openapi::{
-    api::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, Pod},
+    api::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, PersistentVolumeSpec, Pod},
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Time},
 };
 use kube::{
@@ -42,11 +42,9 @@ pub async fn complete(driver: &CsiDriver, volume: &PodVolume, path: &Path, pod: 
     // The pod runs on while no master answers.
     let Ok(claim) = from_api("get the claim", claims.get(&claimed.claim_name)).await else { return Ok(()) };
     if !claim.status.as_ref().is_some_and(waits_for_node) {
-        let bytes = storage_bytes(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
-        let known = driver.expanded_to.lock().get(path).copied().unwrap_or(storage_bytes(volume.spec().capacity.as_ref()));
-        // Another node has completed the claim. This one must follow.
-        let is_behind = bytes > known && allows_many_nodes(volume.spec()) && !claim.annotations().contains_key(NOT_REQUIRED);
-        return if is_behind { expand(driver, volume, path, pod, bytes).await } else { Ok(()) };
+        let expanded_to = driver.expanded_to.lock().get(path).copied();
+        let Some(bytes) = bytes_to_follow(&claim, volume.spec(), expanded_to) else { return Ok(()) };
+        return expand(driver, volume, path, pod, bytes).await;
     }
     let volumes: Api<PersistentVolume> = Api::all(host.client.clone());
     let persistent = from_api("get the PersistentVolume", volumes.get(&claimed.volume_name)).await?;
@@ -82,6 +80,13 @@ async fn expand(driver: &CsiDriver, volume: &PodVolume, path: &Path, pod: &Pod, 
     driver.answer("NodeExpandVolume", driver.client().node_expand_volume(request)).await?;
     driver.expanded_to.lock().insert(path.to_owned(), bytes);
     Ok(())
+}
+
+/// The size that this node must follow to, after another node has completed the claim. `mounted` is from the time of the mount.
+fn bytes_to_follow(claim: &PersistentVolumeClaim, mounted: &PersistentVolumeSpec, expanded_to: Option<i64>) -> Option<i64> {
+    let bytes = storage_bytes(claim.status.as_ref().and_then(|status| status.capacity.as_ref()));
+    let known = expanded_to.unwrap_or_else(|| storage_bytes(mounted.capacity.as_ref()));
+    (bytes > known && allows_many_nodes(mounted) && !claim.annotations().contains_key(NOT_REQUIRED)).then_some(bytes)
 }
 
 /// Resizers from before KEP-1790 only set the condition.
@@ -139,6 +144,26 @@ mod tests {
             let error = DriverError::Call { driver: "disks".to_owned(), call: "NodeExpandVolume", code, message: String::new() };
             let status = failed(&claim, 9, &error, Time(jiff::Timestamp::UNIX_EPOCH));
             assert_eq!(status["allocatedResourceStatuses"][STORAGE], expected, "{code} {requested}");
+        }
+    }
+
+    #[test]
+    fn the_other_nodes_of_a_shared_volume_follow_each_expansion_once() {
+        for (mode, granted, expanded_to, annotation, expected) in [
+            ("ReadWriteMany", "5", None, "other", None),
+            ("ReadWriteMany", "9", None, "other", Some(9)),
+            ("ReadWriteMany", "9", Some(9), "other", None),
+            ("ReadWriteMany", "12", Some(9), "other", Some(12)),
+            ("ReadWriteMany", "9", None, NOT_REQUIRED, None),
+            ("ReadWriteOnce", "9", None, "other", None),
+        ] {
+            let status = json!({ "capacity": { STORAGE: granted } });
+            let claim = json!({ "metadata": { "annotations": { annotation: "true" } }, "status": status });
+            let claim: PersistentVolumeClaim = serde_json::from_value(claim).unwrap();
+            let mounted: PersistentVolumeSpec =
+                serde_json::from_value(json!({ "accessModes": [mode], "capacity": { STORAGE: "5" } })).unwrap();
+            assert!(!claim.status.as_ref().is_some_and(waits_for_node));
+            assert_eq!(bytes_to_follow(&claim, &mounted, expanded_to), expected, "{mode} {granted} {expanded_to:?} {annotation}");
         }
     }
 }
