@@ -34,6 +34,6 @@ pub use checked::Program;
 pub use devices::{DeviceAttribute, DeviceInput, DeviceSelector};
 pub use error::{CompileError, EvalError};
 pub use pattern::{check_pattern, matches_pattern};
-pub use program::{Output, ResultType, check_syntax, compile, compile_patch};
+pub use program::{Output, ResultType, compile, compile_patch};
 pub use scope::{ComputedField, Input, Scope};
 pub use types::{Field, ListKind, Type};

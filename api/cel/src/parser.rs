@@ -284,3 +284,18 @@ impl<'s> Parser<'s> {
         Ok(Expr::new(at, Node::Literal(literal), Vec::new()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::parse;
+
+    #[test]
+    fn the_parser_ignores_names_and_types() {
+        for source in ["Object{spec: Object.spec{?replicas: a.?b}}", "cel.bind(a, device.attributes['x'], a.y)", "1 + 'a'"] {
+            assert!(parse(source).is_ok(), "{source}");
+        }
+        for source in ["", "1 +", "has(a)", "Object{1: 2}"] {
+            assert!(parse(source).is_err(), "{source}");
+        }
+    }
+}

@@ -32,11 +32,6 @@ pub enum Output {
     Other,
 }
 
-/// Checks the grammar and the use of macros, but neither names nor types.
-pub fn check_syntax(source: &str) -> Result<(), CompileError> {
-    parser::parse(source).map(drop).map_err(|issue| report(source, vec![issue]))
-}
-
 /// Parses and checks `source`, and estimates its cost. The first variable should be `self`: Kubernetes takes its size for some
 /// values of unknown size.
 pub fn compile(source: &str, variables: &[(&str, Type)]) -> Result<Program, CompileError> {

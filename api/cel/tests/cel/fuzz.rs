@@ -5,7 +5,7 @@ use proptest::{
     sample::{Index, select},
 };
 use regex::Regex;
-use trireme_cel::{Output, ResultType, check_pattern, check_syntax, matches_pattern};
+use trireme_cel::{Output, ResultType, check_pattern, matches_pattern};
 
 use crate::fixture::{compile, evaluate, rows};
 
@@ -18,7 +18,6 @@ fn known() -> impl Strategy<Value = &'static str> {
 
 fn run(source: &str) {
     let Ok(program) = compile(source) else { return };
-    assert_eq!(check_syntax(source), Ok(()));
     if let Ok(output) = evaluate(&program, 20_000) {
         // A dynamic part can have any type at run time.
         let is_static = !["dyn", "num", "pct"].iter().any(|word| source.contains(word));

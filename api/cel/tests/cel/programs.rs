@@ -1,7 +1,7 @@
 //! Variables, budgets and the layout of errors.
 
 use serde_json::json;
-use trireme_cel::{EvalError, ListKind, Output, ResultType, Type, check_syntax, compile};
+use trireme_cel::{EvalError, ListKind, Output, ResultType, Type, compile};
 
 use crate::fixture::{self, BUDGET};
 
@@ -9,16 +9,6 @@ use crate::fixture::{self, BUDGET};
 fn errors_show_their_line_and_column() {
     let error = fixture::compile("true && // comment\nself.x").unwrap_err();
     assert_eq!(error.to_string(), "ERROR: <input>:2:5: undefined field 'x'\n | self.x\n | ....^");
-}
-
-#[test]
-fn the_syntax_check_ignores_names_and_types() {
-    for source in ["Object{spec: Object.spec{?replicas: a.?b}}", "cel.bind(a, device.attributes['x'], a.y)", "1 + 'a'"] {
-        assert_eq!(check_syntax(source), Ok(()), "{source}");
-    }
-    for source in ["", "1 +", "has(a)", "Object{1: 2}"] {
-        assert!(check_syntax(source).is_err(), "{source}");
-    }
 }
 
 #[test]
