@@ -203,12 +203,12 @@ class Controller:
         node = attachment["spec"]["nodeName"]
         volume = call(self.core.read_persistent_volume, attachment["spec"]["source"]["persistentVolumeName"])
         disk = self.disk(volume)
-        if self.zone_of(node) != disk.zone:
-            raise StorageError(f"{disk.name} is in the zone {disk.zone}, and {node} is not")
         if FINALIZER not in metadata.get("finalizers", []):
             # The finalizer comes first, so that no disk stays attached without its VolumeAttachment. The change brings us back here.
             self.set_finalizers(attachment, [*metadata.get("finalizers", []), FINALIZER], {DISK_NOTE: f"{disk.zone}/{disk.name}"})
             return
+        if self.zone_of(node) != disk.zone:
+            raise StorageError(f"{disk.name} is in the zone {disk.zone}, and {node} is not")
         with self.lock(disk):
             disk.attach(node, shared=volume["spec"]["accessModes"] == ["ReadOnlyMany"])
         status = {"attached": True, "attachmentMetadata": {"node": node}, "attachError": None}

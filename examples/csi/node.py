@@ -46,7 +46,8 @@ def is_mounted(path: str) -> bool:
     # Not by looking at the path itself: a file system whose disk is gone answers with errors.
     real = os.path.join(os.path.realpath(os.path.dirname(path)), os.path.basename(path))
     escaped = re.sub(r"[ \t\n\\]", lambda found: f"\\{ord(found[0]):03o}", real)
-    return any(line.split(" ")[4] == escaped for line in Path("/proc/self/mountinfo").read_text().splitlines())
+    lines = Path("/proc/self/mountinfo").read_text().splitlines()
+    return any(line.split(" ")[4] == escaped for line in lines if escaped in line)
 
 
 def require(condition: object, code: grpc.StatusCode, reason: str) -> None:
