@@ -3,11 +3,12 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use hickory_proto::{
     op::{Message, MessageType, OpCode, Query},
     rr::{Name, RData, RecordType},
@@ -25,6 +26,8 @@ use crate::{layout::Layout, namespaces, spec::ClusterSpec};
 const INTERVAL: Duration = Duration::from_millis(10);
 /// Shorter than TCP's first retransmission, so a lost packet is a failed request.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(900);
+/// How much longer a request that has its connection waits, to tell a slow machine from a lost one.
+const LATE_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Where each node of a local cluster serves its DNS.
 const NAME_SERVER: (Ipv4Addr, u16) = (Ipv4Addr::new(10, 96, 0, 10), 53);
 
@@ -39,10 +42,26 @@ pub enum Destination {
 #[derive(Clone, Debug, Default)]
 pub struct Calls {
     pub failed: usize,
+    /// Those of the failed ones that had their connection at once, and their answer only after the time limit.
+    pub late: usize,
     /// When the last failure was known, and what it was.
     pub last_failure: Option<(Instant, String)>,
     /// The successful requests that began after that.
     pub streak: usize,
+}
+
+impl Calls {
+    fn count(&mut self, began: Instant, result: Result<()>) {
+        match result {
+            Ok(()) if self.last_failure.as_ref().is_some_and(|(at, _)| *at > began) => {}
+            Ok(()) => self.streak += 1,
+            Err(error) => {
+                self.failed += 1;
+                self.last_failure = Some((Instant::now(), format!("{error:#}")));
+                self.streak = 0;
+            }
+        }
+    }
 }
 
 /// Calls until it is dropped.
@@ -96,21 +115,19 @@ async fn keep_calling(destination: Destination, calls: Arc<Mutex<Calls>>) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
         ticks.tick().await;
-        let destination = destination.clone();
-        let calls = calls.clone();
-        tokio::spawn(async move {
-            let began = Instant::now();
-            let result = timeout(REQUEST_TIMEOUT, call(&destination)).await.context("no answer").flatten();
-            let mut calls = calls.lock();
-            match result {
-                Ok(()) if calls.last_failure.as_ref().is_some_and(|(at, _)| *at > began) => {}
-                Ok(()) => calls.streak += 1,
-                Err(error) => {
-                    let last_failure = Some((Instant::now(), format!("{error:#}")));
-                    *calls = Calls { failed: calls.failed + 1, last_failure, streak: 0 };
-                }
-            }
-        });
+        tokio::spawn(call_and_count(destination.clone(), calls.clone()));
+    }
+}
+
+async fn call_and_count(destination: Destination, calls: Arc<Mutex<Calls>>) {
+    let began = Instant::now();
+    let mut calling = pin!(call(&destination));
+    if let Ok(result) = timeout(REQUEST_TIMEOUT, &mut calling).await {
+        return calls.lock().count(began, result);
+    }
+    calls.lock().count(began, Err(anyhow!("no answer in {REQUEST_TIMEOUT:?}")));
+    if let Ok(Ok(())) = timeout(LATE_ANSWER_TIMEOUT, calling).await {
+        calls.lock().late += 1;
     }
 }
 
@@ -119,7 +136,7 @@ async fn call(destination: &Destination) -> Result<()> {
         Destination::Address(address) => *address,
         Destination::Name(name, port) => SocketAddr::new(resolve(name).await?, *port),
     };
-    let mut connection = TcpStream::connect(address).await?;
+    let mut connection = timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await.context("no connection")??;
     connection.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
     let mut answer = Vec::new();
     connection.read_to_end(&mut answer).await?;
@@ -138,4 +155,31 @@ async fn resolve(name: &str) -> Result<IpAddr> {
     let mut addresses =
         records.iter().filter_map(|record| if let RData::A(address) = record.data { Some(address.0) } else { None });
     Ok(addresses.next().with_context(|| format!("{name} has no address"))?.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::{net::TcpListener, time::sleep};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_answer_fails_as_late_and_a_wrong_one_only_fails() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let destination = Destination::Address(listener.local_addr().unwrap());
+        for (answer, late) in [("HTTP/1.0 200 OK\r\n\r\n", 1), ("", 0)] {
+            let calls: Arc<Mutex<Calls>> = Arc::default();
+            let serving = async {
+                let (mut connection, _) = listener.accept().await.unwrap();
+                connection.read_exact(&mut [0; 18]).await.unwrap();
+                while calls.lock().failed == 0 {
+                    sleep(INTERVAL).await;
+                }
+                connection.write_all(answer.as_bytes()).await.unwrap();
+            };
+            tokio::join!(serving, call_and_count(destination.clone(), calls.clone()));
+            let calls = calls.lock();
+            assert_eq!((calls.failed, calls.late), (1, late), "{answer:?}");
+        }
+    }
 }
