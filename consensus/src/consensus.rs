@@ -46,7 +46,7 @@ use crate::{
         wire::{proto, proto::administer_request::Action},
     },
     raft_builder::build_raft,
-    status::{MemberStatus, fetch_status},
+    status::{DiskUse, MemberStatus, fetch_disk_use, fetch_status},
     status_reporter::StatusReporter,
     threads::Threads,
     transport::{Channels, PeerTls, TlsError},
@@ -240,9 +240,20 @@ impl Consensus {
         if id == self.context.id {
             return Ok(self.status());
         }
-        let members = self.status().members;
-        let peer = members.iter().find(|one| one.member_id == id).ok_or(Refusal::NotMember(id))?;
-        fetch_status(&self.context.channels, id, &peer.member.address).await
+        fetch_status(&self.context.channels, id, &self.address_of(id)?).await
+    }
+
+    /// The size and the sync times of this member, or of another one.
+    pub async fn disk_use(&self, id: MemberId) -> Result<DiskUse, ConsensusError> {
+        if id == self.context.id {
+            return Ok(DiskUse::of(&self.context.state_machine).await);
+        }
+        fetch_disk_use(&self.context.channels, id, &self.address_of(id)?).await
+    }
+
+    fn address_of(&self, id: MemberId) -> Result<String, Refusal> {
+        let peer = self.status().members.into_iter().find(|one| one.member_id == id);
+        peer.map(|peer| peer.member.address).ok_or(Refusal::NotMember(id))
     }
 
     /// Registers the metrics of this member and of its storage, under etcd's names.

@@ -83,7 +83,7 @@ pub use membership::{
     restore::{Restore, RestoreError, restore},
     salvage::salvage,
 };
-pub use status::{GroupMember, MemberStatus};
+pub use status::{DiskUse, GroupMember, MemberStatus};
 pub use threads::Threads;
 pub use timing::Timing;
 pub use transport::{Dialer, PeerStream, PeerTls, TcpDialer, TlsError};

@@ -1,5 +1,8 @@
 //! Durations of disk operations, under etcd's metric names, so that existing dashboards work.
 
+use std::{collections::VecDeque, sync::Arc};
+
+use parking_lot::Mutex;
 use prometheus_client::{
     metrics::{counter::Counter, histogram::Histogram as Buckets},
     registry::Registry,
@@ -8,15 +11,20 @@ use tokio::time::{Duration, Instant};
 
 /// As in etcd, an apply that takes longer counts as slow.
 const SLOW_APPLY_THRESHOLD: Duration = Duration::from_millis(100);
+/// How many of the latest durations are kept beside a histogram.
+const RECENT_DURATIONS: usize = 256;
 
-/// A histogram of durations in seconds.
+/// A histogram of durations in seconds, and the latest ones.
 #[derive(Clone, Debug)]
-pub struct Durations(Buckets);
+pub struct Durations {
+    buckets: Buckets,
+    recent: Arc<Mutex<VecDeque<Duration>>>,
+}
 
 impl Durations {
     fn new() -> Self {
         // etcd's buckets: 1 ms to 8 s, doubling.
-        Self(Buckets::new((0..14).map(|power| 0.001 * f64::from(1 << power))))
+        Self { buckets: Buckets::new((0..14).map(|power| 0.001 * f64::from(1 << power))), recent: Arc::default() }
     }
 
     /// Runs `work` and records its duration.
@@ -27,8 +35,18 @@ impl Durations {
         result
     }
 
+    /// The latest durations, the oldest first.
+    pub fn recent(&self) -> Vec<Duration> {
+        self.recent.lock().iter().copied().collect()
+    }
+
     fn observe(&self, duration: Duration) {
-        self.0.observe(duration.as_secs_f64());
+        self.buckets.observe(duration.as_secs_f64());
+        let mut recent = self.recent.lock();
+        if recent.len() == RECENT_DURATIONS {
+            recent.pop_front();
+        }
+        recent.push_back(duration);
     }
 }
 
@@ -72,17 +90,17 @@ impl StorageMetrics {
         registry.register(
             "etcd_disk_wal_fsync_duration_seconds",
             "The latency distributions of fsync called by WAL.",
-            self.wal_fsync.0.clone(),
+            self.wal_fsync.buckets.clone(),
         );
         registry.register(
             "etcd_disk_backend_commit_duration_seconds",
             "The latency distributions of commit called by backend.",
-            self.backend_commit.0.clone(),
+            self.backend_commit.buckets.clone(),
         );
         registry.register(
             "etcd_server_apply_duration_seconds",
             "The latency distributions of the application of entries.",
-            self.apply.0.clone(),
+            self.apply.buckets.clone(),
         );
         registry.register(
             "etcd_server_slow_apply",

@@ -15,6 +15,7 @@ use crate::{
         proto::{administer_request::Action, read_index_response::Outcome},
     },
     requests::read_index::OwnReadIndex,
+    status::DiskUse,
     status_reporter::StatusReporter,
 };
 
@@ -37,6 +38,10 @@ impl GroupService {
 
     pub fn status(&self) -> proto::StatusResponse {
         (&self.status.status()).into()
+    }
+
+    pub async fn disk_use(&self) -> proto::DiskUseResponse {
+        DiskUse::of(&self.status.context.state_machine).await.into()
     }
 
     pub fn hashes(&self, request: &proto::HashesRequest) -> Result<proto::HashesResponse, Status> {

@@ -112,6 +112,10 @@ impl Peer for PeerServer {
         Ok(Response::new(self.services.group.status()))
     }
 
+    async fn disk_use(&self, _request: Request<proto::DiskUseRequest>) -> Result<Response<proto::DiskUseResponse>, Status> {
+        Ok(Response::new(self.services.group.disk_use().await))
+    }
+
     async fn hashes(&self, request: Request<proto::HashesRequest>) -> Result<Response<proto::HashesResponse>, Status> {
         self.services.group.hashes(&request.into_inner()).map(Response::new)
     }
