@@ -21,6 +21,7 @@ use crate::{
     aggregation::{Aggregation, ApiServices},
     caller::context::CONTROLLER_MANAGER,
     config::ApiServerConfig,
+    console::{Console, ConsoleView},
     conversion::Conversions,
     discovery::Discovery,
     fairness::Fairness,
@@ -64,6 +65,7 @@ pub(crate) struct Settings {
     pub connection_age: Duration,
     pub components: Vec<&'static str>,
     pub extra: axum::Router,
+    pub console: Option<Arc<dyn Console>>,
 }
 
 impl ApiServer {
@@ -108,6 +110,7 @@ impl ApiServer {
             authorization_webhook: security.authorization_webhook,
             api_audiences: security.api_audiences,
             service_accounts: security.service_accounts,
+            has_console: config.console.is_some(),
         };
         let access = Arc::new(Access::new(access, objects.clone(), rbac, timer));
         let audit =
@@ -156,6 +159,7 @@ impl ApiServer {
                 connection_age: config.connection_age,
                 components: config.components,
                 extra: config.extra,
+                console: config.console,
             },
             shutdown,
             files: security.files,
@@ -241,6 +245,10 @@ impl ApiServer {
     /// The ranges of `--service-cidr`.
     pub fn service_ranges(&self) -> Vec<IpCidr> {
         self.settings.service_cidrs.all().map(|cidr| cidr.range()).collect()
+    }
+
+    pub fn console_view(&self) -> ConsoleView {
+        ConsoleView { access: self.access.clone(), objects: self.objects.clone() }
     }
 
     pub fn accepts_bootstrap_tokens(&self) -> bool {

@@ -7,8 +7,8 @@ use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 use trireme_storage::store::Store;
 
 use crate::{
-    admission::service::cidrs::ServiceCidrs, discovery::version::VersionInfo, outbound::node_client::NodeClientConfig,
-    security_config::SecurityConfig,
+    admission::service::cidrs::ServiceCidrs, console::Console, discovery::version::VersionInfo,
+    outbound::node_client::NodeClientConfig, security_config::SecurityConfig,
 };
 
 pub struct ApiServerConfig {
@@ -37,4 +37,6 @@ pub struct ApiServerConfig {
     pub connection_age: Duration,
     /// More paths, which the binary adds. Their requests have the caller as the extension `Option<Identity>`.
     pub extra: axum::Router,
+    /// Served at `/console`.
+    pub console: Option<Arc<dyn Console>>,
 }

@@ -25,6 +25,7 @@ mod api_server;
 mod bootstrap;
 mod caller;
 mod config;
+mod console;
 mod conversion;
 mod discovery;
 mod expiring_cache;
@@ -68,6 +69,7 @@ pub use caller::{
     user::UserInfo,
 };
 pub use config::ApiServerConfig;
+pub use console::{Console, ConsoleView};
 pub use discovery::version::VersionInfo;
 pub use http::body::{BodyError, BoxError, RequestBody, ResponseBody};
 pub use in_process::ApiService;
@@ -75,7 +77,7 @@ pub use loops::{
     loop_names,
     signer::{SIGNER, SignerConfig},
 };
-pub use objects::encryption::Encryption;
+pub use objects::{cache::CachedObject, encryption::Encryption};
 pub use outbound::{
     node_client::{NodeClientConfig, NodeReach},
     webhook::{kubeconfig::KubeconfigWebhook, review::ReviewSettings},

@@ -30,8 +30,8 @@ use trireme_transport::{
 use crate::{
     ApiServer,
     access::authentication::certificate,
-    caller::context::{ClientAddress, RefusedCertificate, RequestContext},
-    http::body::BodyError,
+    caller::context::{CertificateEnd, ClientAddress, RefusedCertificate, RequestContext},
+    http::{body::BodyError, router::console::ConsoleRoute},
 };
 
 /// How long running requests may take to finish when the server stops.
@@ -129,6 +129,9 @@ impl ApiServer {
                             request.extensions_mut().insert(RefusedCertificate);
                             RequestContext::anonymous()
                         });
+                        if let Some(end) = expires_at.filter(|_| ConsoleRoute::of(request.uri().path()).is_some()) {
+                            request.extensions_mut().insert(CertificateEnd(end));
+                        }
                         // Boxed, because hyper and tokio move the future several times.
                         Ok::<_, std::convert::Infallible>(Box::pin(server.handle(context, request)).await)
                     }

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     access::Access,
-    caller::context::{Origin, RefusedCertificate, RequestContext},
-    http::router::Route,
+    caller::context::{ANONYMOUS, Origin, RefusedCertificate, RequestContext},
+    http::router::{Route, console::ConsoleRoute},
     query::Query,
 };
 
@@ -46,7 +46,10 @@ impl Access {
         query: &Query,
         mut trail: Option<&mut Trail>,
     ) -> Result<RequestContext, Status> {
-        let is_open = *route == Route::Other && parts.uri.path().starts_with(JOIN_PATHS);
+        let console = ConsoleRoute::of(parts.uri.path()).filter(|_| self.config.has_console);
+        let is_console = console.is_some();
+        let is_joining = *route == Route::Other && parts.uri.path().starts_with(JOIN_PATHS);
+        let is_open = is_joining || console.is_some_and(ConsoleRoute::is_open);
         let mut authenticated = match parts.extensions.get() {
             _ if is_open => Ok(RequestContext::anonymous()),
             Some(RefusedCertificate) => Err(Status::unauthorized()),
@@ -66,6 +69,9 @@ impl Access {
                 trail.note_impersonated(&user, constraint);
             }
             context.user = Arc::new(user);
+        }
+        if is_console {
+            return if context.user.name == ANONYMOUS { Err(Status::unauthorized()) } else { Ok(context) };
         }
         // The audit log names the first binding in Kubernetes' order. Masters and nodes have no use for roles.
         let needs_chain = context.audit.is_on() || context.is_in(MASTERS) || context.node_name().is_some();

@@ -3,10 +3,11 @@
 use super::{authentication::config::AuthenticationConfig, service_account::config::ServiceAccountConfig};
 use crate::outbound::webhook::{review::ReviewWebhook, review_status::AccessStatus};
 
-/// The fields are those of [`SecurityConfig`](crate::SecurityConfig).
+/// Most fields are those of [`SecurityConfig`](crate::SecurityConfig).
 pub struct AccessConfig {
     pub authentication: AuthenticationConfig,
     pub authorization_webhook: Option<ReviewWebhook<AccessStatus>>,
     pub api_audiences: Vec<String>,
     pub service_accounts: ServiceAccountConfig,
+    pub has_console: bool,
 }

@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use jiff::Timestamp;
 use trireme_storage::model::Term;
 use trireme_transport::identity::{Identity, MASTERS};
 
@@ -30,6 +31,10 @@ pub enum Origin {
 /// An extension of the requests on a connection whose client certificate is malformed, or has expired since the handshake.
 #[derive(Clone, Copy, Debug)]
 pub struct RefusedCertificate;
+
+/// The end of the client's certificate, as an extension of requests to the console.
+#[derive(Clone, Copy, Debug)]
+pub struct CertificateEnd(pub Timestamp);
 
 /// The identity of a caller, and the Raft term that it works for.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,9 @@
 
 mod action;
 mod aggregated;
+mod browser;
 mod call;
+mod console;
 mod other_paths;
 mod resource;
 
@@ -14,7 +16,10 @@ use tokio::time::Instant;
 use tracing::Instrument;
 use trireme_kinds::status::Status;
 
-use self::call::{Call, Notes};
+use self::{
+    browser::Browser,
+    call::{Call, Notes},
+};
 use crate::{
     ApiServer,
     access::{audit::Trail, authorization::RequestAttributes},
@@ -22,7 +27,7 @@ use crate::{
     http::{
         body::{self, RequestBody, ResponseBody},
         respond,
-        router::{self, Route},
+        router::{self, Route, console::ConsoleRoute},
         warnings::add_warnings,
     },
     limits::caller_class::CallerClass,
@@ -36,6 +41,11 @@ impl ApiServer {
         connection: RequestContext,
         request: Request<RequestBody>,
     ) -> Response<ResponseBody> {
+        let console = self.settings.console.as_deref();
+        let browser = console.map(|console| Browser::of(console, &connection, &request)).unwrap_or_default();
+        if let Some(response) = browser.preflight(&request) {
+            return response;
+        }
         let started = Instant::now();
         let span = tracing::debug_span!("request", method = %request.method(), path = request.uri().path());
         let accepts_gzip = respond::accepts_gzip(request.headers().get(header::ACCEPT_ENCODING));
@@ -67,9 +77,12 @@ impl ApiServer {
         }
         if method == Method::HEAD {
             // In HTTP/2, a body in the answer to a HEAD request is a protocol error.
-            return response.map(|_| body::full(""));
+            response = response.map(|_| body::full(""));
+        } else if accepts_gzip {
+            response = respond::compress(self.limits.work_pool(), response, class).await;
         }
-        if accepts_gzip { respond::compress(self.limits.work_pool(), response, class).await } else { response }
+        browser.add_headers(response.headers_mut());
+        response
     }
 
     async fn answer(
@@ -81,11 +94,15 @@ impl ApiServer {
     ) -> Result<Response<ResponseBody>, Status> {
         let route = router::parse(request.uri().path());
         let query = Query::parse(request.uri().query());
+        let proof = console::proof(&connection, &request);
         let (mut parts, body) = request.into_parts();
         let context = self.access.admit_caller(connection, &mut parts, &route, &query, trail).await?;
         notes.flow =
             self.fairness.flow_of(&context, &RequestAttributes::new(&parts.method, parts.uri.path(), &route, &query).get());
         let call = Call { context, parts, query, flow: notes.flow.clone() };
+        if let Some((console, route)) = self.settings.console.as_deref().zip(ConsoleRoute::of(call.parts.uri.path())) {
+            return Box::pin(console::answer(self, console, &call, route, proof, body)).await;
+        }
         if let Some(remote) = aggregated::remote_of(self, &route)? {
             return Box::pin(aggregated::answer(self, call, &route, &remote, body, notes)).await;
         }

@@ -65,7 +65,7 @@ pub async fn answer(
         notes.labels = RequestLabels::new("connect", &path);
         return Box::pin(stream(server, handler, call, (resource, path), body, &mut notes.warnings)).await;
     }
-    let accepted = negotiate(call.header(header::ACCEPT), &resource)?;
+    let accepted = negotiate(WatchSocket::accept(&call.parts, &call.query).or(call.header(header::ACCEPT)), &resource)?;
     let accepted = if call.query.flag("pretty") { accepted.pretty() } else { accepted };
     let include = IncludeObject::parse(call.query.get("includeObject"))?;
     let is_apply = call.header(header::CONTENT_TYPE).is_some_and(|media_type| media_type.contains("apply-patch"));

@@ -14,7 +14,7 @@ use trireme_transport::streams::{
 };
 
 use super::{answer::Answer, body, negotiate::Encoding};
-use crate::{caller::context::RequestContext, limits::Limits};
+use crate::{caller::context::RequestContext, limits::Limits, query::Query};
 
 /// A request to get the events of a watch as messages.
 pub struct WatchSocket {
@@ -24,6 +24,11 @@ pub struct WatchSocket {
 }
 
 impl WatchSocket {
+    /// The parameter `accept`, for web pages, which cannot give a WebSocket that header.
+    pub fn accept<'a>(parts: &Parts, query: &'a Query) -> Option<&'a str> {
+        query.non_empty("accept").filter(|_| query.flag("watch") && asks_for(&parts.headers, "websocket"))
+    }
+
     pub fn requested(parts: &mut Parts, context: &RequestContext) -> Option<Box<Self>> {
         let connection = parts.extensions.remove().filter(|_| asks_for(&parts.headers, "websocket"))?;
         Some(Box::new(Self { headers: parts.headers.clone(), connection, caller: context.user.name.clone() }))

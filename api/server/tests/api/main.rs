@@ -9,6 +9,7 @@ mod bootstrap;
 mod callers;
 mod clients;
 mod connections;
+mod console;
 mod conversion;
 mod custom_resources;
 mod discovery;

@@ -57,3 +57,14 @@ async fn a_bad_watch_is_refused_and_a_finished_one_is_closed() {
     let mut socket = WebSocketStream::from_raw_socket(upgraded.stream, Role::Client, None).await;
     assert!(matches!(socket.next().await, Some(Ok(Message::Close(_)))));
 }
+
+#[tokio::test]
+async fn a_page_asks_for_tables_with_a_parameter() {
+    let (server, authority) = (TestServer::start().await, Authority::new());
+    server.post(CONFIG_MAPS, &json!({ "metadata": { "name": "a" } })).await;
+    let request = watch("accept=application%2Fjson%3Bas%3DTable%3Bg%3Dmeta.k8s.io%3Bv%3Dv1").header("accept", "*/*");
+    let upgraded = server.upgrade(&authority, request).await.expect("it is accepted");
+    let mut socket = WebSocketStream::from_raw_socket(upgraded.stream, Role::Client, None).await;
+    let Some(Ok(Message::Text(event))) = socket.next().await else { panic!("no event") };
+    assert_eq!(serde_json::from_str::<Value>(&event).expect("a whole event")["object"]["rows"][0]["cells"][0], "a");
+}

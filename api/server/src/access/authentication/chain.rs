@@ -6,6 +6,7 @@ use trireme_kinds::status::Status;
 use super::{
     authenticator::{Authenticated, Token, TokenAuthenticator, TokenError},
     bearer,
+    logins::Sessions,
     service_accounts::ServiceAccounts,
     user_tokens::{BootstrapTokens, IdTokens, StaticTokens, WebhookTokens},
 };
@@ -19,9 +20,9 @@ use crate::{
 const TOKEN_LIMIT_BYTES: usize = 64 * 1024;
 const INVALID: &str = "invalid bearer token";
 
-/// In the order of Kubernetes. The first that accepts a token wins.
+/// In the order of Kubernetes, which has no sessions. The first that accepts a token wins.
 static AUTHENTICATORS: &[&dyn TokenAuthenticator] =
-    &[&StaticTokens, &ServiceAccounts, &BootstrapTokens, &IdTokens, &WebhookTokens];
+    &[&StaticTokens, &ServiceAccounts, &BootstrapTokens, &IdTokens, &Sessions, &WebhookTokens];
 
 impl Access {
     /// `context` has the user of the connection. Removes all credentials from the headers.

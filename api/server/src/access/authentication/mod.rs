@@ -1,11 +1,12 @@
 //! Authentication by client certificates and bearer tokens. Start with [`chain`].
 
 pub mod authenticator;
-mod bearer;
+pub mod bearer;
 pub mod certificate;
 mod chain;
 pub mod config;
 pub mod jwt;
+pub mod logins;
 pub mod oidc;
 mod service_accounts;
 mod token_error;

@@ -177,6 +177,7 @@ impl TestServer {
             bookmark_period: Duration::from_secs(60),
             connection_age: CONNECTION_AGE,
             extra: axum::Router::new(),
+            console: None,
         };
         configure(&mut config);
         let api = ApiServer::new(config);

@@ -1,7 +1,7 @@
 //! A checked `AuthenticationConfiguration`, with the tokens that it has accepted. New content starts with an empty cache.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -91,6 +91,11 @@ impl AuthenticationFile {
         self.anonymous.as_ref().is_none_or(|Anonymous { enabled, conditions }| {
             *enabled && (conditions.is_empty() || conditions.iter().any(|condition| condition.path == path))
         })
+    }
+
+    /// The first audience of each issuer, by its URL.
+    pub(crate) fn client_ids(&self) -> BTreeMap<String, String> {
+        self.issuers.iter().filter_map(|(url, issuer)| Some((url.clone(), issuer.audiences.first()?.clone()))).collect()
     }
 
     pub(crate) fn recall(&self, token: &Digest, now: Timestamp) -> Option<Arc<UserInfo>> {

@@ -18,7 +18,8 @@ const NOT_BEFORE_LEEWAY: SignedDuration = SignedDuration::from_mins(1);
 
 pub struct Issuer {
     pub provider: Arc<Provider>,
-    audiences: Vec<String>,
+    /// At least one.
+    pub audiences: Vec<String>,
     algorithms: Vec<String>,
     rules: ClaimRules,
 }
