@@ -1,0 +1,53 @@
+// The bearer token. It stays in this tab's sessionStorage: there is no cookie that another site could make the browser send.
+
+import { createStore } from "../lib/store";
+
+const STORAGE_KEY = "trireme.session";
+
+export interface Session {
+  token: string;
+  /** Set after a login with OpenID Connect. */
+  issuer?: Issuer;
+}
+
+export interface Issuer {
+  url: string;
+  clientId: string;
+}
+
+function readStoredSession(): Session | null {
+  const stored = sessionStorage.getItem(STORAGE_KEY);
+  return stored ? JSON.parse(stored) : null;
+}
+
+export const session = createStore<Session | null>(readStoredSession());
+
+/** Why the user is not logged in, for the login page. */
+export const loginProblem = createStore<string | null>(null);
+
+export function startSession(started: Session): void {
+  sessionStorage.setItem(STORAGE_KEY, JSON.stringify(started));
+  loginProblem.set(null);
+  session.set(started);
+}
+
+export function endSession(problem: string | null): void {
+  // This also removes the refresh token of OpenID Connect.
+  sessionStorage.clear();
+  loginProblem.set(problem);
+  session.set(null);
+}
+
+/** Replaces a token that has expired, if the kind of login allows that. */
+export const tokenRenewal = createStore<((issuer: Issuer) => Promise<unknown>) | null>(null);
+
+/** A token can expire before its renewal is due, while the tab or the machine sleeps. */
+export async function renewOrEndSession(refusedToken: string): Promise<void> {
+  const issuer = session.get()?.issuer;
+  if (issuer) {
+    await tokenRenewal.get()?.(issuer);
+  }
+  if (session.get()?.token === refusedToken) {
+    endSession("Your login has expired. Log in again.");
+  }
+}

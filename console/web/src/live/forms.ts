@@ -1,0 +1,79 @@
+// The two forms in which the page keeps lists: whole objects, and the rows of the server's tables.
+
+import type { KubeObject, List, Metadata } from "../api/types";
+
+export interface Column {
+  name: string;
+  type: string;
+  description: string;
+  /** Above 0 for the columns of `kubectl get -o wide`. */
+  priority: number;
+}
+
+export interface Row {
+  metadata: Pick<Metadata, "name" | "namespace" | "creationTimestamp" | "labels">;
+  cells: unknown[];
+  /** Cells with an age count from this time. */
+  receivedAt: number;
+}
+
+export interface Item {
+  metadata: { name: string; namespace?: string };
+}
+
+export interface Page<T> {
+  metadata: List<unknown>["metadata"];
+  items: T[];
+  columns: Column[];
+}
+
+export interface Form<T extends Item> {
+  mediaType: string;
+  readList: (list: unknown) => Page<T>;
+  /** Reads the answer for one object, or the object of a watch's event. */
+  readOne: (object: unknown) => Page<T>;
+}
+
+interface Table {
+  metadata: List<unknown>["metadata"];
+  columnDefinitions: Column[] | null;
+  rows: { cells: unknown[]; object: KubeObject }[] | null;
+}
+
+/** Keeps little of each object, since a list may have 30,000. Annotations may also contain the values of a Secret. */
+function readTable(body: unknown): Page<Row> {
+  const table = body as Table;
+  const receivedAt = Date.now();
+  const items = (table.rows ?? []).map(({ cells, object }) => {
+    const { name, namespace, creationTimestamp, labels } = object.metadata;
+    return { metadata: { name, namespace, creationTimestamp, labels }, cells, receivedAt };
+  });
+  return { metadata: table.metadata, items, columns: table.columnDefinitions ?? [] };
+}
+
+export const TABLE_FORM: Form<Row> = {
+  mediaType: "application/json;as=Table;v=v1;g=meta.k8s.io",
+  readList: readTable,
+  readOne: readTable,
+};
+
+function withoutManagedFields(object: KubeObject): KubeObject {
+  const { managedFields: _, ...metadata } = object.metadata;
+  return { ...object, metadata };
+}
+
+export const OBJECT_FORM: Form<KubeObject> = {
+  mediaType: "application/json",
+  readList: (body) => {
+    const list = body as List<KubeObject>;
+    return { metadata: list.metadata, items: (list.items ?? []).map(withoutManagedFields), columns: [] };
+  },
+  readOne: (body) => {
+    const object = withoutManagedFields(body as KubeObject);
+    return { metadata: { resourceVersion: object.metadata.resourceVersion }, items: [object], columns: [] };
+  },
+};
+
+export function keyOf({ metadata }: Item): string {
+  return `${metadata.namespace ?? ""}/${metadata.name}`;
+}
