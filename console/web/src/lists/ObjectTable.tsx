@@ -43,7 +43,7 @@ interface RowProps {
   statePosition: number;
 }
 
-/** PatternFly's own cells measure themselves when they appear, which makes scrolling stutter. */
+/** PatternFly's own cells measure themselves when they appear, which forces a layout. */
 const ObjectRow = memo(function ObjectRow({ resource, row, index, columns, statePosition }: RowProps): ReactElement {
   const linked = columns.find(({ name }) => name === "Name" || name === "Reason") ?? columns[0];
   return (
