@@ -1,0 +1,51 @@
+// These come last, because they break the cluster for a while.
+
+import { kubectl, trireme } from "../support/cluster";
+import { expect, logIn, open, region, test } from "../support/fixtures";
+import { expectAccessible } from "../support/pages";
+
+test("the page goes on at another master when its own dies", async ({ page, request, forwarder }) => {
+  const { masters } = await (await request.get(`${forwarder.origin}/console/api/config`)).json();
+  await logIn(page, masters[0]);
+  const serving = page.getByRole("status", { name: "Master that serves the page" });
+  await expect(serving).toHaveText(/^master-/);
+  const first = await serving.innerText();
+  await open(page, "/list/configmaps?namespace=shop");
+  await page.getByLabel("Filter by any text").fill("after");
+  await expect(page.getByText("Nothing matches the filters")).toBeVisible();
+
+  await trireme("kill", first);
+  try {
+    await expect(serving).toHaveText(new RegExp(`^(?!${first})master-`));
+    await expect(() => kubectl("-n", "shop", "create", "configmap", `after-${Date.now()}`)).toPass();
+    await expect(page.getByRole("link", { name: /^after-/ }).first()).toBeVisible();
+    await expect(page.getByLabel("Filter by any text")).toHaveValue("after");
+    await page.getByRole("link", { name: "Raft group" }).click();
+    await expect(page.getByRole("table", { name: "Members" }).getByRole("row", { name: first })).toContainText("does not answer");
+  } finally {
+    await trireme("start", first);
+  }
+  await expect(page.getByText("3 of 3")).toBeVisible();
+});
+
+test("the map shows how the pods of a zone move when it is cut off", async ({ admin: page }) => {
+  // The zone of the master behind the forwarder, so that the page's connections hang too.
+  const serving = page.getByRole("status", { name: "Master that serves the page" });
+  await expect(serving).toHaveText(/^master-/);
+  const zone = (await page.locator(".map-zone", { hasText: await serving.innerText() }).getAttribute("aria-label")) ?? "";
+  const readyPods = { name: /^Pod default\/demo-.*, ready$/ };
+  await expect(page.getByRole("link", readyPods)).toHaveCount(6);
+  await expect(region(page, zone).getByRole("link", readyPods)).not.toHaveCount(0);
+
+  await trireme("cut", zone);
+  try {
+    await expect(region(page, zone).getByText("Lost", { exact: true })).toBeVisible();
+    await expect(region(page, zone).getByRole("link", readyPods)).toHaveCount(0);
+    await expect(page.getByRole("link", readyPods)).toHaveCount(6);
+    await page.getByRole("link", { name: "Last incident" }).click();
+    await expect(page.getByRole("table", { name: "Changes" })).toContainText(`${zone} is lost`);
+    await expectAccessible(page, "incident");
+  } finally {
+    await trireme("heal");
+  }
+});

@@ -1,0 +1,57 @@
+// The commands that a user would type.
+
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+export function required(variable: string): string {
+  const value = process.env[variable];
+  if (!value) {
+    throw new Error(`${variable} is not set; see playwright.config.ts`);
+  }
+  return value;
+}
+
+export async function run(program: string, words: string[], env: NodeJS.ProcessEnv = {}): Promise<string> {
+  const { stdout } = await promisify(execFile)(program, words, { env: { ...process.env, ...env } });
+  return stdout.trim();
+}
+
+export function trireme(...words: string[]): Promise<string> {
+  return run(required("TRIREME_BIN"), words);
+}
+
+export function kubectl(...words: string[]): Promise<string> {
+  return run("kubectl", words);
+}
+
+export async function applySamples(): Promise<void> {
+  const files = ["../../../../docs/guide/demo.yaml", "samples.yaml"].map((file) => fileURLToPath(new URL(file, import.meta.url)));
+  await kubectl("apply", "--validate=false", ...files.flatMap((file) => ["-f", file]));
+}
+
+export interface Forwarder {
+  origin: string;
+  link: string;
+  process: ChildProcess;
+}
+
+/** Runs `trireme console`. The caller ends the process. */
+export async function startForwarder(env: NodeJS.ProcessEnv = {}): Promise<Forwarder> {
+  const words = ["console", "--print", "--port", "0"];
+  const child = spawn(required("TRIREME_BIN"), words, { env: { ...process.env, ...env }, stdio: ["ignore", "pipe", "ignore"] });
+  const lines = createInterface(child.stdout);
+  const [link] = await Promise.race([once(lines, "line"), once(lines, "close")]);
+  if (!link) {
+    throw new Error("trireme console ended without a link");
+  }
+  return { origin: new URL(link).origin, link, process: child };
+}
+
+/** A new one-time link, to this origin. */
+export async function loginLink(origin: string): Promise<string> {
+  const link = new URL(await trireme("console", "--direct", "--print"));
+  return origin + link.pathname + link.hash;
+}

@@ -1,0 +1,92 @@
+# What the specs look at, beside the demo of the guide.
+apiVersion: v1
+kind: Namespace
+metadata: { name: shop }
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: { name: viewer, namespace: shop }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: { name: viewer, namespace: shop }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: view }
+subjects: [{ kind: ServiceAccount, name: viewer, namespace: shop }]
+---
+apiVersion: v1
+kind: Secret
+metadata: { name: database, namespace: shop }
+stringData: { password: correct-horse }
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: markup
+  namespace: shop
+  annotations: { note: <img src=x onerror=alert(1)> in an annotation }
+data: { page: <img src=x onerror=alert(1)> in a value }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: { name: "<img src=x onerror=alert(1)>?#&", namespace: shop, labels: { constructor: toString } }
+---
+apiVersion: v1
+kind: Event
+metadata: { name: markup, namespace: shop }
+involvedObject: { apiVersion: v1, kind: ConfigMap, name: markup, namespace: shop }
+type: Warning
+reason: <img src=x>
+message: <img src=x onerror=alert(1)> in an event
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: web, namespace: shop }
+spec:
+  replicas: 2
+  selector:
+    matchLabels: { app: web }
+  template:
+    metadata:
+      labels: { app: web }
+    spec:
+      terminationGracePeriodSeconds: 1
+      containers:
+        - name: web
+          image: demo:1
+          envFrom: [{ secretRef: { name: database } }]
+          command:
+            - sh
+            - -c
+            - |
+              echo "started on $(hostname)"
+              echo '<img src=x onerror=alert(1)> in a log'
+              echo '<h1>A page of a pod</h1>' > /tmp/index.html
+              exec httpd -f -p 8080 -h /tmp
+---
+apiVersion: v1
+kind: Service
+metadata: { name: web, namespace: shop }
+spec:
+  selector: { app: web }
+  ports: [{ port: 80, targetPort: 8080 }]
+---
+apiVersion: v1
+kind: Pod
+metadata: { name: checkout, namespace: shop }
+spec:
+  serviceAccountName: viewer
+  containers:
+    - name: app
+      image: demo:1
+      command: [sh, -c, "echo the database refuses the password; exit 3"]
+---
+apiVersion: v1
+kind: Pod
+metadata: { name: report, namespace: shop, finalizers: [example.com/archive] }
+spec:
+  serviceAccountName: viewer
+  containers:
+    - name: app
+      image: demo:1
+      resources:
+        requests: { cpu: "4000" }
