@@ -15,6 +15,7 @@ use trireme_admin::{
     zones::{ZonesArgs, drill::DrillArgs},
 };
 use trireme_bench::BenchArgs;
+use trireme_console::command::ConsoleArgs;
 use trireme_localcluster::{args::DataDirArgs, control::Direction, start::UpArgs};
 use trireme_machine::{
     SettingNames,
@@ -102,6 +103,8 @@ pub enum Command {
     Down(DownArgs),
     /// Show every master, node and zone of the local cluster, or of this machine's.
     Status(StatusArgs),
+    /// Open the console in a browser, logged in.
+    Console(ConsoleArgs),
     /// Stop a process of the local cluster, or every process of a zone, cleanly (SIGTERM).
     Stop(ProcessArgs),
     /// Start a process of the local cluster, or every stopped process of a zone.

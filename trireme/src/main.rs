@@ -136,6 +136,7 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::Up { args, security } => up::run(args, &security, now).await,
         Command::Down(args) => down::run(args).await,
         Command::Status(args) => status::run(args).await,
+        Command::Console(args) => trireme_console::command::run(args, shutdown::on_signals()?).await,
         Command::Stop(args) => process_control::run(args, Action::Stop).await,
         Command::Start(args) => process_control::run(args, Action::Start).await,
         Command::Kill(args) => process_control::run(args, Action::Kill).await,

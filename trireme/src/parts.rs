@@ -7,6 +7,8 @@ use trireme_controllers::gateway::{GATEWAY_API_PART, INGRESS_PART};
 
 /// Chooses a node for each pod.
 pub const SCHEDULER: &str = "scheduler";
+/// The page at `/console`, on each master.
+pub const CONSOLE: &str = "console";
 
 /// Forwards the traffic of Services to pods, on each node.
 pub const SERVICES: &str = "services";
@@ -21,7 +23,7 @@ pub const VOLUME_SIZE_LIMITS: &str = "volume-size-limits";
 
 /// The parts that are no controllers. A controller is a part with the name of the controller.
 const OTHER_PARTS: &[&str] =
-    &[SCHEDULER, SERVICES, LOAD_BALANCERS, DNS, INGRESS_PART, GATEWAY_API_PART, GATEWAY_ACCESS_LOG, VOLUME_SIZE_LIMITS];
+    &[SCHEDULER, CONSOLE, SERVICES, LOAD_BALANCERS, DNS, INGRESS_PART, GATEWAY_API_PART, GATEWAY_ACCESS_LOG, VOLUME_SIZE_LIMITS];
 
 /// The name of a built-in part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

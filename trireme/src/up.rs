@@ -37,6 +37,7 @@ use trireme_transport::{
 use crate::{
     logging,
     logging::LogArgs,
+    parts::CONSOLE,
     parts::Part,
     process_limits,
     progress::Progress,
@@ -198,9 +199,14 @@ async fn wait_ready(layout: &Layout, spec: &ClusterSpec, started: Instant) -> Re
         say!("{advice}");
     }
     say!(
-        "\n  export KUBECONFIG={}\n  kubectl get nodes -L topology.kubernetes.io/zone\n",
+        "\n  export KUBECONFIG={}\n  kubectl get nodes -L topology.kubernetes.io/zone",
         shell_word(&layout.kubeconfig().to_string_lossy())
     );
+    if !spec.disabled.iter().any(|part| part == CONSOLE) {
+        let program = std::env::args().next().unwrap_or_default();
+        say!("  {} console --kubeconfig \"$KUBECONFIG\"", shell_word(&program));
+    }
+    say!("");
     Ok(())
 }
 

@@ -15,7 +15,8 @@ use tokio::process::Child;
 use crate::{namespaces, spec::ClusterSpec};
 
 /// Settings that the processes of a local cluster inherit from `trireme up`. Their flags set everything else.
-const INHERITED_SETTINGS: [&str; 9] = [
+const INHERITED_SETTINGS: [&str; 10] = [
+    "TRIREME_CONSOLE_BUNDLE",
     "TRIREME_LOG_FORMAT",
     "TRIREME_LOG_LEVEL",
     "TRIREME_TRACING_ENDPOINT",

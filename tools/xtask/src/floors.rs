@@ -32,6 +32,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("trireme-bench", 5),
     ("trireme-gateway", 5),
     ("trireme-jepsen", 5),
+    ("trireme-console", 6),
     ("trireme-machine", 6),
     ("trireme", 7),
     ("trireme-tests", 7),

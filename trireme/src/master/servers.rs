@@ -10,8 +10,11 @@ use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
 use trireme_admin::installed::Master;
-use trireme_apiserver::{ApiServer, ApiServerConfig, NodeClientConfig, NodeReach, SecurityConfig, ServiceCidrs, VersionInfo};
+use trireme_apiserver::{
+    ApiServer, ApiServerConfig, Console, NodeClientConfig, NodeReach, SecurityConfig, ServiceCidrs, VersionInfo,
+};
 use trireme_consensus::{Consensus, MemberStatus};
+use trireme_console::server::MasterConsole;
 use trireme_etcd::{EtcdServer, EtcdServerConfig};
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_machine::{control, joining::server::JoinServer, snapshots::Schedule};
@@ -22,9 +25,9 @@ use trireme_transport::{
     tls::{ClientCertificates, reload_changed},
 };
 
-use super::{certificates::MasterCertificates, etcd_group::EtcdGroup, signer};
+use super::{certificates::MasterCertificates, etcd_group::EtcdGroup, master_leases, signer};
 use crate::{
-    parts::{SCHEDULER, is_enabled},
+    parts::{CONSOLE, SCHEDULER, is_enabled},
     process_metrics::ProcessCollector,
     random_seed::random_seed,
     settings::{MasterSettings, parse_api_switches},
@@ -38,6 +41,7 @@ const BOOKMARK_INTERVAL: Duration = Duration::from_secs(60);
 const MIN_CONNECTION_AGE: Duration = Duration::from_secs(600);
 /// How often an idle watch of the etcd API gets a progress notification, if it asks for them (etcd's default).
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
+const CONSOLE_MASTERS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the servers need besides the store. Created before the master joins the cluster, so that a wrong setting changes nothing.
 pub struct ServersConfig {
@@ -51,6 +55,8 @@ pub struct ServersConfig {
     security: SecurityConfig,
     api_tls: Arc<ServerConfig>,
     etcd_tls: Arc<ServerConfig>,
+    /// The name of this master, unless it has no console.
+    console_name: Option<String>,
     /// With `--managed`: this master, and the API of its machine.
     managed: Option<(Master, Router)>,
 }
@@ -71,6 +77,7 @@ impl ServersConfig {
         let machine_routes = settings.managed.then(|| control::server::routes(shutdown.clone())).transpose()?;
         Ok(Self {
             managed: machine_routes.map(|routes| (own, routes)),
+            console_name: is_enabled(&settings.disable, CONSOLE).then(|| settings.name.clone()),
             advertise_api: settings.advertise_api,
             cluster_id: settings.cluster_id.clone(),
             service_cidrs,
@@ -116,6 +123,7 @@ impl Servers {
             security,
             api_tls,
             etcd_tls,
+            console_name,
             managed,
         } = config;
         let mut routes = status_route(consensus.clone(), advertise_api);
@@ -123,11 +131,16 @@ impl Servers {
             let joining = JoinServer { consensus: consensus.clone(), cluster_id: cluster_id.clone(), own };
             routes = routes.merge(joining.routes()).merge(of_machine);
         }
+        let console = console_name.map(|name| Arc::new(MasterConsole::new(&name, consensus.clone(), Arc::new(SystemClock))));
+        let added = (routes, console.clone());
         let api_server =
-            create_api_server(consensus, routes, (service_cidrs, pod_cidrs), served, components, node_client, security);
+            create_api_server(consensus, added, (service_cidrs, pod_cidrs), served, components, node_client, security);
         let tasks = TaskTracker::new();
         let shutdown = CancellationToken::new();
         let background = tasks.spawn(api_server.clone().run(cache_thread.clone(), shutdown.clone()));
+        if let Some(console) = console {
+            tasks.spawn(shutdown.clone().run_until_cancelled_owned(run_console(console, api_server.clone(), consensus.clone())));
+        }
         let api_shutdown = shutdown.child_token();
         let servers = Self { api_server, background, tasks, shutdown, api_tasks: TaskTracker::new(), api_shutdown };
         servers.serve_kubernetes_api(api, &api_tls);
@@ -210,9 +223,24 @@ impl Servers {
     }
 }
 
+/// Lets the console record incidents, and tells it where the masters are.
+async fn run_console(console: Arc<MasterConsole>, api_server: Arc<ApiServer>, consensus: Arc<Consensus>) {
+    let following = async {
+        loop {
+            console.learn_masters(&master_leases::addresses(consensus.as_ref()).await.unwrap_or_default());
+            tokio::time::sleep(CONSOLE_MASTERS_INTERVAL).await;
+        }
+    };
+    let view = api_server.console_view();
+    tokio::select! {
+        () = console.record(&view) => {}
+        never = following => never,
+    }
+}
+
 fn create_api_server(
     consensus: &Arc<Consensus>,
-    extra: Router,
+    (extra, console): (Router, Option<Arc<MasterConsole>>),
     (service_cidrs, pod_cidrs): (ServiceCidrs, Vec<IpCidr>),
     (runtime_config, feature_gates): (RuntimeConfig, FeatureGates),
     components: Vec<&'static str>,
@@ -240,6 +268,7 @@ fn create_api_server(
         bookmark_period: BOOKMARK_INTERVAL,
         connection_age: MIN_CONNECTION_AGE,
         extra,
+        console: console.map(|console| console as Arc<dyn Console>),
     });
     api_server.register_metrics(|metrics| {
         consensus.register_metrics(metrics);

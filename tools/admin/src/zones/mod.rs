@@ -3,6 +3,6 @@
 mod check;
 pub mod drill;
 mod drill_report;
-mod risks;
+pub mod risks;
 
 pub use check::{ZonesArgs, run};

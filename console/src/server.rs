@@ -1,0 +1,186 @@
+//! The console of one master: which report needs which rights, and where the other masters are.
+
+use std::{collections::VecDeque, net::SocketAddr, sync::Arc};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use http::Response;
+use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use parking_lot::Mutex;
+use trireme_admin::zones::risks::{Cluster, Risk};
+use trireme_apiserver::{CachedObject, Console, ConsoleView, UserInfo};
+use trireme_consensus::Consensus;
+use trireme_kinds::status::Status;
+use trireme_placement::zones::Zone;
+use trireme_primitives::clock::Clock;
+
+use crate::{
+    bundle::Bundle,
+    map::{Map, NodeSummary, PodPlace},
+    objects::{Summaries, cached, list, require_list},
+    page::{self, Settings},
+    raft,
+    recorder::Recorder,
+    shared_report::{SharedReport, to_json},
+};
+
+/// Who may get this may also see the Raft group.
+const STATUS_PATH: &str = "/trireme/v1/status";
+/// How many addresses of masters are remembered.
+const MASTERS_LIMIT: usize = 32;
+/// How many risks of a zone are reported.
+const RISKS_LIMIT: usize = 500;
+/// The map takes at most a tenth of a core, when all pods change all the time.
+const MAP_LIFETIME_FACTOR: u32 = 10;
+/// The risks decode every pod each time. They take at most a fiftieth of a core.
+const RISKS_LIFETIME_FACTOR: u32 = 50;
+
+pub struct MasterConsole {
+    name: String,
+    bundle: Bundle,
+    consensus: Arc<Consensus>,
+    /// Also those that no longer serve, since their pages still run. The one that was seen last is first.
+    masters: Mutex<VecDeque<SocketAddr>>,
+    recorder: Recorder,
+    summaries: Arc<Mutex<(Summaries<NodeSummary>, Summaries<PodPlace>)>>,
+    map: SharedReport,
+    risks: SharedReport,
+    raft: SharedReport,
+}
+
+impl MasterConsole {
+    pub fn new(name: &str, consensus: Arc<Consensus>, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            name: name.to_owned(),
+            bundle: Bundle::from_environment(),
+            recorder: Recorder::new(name.to_owned(), consensus.clone(), clock),
+            consensus,
+            masters: Mutex::default(),
+            summaries: Arc::default(),
+            map: SharedReport::new(MAP_LIFETIME_FACTOR),
+            risks: SharedReport::new(RISKS_LIFETIME_FACTOR),
+            // It only waits for the other members.
+            raft: SharedReport::new(0),
+        }
+    }
+
+    /// Records incidents until the future is dropped.
+    pub async fn record(&self, view: &ConsoleView) {
+        self.recorder.run(view).await;
+    }
+
+    /// Takes the addresses of the masters that serve now.
+    pub fn learn_masters(&self, serving: &[SocketAddr]) {
+        let mut masters = self.masters.lock();
+        masters.retain(|known| !serving.contains(known));
+        for master in serving.iter().rev() {
+            masters.push_front(*master);
+        }
+        masters.truncate(MASTERS_LIMIT);
+    }
+
+    async fn map(&self, view: ConsoleView) -> Result<Bytes, Status> {
+        let summaries = self.summaries.clone();
+        let make = move || {
+            let (nodes, pods) = &mut *summaries.lock();
+            update(nodes, &cached::<Node>(&view), NodeSummary::of);
+            update(pods, &cached::<Pod>(&view), PodPlace::of);
+            to_json(&Map::new(&list(&view), nodes, pods))
+        };
+        self.map.get(on_own_thread(make)).await
+    }
+
+    async fn risks(&self, view: ConsoleView) -> Result<Bytes, Status> {
+        let make = move || {
+            let cluster =
+                Cluster { nodes: list(&view), pods: list(&view), claims: list(&view), volumes: list(&view), zones: list(&view) };
+            let mut reports = cluster.reports();
+            for report in &mut reports {
+                shorten(&mut report.risks);
+            }
+            to_json(&reports)
+        };
+        self.risks.get(on_own_thread(make)).await
+    }
+}
+
+/// The last one then stands for the rest.
+fn shorten(risks: &mut Vec<Risk>) {
+    if risks.len() > RISKS_LIMIT {
+        let subject = format!("{} more", risks.len() - RISKS_LIMIT + 1);
+        risks.truncate(RISKS_LIMIT);
+        let last = &mut risks[RISKS_LIMIT - 1];
+        last.subject = subject;
+        "`trireme zones check` lists them all".clone_into(&mut last.message);
+    }
+}
+
+fn update<T>(summaries: &mut Summaries<T>, objects: &[Arc<CachedObject>], summarize: fn(&[u8]) -> Option<T>) {
+    summaries.update(objects.iter().map(|object| (&object.path, object.revision, &object.json[..])), summarize);
+}
+
+async fn on_own_thread(make: impl FnOnce() -> Result<Bytes, Status> + Send + 'static) -> Result<Bytes, Status> {
+    tokio::task::spawn_blocking(make).await.map_err(Status::internal_error)?
+}
+
+async fn require_map(view: &ConsoleView, user: &UserInfo) -> Result<(), Status> {
+    require_list::<Node>(view, user).await?;
+    require_list::<Pod>(view, user).await?;
+    require_list::<Zone>(view, user).await
+}
+
+#[async_trait]
+impl Console for MasterConsole {
+    fn page(&self, view: &ConsoleView, path: &str, accepts_gzip: bool) -> Result<Response<Bytes>, Status> {
+        let masters = self.masters.lock().iter().copied().collect();
+        let settings = Settings { master: &self.name, masters, providers: view.identity_providers() };
+        page::answer(&self.bundle, &settings, path, accepts_gzip)
+    }
+
+    async fn report(&self, view: &ConsoleView, user: &UserInfo, name: &str) -> Result<Bytes, Status> {
+        match name {
+            "map" => {
+                require_map(view, user).await?;
+                self.map(view.clone()).await
+            }
+            "risks" => {
+                require_map(view, user).await?;
+                require_list::<PersistentVolumeClaim>(view, user).await?;
+                require_list::<PersistentVolume>(view, user).await?;
+                self.risks(view.clone()).await
+            }
+            "raft" => {
+                view.require_path(user, STATUS_PATH).await?;
+                let consensus = self.consensus.clone();
+                self.raft.get(async move { to_json(&raft::report(&consensus).await) }).await
+            }
+            "incident" => {
+                view.require_path(user, STATUS_PATH).await?;
+                require_list::<Zone>(view, user).await?;
+                to_json(&self.recorder.last().await)
+            }
+            _ => Err(Status::unknown_path()),
+        }
+    }
+
+    fn is_master(&self, origin: &str) -> bool {
+        self.masters.lock().iter().any(|master| page::origin(*master) == origin)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use trireme_admin::zones::risks::RiskKind;
+
+    use super::*;
+
+    #[test]
+    fn the_risks_that_are_left_out_are_counted() {
+        for (count, last) in [(RISKS_LIMIT, "pod"), (RISKS_LIMIT + 1, "2 more")] {
+            let risk = |_| Risk { kind: RiskKind::NoRoom, subject: "pod".to_owned(), message: String::new() };
+            let mut risks = (0..count).map(risk).collect();
+            shorten(&mut risks);
+            assert_eq!((risks.len(), risks[RISKS_LIMIT - 1].subject.as_str()), (RISKS_LIMIT, last));
+        }
+    }
+}
