@@ -81,9 +81,14 @@ packages: packages-build ## Build a .deb, an .rpm and a tarball for x86-64 and a
 # Unless it is the same, so that a running cluster keeps its binary.
 install_binary = cmp --silent $(CARGO_TARGET_DIR)/$(1)/trireme bin/trireme || install -D --mode=755 $(CARGO_TARGET_DIR)/$(1)/trireme bin/trireme
 
+.PHONY: console
+console: ## Build the console's page into console/bundle, which is committed; needs Node.js or micromamba
+	cargo xtask console build
+
 .PHONY: check
 check: packages-build ## Check formatting, lints, licences, documentation and who imports whom; changes nothing
 	cargo fmt --all --check
+	cargo xtask console check
 	$(WITH_ROCKSDB) cargo clippy --locked --workspace --all-targets -- --deny warnings
 	$(WITH_ROCKSDB) RUSTDOCFLAGS="--deny warnings --allow rustdoc::private_intra_doc_links" cargo doc --locked --workspace --no-deps --document-private-items
 	cargo test --locked --quiet --package xtask
@@ -99,6 +104,7 @@ fix: packages-build ## Format, and apply what clippy suggests
 .PHONY: test
 test: packages-test ## Install what tests need and run them, except the long ones
 	cargo xtask images patroni
+	cargo xtask console test
 	$(WITH_ROCKSDB) cargo build --locked --workspace --all-targets
 	@$(call install_binary,debug)
 	@$(if $(AS_ROOT),sudo -v)
@@ -148,6 +154,12 @@ test-storage: packages-test build ## Use NFS and iSCSI volumes of real servers, 
 	cargo xtask demo-image
 	cargo xtask guest bash tests/storage/servers.sh
 
+.PHONY: test-console
+test-console: packages-test build ## Log in to the console by OpenID Connect, run a drill in it, and take a screenshot of each page
+	cargo xtask console
+	@$(if $(AS_ROOT),sudo -v)
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored console::long::
+
 .PHONY: test-packages
 test-packages: packages-test-packages packages ## Install the packages: in a guest with systemd, for a local cluster, and arm64 under qemu
 	cargo xtask demo-image
@@ -157,7 +169,7 @@ test-packages: packages-test-packages packages ## Install the packages: in a gue
 	cargo xtask portable aarch64 test --locked --profile dist --package trireme-storage --tests
 
 .PHONY: test-long
-test-long: test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-packages jepsen ## Run the seven targets above, then break a cluster for half an hour and check that it keeps its promises
+test-long: test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-packages jepsen ## Run the eight targets above, then break a cluster for half an hour and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 

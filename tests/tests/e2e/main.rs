@@ -7,6 +7,7 @@ mod bench_api;
 mod bench_scale;
 mod bench_store;
 mod certificates;
+mod console;
 mod corruption;
 mod dns;
 mod durability;

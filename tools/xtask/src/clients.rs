@@ -48,7 +48,7 @@ pub fn install_traefik() -> Result<()> {
     install_from_conda(&micromamba, &workspace::cache()?.join("traefik"), "traefik=3")
 }
 
-fn install_from_conda(micromamba: &Path, folder: &Path, package: &str) -> Result<()> {
+pub fn install_from_conda(micromamba: &Path, folder: &Path, package: &str) -> Result<()> {
     workspace::install_once(folder, package, |folder| {
         let create = ["create", "--quiet", "--yes", "--channel", "conda-forge", package, "--prefix"];
         process::run(Command::new(micromamba).args(create).arg(folder))

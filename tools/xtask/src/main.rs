@@ -9,6 +9,7 @@
 #[cfg(test)]
 mod circles;
 mod clients;
+mod console;
 mod demo_image;
 #[cfg(test)]
 mod field_paths;
@@ -51,6 +52,8 @@ enum Task {
     Rocksdb(rocksdb::RocksdbArgs),
     /// Install the packages for a purpose that are missing on this machine.
     Packages(packages::PackagesArgs),
+    /// Run npm's scripts for the console's page, such as `build` and `check`.
+    Console(console::ConsoleArgs),
     /// Build a small image from this machine's busybox, to try a cluster with.
     DemoImage(demo_image::DemoImageArgs),
     /// Build images of real applications from packages, and print the paths of their archives.
@@ -77,6 +80,7 @@ fn main() -> ExitCode {
     let result = match Cli::parse().task {
         Task::Rocksdb(args) => rocksdb::run(&args),
         Task::Packages(args) => packages::run(&args),
+        Task::Console(args) => console::run(&args),
         Task::DemoImage(args) => demo_image::run(&args),
         Task::Images(args) => images::run(&args),
         Task::Kubelet => kubelet::run(),

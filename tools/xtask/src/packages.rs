@@ -97,6 +97,7 @@ const PACKAGES: &[Package] = &[
     package("apache2-bin", Content::Program("apache2"), Purpose::Test, "the guestbook's images contain Apache"),
     package("bind9", Content::Program("named"), Purpose::Test, "the names of Ingresses are kept in its zone"),
     package("bind9-dnsutils", Content::Program("dig"), Purpose::Test, "reads that zone"),
+    package("chromium", Content::Program("chromium"), Purpose::Test, "tests use the console with it"),
     package("python3-venv", Content::Library("ensurepip/__init__.py"), Purpose::Test, "installs the Python clients of the API"),
     package(
         "libgcc-s1-arm64-cross",

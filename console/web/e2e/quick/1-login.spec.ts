@@ -1,6 +1,6 @@
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { kubectl, loginLink } from "../support/cluster";
+import { kubectl, loginLink, tokenOf } from "../support/cluster";
 import { button, expect, heading, open, test } from "../support/fixtures";
 import { expectAccessible, runningPod } from "../support/pages";
 
@@ -30,7 +30,7 @@ test("a user who may only view one namespace is offered only that", async ({ pag
   await page.getByLabel("Token").fill("wrong");
   await button(page, "Log in with the token").click();
   await expect(page.getByRole("alert")).toContainText("does not accept this token");
-  await page.getByLabel("Token").fill(await kubectl("-n", "shop", "create", "token", "viewer"));
+  await page.getByLabel("Token").fill(await tokenOf("shop", "viewer"));
   await button(page, "Log in with the token").click();
 
   await expect(heading(page, "Workloads")).toBeVisible();

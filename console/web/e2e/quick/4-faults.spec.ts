@@ -1,8 +1,18 @@
 // These come last, because they break the cluster for a while.
 
+import { readdirSync } from "node:fs";
+import type { Page } from "@playwright/test";
 import { kubectl, trireme } from "../support/cluster";
 import { expect, logIn, open, region, test } from "../support/fixtures";
 import { expectAccessible } from "../support/pages";
+
+/** The page fetches its other parts soon after the first picture, from the master that has served it. */
+async function waitForAllParts(page: Page): Promise<void> {
+  const assets = readdirSync(new URL("../../../bundle/assets", import.meta.url));
+  const parts = assets.filter((name) => name.endsWith(".js.gz") && !name.startsWith("oidc")).map((name) => name.slice(0, -3));
+  const fetched = (): string[] => performance.getEntriesByType("resource").map((entry) => entry.name.replace(/.*\//, ""));
+  await expect.poll(() => page.evaluate(fetched)).toEqual(expect.arrayContaining(parts));
+}
 
 test("the page goes on at another master when its own dies", async ({ page, request, forwarder }) => {
   const { masters } = await (await request.get(`${forwarder.origin}/console/api/config`)).json();
@@ -14,6 +24,7 @@ test("the page goes on at another master when its own dies", async ({ page, requ
   await page.getByLabel("Filter by any text").fill("after");
   await expect(page.getByText("Nothing matches the filters")).toBeVisible();
 
+  await waitForAllParts(page);
   await trireme("kill", first);
   try {
     await expect(serving).toHaveText(new RegExp(`^(?!${first})master-`));
@@ -37,6 +48,7 @@ test("the map shows how the pods of a zone move when it is cut off", async ({ ad
   await expect(page.getByRole("link", readyPods)).toHaveCount(6);
   await expect(region(page, zone).getByRole("link", readyPods)).not.toHaveCount(0);
 
+  await waitForAllParts(page);
   await trireme("cut", zone);
   try {
     await expect(region(page, zone).getByText("Lost", { exact: true })).toBeVisible();

@@ -27,6 +27,14 @@ export function kubectl(...words: string[]): Promise<string> {
   return run("kubectl", words);
 }
 
+/** As `kubectl create token`, which the kubectl of Debian 12 lacks. */
+export async function tokenOf(namespace: string, account: string): Promise<string> {
+  const path = `/api/v1/namespaces/${namespace}/serviceaccounts/${account}/token`;
+  const creating = promisify(execFile)("kubectl", ["create", "--raw", path, "-f", "-"]);
+  creating.child.stdin?.end(JSON.stringify({ apiVersion: "authentication.k8s.io/v1", kind: "TokenRequest", spec: {} }));
+  return JSON.parse((await creating).stdout).status.token;
+}
+
 export async function applySamples(): Promise<void> {
   const files = ["../../../../docs/guide/demo.yaml", "samples.yaml"].map((file) => fileURLToPath(new URL(file, import.meta.url)));
   await kubectl("apply", "--validate=false", ...files.flatMap((file) => ["-f", file]));

@@ -39,6 +39,8 @@ pub fn gather(toolchain: &Toolchain, processor: Processor, binary: &Path, prefix
 
     write(&prefix.join("share/doc/trireme/copyright"), &fs::read_to_string(workspace::root().join("LICENSE"))?)?;
     write(&prefix.join("share/doc/trireme/libraries"), &licences::of_libraries(processor)?)?;
+    let of_console = fs::read_to_string(workspace::root().join("console/bundle/THIRD-PARTY-LICENCES.txt"))?;
+    write(&prefix.join("share/doc/trireme/console-libraries"), &of_console)?;
     open_to_all(prefix)
 }
 

@@ -1,0 +1,51 @@
+//! The console in Chromium. The steps are in `console/web/e2e/`; this gives them a cluster.
+
+use std::{env, path::Path, process::Command};
+
+use trireme_localcluster::demo;
+use trireme_tests::{
+    cache,
+    cluster::{self, Cluster, Pods},
+    image, isolated_network,
+};
+
+/// Runs a script of `console/web/package.json` against a new cluster.
+fn run_in_browser(script: &str) {
+    isolated_network::enter();
+    let cluster = Cluster::start_with(Pods::Real, 3, &["--netns", "masters"]);
+    image::load_built(&cluster, demo::IMAGE, &image::busybox());
+    // `cargo xtask console` puts a Node.js there if this machine's is too old.
+    let own_path = env::var_os("PATH").unwrap_or_default();
+    let path = env::join_paths([cache::folder().join("node/bin")].into_iter().chain(env::split_paths(&own_path)));
+    let status = Command::new("npm")
+        .args(["run", "--silent", script])
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../console/web"))
+        .env("PATH", path.expect("the folders have no colon"))
+        .env("TRIREME_BIN", cluster::binary())
+        .env("TRIREME_DATA_DIR", cluster.folder())
+        .env("KUBECONFIG", cluster.layout().kubeconfig())
+        .status();
+    assert!(status.expect("npm runs; `cargo xtask console` installs it").success(), "`npm run {script}` failed");
+}
+
+#[test]
+#[ignore = "needs root"]
+fn people_find_and_repair_faults_in_the_console_also_while_zones_and_masters_fail() {
+    run_in_browser("e2e");
+}
+
+#[test]
+fn a_cluster_without_the_console_says_so() {
+    let cluster = Cluster::start_with(Pods::Hollow, 1, &["--masters", "1", "--disable", "console"]);
+    let refusal = cluster.try_trireme(&["console", "--print"]);
+    let line = "trireme: this cluster has no console; upgrade its masters, or take `console` out of their --disable\n";
+    assert_eq!((refusal.status.code(), String::from_utf8_lossy(&refusal.stderr).as_ref()), (Some(1), line));
+}
+
+mod long {
+    #[test]
+    #[ignore = "needs root"]
+    fn openid_connect_and_drills_work_and_each_page_has_a_screenshot() {
+        super::run_in_browser("e2e-long");
+    }
+}
