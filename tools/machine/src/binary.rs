@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use sha2::{Digest, Sha256};
+use ring::digest::{self, SHA256};
 use tokio::{
     process::Command,
     time::{sleep, timeout},
@@ -35,13 +35,18 @@ const BUSY_PAUSE: Duration = Duration::from_millis(50);
 /// The SHA-256 of a file, in hexadecimal.
 pub async fn digest(path: impl AsRef<Path>) -> Result<String> {
     let path = path.as_ref().to_owned();
-    let hashing = move || {
-        let mut hasher = Sha256::new();
-        let read = File::open(&path).and_then(|mut file| io::copy(&mut file, &mut hasher));
-        read.with_context(|| format!("cannot read {}", path.display()))?;
-        Ok(format!("{:x}", hasher.finalize()))
-    };
+    let hashing = move || File::open(&path).and_then(hash).with_context(|| format!("cannot read {}", path.display()));
     tokio::task::spawn_blocking(hashing).await?
+}
+
+/// With ring, whose assembly is fast also where the processor has no instructions for SHA. A status request waits for this.
+fn hash(mut file: File) -> io::Result<String> {
+    let mut context = digest::Context::new(&SHA256);
+    let mut buffer = vec![0; 1 << 16];
+    while let length @ 1.. = file.read(&mut buffer)? {
+        context.update(&buffer[..length]);
+    }
+    Ok(context.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// The processor that a binary is for, as in [`std::env::consts::ARCH`].
@@ -92,6 +97,16 @@ pub async fn run(program: &str, arguments: &[&str]) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn the_digest_is_the_sha_256_of_the_whole_file() {
+        use sha2::{Digest, Sha256};
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let content = "0123456".repeat(30_000);
+        fs::write(file.path(), &content).unwrap();
+        assert_eq!(digest(file.path()).await.unwrap(), format!("{:x}", Sha256::digest(content)));
+    }
 
     #[test]
     fn the_processor_is_read_from_the_header() {
