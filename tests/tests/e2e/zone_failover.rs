@@ -83,14 +83,10 @@ async fn wait_until_served(callers: &[(&str, Caller)]) {
     }
 }
 
-/// Each request must get its connection at the first attempt, and a right answer. That may be late, since all the cluster's machines
-/// share this one.
-async fn assert_no_failure(callers: &[(&str, Caller)], when: &str) {
+fn assert_no_failure(callers: &[(&str, Caller)], when: &str) {
     for (way, caller) in callers {
-        let has_none =
-            || async { Some(caller.calls()).filter(|calls| calls.failed > calls.late || calls.streak == 0).map_or(Ok(()), Err) };
-        until(&format!("no request by the {way} has failed, {when}"), 2 * FAULT_TIME, has_none).await;
-        caller.take_calls();
+        let calls = caller.take_calls();
+        assert!(calls.failed == 0 && calls.streak > 0, "by the {way}, {when}: {calls:?}");
     }
 }
 
@@ -119,7 +115,7 @@ async fn the_leaders_zone_loses_its_power_and_its_pods_leave_and_come_back() {
     cluster.trireme(&["start", "zone-b"]);
     demo.wait_for_pods([2, 2, 2]).await;
     demo.wait_for_zones("{.status.state}", "Healthy Healthy Healthy").await;
-    assert_no_failure(&callers, "while the zone returns").await;
+    assert_no_failure(&callers, "while the zone returns");
     let events = cluster.kubectl().ok(&["get", "events"]);
     assert!(["ZoneLost", "ZoneReturned", "MovedToZone"].iter().all(|reason| events.contains(reason)), "{events}");
 }
@@ -138,7 +134,7 @@ async fn only_a_broken_network_raises_the_alarm_and_nodes_need_no_master_for_it(
     cluster.trireme(&["kill", "node-3"]);
     cluster.trireme(&["cut", "zone-b", "--delay-ms", "50"]);
     sleep(FAULT_TIME).await;
-    assert_no_failure(&callers, "while agents are away and a zone is slow").await;
+    assert_no_failure(&callers, "while agents are away and a zone is slow");
     for command in [&["heal"][..], &["resume", "node-2"], &["start", "node-3"], &["cut", "zone-b", "--loss", "5"]] {
         cluster.trireme(command);
     }
@@ -157,7 +153,7 @@ async fn only_a_broken_network_raises_the_alarm_and_nodes_need_no_master_for_it(
     assert!(demo.has_any_node_steered());
     cluster.trireme(&["heal"]);
     sleep(FAULT_TIME).await;
-    assert_no_failure(&callers[..2], "when the network is repaired").await;
+    assert_no_failure(&callers[..2], "when the network is repaired");
 }
 
 mod long {
@@ -180,7 +176,7 @@ mod long {
         sleep(3 * FAULT_TIME).await;
         demo.cluster.trireme(&["heal"]);
         demo.wait_for_pods([2, 2, 2]).await;
-        assert_no_failure(&callers, "while the zone is cut off, and while it returns").await;
+        assert_no_failure(&callers, "while the zone is cut off, and while it returns");
     }
 
     #[tokio::test]
