@@ -219,8 +219,12 @@ fn a_restarted_agent_changes_nothing_and_repairs_what_others_have_removed() {
     let pod = first.add_pod("pod");
     serve(&pod.namespace);
 
-    // The kernel reports an interface as up a moment after it is.
-    while !output(&first.machine, "ip link show eth0").contains("state UP") {
+    // The kernel reports an interface as up a moment after it is, and its link-local address a second or two later.
+    let has_settled = || {
+        output(&first.machine, "ip -6 address show eth0").contains("scope link")
+            && output(&first.machine, "ip -6 address show tentative").is_empty()
+    };
+    while !has_settled() {
         std::thread::sleep(Duration::from_millis(10));
     }
     let mut monitor = std::process::Command::new("ip")
