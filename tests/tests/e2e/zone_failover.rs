@@ -1,7 +1,7 @@
 //! The README's tour and other faults of zones, with default settings, real containers, and clients that never pause. `make bench-zones`
 //! measures how long each step takes.
 
-use std::{fs, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use kube::Client;
 use tokio::time::sleep;
@@ -28,6 +28,7 @@ impl Demo {
     /// The calling thread gets a network of its own.
     async fn start(nodes: usize) -> Demo {
         isolated_network::enter();
+        share_processors_with_pods();
         let cluster = Cluster::start_with(Pods::Real, nodes, &["--netns", "masters"]);
         image::load_built(&cluster, demo::IMAGE, &image::busybox());
         cluster.kubectl().ok_with_input(&["apply", "-f", "-"], demo::MANIFEST);
@@ -68,6 +69,19 @@ impl Demo {
         let layout = self.cluster.layout();
         let mut logs = layout.process_names().into_iter().filter_map(|name| fs::read_to_string(layout.process_log(&name)).ok());
         logs.any(|log| log.contains("machines do not answer"))
+    }
+}
+
+/// Gives this process and its cluster together the weight that all pods have together, as a service manager would.
+///
+/// Outside of any group, each thread has that weight, and a master's Raft threads have nine times as much. Then a zone that starts
+/// keeps the web servers from running until their queues of nine connections overflow. Machines with cgroup v2 have such groups.
+fn share_processors_with_pods() {
+    let hierarchy = Path::new("/sys/fs/cgroup/cpu");
+    if hierarchy.join("cpu.shares").exists() {
+        let group = hierarchy.join("trireme-test-cluster");
+        fs::create_dir_all(&group).expect("the cgroup can be made");
+        fs::write(group.join("cgroup.procs"), std::process::id().to_string()).expect("this process can join the cgroup");
     }
 }
 
