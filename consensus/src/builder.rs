@@ -41,6 +41,7 @@ use crate::{
     server::{ElectionService, ForwardingService, GroupService, PeerListener, PeerServices, ReplicationService, SnapshotService},
     status_reporter::StatusReporter,
     timing::Timing,
+    transport::questions::Questions,
 };
 
 /// How many proposals may wait in each queue.
@@ -144,6 +145,7 @@ impl MemberBuilder {
             folder: self.folder.ids().own,
             log: self.log.clone(),
             own_read_index: read_index.clone(),
+            read_indexes: Questions::new(self.context.channels.clone()),
             applied: self.applied.clone(),
             request_timeout: self.timing.request_timeout,
         };

@@ -16,7 +16,7 @@ use crate::{
         wire::proto::{ReadIndexRequest, Reader, read_index_response},
     },
     requests::read_index::OwnReadIndex,
-    transport::Lane,
+    transport::questions::{Addressee, Questions},
 };
 
 /// The pause before the leader is asked again.
@@ -30,6 +30,7 @@ pub struct ReadBarrier {
     pub folder: u64,
     pub log: LogStore,
     pub own_read_index: OwnReadIndex,
+    pub read_indexes: Questions<ReadIndexRequest>,
     pub applied: watch::Receiver<Applied>,
     /// How long a call of [`ReadBarrier::wait`] may take.
     pub request_timeout: Duration,
@@ -82,10 +83,10 @@ impl ReadBarrier {
         if leader.id == self.context.id {
             return self.own_read_index.get().await;
         }
-        let mut client = self.context.channels.client(leader.id, &leader.address, Lane::Control);
+        let leader = Addressee { id: leader.id, address: &leader.address, folder: None };
         let reader = Some(Reader { member: self.context.id.0, folder: self.folder, voted_term: self.log.voted_term() });
-        let response = client.read_index(ReadIndexRequest { reader }).await.map_err(|status| status.to_string())?;
-        match response.into_inner().outcome {
+        let response = self.read_indexes.ask(leader, ReadIndexRequest { reader }).await.map_err(|status| status.to_string())?;
+        match response.outcome {
             Some(read_index_response::Outcome::Index(index)) => Ok(index),
             Some(read_index_response::Outcome::Refused(reason)) => Err(reason),
             None => Err("the leader's answer is empty".to_owned()),

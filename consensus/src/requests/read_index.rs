@@ -4,15 +4,10 @@
 //! openraft has such a check, too. It (0.10.0-alpha.37) may take a late answer to an earlier append for the answer to a newer
 //! request, and then a deposed leader passes it. Here, every request has its own answer.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use futures::{StreamExt, stream::FuturesUnordered};
 use openraft::ServerState;
-use parking_lot::Mutex;
-use tokio::sync::{Semaphore, mpsc};
 use trireme_primitives::member::MemberId;
 use trireme_storage::planted_bug;
 
@@ -25,11 +20,10 @@ use crate::{
         wire::proto::{Reader, VotedTermRequest},
     },
     requests::shared_call::SharedCall,
-    transport::Lane,
+    transport::questions::{Addressee, Questions},
 };
 
-/// How many requests to one member may wait for an answer. Confirmations skip a member that has reached the limit.
-const MAX_OPEN_REQUESTS: usize = 8;
+const NO_QUORUM: &str = "no quorum confirms that this member leads";
 
 /// The read index of this member, if it leads. Callers share the confirmation.
 #[derive(Clone)]
@@ -65,7 +59,7 @@ impl OwnReadIndex {
 pub struct ReadIndexConfirmer {
     context: MemberContext,
     answer_timeout: Duration,
-    open_requests: Arc<Mutex<HashMap<MemberId, Arc<Semaphore>>>>,
+    voted_terms: Questions<VotedTermRequest>,
 }
 
 /// What a leader knows at one moment.
@@ -89,7 +83,7 @@ impl LeaderState {
 
 impl ReadIndexConfirmer {
     pub fn new(context: MemberContext, answer_timeout: Duration) -> Self {
-        Self { context, answer_timeout, open_requests: Arc::default() }
+        Self { voted_terms: Questions::new(context.channels.clone()), context, answer_timeout }
     }
 
     /// An index that covers every write that any leader acknowledged before the call.
@@ -98,7 +92,7 @@ impl ReadIndexConfirmer {
     /// Why this member cannot know it.
     pub async fn read_index(self) -> Result<u64, String> {
         let leader = self.leader_state().await?;
-        self.confirm(&leader).await?;
+        tokio::time::timeout(self.answer_timeout, self.confirm(&leader)).await.map_err(|_| NO_QUORUM.to_owned())??;
         Ok(leader.committed)
     }
 
@@ -124,36 +118,20 @@ impl ReadIndexConfirmer {
         }
         let membership = leader.membership.membership();
         let voters: BTreeSet<MemberId> = membership.voter_ids().collect();
-        let (confirm, mut confirmations) = mpsc::channel(voters.len().max(1));
-        for (id, member) in membership.nodes().filter(|(id, _)| **id != self.context.id && voters.contains(*id)) {
-            self.ask_voted_term(*id, member, leader.term, confirm.clone());
-        }
-        drop(confirm);
+        let others = membership.nodes().filter(|(id, _)| **id != self.context.id && voters.contains(*id));
+        let mut answers: FuturesUnordered<_> = others.map(|(id, member)| self.confirmation(*id, member, leader.term)).collect();
         let mut confirmed = BTreeSet::from([self.context.id]);
         while !is_quorum(membership.get_joint_config(), &confirmed) {
-            let next = confirmations.recv().await;
-            confirmed.insert(next.ok_or_else(|| "no quorum confirms that this member leads".to_owned())?);
+            confirmed.extend(answers.next().await.ok_or_else(|| NO_QUORUM.to_owned())?);
         }
         Ok(())
     }
 
-    /// Asks one member, in a task that may outlive the confirmation: a quorum may answer before this member does, and a cancelled
-    /// call costs its connection more than one that ends.
-    fn ask_voted_term(&self, id: MemberId, member: &Member, term: u64, confirm: mpsc::Sender<MemberId>) {
-        let open = self.open_requests.lock().entry(id).or_insert_with(|| Arc::new(Semaphore::new(MAX_OPEN_REQUESTS))).clone();
-        let Ok(request) = open.try_acquire_owned() else { return };
-        let mut client = self.context.channels.client_of(id, member, Lane::Control);
-        let timeout = self.answer_timeout;
-        tokio::spawn(async move {
-            let answer = tokio::time::timeout(timeout, client.voted_term(VotedTermRequest {})).await;
-            drop(request);
-            if let Ok(Ok(answer)) = answer
-                && answer.into_inner().term <= term
-            {
-                // The confirmation may have its quorum already.
-                let _ = confirm.send(id).await;
-            }
-        });
+    /// Returns the member's id if it answers that it has not voted in a term after `term`.
+    async fn confirmation(&self, id: MemberId, member: &Member, term: u64) -> Option<MemberId> {
+        let addressee = Addressee { id, address: &member.address, folder: member.folder };
+        let answer = self.voted_terms.ask(addressee, VotedTermRequest {}).await.ok()?;
+        (answer.term <= term).then_some(id)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::TryStreamExt;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
@@ -11,6 +12,7 @@ use super::{
 use crate::{
     membership::folder::FolderRecord,
     raft::wire::proto::{self, peer_server::Peer},
+    transport::questions::MAX_UNANSWERED,
 };
 
 /// The services behind the protocol.
@@ -40,6 +42,8 @@ impl PeerServer {
 impl Peer for PeerServer {
     type AppendStreamStream = AnswerStream<proto::AppendResponse>;
     type ForwardStream = AnswerStream<proto::ForwardResponse>;
+    type ReadIndexStreamStream = AnswerStream<proto::ReadIndexResponse>;
+    type VotedTermStreamStream = AnswerStream<proto::VotedTermResponse>;
 
     async fn append(&self, request: Request<proto::AppendRequest>) -> Result<Response<proto::AppendResponse>, Status> {
         self.check_admitted()?;
@@ -78,6 +82,15 @@ impl Peer for PeerServer {
         Ok(Response::new(self.services.elections.voted_term()))
     }
 
+    async fn voted_term_stream(
+        &self,
+        request: Request<Streaming<proto::VotedTermRequest>>,
+    ) -> Result<Response<Self::VotedTermStreamStream>, Status> {
+        self.check_admitted()?;
+        let services = self.services.clone();
+        Ok(Response::new(Box::pin(request.into_inner().map_ok(move |_| services.elections.voted_term()))))
+    }
+
     async fn begin_snapshot(
         &self,
         request: Request<proto::BeginSnapshotRequest>,
@@ -106,6 +119,18 @@ impl Peer for PeerServer {
 
     async fn read_index(&self, request: Request<proto::ReadIndexRequest>) -> Result<Response<proto::ReadIndexResponse>, Status> {
         Ok(Response::new(self.services.group.read_index(request.into_inner()).await))
+    }
+
+    async fn read_index_stream(
+        &self,
+        request: Request<Streaming<proto::ReadIndexRequest>>,
+    ) -> Result<Response<Self::ReadIndexStreamStream>, Status> {
+        let services = self.services.clone();
+        let answers = request.into_inner().map_ok(move |request| {
+            let services = services.clone();
+            async move { Ok(services.group.read_index(request).await) }
+        });
+        Ok(Response::new(Box::pin(answers.try_buffered(MAX_UNANSWERED))))
     }
 
     async fn status(&self, _request: Request<proto::StatusRequest>) -> Result<Response<proto::StatusResponse>, Status> {

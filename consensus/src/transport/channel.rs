@@ -138,7 +138,7 @@ impl Channels {
         self.addressed_client(target, &member.address, member.folder, lane)
     }
 
-    fn addressed_client(&self, target: MemberId, address: &str, folder: Option<u64>, lane: Lane) -> Client {
+    pub(super) fn addressed_client(&self, target: MemberId, address: &str, folder: Option<u64>, lane: Lane) -> Client {
         let key = (target, address.to_owned(), lane);
         let channel = self.shared.open.lock().entry(key).or_insert_with(|| self.channel(target, address)).clone();
         let addressing = Addressing {

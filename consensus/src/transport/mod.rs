@@ -7,6 +7,7 @@ pub mod dialer;
 pub mod network;
 mod peer_metrics;
 pub mod protocol;
+pub mod questions;
 pub mod snapshot_sender;
 pub mod tls;
 
