@@ -11,6 +11,7 @@ use crate::{
     engine::{
         EngineError, Keyspace, Span, View,
         rocks::{RocksOptions, reader, reader::RocksReader},
+        segments::{self, SegmentReader},
     },
     format,
     format_number::Purpose,
@@ -91,7 +92,28 @@ pub fn state(folder: &Path) -> Result<Report, EngineError> {
 /// # Errors
 /// As [`state`].
 pub fn log(folder: &Path) -> Result<Report, EngineError> {
+    if segments::is_in_segments(folder)? {
+        return check_segments(folder);
+    }
     check(folder, RocksOptions::for_log(), Purpose::Log, |view, report| check_log(view, report).map(Contents::Log))
+}
+
+fn check_segments(folder: &Path) -> Result<Report, EngineError> {
+    let mut report = Report { size_bytes: SegmentReader::size_bytes(folder), ..Report::default() };
+    let checked = SegmentReader::open(folder).and_then(|reader| {
+        if reader.has_torn_write() {
+            report.remarks.push("the last write to the Raft log was interrupted; the master will discard it".into());
+        }
+        if format::check(reader.view(), Purpose::Log)? {
+            report.contents = Contents::Log(check_log(reader.view(), &mut report)?);
+        }
+        Ok(())
+    });
+    match checked {
+        Err(error @ EngineError::Corruption(_)) => report.add_finding(error),
+        other => other?,
+    }
+    Ok(report)
 }
 
 fn check(

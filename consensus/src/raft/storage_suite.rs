@@ -12,6 +12,7 @@ use trireme_storage::{
         Engine,
         memory::MemoryEngine,
         rocks::{RocksEngine, RocksOptions},
+        segments::SegmentEngine,
     },
     log::RaftLog,
     state_machine::StateMachine,
@@ -40,7 +41,7 @@ struct OnDisk;
 impl StoreBuilder<TypeConfig, LogStore, StateMachineAdapter, TempDir> for OnDisk {
     async fn build(&self) -> Result<(TempDir, LogStore, StateMachineAdapter), StorageError<TypeConfig>> {
         let folder = tempfile::tempdir().unwrap();
-        let log = RocksEngine::open(folder.path().join("log"), RocksOptions::for_log()).unwrap();
+        let log = SegmentEngine::open(folder.path().join("log")).unwrap();
         let state = RocksEngine::open(folder.path().join("state"), RocksOptions::for_state()).unwrap();
         let (log, state_machine) = open(Arc::new(log), Arc::new(state));
         Ok((folder, log, state_machine))

@@ -1,4 +1,4 @@
-//! Tests of whole groups in one process, with real sockets, real mutual TLS, and in-memory or RocksDB engines.
+//! Tests of whole groups in one process, with real sockets, real mutual TLS, and engines in memory or on disk.
 
 mod busy_process;
 mod certificates;

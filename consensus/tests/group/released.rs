@@ -7,7 +7,10 @@ use tokio::net::TcpListener;
 use trireme_consensus::{Consensus, LOG_FOLDER, Limits, MasterConfig, Member, Restore, STATE_FOLDER, restore};
 use trireme_primitives::member::MemberId;
 use trireme_storage::{
-    engine::rocks::{RocksEngine, RocksOptions},
+    engine::{
+        rocks::{RocksEngine, RocksOptions},
+        segments::SegmentEngine,
+    },
     model::{KeyRange, KeyValue, LeaseId, RangeRequest, Revision},
     store::{Leases, Store},
 };
@@ -33,8 +36,9 @@ impl Fixture {
     }
 
     fn disk(&self) -> Disk {
-        let open = |name: &str, options| Arc::new(RocksEngine::open(self.0.path().join(name), options).unwrap());
-        Disk { log: open(LOG_FOLDER, RocksOptions::for_log()), state: open(STATE_FOLDER, RocksOptions::for_state()) }
+        let log = SegmentEngine::open(self.0.path().join(LOG_FOLDER)).unwrap();
+        let state = RocksEngine::open(self.0.path().join(STATE_FOLDER), RocksOptions::for_state()).unwrap();
+        Disk { log: Arc::new(log), state: Arc::new(state) }
     }
 
     fn member_id(&self) -> MemberId {
@@ -113,7 +117,7 @@ async fn released_snapshots_are_restored() {
         let listener = listen().await;
         let (log, state) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let disk = Disk {
-            log: Arc::new(RocksEngine::open(log.path(), RocksOptions::for_log()).unwrap()),
+            log: Arc::new(SegmentEngine::open(log.path()).unwrap()),
             state: Arc::new(RocksEngine::open(state.path(), RocksOptions::for_state()).unwrap()),
         };
         let target = Restore {

@@ -1,4 +1,4 @@
-//! Members stop and start again, on RocksDB and after the loss of unsynced data.
+//! Members stop and start again, on disk and after the loss of unsynced data.
 
 use std::{path::Path, sync::Arc};
 
@@ -9,6 +9,7 @@ use trireme_storage::{
         Engine, EngineError,
         memory::MemoryEngine,
         rocks::{RocksEngine, RocksOptions},
+        segments::SegmentEngine,
     },
     log::RaftLog,
 };
@@ -20,8 +21,9 @@ fn on_disk(folder: &Path, member_id: MemberId) -> Disk {
 }
 
 fn open_disk(folder: &Path, member_id: MemberId) -> Result<Disk, EngineError> {
-    let engine = |name: &str, options| RocksEngine::open(folder.join(format!("{member_id}-{name}")), options).map(Arc::new);
-    Ok(Disk { log: engine("log", RocksOptions::for_log())?, state: engine("state", RocksOptions::for_state())? })
+    let log = SegmentEngine::open(folder.join(format!("{member_id}-log")))?;
+    let state = RocksEngine::open(folder.join(format!("{member_id}-state")), RocksOptions::for_state())?;
+    Ok(Disk { log: Arc::new(log), state: Arc::new(state) })
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,8 +4,7 @@
 //! answers wrongly, and the other masters exit if its damage reaches them.
 
 use std::{
-    fs::{self, OpenOptions},
-    io::Write,
+    fs::{self, File},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     process::Stdio,
@@ -15,6 +14,7 @@ use std::{
 use anyhow::{Context, Result};
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use tokio::process::Command;
+use trireme_storage::engine::{Durability, Engine, Keyspace, WriteBatch, segments::SegmentEngine};
 
 use super::{active_fault::ActiveFault, members::replace_damaged, storms::write_past_log};
 use crate::{
@@ -29,11 +29,9 @@ const CORRUPT: &str = "corrupt";
 const STATE_ENDS_EARLY: &str = "the state in the data folder ends before its log starts";
 const REACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-// RocksDB's write-ahead log: blocks of fragments, each with a checksum, a length and a type.
-const BLOCK_BYTES: u64 = 32 << 10;
-const HEADER_BYTES: u64 = 7;
-const WHOLE_RECORD: u8 = 1;
-const TORN_RECORD_BYTES: u64 = 2000;
+/// With its key and its frame, such a value takes four sectors.
+const TORN_VALUE_BYTES: usize = 2000;
+const TORN_SECTORS: u64 = 4;
 const SECTOR_BYTES: u64 = 512;
 
 impl ActiveFault<'_> {
@@ -60,8 +58,7 @@ pub async fn tear_last_write(mut fault: ActiveFault<'_>) -> Result<()> {
     for position in fault.victims.members.clone() {
         let member = &cluster.members[position];
         member.process.kill().await?;
-        let newest = data_files(member, "log", &[".log"])?.pop().context("the log has no write-ahead log")?;
-        append_torn_record(&newest, &mut fault.random)?;
+        append_torn_write(member, &mut fault.random)?;
     }
     fault.wait(0.5).await;
     fault.members().try_for_each(|member| member.process.start(FailPoints::None))?;
@@ -74,7 +71,7 @@ pub async fn flip_stored_bit(mut fault: ActiveFault<'_>, engine: &str) -> Result
     let position = fault.victim()?;
     let member = &cluster.members[position];
     member.process.kill().await?;
-    let files = data_files(member, engine, &[".log", ".sst"])?;
+    let files = if engine == "log" { segments(member)? } else { state_files(member, &[".log", ".sst"])? };
     flip_bit(files.choose(&mut fault.random).context("the member has no data")?, &mut fault.random)?;
     member.process.start(FailPoints::None)?;
     fault.wait(1.0).await;
@@ -94,8 +91,8 @@ pub async fn flip_snapshot(mut fault: ActiveFault<'_>) -> Result<()> {
         receiver.process.kill().await?;
         write_past_log(cluster.client(leader), || sender.process.has_ended()).await;
         if is_damaged {
-            let tables = data_files(sender, "state", &[".sst"])?;
-            let largest = tables.iter().max_by_key(|table| size(table)).context("the leader has no tables")?;
+            let tables = state_files(sender, &[".sst"])?;
+            let largest = tables.iter().max_by_key(|table| content_bytes(table)).context("the leader has no tables")?;
             flip_bit(largest, &mut fault.random)?;
         }
         receiver.process.start(FailPoints::None)?;
@@ -142,47 +139,57 @@ async fn catch_up(cluster: &Cluster, position: usize) -> Result<()> {
     .map(drop)
 }
 
-/// The files with content and one of these endings in the current data folder of an engine, the oldest first.
-fn data_files(member: &Member, engine: &str, endings: &[&str]) -> Result<Vec<PathBuf>> {
-    let root = member.folder.join(engine);
+/// The files with content and one of these endings in the current data folder of the state.
+fn state_files(member: &Member, endings: &[&str]) -> Result<Vec<PathBuf>> {
+    let root = member.folder.join("state");
     let current = fs::read_to_string(root.join("DATA")).unwrap_or_else(|_| "data-1".to_owned());
-    let folder = root.join(current.trim_end());
-    let entries = fs::read_dir(&folder).with_context(|| format!("cannot list {}", folder.display()))?;
+    files_with_content(&root.join(current.trim_end()), endings)
+}
+
+/// The segments of the log that have been written to, the oldest first.
+fn segments(member: &Member) -> Result<Vec<PathBuf>> {
+    files_with_content(&member.folder.join("log"), &[".segment"])
+}
+
+fn files_with_content(folder: &Path, endings: &[&str]) -> Result<Vec<PathBuf>> {
+    let entries = fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))?;
     let mut files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-    files.retain(|file| endings.iter().any(|ending| file.to_string_lossy().ends_with(ending)) && size(file) > 0);
+    files.retain(|file| endings.iter().any(|ending| file.to_string_lossy().ends_with(ending)) && content_bytes(file) > 0);
     files.sort();
     Ok(files)
 }
 
-fn size(file: &Path) -> u64 {
-    fs::metadata(file).map_or(0, |metadata| metadata.len())
+/// The size of a file, without the zeros at its end. A segment has those where nothing is written yet.
+fn content_bytes(file: &Path) -> u64 {
+    let bytes = fs::read(file).unwrap_or_default();
+    bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1)
+}
+
+fn open_for_changes(path: &Path) -> Result<File> {
+    File::options().read(true).write(true).open(path).with_context(|| format!("cannot open {}", path.display()))
 }
 
 fn flip_bit(path: &Path, random: &mut StdRng) -> Result<()> {
-    let file = OpenOptions::new().read(true).write(true).open(path).with_context(|| format!("cannot open {}", path.display()))?;
-    let offset = random.random_range(0..file.metadata()?.len());
+    let file = open_for_changes(path)?;
+    let offset = random.random_range(0..content_bytes(path));
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset)?;
     Ok(file.write_all_at(&[byte[0] ^ (1 << random.random_range(0..8))], offset)?)
 }
 
-/// Appends the start of a record. The file ends there, or it has the record's full size and zeros for the rest.
-fn append_torn_record(path: &Path, random: &mut StdRng) -> Result<()> {
-    let mut file = OpenOptions::new().append(true).open(path).with_context(|| format!("cannot open {}", path.display()))?;
-    let left_in_block = BLOCK_BYTES - file.metadata()?.len() % BLOCK_BYTES;
-    let mut record = Vec::new();
-    if left_in_block > HEADER_BYTES + SECTOR_BYTES {
-        let length = TORN_RECORD_BYTES.min(left_in_block - HEADER_BYTES);
-        record.extend(random.random::<[u8; 4]>());
-        record.extend(u16::try_from(length)?.to_le_bytes());
-        record.push(WHOLE_RECORD);
-        let written = random.random_range(0..=length - SECTOR_BYTES);
-        record.extend((0..written).map(|_| random.random_range(1..=u8::MAX)));
-        if random.random_bool(0.5) {
-            record.resize(usize::try_from(HEADER_BYTES + length)?, 0);
-        }
+/// Writes to the log as a master does, and then takes back the end of that write, or one of its sectors.
+fn append_torn_write(member: &Member, random: &mut StdRng) -> Result<()> {
+    let mut batch = WriteBatch::new();
+    // A master would refuse to start with this row.
+    batch.put(Keyspace::Log, "torn", vec![b'x'; TORN_VALUE_BYTES]);
+    SegmentEngine::open(member.folder.join("log"))?.write(&batch, Durability::Sync)?;
+    let newest = segments(member)?.pop().context("the log has no segment")?;
+    let (before_end, length) = if random.random_bool(0.5) {
+        let missing = random.random_range(1..TORN_SECTORS * SECTOR_BYTES);
+        (missing, missing)
     } else {
-        record.resize(usize::try_from(left_in_block + SECTOR_BYTES)?, 0);
-    }
-    Ok(file.write_all(&record)?)
+        (random.random_range(1..=TORN_SECTORS) * SECTOR_BYTES, SECTOR_BYTES)
+    };
+    let zeros = vec![0; usize::try_from(length)?];
+    Ok(open_for_changes(&newest)?.write_all_at(&zeros, content_bytes(&newest) - before_end)?)
 }

@@ -1,10 +1,13 @@
 //! The interface of the key-value engine under the store.
 //!
-//! Two engines implement it: [`rocks::RocksEngine`] on disk, and [`memory::MemoryEngine`], whose
-//! [`crash`](memory::MemoryEngine::crash) drops unsynced writes. Both pass the same conformance tests.
+//! [`rocks::RocksEngine`] keeps the state on disk, and [`segments::SegmentEngine`] the Raft log. Tests use
+//! [`memory::MemoryEngine`] for both, whose [`crash`](memory::MemoryEngine::crash) drops unsynced writes.
 
+mod files;
 pub mod memory;
+mod reserve;
 pub mod rocks;
+pub mod segments;
 
 use std::ops::ControlFlow;
 

@@ -1,16 +1,16 @@
-//! Compares the Raft log with a map, over both engines.
+//! Compares the Raft log with a map, over all engines.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use proptest::prelude::*;
 use trireme_storage::{
-    engine::{Engine, EngineError, memory::MemoryEngine},
+    engine::{Engine, EngineError, memory::MemoryEngine, segments::SegmentEngine},
     log::{LogBounds, LogError, LogRecord, RaftLog},
     state_machine::StateMachine,
 };
 
-use crate::engines::{self, Fixture};
+use crate::engines;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -56,8 +56,9 @@ fn check(log: &RaftLog, model: &BTreeMap<u64, Bytes>, purged: Option<u64>, max_b
     Ok(())
 }
 
-fn run(fixture: &Fixture, steps: &[Step], max_bytes: usize) -> Result<(), TestCaseError> {
-    let mut log = RaftLog::open(Arc::clone(&fixture.engine)).unwrap();
+/// `open_engine` is called again each time the log is reopened.
+fn run(open_engine: impl Fn() -> Arc<dyn Engine>, steps: &[Step], max_bytes: usize) -> Result<(), TestCaseError> {
+    let mut log = RaftLog::open(open_engine()).unwrap();
     let mut model: BTreeMap<u64, Bytes> = BTreeMap::new();
     let mut purged: Option<u64> = None;
     for (salt, step) in steps.iter().enumerate() {
@@ -83,7 +84,7 @@ fn run(fixture: &Fixture, steps: &[Step], max_bytes: usize) -> Result<(), TestCa
             }
             Step::Reopen => {
                 drop(log);
-                log = RaftLog::open(Arc::clone(&fixture.engine)).unwrap();
+                log = RaftLog::open(open_engine()).unwrap();
             }
         }
         check(&log, &model, purged, max_bytes)?;
@@ -96,8 +97,21 @@ proptest! {
 
     #[test]
     fn the_log_behaves_like_a_map(steps in prop::collection::vec(step(), 1..25), max_bytes in 0..1500_usize) {
-        run(&engines::memory(), &steps, max_bytes)?;
-        run(&engines::rocks_log(), &steps, max_bytes)?;
+        for fixture in [engines::memory(), engines::rocks_log()] {
+            run(|| Arc::clone(&fixture.engine), &steps, max_bytes)?;
+        }
+    }
+
+    /// The records are large enough to fill several segments.
+    #[test]
+    fn the_log_in_segments_behaves_like_a_map(steps in prop::collection::vec(step(), 1..40), max_bytes in 0..150_000_usize) {
+        let enlarge = |step| match step {
+            Step::Append(count, size) => Step::Append(count, size * 100),
+            other => other,
+        };
+        let steps: Vec<Step> = steps.into_iter().map(enlarge).chain([Step::Reopen]).collect();
+        let folder = tempfile::tempdir().unwrap();
+        run(|| Arc::new(SegmentEngine::open(folder.path()).unwrap()), &steps, max_bytes)?;
     }
 }
 

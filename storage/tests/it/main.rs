@@ -1,11 +1,13 @@
-//! The tests of the storage crate, over both engines.
+//! The tests of the storage crate, over all engines.
 
 mod codec;
 mod discard;
 mod disk;
 mod engines;
 mod log;
+mod log_migration;
 mod model;
+mod segments;
 mod snapshot;
 mod state;
 mod torn_log;

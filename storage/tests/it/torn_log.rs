@@ -1,17 +1,26 @@
-//! The Raft log after a power cut in the middle of a write, and with damage. The files are those that RocksDB wrote.
+//! A Raft log of format 1 after a power cut in the middle of a write, and with damage. RocksDB wrote its files.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{fs, path::Path, process::Command, sync::Arc};
 
 use trireme_storage::{
     engine::{
         EngineError,
         rocks::{RocksEngine, RocksOptions},
+        segments::SegmentEngine,
     },
     log::{LogError, LogRecord, RaftLog},
 };
 
 fn open(folder: &Path) -> Result<RaftLog, LogError> {
     RaftLog::open(Arc::new(RocksEngine::open(folder, RocksOptions::for_log())?))
+}
+
+/// Converts a copy of the folder.
+fn last_index_in_segments(folder: &Path) -> Result<Option<u64>, LogError> {
+    let copy = tempfile::tempdir().unwrap();
+    let parts = ["FORMAT", "data-1"].map(|name| folder.join(name));
+    assert!(Command::new("cp").arg("-r").args(parts).arg(copy.path()).status().unwrap().success());
+    Ok(RaftLog::open(Arc::new(SegmentEngine::open(copy.path())?))?.bounds().last)
 }
 
 fn record(index: u64, size_bytes: usize) -> LogRecord {
@@ -36,12 +45,17 @@ fn last_index_after(last_bytes: usize, change: impl FnOnce(&mut Vec<u8>, usize, 
     change(&mut bytes, second, third);
     fs::write(&file, &bytes).unwrap();
 
-    let log = open(folder.path()).inspect_err(|_| assert_eq!(fs::read(&file).unwrap(), bytes, "damage is left as it is"))?;
+    let converted = last_index_in_segments(folder.path());
+    let log = open(folder.path()).inspect_err(|_| {
+        assert_eq!(fs::read(&file).unwrap(), bytes, "damage is left as it is");
+        assert!(matches!(converted, Err(LogError::Engine(EngineError::Corruption(_)))), "damage is not converted");
+    })?;
     let last = log.bounds().last.unwrap();
     assert_eq!(log.read(1..3, usize::MAX).unwrap(), [record(1, 100), record(2, 2000)][..last.min(2) as usize]);
     log.append(&[record(last + 1, 10)]).unwrap();
     drop(log);
     assert_eq!(open(folder.path()).unwrap().bounds().last, Some(last + 1));
+    assert_eq!(converted, Ok(Some(last)));
     Ok(last)
 }
 

@@ -17,6 +17,7 @@ use trireme_storage::{
     engine::{
         Durability, Engine, EngineError, Keyspace, Span, WriteBatch,
         rocks::{RocksEngine, RocksOptions},
+        segments::SegmentEngine,
     },
     log::{LogRecord, RaftLog},
     model::{KeyRange, LeaseId, Operation, RangeRequest, Revision, Transaction},
@@ -246,9 +247,14 @@ fn damaged_tables_are_found_and_named() {
 
 #[test]
 fn damaged_and_missing_log_records_are_found() {
+    check_log_records(|folder| Arc::new(SegmentEngine::open(folder).unwrap()));
+    check_log_records(|folder| Arc::new(RocksEngine::open(folder, RocksOptions::for_log()).unwrap()));
+}
+
+fn check_log_records(open_engine: fn(&Path) -> Arc<dyn Engine>) {
     let folder = TempDir::new().unwrap();
     let record = |index: u64| LogRecord { index, record: trireme_storage::codec::encode(&index).unwrap().into() };
-    let engine = || Arc::new(RocksEngine::open(folder.path(), RocksOptions::for_log()).unwrap());
+    let engine = || open_engine(folder.path());
     RaftLog::open(engine()).unwrap().append(&(1..=30).map(record).collect::<Vec<_>>()).unwrap();
     let report = verify::log(folder.path()).unwrap();
     assert!(report.is_sound(), "{report:?}");

@@ -32,6 +32,11 @@ const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 const BUSY_ATTEMPTS: u32 = 20;
 const BUSY_PAUSE: Duration = Duration::from_millis(50);
 
+/// Whether a new binary has arrived, and has not yet proved that it works on this machine.
+pub fn is_upgrade_pending() -> bool {
+    Path::new(NEXT).exists()
+}
+
 /// The SHA-256 of a file, in hexadecimal.
 pub async fn digest(path: impl AsRef<Path>) -> Result<String> {
     let path = path.as_ref().to_owned();

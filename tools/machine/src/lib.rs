@@ -25,4 +25,5 @@ pub mod services;
 mod settings;
 pub mod snapshots;
 
+pub use binary::is_upgrade_pending;
 pub use settings::SettingNames;

@@ -1,6 +1,10 @@
 //! Starts this master's member of the Raft group.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Context, Result};
 use tokio::{net::TcpListener, task::spawn_blocking, time::sleep};
@@ -14,8 +18,9 @@ use trireme_primitives::{
     member::MemberId,
 };
 use trireme_storage::engine::{
-    EngineError,
+    Engine, EngineError,
     rocks::{RocksEngine, RocksOptions},
+    segments::{self, SegmentEngine},
 };
 use trireme_transport::certificates::create_private_folder;
 use uuid::Uuid;
@@ -77,8 +82,8 @@ async fn start(settings: &MasterSettings, listener: TcpListener, etcd_port: u16,
                 .collect(),
         },
         join: initial_members.map(|member| member.peer_address.clone()).collect(),
-        log_engine: Arc::new(open_engine(settings.data_dir.join(LOG_FOLDER), RocksOptions::for_log()).await?),
-        state_engine: Arc::new(open_engine(settings.data_dir.join(STATE_FOLDER), RocksOptions::for_state()).await?),
+        log_engine: open_engine(settings.data_dir.join(LOG_FOLDER), open_log).await?,
+        state_engine: open_engine(settings.data_dir.join(STATE_FOLDER), open_state).await?,
         commands: Commands::default(),
         timing: Timing { history_retention: Duration::from_secs(settings.history_seconds), ..Timing::default() },
         limits: limits(settings),
@@ -95,12 +100,25 @@ fn limits(settings: &MasterSettings) -> Limits {
     }
 }
 
+type OpenedEngine = Result<Arc<dyn Engine>, EngineError>;
+
+fn open_log(folder: &Path) -> OpenedEngine {
+    // If this master does not become ready, the former binary takes its place again, and must be able to open the log.
+    if trireme_machine::is_upgrade_pending() && segments::is_in_rocksdb(folder)? {
+        return Ok(Arc::new(RocksEngine::open(folder, RocksOptions::for_log())?));
+    }
+    Ok(Arc::new(SegmentEngine::open(folder)?))
+}
+
+fn open_state(folder: &Path) -> OpenedEngine {
+    Ok(Arc::new(RocksEngine::open(folder, RocksOptions::for_state())?))
+}
+
 /// Opens an engine. On a full disk it waits for space.
-async fn open_engine(path: PathBuf, options: RocksOptions) -> Result<RocksEngine> {
+async fn open_engine(path: PathBuf, open: fn(&Path) -> OpenedEngine) -> Result<Arc<dyn Engine>> {
     loop {
         let folder = path.clone();
-        let options = options.clone();
-        match spawn_blocking(move || RocksEngine::open(folder, options)).await? {
+        match spawn_blocking(move || open(&folder)).await? {
             Err(EngineError::NoSpace) => error!(path = %path.display(), "no space left on the disk to open the store; retrying"),
             opened => return opened.with_context(|| format!("cannot open the store in {}", path.display())),
         }

@@ -10,14 +10,17 @@ use std::{
 
 use bytes::Bytes;
 
-use super::{RocksOptions, database::Database, folder, reader};
-use crate::engine::{Checkpoint, CheckpointFile, EngineError, Stage, View, check_file_name};
+use super::{RocksOptions, database::Database, reader};
+use crate::engine::{
+    Checkpoint, CheckpointFile, EngineError, Stage, View, check_file_name,
+    files::{io_error, sync_folder},
+};
 
 fn read_piece(file: &File, path: &Path, offset: u64, length: usize) -> Result<Bytes, EngineError> {
     let mut piece = vec![0; length];
     let mut filled = 0;
     while filled < length {
-        let read = file.read_at(&mut piece[filled..], offset + filled as u64).map_err(folder::io_error("cannot read", path))?;
+        let read = file.read_at(&mut piece[filled..], offset + filled as u64).map_err(io_error("cannot read", path))?;
         if read == 0 {
             break;
         }
@@ -52,11 +55,11 @@ impl RocksCheckpoint {
     pub fn new(path: PathBuf, options: RocksOptions) -> Result<Self, EngineError> {
         let folder = TemporaryFolder(path);
         let mut files = Vec::new();
-        for entry in fs::read_dir(&folder.0).map_err(folder::io_error("cannot list", &folder.0))? {
-            let entry = entry.map_err(folder::io_error("cannot list", &folder.0))?;
+        for entry in fs::read_dir(&folder.0).map_err(io_error("cannot list", &folder.0))? {
+            let entry = entry.map_err(io_error("cannot list", &folder.0))?;
             let name = entry.file_name().to_string_lossy().into_owned();
             check_file_name(&name)?;
-            let size_bytes = entry.metadata().map_err(folder::io_error("cannot read", &entry.path()))?.len();
+            let size_bytes = entry.metadata().map_err(io_error("cannot read", &entry.path()))?.len();
             files.push(CheckpointFile { name, size_bytes });
         }
         files.sort_by(|left, right| left.name.cmp(&right.name));
@@ -76,7 +79,7 @@ impl Checkpoint for RocksCheckpoint {
     fn read_at(&self, file: &str, offset: u64, length: usize) -> Result<Bytes, EngineError> {
         check_file_name(file)?;
         let path = self.folder.0.join(file);
-        let opened = File::open(&path).map_err(folder::io_error("cannot open", &path))?;
+        let opened = File::open(&path).map_err(io_error("cannot open", &path))?;
         read_piece(&opened, &path, offset, length)
     }
 }
@@ -90,7 +93,7 @@ pub(super) struct RocksStage {
 
 impl RocksStage {
     pub fn new(database: Arc<Database>, path: PathBuf) -> Result<Self, EngineError> {
-        fs::create_dir(&path).map_err(folder::io_error("cannot create", &path))?;
+        fs::create_dir(&path).map_err(io_error("cannot create", &path))?;
         Ok(Self { database, folder: TemporaryFolder(path), files: BTreeMap::new() })
     }
 
@@ -99,7 +102,7 @@ impl RocksStage {
         if !self.files.contains_key(name) {
             let path = self.folder.0.join(name);
             let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(&path);
-            self.files.insert(name.to_owned(), file.map_err(folder::io_error("cannot create", &path))?);
+            self.files.insert(name.to_owned(), file.map_err(io_error("cannot create", &path))?);
         }
         self.files.get(name).ok_or_else(|| EngineError::Corruption(format!("snapshot file {name} is not open")))
     }
@@ -108,12 +111,12 @@ impl RocksStage {
 impl Stage for RocksStage {
     fn write_at(&mut self, file: &str, offset: u64, bytes: &[u8]) -> Result<(), EngineError> {
         let path = self.folder.0.join(file);
-        self.open(file)?.write_all_at(bytes, offset).map_err(folder::io_error("cannot write", &path))
+        self.open(file)?.write_all_at(bytes, offset).map_err(io_error("cannot write", &path))
     }
 
     fn files(&self) -> Result<Vec<CheckpointFile>, EngineError> {
         let size = |(name, file): (&String, &File)| {
-            let size_bytes = file.metadata().map_err(folder::io_error("cannot read", &self.folder.0.join(name)))?.len();
+            let size_bytes = file.metadata().map_err(io_error("cannot read", &self.folder.0.join(name)))?.len();
             Ok(CheckpointFile { name: name.clone(), size_bytes })
         };
         self.files.iter().map(size).collect()
@@ -130,9 +133,9 @@ impl Stage for RocksStage {
 
     fn sync(&self) -> Result<(), EngineError> {
         for (name, file) in &self.files {
-            file.sync_all().map_err(folder::io_error("cannot sync", &self.folder.0.join(name)))?;
+            file.sync_all().map_err(io_error("cannot sync", &self.folder.0.join(name)))?;
         }
-        folder::sync_folder(&self.folder.0)
+        sync_folder(&self.folder.0)
     }
 
     fn commit(&mut self, validate: &mut dyn FnMut(&dyn View) -> Result<(), EngineError>) -> Result<(), EngineError> {

@@ -20,12 +20,11 @@ use rocksdb::DB;
 use super::{
     folder,
     options::{self, RocksOptions, Shared},
-    reserve::Reserve,
     view::{FoundDamage, RocksView, engine_error, family},
     wal,
 };
 use crate::{
-    engine::{Durability, EngineError, Space, View, WriteBatch, WriteOperation},
+    engine::{Durability, EngineError, Space, View, WriteBatch, WriteOperation, files, reserve::Reserve},
     fail_point,
     format_number::Purpose,
 };
@@ -130,7 +129,7 @@ impl Database {
             opened = open_database(&path, &options, &shared);
         }
         let database = opened?;
-        folder::sync_folder(root)?;
+        files::sync_folder(root)?;
         folder::remove_leftovers(root, data)?;
         Ok(Self {
             root: root.to_owned(),
@@ -313,9 +312,9 @@ impl Database {
         // The horizon belongs to the old data.
         self.shared.horizon.store(0, Ordering::Release);
         fail_point!("snapshot/install/rename-before");
-        fs::rename(staged, &new).map_err(folder::io_error("cannot move", staged))?;
+        fs::rename(staged, &new).map_err(files::io_error("cannot move", staged))?;
         fail_point!("snapshot/install/rename-after");
-        folder::sync_folder(&self.root)?;
+        files::sync_folder(&self.root)?;
         let opened = self.open_restored(&new, validate).and_then(|database| {
             fail_point!("snapshot/install/pointer-before");
             folder::set_current_data(&self.root, number)?;
@@ -331,7 +330,7 @@ impl Database {
                 }
                 match error {
                     // Keep the received files, so that the caller can try again.
-                    EngineError::NoSpace => fs::rename(&new, staged).map_err(folder::io_error("cannot move", &new))?,
+                    EngineError::NoSpace => fs::rename(&new, staged).map_err(files::io_error("cannot move", &new))?,
                     _ => remove_folder(&new),
                 }
                 return Err(error);

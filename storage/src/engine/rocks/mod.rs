@@ -1,14 +1,13 @@
-//! The engine on disk: a RocksDB database with a column family for each key space.
+//! The engine of the state on disk: a RocksDB database with a column family for each key space.
 //!
 //! The database is in a numbered data folder. Installing a snapshot fills another folder, and then switches to it by replacing
 //! one small file (see `folder`).
 
 mod checkpoint;
 mod database;
-mod folder;
+pub(super) mod folder;
 mod options;
 pub mod reader;
-mod reserve;
 mod view;
 mod wal;
 
@@ -24,7 +23,7 @@ use self::{
 };
 use super::{Checkpoint, Durability, Engine, EngineError, Keyspace, Reader, Space, Stage, WriteBatch};
 
-/// The engine on disk. Clones share the database. Dropping the last clone closes it.
+/// The engine in RocksDB. Clones share the database. Dropping the last clone closes it.
 #[derive(Clone)]
 pub struct RocksEngine {
     database: Arc<Database>,

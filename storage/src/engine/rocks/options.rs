@@ -35,7 +35,7 @@ impl RocksOptions {
         Self { purpose: Purpose::State, block_cache_bytes: 32 << 20, write_buffer_bytes: 8 << 20 }
     }
 
-    /// For the engine of a [`crate::log::RaftLog`].
+    /// For a [`crate::log::RaftLog`] of format 1. [`crate::engine::segments`] has the current one.
     pub fn for_log() -> Self {
         Self { purpose: Purpose::Log, block_cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 }
     }

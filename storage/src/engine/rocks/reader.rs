@@ -13,7 +13,7 @@ use super::{
     options::{self, RocksOptions, Shared},
     view::{RocksView, engine_error, family},
 };
-use crate::engine::{EngineError, Keyspace, Span, View};
+use crate::engine::{EngineError, Keyspace, Span, View, files::io_error};
 
 /// An engine's database, opened for reading.
 pub struct RocksReader {
@@ -129,7 +129,7 @@ fn table_name(message: &str) -> Option<String> {
 /// The total size of an engine's files.
 pub fn size_bytes(root: &Path) -> Result<u64, EngineError> {
     let path = folder::data_path(root, folder::current_data(root)?);
-    let entries = fs::read_dir(&path).map_err(folder::io_error("cannot list", &path))?;
+    let entries = fs::read_dir(&path).map_err(io_error("cannot list", &path))?;
     Ok(entries.flatten().filter_map(|entry| entry.metadata().ok()).map(|metadata| metadata.len()).sum())
 }
 

@@ -1,4 +1,4 @@
-//! Tells a torn last write of RocksDB's write-ahead log from damage.
+//! Tells a torn last write of RocksDB's write-ahead log from damage, in a Raft log of format 1.
 //!
 //! RocksDB forgives a last record that is cut short, but not one of full length in which some sectors were never written. And it
 //! takes a damaged length in the last block for such a cut, and drops the records after it. Neither is right for the Raft log.
@@ -12,8 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::folder::io_error;
-use crate::engine::EngineError;
+use crate::engine::{EngineError, files::io_error};
 
 const BLOCK_BYTES: usize = 32 << 10;
 const HEADER_BYTES: usize = 7;

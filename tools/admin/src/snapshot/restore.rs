@@ -18,7 +18,10 @@ use trireme_localcluster::{
 use trireme_output::{remark, say};
 use trireme_primitives::member::{InitialMember, MemberId};
 use trireme_storage::{
-    engine::rocks::{RocksEngine, RocksOptions},
+    engine::{
+        rocks::{RocksEngine, RocksOptions},
+        segments::SegmentEngine,
+    },
     portable::Description,
     restore::Restored,
 };
@@ -196,10 +199,10 @@ impl Restoration {
     /// Writes the data folder of one master.
     fn write_master(&self, folder: &Path, name: &str, cluster_id: &str, members: &[InitialMember]) -> Result<Restored> {
         certificates::create_private_folder(folder)?;
-        let open = |part: &str, options: RocksOptions| {
-            let path = folder.join(part);
-            RocksEngine::open(&path, options).with_context(|| format!("cannot create the store in {}", path.display()))
-        };
+        let failure = |part: &str| format!("cannot create the store in {}", folder.join(part).display());
+        let log = SegmentEngine::open(folder.join(LOG_FOLDER)).with_context(|| failure(LOG_FOLDER))?;
+        let state = RocksEngine::open(folder.join(STATE_FOLDER), RocksOptions::for_state());
+        let state = state.with_context(|| failure(STATE_FOLDER))?;
         let described = |member: &InitialMember| {
             let id = MemberId::of_initial_master(cluster_id, &member.name);
             (id, Member { name: member.name.clone(), address: member.peer_address.clone(), ..Member::default() })
@@ -209,8 +212,8 @@ impl Restoration {
             member_id: MemberId::of_initial_master(cluster_id, name),
             members: members.iter().map(described).collect(),
             bump_revision: self.bump_revision,
-            log_engine: Arc::new(open(LOG_FOLDER, RocksOptions::for_log())?),
-            state_engine: Arc::new(open(STATE_FOLDER, RocksOptions::for_state())?),
+            log_engine: Arc::new(log),
+            state_engine: Arc::new(state),
         };
         restore(member, &mut snapshot_file::open(&self.file)?).map_err(|error| match error {
             RestoreError::Snapshot(error) => snapshot_file::unusable(&self.file, &error),

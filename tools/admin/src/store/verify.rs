@@ -128,7 +128,7 @@ fn print(verification: &Verification) {
     }
 }
 
-/// The process that has the engine open, and so holds the lock of its database.
+/// The process that has an engine in RocksDB open, and so holds its lock. The check of a log in segments locks that itself.
 fn lock_holder(engine: &Path) -> Result<Option<i32>> {
     let path = RocksReader::lock_path(engine)?;
     let file = match File::open(&path) {

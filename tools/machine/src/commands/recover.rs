@@ -20,7 +20,10 @@ use trireme_consensus::{LOG_FOLDER, STATE_FOLDER, salvage};
 use trireme_output::say;
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_storage::{
-    engine::rocks::{RocksEngine, RocksOptions},
+    engine::{
+        rocks::{RocksEngine, RocksOptions},
+        segments::SegmentEngine,
+    },
     portable::Description as Snapshot,
 };
 use trireme_transport::certificates::create_private_folder;
@@ -123,7 +126,7 @@ async fn save_own_data(work: &Path, cluster_id: &str, newest_elsewhere: Option<(
     let complaint = String::from_utf8_lossy(&copied.stderr);
     ensure!(copied.status.success(), "cannot copy the data: {}", complaint.lines().next().unwrap_or_default());
     let reading = async {
-        let log = RocksEngine::open(work.join(LOG_FOLDER), RocksOptions::for_log())?;
+        let log = SegmentEngine::open(work.join(LOG_FOLDER))?;
         let state = RocksEngine::open(work.join(STATE_FOLDER), RocksOptions::for_state())?;
         anyhow::Ok(salvage(Arc::new(log), Arc::new(state)).await?)
     };

@@ -8,10 +8,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use tokio::{io::AsyncWriteExt, process::Command, time::sleep};
+use tokio::{io::AsyncWriteExt, process::Command, task::spawn_blocking, time::sleep};
 use trireme_admin::installed::PKI;
+use trireme_consensus::LOG_FOLDER;
 use trireme_localcluster::launch;
 use trireme_primitives::clock::{Clock, SystemClock};
+use trireme_storage::engine::segments;
 use trireme_transport::{
     certificates::{Authority, Certificate, Credentials, KeyFolder, create_private_folder, write_private},
     tls,
@@ -24,7 +26,7 @@ use crate::{
     description::{Description, Machine},
     joining::{client::own_authorities, renewal},
     readiness,
-    services::{self, remove},
+    services::{self, Service, remove},
 };
 
 /// The hidden command that runs [`run`].
@@ -70,7 +72,7 @@ async fn make(change: Change) -> Result<()> {
             let changed = run_binary(&machine, binary::NEXT).await;
             changed.inspect_err(|_| drop([binary::NEXT, binary::PREVIOUS].map(remove)))
         }
-        Change::RunPrevious => run_binary(&machine, binary::PREVIOUS).await,
+        Change::RunPrevious => run_previous(&machine).await,
         Change::Trust(authorities) => {
             let before = own_authorities()?;
             let trust = |text: &str| write_private(&KeyFolder::new(Path::new(PKI)).certificate("ca"), text.as_bytes());
@@ -92,6 +94,29 @@ async fn make(change: Change) -> Result<()> {
             services::stop_pods(&machine.name).await
         }
     }
+}
+
+/// The former binary may know only the first format of the Raft log. The log is converted before that binary is installed, so
+/// that a master can open it after a crash at any step.
+async fn run_previous(machine: &Machine) -> Result<()> {
+    if !machine.role.services().contains(&Service::Master) || !Path::new(binary::PREVIOUS).exists() {
+        return run_binary(machine, binary::PREVIOUS).await;
+    }
+    Service::Master.stop().await?;
+    let changed = match convert_log_back().await {
+        Ok(()) => run_binary(machine, binary::PREVIOUS).await,
+        failed => failed,
+    };
+    if let Err(fault) = &changed {
+        Service::Master.start().await.with_context(|| format!("{fault:#}; the master does not start again"))?;
+    }
+    changed
+}
+
+async fn convert_log_back() -> Result<()> {
+    let folder = Service::Master.data_dir().join(LOG_FOLDER);
+    let converted = spawn_blocking(move || segments::convert_to_rocksdb(&folder)).await?;
+    converted.context("cannot convert the Raft log for the former binary")
 }
 
 async fn run_binary(machine: &Machine, source: &str) -> Result<()> {

@@ -1,5 +1,5 @@
 //! The disk reserve: space for writes that are needed even if the disk is full. These are writes that were already accepted,
-//! votes, and what RocksDB writes to reopen the database and to free space.
+//! votes, and what an engine writes to reopen its files and to free space.
 //!
 //! The reserve is a file. It is deleted when a write finds no space, and created again when there is enough.
 
@@ -17,8 +17,7 @@ use nix::{
 };
 use parking_lot::Mutex;
 
-use super::folder;
-use crate::engine::Space;
+use super::{Space, files};
 
 const FILE: &str = "reserve";
 const MIN_BYTES: u64 = 1 << 20;
@@ -179,7 +178,7 @@ fn allocate(path: &Path, size_bytes: u64) -> io::Result<()> {
         Err(error) => return Err(error.into()),
     }
     file.sync_all()?;
-    folder::sync_folder(path.parent().unwrap_or(path)).map_err(io::Error::other)
+    files::sync_folder(path.parent().unwrap_or(path)).map_err(io::Error::other)
 }
 
 #[cfg(test)]
