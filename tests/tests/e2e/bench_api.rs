@@ -29,6 +29,7 @@ fn bench(cluster: &Cluster, flags: &str) -> Command {
 async fn bench_api_prints_figures_and_cleans_up() {
     let cluster = Cluster::start(Pods::Hollow, 1);
     runs_every_load(&cluster);
+    runs_the_verbs_in_protobuf(&cluster);
     assert!(!cluster.kubectl().ok(&["get", "nodes"]).contains("trireme-bench-"));
     reports_finished_loads_after_an_interrupt(&cluster);
     wait::until("the namespaces are deleted", Duration::from_secs(60), || async {
@@ -77,6 +78,18 @@ fn runs_every_load(cluster: &Cluster) {
         let share = figure(&format!("list-{form}"), "answer_kibibytes") / figure("list-unset", "answer_kibibytes");
         assert!(expected.contains(&share), "{form}: {share}");
     }
+}
+
+fn runs_the_verbs_in_protobuf(cluster: &Cluster) {
+    let flags = "--as-client-go --only=create,update,patch,delete,bind-basic --seconds=1 --objects=9 --clients=4 --nodes=3 --bound-pods=9";
+    let done = bench(cluster, flags).output().unwrap();
+    assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+    let lines: Vec<Value> = serde_json::from_slice(&done.stdout).expect("JSON");
+    let measured = lines.iter().filter(|line| line["operations_per_second"].as_f64() > Some(0.0));
+    assert_eq!(
+        measured.map(|line| &line["load"]).collect::<Vec<_>>(),
+        ["create-4", "update-4", "patch-4", "delete-4", "bind-basic"]
+    );
 }
 
 fn reports_finished_loads_after_an_interrupt(cluster: &Cluster) {

@@ -37,6 +37,10 @@ pub struct ApiArgs {
     /// The numbers of clients that each verb is measured with.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_parser = count())]
     pub clients: Vec<u32>,
+    /// Send the verbs and the pods of `bind` as programs with client-go do: each client has a connection of its own, speaks
+    /// protobuf, and decodes its answers.
+    #[arg(long)]
+    pub as_client_go: bool,
     /// The numbers of watchers to measure with.
     #[arg(long, value_delimiter = ',', default_value = "1,100,5000", value_parser = count())]
     pub watchers: Vec<u32>,

@@ -36,7 +36,8 @@ pub async fn run(namespace: &Namespace, placement: Placement, nodes: u64, count:
     };
     namespace.service_accounts.resize(target, 1).await?;
     namespace.nodes.resize(target, nodes).await?;
-    let figures = target.measure(create_and_wait(pods, target.clients(CLIENTS).await?, count, target.client().await?)).await?;
+    let figures =
+        target.measure(create_and_wait(pods, target.measured_clients(CLIENTS).await?, count, target.client().await?)).await?;
     pods.resize(target, 0).await?;
     namespace.nodes.resize(target, 0).await?;
     Ok(figures)

@@ -1,4 +1,4 @@
-//! A client of the Kubernetes API that parses no answers, because it shares the machine with the servers.
+//! A client of the Kubernetes API. In JSON it parses no answers, because it shares the machine with the servers.
 
 use std::{ops::Range, sync::Arc};
 
@@ -10,8 +10,12 @@ use hyper::body::Incoming;
 use memchr::memmem;
 use tonic::body::Body;
 use tower::Service;
+use trireme_schema::protobuf;
 
 use crate::measure::connection::Connection;
+
+/// What client-go's clients of built-in kinds accept.
+const PROTOBUF_OR_JSON: &str = "application/vnd.kubernetes.protobuf,application/json";
 
 /// A client of one server. Its clones share the connection.
 #[derive(Clone)]
@@ -21,13 +25,25 @@ pub struct Client {
     pub server: Arc<str>,
     /// The headers of every request.
     pub headers: HeaderMap,
+    /// Objects travel as protobuf. Callers still give and get JSON, which must name its kind.
+    pub speaks_protobuf: bool,
 }
 
 impl Client {
-    async fn request(&mut self, method: Method, path: &str, body: Bytes) -> Result<Response<Incoming>> {
+    async fn request(&mut self, method: Method, path: &str, mut body: Bytes) -> Result<Response<Incoming>> {
         let mut headers = self.headers.clone();
+        if self.speaks_protobuf {
+            headers.insert(header::ACCEPT, HeaderValue::from_static(PROTOBUF_OR_JSON));
+        }
         if !body.is_empty() {
-            let media_type = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+            let media_type = if method == Method::PATCH {
+                "application/merge-patch+json"
+            } else if self.speaks_protobuf {
+                body = protobuf::encode(&serde_json::from_slice(&body)?).context("the object names no built-in kind")?.into();
+                protobuf::MEDIA_TYPE
+            } else {
+                "application/json"
+            };
             headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
         }
         let mut request =
@@ -39,7 +55,9 @@ impl Client {
     /// Sends a request that must succeed, and returns the whole answer.
     pub async fn send(&mut self, method: Method, path: &str, body: impl Into<Bytes>) -> Result<Bytes> {
         let response = self.request(method, path, body.into()).await?;
-        Ok(successful(path, response).await?.collect().await?.to_bytes())
+        let is_protobuf = response.headers().get(header::CONTENT_TYPE).is_some_and(|found| found == protobuf::MEDIA_TYPE);
+        let answer = successful(path, response).await?.collect().await?.to_bytes();
+        if is_protobuf { Ok(serde_json::to_vec(&protobuf::decode(&answer, ("", ""))?)?.into()) } else { Ok(answer) }
     }
 
     /// The status of a GET, which may fail.

@@ -100,7 +100,8 @@ pub async fn run(args: ApiArgs) -> Result<()> {
     let mut namespaces = Vec::new();
     let mut report = Report::default();
     let measured = until_signal(async {
-        for target in args.clusters.targets().await? {
+        for mut target in args.clusters.targets().await? {
+            target.as_client_go = args.as_client_go;
             namespaces.push(Namespace::create(target, args.value_bytes as usize).await?);
         }
         for load in &loads {

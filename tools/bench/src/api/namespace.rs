@@ -110,7 +110,7 @@ fn pod_to_bind(namespace: &str, spread_constraints: Value) -> Value {
     let container =
         json!({ "name": "main", "image": "app:1", "resources": { "requests": { "cpu": "100m", "memory": "128Mi" } } });
     json!({
-        "metadata": { "name": "$NAME", "labels": { BENCH_LABEL: namespace } },
+        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "$NAME", "labels": { BENCH_LABEL: namespace } },
         "spec": {
             "serviceAccountName": "bench-0000000", "automountServiceAccountToken": false, "terminationGracePeriodSeconds": 0,
             "nodeSelector": { BENCH_LABEL: namespace }, "tolerations": [{ "operator": "Exists" }],
@@ -151,7 +151,8 @@ impl Namespace {
         let created = target.client().await?.send(Method::POST, "/api/v1/namespaces", body).await?;
         let name = string_field(&created, "name").context("the new namespace has no name")?.to_owned();
         let metadata = json!({ "name": "$NAME", "labels": { "bench": "true" } });
-        let config_map = json!({ "metadata": metadata, "data": { "counter": "none", "value": "x".repeat(value_bytes) } });
+        let data = json!({ "counter": "none", "value": "x".repeat(value_bytes) });
+        let config_map = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data });
         let spec = json!({ "holderIdentity": "node", "leaseDurationSeconds": 40, "renewTime": "2000-01-01T00:00:00.000000Z" });
         let lease = json!({ "metadata": metadata, "spec": spec });
         let core = |resource: &str| format!("/api/v1/namespaces/{name}/{resource}");

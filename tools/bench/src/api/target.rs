@@ -30,6 +30,8 @@ pub struct Target {
     anonymous_tls: ClientConfig,
     headers: HeaderMap,
     pids: Vec<i32>,
+    /// See [`Target::measured_clients`].
+    pub as_client_go: bool,
 }
 
 impl Target {
@@ -42,7 +44,8 @@ impl Target {
         let anonymous_tls = anonymous.rustls_client_config()?;
         let mut headers = authorization(config).await?;
         headers.insert(header::USER_AGENT, HeaderValue::from_static("trireme-bench"));
-        let target = Self { name: name.to_owned(), servers, tls, anonymous_tls, headers, pids: pids.to_vec() };
+        let target =
+            Self { name: name.to_owned(), servers, tls, anonymous_tls, headers, pids: pids.to_vec(), as_client_go: false };
         // A wrong process ID must not show only after a long preparation.
         target.cpu_seconds()?;
         Ok(target)
@@ -65,6 +68,7 @@ impl Target {
                 connection,
                 server: url.to_string().trim_end_matches('/').into(),
                 headers: self.headers.clone(),
+                speaks_protobuf: false,
             });
         }
         Ok(clients)
@@ -74,6 +78,14 @@ impl Target {
     pub async fn clients(&self, count: usize) -> Result<Vec<Client>> {
         let connections = count.div_ceil(MAX_CLIENTS_PER_CONNECTION).next_multiple_of(self.servers.len());
         Ok(self.separate_clients(connections.min(count)).await?.into_iter().cycle().take(count).collect())
+    }
+
+    /// The clients of a verb. They are as cheap as can be, or each is like a program with client-go.
+    pub async fn measured_clients(&self, count: usize) -> Result<Vec<Client>> {
+        if !self.as_client_go {
+            return self.clients(count).await;
+        }
+        Ok(self.separate_clients(count).await?.into_iter().map(|client| Client { speaks_protobuf: true, ..client }).collect())
     }
 
     pub async fn client_of_each_server(&self) -> Result<Vec<Client>> {

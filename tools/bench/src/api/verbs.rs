@@ -63,13 +63,13 @@ pub async fn run(namespace: &Namespace, verb: Verb, clients: usize, objects: u64
     let Namespace { target, config_maps, .. } = namespace;
     let objects = objects.min(MAX_OBJECTS_PER_CLIENT * clients as u64);
     let figures = match verb {
-        Verb::Create => target.measure(config_maps.create(target.clients(clients).await?, 0..objects)).await,
+        Verb::Create => target.measure(config_maps.create(target.measured_clients(clients).await?, 0..objects)).await,
         Verb::Get => repeat(namespace, clients, duration, |owner, _| owner.send(Method::GET, "")).await,
         Verb::Update => repeat(namespace, clients, duration, |owner, counter| owner.update("counter", counter.to_string())).await,
         Verb::Patch => repeat(namespace, clients, duration, Owner::patch_counter).await,
         Verb::Delete => {
             config_maps.resize(target, objects).await?;
-            target.measure(config_maps.delete_all(target.clients(clients).await?)).await
+            target.measure(config_maps.delete_all(target.measured_clients(clients).await?)).await
         }
     }?;
     config_maps.resize(target, 0).await?;
@@ -88,7 +88,7 @@ where
 {
     let Namespace { target, config_maps, .. } = namespace;
     config_maps.resize(target, clients as u64).await?;
-    let owners = target.clients(clients).await?.into_iter().zip(0..);
+    let owners = target.measured_clients(clients).await?.into_iter().zip(0..);
     let owners =
         futures::future::try_join_all(owners.map(|(client, number)| Owner::of(client, config_maps.object_path(number)))).await?;
     target.measure(load::run(owners, Duration::ZERO, duration, move |_, counter, owner| request(owner, counter))).await
