@@ -4,6 +4,7 @@ mod firewall;
 mod gateway;
 mod networking;
 pub mod node_folder;
+mod other_nodes;
 mod power_off;
 mod runtime;
 
@@ -34,6 +35,7 @@ use trireme_transport::{
 use self::{
     gateway::TrafficMetrics,
     networking::Networking,
+    other_nodes::without_routine_reports,
     runtime::{OpenRuntime, owner},
 };
 use crate::{
@@ -58,7 +60,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     let client = client::connect_to(masters.clone(), client_tls.clone())?;
     let OpenRuntime { runtime, network, .. } = open_runtime(&settings).await?;
     // One for the whole process: every part of the node gets a clone.
-    let informers = Informers::new(client.clone(), TaskTracker::new(), shutdown.clone(), short_seed());
+    let informers = Informers::new(without_routine_reports(client.clone()), TaskTracker::new(), shutdown.clone(), short_seed());
 
     let encryption_key = network.as_ref().and_then(|network| network.encryption_key());
     ensure!(encryption_key.is_some() || !settings.encrypt_pods, "`encrypt-pods` needs the embedded runtime");

@@ -36,6 +36,7 @@ mod read_barriers;
 mod refusals;
 mod reviews;
 mod roles;
+mod routine_reports;
 mod service_accounts;
 mod service_addresses;
 mod services;

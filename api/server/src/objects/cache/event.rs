@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use trireme_storage::model::Revision;
 
-use super::{CachedObject, Filter};
+use super::{CachedObject, Filter, routine_report};
 
 /// The memory that an event needs in addition to the JSON: names, labels, selectable fields.
 const OVERHEAD_BYTES: usize = 512;
@@ -38,6 +38,8 @@ pub struct CacheEvent {
     pub previous: Option<Arc<CachedObject>>,
     /// The object before the change with the revision of the change. It is made when the first watcher needs it.
     deleted: OnceLock<Box<CachedObject>>,
+    /// Found out for the first watcher that asks.
+    is_routine_report: OnceLock<bool>,
 }
 
 /// The event that one watcher gets for a change. An object that leaves its selection counts as deleted, and one that enters it as
@@ -73,7 +75,7 @@ impl Delivery {
 impl CacheEvent {
     pub fn new(revision: Revision, current: Option<Arc<CachedObject>>, previous: Option<Arc<CachedObject>>) -> Self {
         assert!(current.is_some() || previous.is_some(), "an event is about an object");
-        Self { revision, current, previous, deleted: OnceLock::new() }
+        Self { revision, current, previous, deleted: OnceLock::new(), is_routine_report: OnceLock::new() }
     }
 
     /// Roughly how much memory the event needs. The object before the change is counted with the event before.
@@ -87,17 +89,23 @@ impl CacheEvent {
         let was_in = self.previous.as_ref().is_some_and(|object| filter.matches(object));
         match (was_in, is_in) {
             (false, true) => Some(ChangeKind::Added),
+            (true, true) if filter.skips_routine_reports && self.is_routine_report() => None,
             (true, true) => Some(ChangeKind::Modified),
             (true, false) => Some(ChangeKind::Deleted),
             (false, false) => None,
         }
+    }
+
+    fn is_routine_report(&self) -> bool {
+        let (Some(previous), Some(current)) = (&self.previous, &self.current) else { return false };
+        *self.is_routine_report.get_or_init(|| routine_report::is_routine_report(previous.value(), current.value()))
     }
 }
 
 impl WatchEvent {
     /// The object in the event, with the revision of the event.
     pub fn object(&self) -> &CachedObject {
-        let CacheEvent { revision, current, previous, deleted } = self.change.as_ref();
+        let CacheEvent { revision, current, previous, deleted, .. } = self.change.as_ref();
         match (self.kind, previous, current) {
             (ChangeKind::Deleted, Some(object), _) => deleted.get_or_init(|| Box::new(object.at_revision(*revision))),
             (_, _, Some(object)) => object,
