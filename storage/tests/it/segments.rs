@@ -371,3 +371,18 @@ fn a_full_disk_loses_no_record() {
     let records = open(&folder).unwrap().read(0..1000, usize::MAX).unwrap();
     assert!(records.into_iter().eq((11..=last + 1).map(|index| record(index, 20_000))));
 }
+
+#[test]
+#[ignore = "mounts a small tmpfs, which only root can do"]
+fn a_young_log_with_room_goes_on_without_its_reserve_when_another_program_fills_the_disk() {
+    let disk = SmallDisk::mount();
+    let engine = Arc::new(SegmentEngine::open(disk.0.path().join("log")).unwrap().with_room().unwrap());
+    let log = RaftLog::open(engine.clone()).unwrap();
+    disk.fill(0);
+    for index in 1..=50 {
+        log.append(&[record(index, 20_000)]).unwrap();
+    }
+    log.purge_through(40, Bytes::new()).unwrap();
+    engine.prepare_checkpoint().unwrap();
+    assert_eq!(engine.check_space(), Space::Low);
+}

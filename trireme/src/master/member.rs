@@ -107,7 +107,7 @@ fn open_log(folder: &Path) -> OpenedEngine {
     if trireme_machine::is_upgrade_pending() && segments::is_in_rocksdb(folder)? {
         return Ok(Arc::new(RocksEngine::open(folder, RocksOptions::for_log())?));
     }
-    Ok(Arc::new(SegmentEngine::open(folder)?))
+    Ok(Arc::new(SegmentEngine::open(folder)?.with_room()?))
 }
 
 fn open_state(folder: &Path) -> OpenedEngine {

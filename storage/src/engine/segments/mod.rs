@@ -67,6 +67,18 @@ impl SegmentEngine {
         Ok(Self { root: root.to_owned(), index: writer.index(), writer: Mutex::new(writer), reserve, _lock: lock })
     }
 
+    /// Makes sure that the next few MiB need no new file, if the disk has the space. A young log has small segments, so a disk that
+    /// another program fills would stop it before its master has handed over the leadership.
+    ///
+    /// # Errors
+    /// When a file cannot be written, for another reason than a full disk.
+    pub fn with_room(self) -> Result<Self, EngineError> {
+        if self.reserve.space() == Space::Enough {
+            self.writer.lock().make_room().or_else(|error| if error == EngineError::NoSpace { Ok(()) } else { Err(error) })?;
+        }
+        Ok(self)
+    }
+
     /// A full disk only delays this. The next write returns any other error.
     fn remove_old_segments(&self, writer: &mut Writer) {
         if writer.remove_old_segments() == Err(EngineError::NoSpace) && self.reserve.release() {
@@ -108,8 +120,9 @@ impl Engine for SegmentEngine {
     /// A log has no rows of revisions.
     fn discard_below(&self, _revision: u64) {}
 
+    /// Nothing waits to be flushed.
     fn prepare_checkpoint(&self) -> Result<(), EngineError> {
-        Err(frame::unsupported("checkpoints"))
+        Ok(())
     }
 
     fn checkpoint(&self) -> Result<Box<dyn Checkpoint>, EngineError> {

@@ -23,6 +23,8 @@ use crate::engine::{Durability, EngineError, Space, WriteBatch, WriteOperation, 
 const MIN_SEGMENT_BYTES: usize = 64 << 10;
 /// Each segment has twice the size of the one before, up to this. Only a segment for a larger frame exceeds it.
 const MAX_SEGMENT_BYTES: usize = 8 << 20;
+/// See [`Writer::make_room`].
+const ROOM_BYTES: usize = 2 << 20;
 
 /// The next segment, which a thread fills with zeros so that no write waits for that.
 struct NextSegment {
@@ -94,6 +96,14 @@ impl Writer {
             self.prepare_next();
         }
         Ok(())
+    }
+
+    /// Starts a larger segment, unless the newest one has [`ROOM_BYTES`] left.
+    pub fn make_room(&mut self) -> Result<(), EngineError> {
+        if self.newest.free_bytes() >= ROOM_BYTES {
+            return Ok(());
+        }
+        self.unless_failed(|writer| writer.start_segment(2 * ROOM_BYTES, Space::Enough))
     }
 
     pub fn sync(&mut self) -> Result<(), EngineError> {
