@@ -23,7 +23,6 @@ struct Pod {
     node: Option<String>,
     replica_set: Option<String>,
     is_rolled: bool,
-    is_ready: bool,
     /// It was ready once. If a fault makes it unready afterwards, that is not the rollout's fault.
     was_ready: bool,
     /// It was ready and then not ready for a while. A rollout deletes such pods first, and may do so even if they have recovered.
@@ -46,7 +45,6 @@ impl Pod {
             node: object["spec"]["nodeName"].as_str().filter(|node| !node.is_empty()).map(str::to_owned),
             replica_set: owners.into_iter().find_map(|owner| owner["uid"].as_str()).map(str::to_owned),
             is_rolled: object["metadata"]["labels"]["app"] == ROLLED,
-            is_ready,
             was_ready: is_ready || before.is_some_and(|before| before.was_ready),
             was_unready: before.is_some_and(|before| before.was_unready || before.was_ready && !is_ready),
             is_stopping: !object["metadata"]["deletionTimestamp"].is_null() || has_finished,
@@ -100,7 +98,7 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
         }
         if before.is_some_and(|before| before.is_serving() && !before.was_unready) && !now.is_serving() {
             let serving = pods.values().filter(|pod| pod.is_serving()).count();
-            if serving + MAX_UNAVAILABLE < REPLICAS && !takes_the_place_of_a_recovered_pod(&now, &mut pods) {
+            if serving + MAX_UNAVAILABLE < REPLICAS {
                 find(format!(
                     "{} was stopped and left {serving} of {REPLICAS} replicas, with maxUnavailable {MAX_UNAVAILABLE}",
                     change.name
@@ -109,14 +107,6 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
         }
     }
     findings
-}
-
-/// A rollout shrinks a ReplicaSet by the pods that its status counts as not ready. If one of them has recovered meanwhile, the
-/// ReplicaSet may stop another one, as in Kubernetes. Each recovery explains one such pod.
-fn takes_the_place_of_a_recovered_pod(stopped: &Pod, pods: &mut BTreeMap<String, Pod>) -> bool {
-    let has_recovered =
-        |pod: &&mut Pod| pod.replica_set == stopped.replica_set && pod.was_unready && pod.is_ready && pod.is_serving();
-    pods.values_mut().find(has_recovered).map(|pod| pod.was_unready = false).is_some()
 }
 
 /// The most replicas that each ReplicaSet ever asked for, by its UID.
@@ -170,18 +160,6 @@ mod tests {
         let changes = changes.map(|(at, state)| change("core/pods", "pod", 10 + at as u64, Some(state), None));
         let records: Vec<Record> = std::iter::once(round()).chain(changes).collect();
         assert_eq!(findings(&records).len(), 0);
-    }
-
-    #[test]
-    fn a_rollout_may_stop_one_other_pod_for_each_that_has_recovered() {
-        let states = [(0, true, false), (0, false, false), (1, true, false), (2, true, false), (3, true, false)];
-        let stops = [(1, true, true), (0, true, false), (2, true, true), (3, true, true)];
-        let changes = states.into_iter().chain(stops).zip(10..).map(|((number, is_ready, is_stopping), revision)| {
-            change("core/pods", &format!("pod-{number}"), revision, Some(pod("node-0", is_ready, is_stopping)), None)
-        });
-        let records: Vec<Record> = std::iter::once(round()).chain(changes).collect();
-        let stopped: Vec<String> = findings(&records).into_iter().map(|finding| finding.what[..5].to_owned()).collect();
-        assert_eq!(stopped, ["pod-1", "pod-3"]);
     }
 
     #[test]

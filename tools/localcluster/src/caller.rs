@@ -140,8 +140,6 @@ async fn call(destination: &Destination) -> Result<()> {
     connection.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
     let mut answer = Vec::new();
     connection.read_to_end(&mut answer).await?;
-    // A reset leaves the server no socket in TIME_WAIT, which would refuse a later connection that NAT gives the same port.
-    connection.set_zero_linger()?;
     ensure!(answer.starts_with(b"HTTP/"), "the answer is no HTTP");
     Ok(())
 }
