@@ -210,7 +210,13 @@ impl DeviceView {
 
     /// Ends what [`Self::assume`] has begun: at once, or when the watch has caught up with the write.
     pub fn finish(&mut self, pod_uid: &str, write: &ClaimWrite, outcome: &Outcome) -> bool {
-        self.change(&write.key(), |entry| {
+        let key = write.key();
+        // If the binding and the release both fail, the pod must not get a second claim before the watch has delivered this one.
+        let is_undelivered = self.claims.get(&key).is_some_and(|entry| entry.claim.metadata.uid.is_none());
+        if is_undelivered && matches!(outcome, Outcome::Seen { .. }) {
+            self.extended.entry(pod_uid.to_owned()).or_default().insert(key.clone());
+        }
+        self.change(&key, |entry| {
             let Some(entry) = entry else { return };
             let is_written_claim = |written: &str| entry.claim.metadata.uid.is_none() || uid(&entry.claim.metadata) == written;
             match outcome {

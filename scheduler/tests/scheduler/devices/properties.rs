@@ -124,6 +124,24 @@ fn check_history(api: &FakeApi) -> usize {
     claims.values().map(|claim| results(claim).count()).sum()
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_claim_whose_release_failed_is_not_forgotten_while_the_watch_lags() {
+    run_events(vec![
+        Event::ReleaseWatches,
+        Event::LeaderChange,
+        Event::LeaderChange,
+        Event::Refuse(Method::GET, "resourceclaims/", 403),
+        Event::HoldWatch("resourceclaims"),
+        Event::Refuse(Method::POST, "/binding", 403),
+        Event::PodWithExtendedResource,
+        Event::PodWithClaim(0),
+        Event::DeletePod(1),
+        Event::Seconds(1),
+        Event::PodWithClaim(0),
+    ])
+    .await;
+}
+
 async fn run_events(events: Vec<Event>) {
     let api = FakeApi::default();
     let shareable = json!({ "allowMultipleAllocations": true, "capacity": { "rate": { "value": "2", "requestPolicy": { "default": "1" } } } });
