@@ -205,6 +205,7 @@ impl MemberBuilder {
         let purger = LogPurger {
             raft: self.context.raft.clone(),
             log: self.log.log().clone(),
+            holds: self.log.holds.clone(),
             applied: self.applied.clone(),
             limits: self.limits.clone(),
         };

@@ -1,17 +1,20 @@
 //! Keeps the log short. openraft takes snapshots by the number of entries. An entry holds one command or thousands, so bytes
 //! count, too.
 
+use std::collections::BTreeMap;
+
 use openraft::{errors::Fatal, type_config::async_runtime::watch::WatchReceiver};
 use tokio::{
     sync::watch,
     time::{Duration, MissedTickBehavior},
 };
 use tokio_util::sync::CancellationToken;
+use trireme_primitives::member::MemberId;
 use trireme_storage::{log::RaftLog, log_sizes::LogSizes};
 
 use crate::{
     config::Limits,
-    raft::{Raft, applied::Applied, types::TypeConfig},
+    raft::{Raft, applied::Applied, log_holds::LogHolds, types::TypeConfig},
 };
 
 /// How often the log is measured. It may exceed its limits by what is written in between.
@@ -20,6 +23,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const MIN_PURGE_DIVISOR: u64 = 4;
 /// A purge by the number of entries must delete at least this many, or as many as come between two snapshots if that is less.
 const MIN_PURGE_ENTRIES: u64 = 256;
+/// For a member that gets a snapshot, the log keeps up to this many times the kept bytes.
+const MAX_HELD_FACTOR: u64 = 8;
 
 /// What to do to keep the log short.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,6 +54,7 @@ fn plan(log: &LogSizes, applied: Option<u64>, snapshot: Option<u64>, limits: &Li
 pub struct LogPurger {
     pub raft: Raft,
     pub log: RaftLog,
+    pub holds: LogHolds,
     pub applied: watch::Receiver<Applied>,
     pub limits: Limits,
 }
@@ -63,18 +69,31 @@ impl LogPurger {
                 () = shutdown.cancelled() => return,
                 _ = ticks.tick() => {}
             }
-            let snapshot = self.snapshot_index();
-            let applied = self.applied.borrow().last_index();
-            let log = self.log.clone();
-            let limits = self.limits.clone();
-            let planning = tokio::task::spawn_blocking(move || log.measure(|sizes| plan(sizes, applied, snapshot, &limits)));
-            let plan = planning.await.unwrap_or_default();
+            let purger = self.clone();
+            let plan = tokio::task::spawn_blocking(move || purger.plan()).await.unwrap_or_default();
             if let Err(error) = self.execute(plan).await {
                 // Consensus has stopped, and logs the reason itself.
                 tracing::debug!(%error, "log purging stopped");
                 return;
             }
         }
+    }
+
+    /// Blocks while the log is written.
+    fn plan(&self) -> PurgePlan {
+        let snapshot = self.snapshot_index();
+        let applied = self.applied.borrow().last_index();
+        let max_held_bytes = self.limits.kept_bytes.saturating_mul(MAX_HELD_FACTOR);
+        let (plan, too_old) =
+            self.log.measure(|sizes| (plan(sizes, applied, snapshot, &self.limits), sizes.last_beyond(max_held_bytes)));
+        PurgePlan { purge: plan.purge.map(|wanted| self.holds.limit(wanted, too_old, &self.matched())), ..plan }
+    }
+
+    /// The newest entry of each member, if this one leads.
+    fn matched(&self) -> BTreeMap<MemberId, Option<u64>> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.replication.iter().flatten().map(|(member, matched)| (*member, matched.map(|id| id.index))).collect()
     }
 
     /// Takes a snapshot, and purges every entry that the previous one covers.

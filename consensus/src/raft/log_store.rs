@@ -21,6 +21,7 @@ use trireme_storage::{
 };
 
 use crate::raft::{
+    log_holds::LogHolds,
     log_writer::{Done, Operation, Writer},
     records,
     types::{Entry, LogId, TypeConfig, Vote},
@@ -101,6 +102,7 @@ pub struct LogStore {
     log: RaftLog,
     writer: Writer,
     tail: Arc<Mutex<Tail>>,
+    pub holds: LogHolds,
 }
 
 impl LogStore {
@@ -128,7 +130,7 @@ impl LogStore {
             tail.unsynced_from = tail.unsynced_from.max(index + 1);
             tail.trim();
         })?;
-        Ok(Self { log, writer, tail })
+        Ok(Self { log, writer, tail, holds: LogHolds::default() })
     }
 
     /// The log on disk.

@@ -1,6 +1,7 @@
 //! openraft and what it needs on this member: the log, the state machine, and the records and messages of both.
 
 pub mod applied;
+pub mod log_holds;
 pub mod log_store;
 pub mod log_writer;
 pub mod records;

@@ -270,11 +270,26 @@ impl RaftNetworkV2<TypeConfig> for Network {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let client = self.client(Lane::Snapshot);
-        let sending = snapshot_sender::send(&client, self.target, vote, snapshot, self.answer_timeout);
-        tokio::select! {
+        let sending = async {
+            snapshot_sender::wait_until_answering(&client, self.answer_timeout).await;
+            // openraft goes on after this entry, although the state that is sent is newer.
+            let last = snapshot.meta.last_log_id;
+            self.log.holds.hold(self.target, last.map_or(0, |id| id.index));
+            if last < self.log.purged() {
+                return Err(
+                    NetworkError::from_string("the entries after the snapshot were purged while the member was away").into()
+                );
+            }
+            snapshot_sender::send(&client, self.target, vote, snapshot, self.answer_timeout).await
+        };
+        let sent = tokio::select! {
             sent = sending => sent,
             closed = cancel => Err(closed.into()),
+        };
+        if sent.is_err() {
+            self.log.holds.release(self.target);
         }
+        sent
     }
 
     async fn transfer_leader(

@@ -38,7 +38,6 @@ pub async fn send(
     let SnapshotData::Own(machine) = snapshot.snapshot else {
         return Err(NetworkError::from_string("a received snapshot cannot be sent").into());
     };
-    wait_until_answering(client, answer_timeout).await;
     let source = tokio::task::spawn_blocking(move || machine.begin_snapshot())
         .await
         .map_err(|error| NetworkError::new(&error))?
@@ -76,7 +75,7 @@ pub async fn send(
 }
 
 /// Preparing a snapshot reads the whole state twice. For a member that is down, the leader would do that again and again.
-async fn wait_until_answering(client: &Client, answer_timeout: Duration) {
+pub async fn wait_until_answering(client: &Client, answer_timeout: Duration) {
     let mut client = client.clone();
     while with_timeout(answer_timeout, client.status(StatusRequest {})).await.is_err() {
         tokio::time::sleep(RETRY_DELAY).await;

@@ -16,7 +16,7 @@ use trireme_storage::{
     log::RaftLog,
 };
 
-use crate::cluster::{Cluster, Disk, converge, eventually, test_timing, write};
+use crate::cluster::{Cluster, Disk, PATIENCE, converge, eventually, test_timing, write};
 
 #[derive(Default)]
 struct HangingDisk {
@@ -106,5 +106,48 @@ async fn a_leader_does_not_wait_for_a_member_whose_disk_hangs() {
     .await;
     hanging.iter().for_each(|disk| disk.set_hanging(false));
     converge(&cluster).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_snapshot_is_enough_for_a_member_that_is_slow_to_take_it() {
+    let timing = Timing { answer_timeout: PATIENCE, ..test_timing() };
+    let limits = Limits { snapshot_entries: 20, kept_entries: 10, ..Limits::default() };
+    let states = Mutex::new(BTreeMap::new());
+    let mut cluster = Cluster::start_with(3, timing, limits, |member_id| {
+        let state = Arc::<HangingDisk>::default();
+        states.lock().insert(member_id, state.clone());
+        Disk { state, ..Disk::in_memory() }
+    })
+    .await;
+    let (leader, _) = cluster.leader().await;
+    let slow = cluster.followers(leader)[0];
+    let [leader_state, slow_state] = [leader, slow].map(|member| states.lock()[&member].clone());
+    let (writer, log) = (cluster.members[&leader].clone(), cluster.disks[&leader].log.clone());
+    let write_many = || async {
+        for number in 0..100 {
+            write(&writer, "key", format!("{number}")).await.unwrap();
+        }
+    };
+    let oldest = || RaftLog::open(log.clone()).unwrap().bounds().first;
+    let snapshots = || leader_state.checkpoints.load(Ordering::Relaxed);
+
+    cluster.kill(slow).await;
+    write_many().await;
+    eventually("the log is purged", || async { (oldest() > Some(50)).then_some(()) }).await;
+    write_many().await;
+    eventually("the log is purged again", || async { (oldest() > Some(150)).then_some(()) }).await;
+    cluster.links.isolate(slow, &cluster.ids());
+    cluster.restart(slow).await.unwrap();
+    slow_state.set_hanging(true);
+    cluster.links.heal();
+    eventually("a snapshot is on its way", || async { (snapshots() > 0).then_some(()) }).await;
+    write_many().await;
+    // Several turns of the purger.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    slow_state.set_hanging(false);
+    converge(&cluster).await;
+    assert_eq!(snapshots(), 1);
+    eventually("the log is purged once the member has caught up", || async { (oldest() > Some(250)).then_some(()) }).await;
     cluster.shutdown().await;
 }
