@@ -14,6 +14,7 @@ use trireme_controlloop::{
     claim::{claim, selector_is_empty, selector_matches, sort_candidates},
     error::{Doing, is_already_exists, is_conflict, is_namespace_terminating, is_not_found, message},
     meta::{controller_of, is_deleting, name, namespace, uid},
+    writes,
 };
 use trireme_placement::pod_summary::PodSummary;
 
@@ -113,7 +114,7 @@ impl Controller {
         let Some(spec) = &deployment.spec else { return Ok(Next::Done) };
         let api: Api<Deployment> = Api::namespaced(self.client.clone(), &key.namespace);
         if selector_is_empty(&spec.selector) {
-            return self.report_empty_selector(deployment, &api).await;
+            return self.report_empty_selector(deployment).await;
         }
         let sets_api: Api<ReplicaSet> = Api::namespaced(self.client.clone(), &key.namespace);
         let deployment_uid = uid(&deployment.metadata);
@@ -126,29 +127,23 @@ impl Controller {
             Strategy::Recreate => replica_sets.iter().flat_map(|set| self.pods.controlled_by(uid(&set.metadata))).collect(),
         };
         let decided = plan(&Observed { deployment, replica_sets, pods, now: self.clock.now() })?;
-        self.apply(deployment, &api, &sets_api, decided).await
+        self.apply(deployment, &sets_api, decided).await
     }
 
-    async fn report_empty_selector(&self, deployment: &Deployment, api: &Api<Deployment>) -> Result<Next, ControllerError> {
+    async fn report_empty_selector(&self, deployment: &Deployment) -> Result<Next, ControllerError> {
         let text = "This deployment is selecting all pods. A non-empty selector is required.";
         self.recorder.event(deployment, EventKind::Warning, "SelectingAll", text);
         let mut status = deployment.status.clone().unwrap_or_default();
         if status.observed_generation < deployment.metadata.generation {
             status.observed_generation = deployment.metadata.generation;
-            self.write_status(deployment, api, status, None).await?;
+            self.write_status(deployment, status, None).await?;
         }
         Ok(Next::Done)
     }
 
-    async fn apply(
-        &self,
-        deployment: &Deployment,
-        api: &Api<Deployment>,
-        sets: &Api<ReplicaSet>,
-        plan: Plan,
-    ) -> Result<Next, ControllerError> {
+    async fn apply(&self, deployment: &Deployment, sets: &Api<ReplicaSet>, plan: Plan) -> Result<Next, ControllerError> {
         if let Some(set) = &plan.create {
-            self.create_replica_set(deployment, api, sets, set).await?;
+            self.create_replica_set(deployment, sets, set).await?;
         }
         for set in &plan.update {
             let set_name = name(&set.set.metadata);
@@ -168,7 +163,7 @@ impl Controller {
                 outcome => drop(outcome.doing(|| format!("deleting replica set {set_name} beyond the history limit"))?),
             }
         }
-        self.write_status(deployment, api, plan.status, plan.revision).await?;
+        self.write_status(deployment, plan.status, plan.revision).await?;
         Ok(plan.requeue_after.map_or(Next::Done, Next::After))
     }
 
@@ -181,7 +176,6 @@ impl Controller {
     async fn create_replica_set(
         &self,
         deployment: &Deployment,
-        api: &Api<Deployment>,
         sets: &Api<ReplicaSet>,
         set: &PlannedReplicaSet,
     ) -> Result<(), ControllerError> {
@@ -198,7 +192,7 @@ impl Controller {
                     return Ok(());
                 }
                 if taken.is_some() {
-                    self.increment_collision_count(deployment, api).await?;
+                    self.increment_collision_count(deployment).await?;
                 }
                 Err(failure).doing(doing)
             }
@@ -208,7 +202,7 @@ impl Controller {
                 if progress_deadline(deployment).is_some() {
                     let mut status = deployment.status.clone().unwrap_or_default();
                     set_create_error(&mut status, &text, self.clock.now());
-                    self.write_status(deployment, api, status, None).await?;
+                    self.write_status(deployment, status, None).await?;
                 }
                 self.recorder.event(deployment, EventKind::Warning, REPLICA_SET_CREATE_ERROR, text);
                 Err(failure).doing(doing)
@@ -218,19 +212,18 @@ impl Controller {
 
     /// A ReplicaSet of another template has the name. The collision count is part of the hash, so the next reconcile uses another
     /// name.
-    async fn increment_collision_count(&self, deployment: &Deployment, api: &Api<Deployment>) -> Result<(), ControllerError> {
+    async fn increment_collision_count(&self, deployment: &Deployment) -> Result<(), ControllerError> {
         let mut status = deployment.status.clone().unwrap_or_default();
         let collisions = status.collision_count.unwrap_or(0).saturating_add(1);
         status.collision_count = Some(collisions);
         info!(deployment = name(&deployment.metadata), collisions, "the name of the new replica set is taken");
-        self.write_status(deployment, api, status, None).await
+        self.write_status(deployment, status, None).await
     }
 
     /// Writes status and revision if they differ from what was observed.
     async fn write_status(
         &self,
         deployment: &Deployment,
-        api: &Api<Deployment>,
         status: k8s_openapi::api::apps::v1::DeploymentStatus,
         revision: Option<String>,
     ) -> Result<(), ControllerError> {
@@ -245,7 +238,7 @@ impl Controller {
         current.status = Some(status);
         let doing = || format!("writing the status of deployment {deployment_name}");
         // The server stores the annotation together with the status.
-        api.replace_status(deployment_name, &PostParams::default(), &current).await.map(drop).doing(doing)
+        writes::replace_status(&self.client, &current).await.doing(doing)
     }
 }
 

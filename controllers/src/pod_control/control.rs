@@ -22,7 +22,7 @@ pub struct PodControl<O> {
     pub pods: Arc<Informer<PodSummary>>,
     pub(super) expectations: Expectations,
     pub(super) recorder: Recorder,
-    client: Client,
+    pub client: Client,
     queue: Arc<WorkQueue<ObjectKey>>,
 }
 

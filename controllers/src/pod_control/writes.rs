@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
-use kube::api::{DeleteParams, PostParams, Preconditions};
+use kube::api::{DeleteParams, Preconditions};
 use trireme_controlloop::{
     ControllerError, EventKind, ObjectKey,
     claim::selector_matches,
     error::{Doing, is_conflict, is_namespace_terminating, is_not_found, message},
-    meta::{is_deleting, name, uid},
+    meta::{is_deleting, name, namespace, uid},
+    writes,
 };
 use trireme_placement::pod_summary::PodSummary;
 
@@ -43,13 +44,13 @@ impl<O: PodOwner> PodControl<O> {
 
     async fn create_one(&self, owner: &O, pod: Pod) -> Result<(), kube::Error> {
         self.expectations.expect_creations(uid(owner.meta()), 1);
-        let created = self.api(owner).create(&PostParams::default(), &pod).await.inspect_err(|failure| {
+        let created = writes::create(&self.client, namespace(owner.meta()), &pod).await.inspect_err(|failure| {
             self.expectations.creation_observed(uid(owner.meta()));
             if !is_namespace_terminating(failure) {
                 self.record(owner, PodWrite::Create, name(&pod.metadata), Some(&message(failure)));
             }
         })?;
-        self.record(owner, PodWrite::Create, name(&created.metadata), None);
+        self.record(owner, PodWrite::Create, &created, None);
         Ok(())
     }
 
@@ -70,7 +71,7 @@ impl<O: PodOwner> PodControl<O> {
         }
         let only_this_one =
             DeleteParams::default().preconditions(Preconditions { uid: Some(pod_uid.to_owned()), resource_version: None });
-        let Err(failure) = self.api::<PodSummary>(owner).delete(pod_name, &only_this_one).await else {
+        let Err(failure) = writes::delete(&self.client, pod, &only_this_one).await else {
             self.record(owner, PodWrite::Delete, pod_name, None);
             return Ok(());
         };
@@ -87,9 +88,9 @@ impl<O: PodOwner> PodControl<O> {
     /// Fails with a conflict if the owner has changed since it was cached.
     pub async fn write_status(&self, owner: &O) -> Result<(), ControllerError> {
         let name = name(owner.meta());
-        match self.api::<O>(owner).replace_status(name, &PostParams::default(), owner).await {
+        match writes::replace_status(&self.client, owner).await {
             Err(failure) if is_not_found(&failure) => Ok(()),
-            outcome => outcome.map(drop).doing(|| format!("writing the status of {name}")),
+            outcome => outcome.doing(|| format!("writing the status of {name}")),
         }
     }
 

@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Node;
-use kube::{Api, api::PostParams};
+use kube::Api;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use trireme_controlloop::{
@@ -12,6 +12,7 @@ use trireme_controlloop::{
     claim::selector_is_empty,
     error::{Doing, is_conflict, is_not_found},
     meta::{controller_of, is_deleting, name, uid},
+    writes,
 };
 use trireme_placement::pod_summary::PodSummary;
 use trireme_primitives::clock::Clock;
@@ -125,18 +126,17 @@ impl<O: ReplicaOwner> Controller<O> {
         }
         self.status_writes.lock().insert(ObjectKey::of(owner), (Instant::now(), counts));
         let (api, owner_name): (Api<O>, _) = (self.control.api(owner), name(owner.meta()));
-        match api.replace_status(owner_name, &PostParams::default(), &owner.with_status(counts, conditions.clone())).await {
+        match writes::replace_status(&self.control.client, &owner.with_status(counts, conditions.clone())).await {
             Err(failure) if is_conflict(&failure) => {
                 let fresh = api.get(owner_name).await.doing(|| format!("reading {owner_name}"))?;
                 if fresh.meta().uid != owner.meta().uid {
                     return Ok(());
                 }
-                let outcome =
-                    api.replace_status(owner_name, &PostParams::default(), &fresh.with_status(counts, conditions)).await;
-                outcome.map(drop).doing(|| format!("writing the status of {owner_name}"))
+                let outcome = writes::replace_status(&self.control.client, &fresh.with_status(counts, conditions)).await;
+                outcome.doing(|| format!("writing the status of {owner_name}"))
             }
             Err(failure) if is_not_found(&failure) => Ok(()),
-            outcome => outcome.map(drop).doing(|| format!("writing the status of {owner_name}")),
+            outcome => outcome.doing(|| format!("writing the status of {owner_name}")),
         }
     }
 }

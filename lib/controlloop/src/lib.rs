@@ -21,6 +21,7 @@ pub mod recorder;
 pub mod retry;
 #[cfg(feature = "testing")]
 pub mod testing;
+pub mod writes;
 
 pub use error::ControllerError;
 pub use expectations::Expectations;

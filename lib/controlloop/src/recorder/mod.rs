@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Event, ObjectReference};
 use kube::{
     Api, Client, Resource,
-    api::{Patch, PatchParams, PostParams},
+    api::{Patch, PatchParams},
 };
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -29,7 +29,7 @@ use self::{
     correlator::{Correlator, Write},
     event::{RecordedEvent, Reporter},
 };
-use crate::{error::is_not_found, lean::Lean};
+use crate::{error::is_not_found, lean::Lean, writes};
 
 /// How many events are written concurrently. Events about one object are written in order, by the same writer.
 const WRITERS: usize = 8;
@@ -154,12 +154,14 @@ async fn write_event(client: &Client, recorded: &RecordedEvent, write: Write) ->
         let result = if exists {
             let patch =
                 serde_json::json!({"count": event.0.count, "lastTimestamp": event.0.last_timestamp, "message": event.0.message});
-            api.patch(event.0.metadata.name.as_deref().unwrap_or_default(), &PatchParams::default(), &Patch::Merge(patch)).await
+            api.patch(event.0.metadata.name.as_deref().unwrap_or_default(), &PatchParams::default(), &Patch::Merge(patch))
+                .await
+                .map(drop)
         } else {
-            api.create(&PostParams::default(), &event).await
+            writes::create(client, &namespace, &event).await.map(drop)
         };
         match result {
-            Ok(_) => return Some(event.0),
+            Ok(()) => return Some(event.0),
             Err(failure) if exists && is_not_found(&failure) => {
                 // The object has expired, so create a new one.
                 event.0.metadata.name = Some(recorded.name());
