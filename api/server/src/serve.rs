@@ -90,6 +90,7 @@ impl ApiServer {
         tls: Arc<rustls::ServerConfig>,
         shutdown: CancellationToken,
     ) {
+        self.limits.connecting.take().await;
         let Some(stream) = handshake(stream, peer, tls).await else { return };
         let client = Identity::of_client(stream.get_ref().1);
         let expires_at = client.as_ref().map(|client| client.expires_at);
@@ -131,6 +132,9 @@ impl ApiServer {
                         });
                         if let Some(end) = expires_at.filter(|_| ConsoleRoute::of(request.uri().path()).is_some()) {
                             request.extensions_mut().insert(CertificateEnd(end));
+                        }
+                        if context.node_name().is_some() && request.uri().query().is_some_and(|it| it.contains("watch=true")) {
+                            server.limits.connecting.take().await;
                         }
                         // Boxed, because hyper and tokio move the future several times.
                         Ok::<_, std::convert::Infallible>(Box::pin(server.handle(context, request)).await)

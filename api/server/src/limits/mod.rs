@@ -5,6 +5,7 @@ pub mod lane;
 pub mod seats;
 mod state;
 pub mod stream_limit;
+pub mod turns;
 pub mod work_pool;
 
 pub use state::Limits;

@@ -6,6 +6,7 @@ use trireme_kinds::status::Status;
 
 use super::{
     stream_limit::{OpenStreams, STREAMS, StreamPermit, WATCHES},
+    turns::Turns,
     work_pool::WorkPool,
 };
 
@@ -13,11 +14,18 @@ pub struct Limits {
     streams: Arc<OpenStreams>,
     watches: Arc<OpenStreams>,
     work_pool: Arc<WorkPool>,
+    /// For handshakes, and for the watches that nodes start. After a failure, thousands come at once.
+    pub connecting: Turns,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { streams: OpenStreams::new(STREAMS), watches: OpenStreams::new(WATCHES), work_pool: Arc::default() }
+        Self {
+            streams: OpenStreams::new(STREAMS),
+            watches: OpenStreams::new(WATCHES),
+            work_pool: Arc::default(),
+            connecting: Turns::default(),
+        }
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::caller_class::CallerClass;
+use super::{caller_class::CallerClass, turns::Turns};
 
 /// It takes about a millisecond to parse, merge or compress JSON of this size. Larger work counts as heavy.
 pub const HEAVY_BYTES: usize = 64 * 1024;
@@ -52,7 +52,7 @@ pub struct WorkPool {
     threads: Permits,
     /// A future needs one to start. It keeps it unless its work is light, so that only few large objects are in memory at a time.
     starts: Permits,
-    turns: Arc<Semaphore>,
+    turns: Turns,
 }
 
 impl Default for WorkPool {
@@ -63,22 +63,16 @@ impl Default for WorkPool {
         Self {
             threads: CallerClass::ALL.map(threads).into(),
             starts: CallerClass::ALL.map(threads).into(),
-            turns: Arc::new(Semaphore::new(cores.div_ceil(2))),
+            turns: Turns::default(),
         }
     }
 }
 
 impl WorkPool {
-    /// Waits until a large answer may take its next step on the async runtime. Only a few do so before all other tasks run again.
-    /// Otherwise each step of a small request would wait for one step of every running list.
+    /// Waits until a large answer may take its next step on the async runtime. Otherwise each step of a small request would wait
+    /// for one step of every running list.
     pub async fn take_turn(&self) {
-        let turns = self.turns.clone();
-        // In a task of its own, because an answer is only polled while its client reads.
-        let turn = tokio::spawn(async move {
-            let _turn = turns.acquire().await;
-            task::yield_now().await;
-        });
-        let _ = turn.await;
+        self.turns.take().await;
     }
 
     /// Runs work on a thread of the class. A future in [`Self::run_future`] uses the thread that it has, because waiting for a
@@ -173,19 +167,5 @@ mod tests {
             .map(|_| all_started.clone())
             .map(|barrier| pool.run_future(CallerClass::Nodes, async move { barrier.wait().await }));
         tokio::time::timeout(Duration::from_secs(60), futures::future::join_all(waiting)).await.expect("none blocks the others");
-    }
-
-    #[tokio::test]
-    async fn other_tasks_run_between_the_steps_of_many_lists() {
-        let pool = Arc::new(WorkPool::default());
-        let lists: Vec<_> =
-            (0..2000).map(|_| pool.clone()).map(|pool| tokio::spawn(async move { pool.take_turn().await })).collect();
-        let mut own_turns = 0;
-        let at_a_time = pool.turns.available_permits();
-        while !lists.iter().all(task::JoinHandle::is_finished) {
-            task::yield_now().await;
-            own_turns += 1;
-        }
-        assert!(own_turns >= lists.len() / at_a_time / 4, "{own_turns}");
     }
 }
