@@ -77,10 +77,7 @@ pub use loops::{
     loop_names,
     signer::{SIGNER, SignerConfig},
 };
-pub use objects::{
-    cache::{CachedObject, SKIP_ROUTINE_REPORTS},
-    encryption::Encryption,
-};
+pub use objects::{cache::CachedObject, encryption::Encryption};
 pub use outbound::{
     node_client::{NodeClientConfig, NodeReach},
     webhook::{kubeconfig::KubeconfigWebhook, review::ReviewSettings},

@@ -23,7 +23,7 @@ use tokio::{
 
 use crate::{lean::Lean, retry::Retry};
 
-const OBJECTS_PER_PAGE: u32 = 500;
+pub const OBJECTS_PER_PAGE: u32 = 500;
 /// The server ends a watch after this time at the latest.
 const LONGEST_WATCH: Duration = Duration::from_secs(290);
 /// A watch that is silent for longer has lost its connection.

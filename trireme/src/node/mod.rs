@@ -4,7 +4,6 @@ mod firewall;
 mod gateway;
 mod networking;
 pub mod node_folder;
-mod other_nodes;
 mod power_off;
 mod runtime;
 
@@ -35,7 +34,6 @@ use trireme_transport::{
 use self::{
     gateway::TrafficMetrics,
     networking::Networking,
-    other_nodes::without_routine_reports,
     runtime::{OpenRuntime, owner},
 };
 use crate::{
@@ -60,7 +58,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     let client = client::connect_to(masters.clone(), client_tls.clone())?;
     let OpenRuntime { runtime, network, .. } = open_runtime(&settings).await?;
     // One for the whole process: every part of the node gets a clone.
-    let informers = Informers::new(without_routine_reports(client.clone()), TaskTracker::new(), shutdown.clone(), short_seed());
+    let informers = Informers::new(client::with_outlines(client.clone()), TaskTracker::new(), shutdown.clone(), short_seed());
 
     let encryption_key = network.as_ref().and_then(|network| network.encryption_key());
     ensure!(encryption_key.is_some() || !settings.encrypt_pods, "`encrypt-pods` needs the embedded runtime");

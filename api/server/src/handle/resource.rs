@@ -19,7 +19,7 @@ use crate::{
     http::{
         answer::Answer,
         body::{self, RequestBody, ResponseBody},
-        negotiate::{MediaType, negotiate},
+        negotiate::{Accepted, MediaType, negotiate},
         request::ApiRequest,
         respond,
         router::path::ResourcePath,
@@ -32,7 +32,11 @@ use crate::{
     limits::{caller_class::CallerClass, seats::Seat, work_pool::HEAVY_BYTES},
     metrics::RequestLabels,
     metrics_api::{self, resources::CUSTOM_GROUP},
-    objects::{keys, store_error::status_of},
+    objects::{
+        keys,
+        outline::{OUTLINE, has_outline},
+        store_error::status_of,
+    },
     subresource::{connect_options, handler::StreamHandler},
     verbs,
 };
@@ -66,6 +70,7 @@ pub async fn answer(
         return Box::pin(stream(server, handler, call, (resource, path), body, &mut notes.warnings)).await;
     }
     let accepted = negotiate(WatchSocket::accept(&call.parts, &call.query).or(call.header(header::ACCEPT)), &resource)?;
+    let accepted = if call.query.flag(OUTLINE) { as_outlines(accepted, action, &resource)? } else { accepted };
     let accepted = if call.query.flag("pretty") { accepted.pretty() } else { accepted };
     let include = IncludeObject::parse(call.query.get("includeObject"))?;
     let is_apply = call.header(header::CONTENT_TYPE).is_some_and(|media_type| media_type.contains("apply-patch"));
@@ -111,6 +116,14 @@ pub async fn answer(
     }
     let response = respond::respond(server.limits.work_pool(), answer, &options).await?;
     Ok(if seats_of_list.is_some() { response.map(|body| body::keeping(body, seats_of_list)) } else { response })
+}
+
+fn as_outlines(accepted: Accepted, action: Action, resource: &Resource) -> Result<Accepted, Status> {
+    if accepted != Accepted::JSON || !matches!(action, Action::List | Action::Watch) || !has_outline(resource) {
+        let supported = "lists and watches of nodes and endpointslices as JSON";
+        return Err(Status::bad_request(format!("{OUTLINE} is only supported for {supported}")));
+    }
+    Ok(Accepted { is_outline: true, ..accepted })
 }
 
 /// A definition that any master has acknowledged is in force here, too, unless the client accepts old data.

@@ -50,10 +50,12 @@ impl Form {
 pub struct Accepted {
     pub form: Form,
     pub encoding: Encoding,
+    /// Only with full objects as JSON.
+    pub is_outline: bool,
 }
 
 impl Accepted {
-    pub const JSON: Self = Self { form: Form::Full, encoding: Encoding::Json };
+    pub const JSON: Self = Self { form: Form::Full, encoding: Encoding::Json, is_outline: false };
 
     /// The same with indented JSON.
     pub fn pretty(self) -> Self {
@@ -68,6 +70,7 @@ impl Accepted {
         match (self.encoding, self.form) {
             (Encoding::Protobuf, Form::Full) => Format::Protobuf,
             (Encoding::Protobuf, _) => Format::MetadataProtobuf,
+            _ if self.is_outline => Format::Outline,
             _ => Format::Json,
         }
     }
@@ -143,7 +146,7 @@ fn supported(media: &MediaType<'_>) -> Option<Accepted> {
         }
         _ => return None,
     };
-    Some(Accepted { form, encoding })
+    Some(Accepted { form, encoding, is_outline: false })
 }
 
 #[cfg(test)]

@@ -11,6 +11,8 @@ use trireme_schema::{
     types::{self, Type},
 };
 
+use super::outline::outline;
+
 pub const METADATA_KIND: &str = "PartialObjectMetadata";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +22,8 @@ pub enum Format {
     Protobuf,
     /// The message of a `PartialObjectMetadata`.
     MetadataProtobuf,
+    /// The JSON of the object's [`outline`].
+    Outline,
 }
 
 /// Encodes an object of any version of a resource in the resource's own version.
@@ -31,6 +35,7 @@ pub fn encode(resource: &Resource, json: &[u8], format: Format) -> Result<Bytes,
     };
     let encoded = match format {
         Format::Json => to_json(&object()?),
+        Format::Outline => to_json(&outline(object()?)),
         Format::Protobuf => protobuf::message(&resource.object_type, &object()?),
         Format::MetadataProtobuf => protobuf::message(&METADATA, &parse(&partial_metadata(json, "v1"))?),
     };

@@ -18,6 +18,7 @@ pub mod endpoints;
 pub mod form;
 pub mod keys;
 pub mod metadata;
+pub mod outline;
 pub mod read_barrier;
 pub mod references;
 pub mod selector_text;
@@ -25,5 +26,6 @@ mod state;
 pub mod store_error;
 pub mod stored_json;
 pub mod target;
+pub mod untouched;
 
 pub use state::{Objects, ObjectsConfig};

@@ -1,6 +1,11 @@
 //! `GET` of a collection with `watch=true`: a stream of events without gaps, duplicates or changes of order.
 
-use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    pin::Pin,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture, stream};
@@ -29,6 +34,10 @@ const DEFAULT_WATCH_TIMEOUT: Duration = Duration::from_secs(1800);
 const MAX_WATCH_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Events that are waiting are sent together, up to about this size.
 const BATCH_BYTES: usize = 32 * 1024;
+/// A watch of outlines rests this long after each piece, for each watcher of its kind. So the watches of all nodes together send at
+/// most 4,000 pieces a second, however many nodes there are: the events in between share a piece.
+const OUTLINE_REST_PER_WATCHER: Duration = Duration::from_micros(250);
+const MAX_OUTLINE_REST: Duration = Duration::from_millis(500);
 
 /// Starts a watch. If the events after the resourceVersion are no longer available, the watch has only one event, the error 410.
 /// Clients list again when they get this error in the stream, as from `k8s.io/apiserver/pkg/storage/cacher`.
@@ -90,6 +99,8 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         next_bookmark: Box::pin(sleep(first_bookmark)),
         end: timeout(duration, server.shutdown.clone().cancelled_owned()).map(drop).boxed(),
         is_finished: false,
+        outlined: request.accepted.is_outline.then(|| Arc::downgrade(&cache)),
+        must_rest: false,
         _permit: permit,
     };
     let pieces = stream::unfold(session, |mut session| async move { session.next().await.map(|piece| (piece, session)) });
@@ -171,6 +182,10 @@ struct Session {
     /// The timeout, or the shutdown of the server.
     end: BoxFuture<'static, ()>,
     is_finished: bool,
+    /// The cache, if this is a watch of outlines.
+    outlined: Option<Weak<ResourceCache>>,
+    /// Whether the last piece had all events that were waiting.
+    must_rest: bool,
     _permit: Option<Arc<StreamPermit>>,
 }
 
@@ -190,16 +205,25 @@ impl Session {
                 Box::pin(self.add_converted()).await;
                 continue;
             }
+            if let Some(rest) = self.take_rest() {
+                sleep(rest).await;
+            }
             tokio::select! {
                 biased;
                 () = &mut self.end => self.is_finished = true,
                 delivery = self.subscription.next() => {
                     self.add(delivery);
-                    self.add_waiting();
+                    self.must_rest = self.add_waiting();
                 }
                 () = &mut self.next_bookmark, if self.bookmarks == Bookmarks::Allowed => self.add_bookmark(),
             }
         }
+    }
+
+    fn take_rest(&mut self) -> Option<Duration> {
+        let cache = self.outlined.as_ref().filter(|_| std::mem::take(&mut self.must_rest))?.upgrade()?;
+        let watchers = u32::try_from(cache.watcher_count()).unwrap_or(u32::MAX);
+        Some((OUTLINE_REST_PER_WATCHER * watchers).min(MAX_OUTLINE_REST))
     }
 
     fn has_room(&self) -> bool {

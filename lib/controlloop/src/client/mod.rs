@@ -6,6 +6,7 @@
 //! another master. The timeouts grow while the masters are slow ([`patience`]).
 
 mod failover;
+mod outlines;
 mod patience;
 mod silence;
 
@@ -40,12 +41,12 @@ use trireme_transport::{
     tcp::TcpConnection,
 };
 
-pub use self::failover::Masters;
 use self::{
     failover::FailoverLayer,
     patience::Patience,
     silence::{PING_INTERVAL, Silence},
 };
+pub use self::{failover::Masters, outlines::with_outlines};
 
 /// How long a master may take to accept a connection and finish the handshake before the next one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

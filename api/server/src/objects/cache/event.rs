@@ -4,7 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use trireme_storage::model::Revision;
 
-use super::{CachedObject, Filter, routine_report};
+use super::{CachedObject, Filter};
+use crate::objects::outline::have_same_outline;
 
 /// The memory that an event needs in addition to the JSON: names, labels, selectable fields.
 const OVERHEAD_BYTES: usize = 512;
@@ -39,7 +40,7 @@ pub struct CacheEvent {
     /// The object before the change with the revision of the change. It is made when the first watcher needs it.
     deleted: OnceLock<Box<CachedObject>>,
     /// Found out for the first watcher that asks.
-    is_routine_report: OnceLock<bool>,
+    keeps_outline: OnceLock<bool>,
 }
 
 /// The event that one watcher gets for a change. An object that leaves its selection counts as deleted, and one that enters it as
@@ -75,7 +76,7 @@ impl Delivery {
 impl CacheEvent {
     pub fn new(revision: Revision, current: Option<Arc<CachedObject>>, previous: Option<Arc<CachedObject>>) -> Self {
         assert!(current.is_some() || previous.is_some(), "an event is about an object");
-        Self { revision, current, previous, deleted: OnceLock::new(), is_routine_report: OnceLock::new() }
+        Self { revision, current, previous, deleted: OnceLock::new(), keeps_outline: OnceLock::new() }
     }
 
     /// Roughly how much memory the event needs. The object before the change is counted with the event before.
@@ -89,16 +90,16 @@ impl CacheEvent {
         let was_in = self.previous.as_ref().is_some_and(|object| filter.matches(object));
         match (was_in, is_in) {
             (false, true) => Some(ChangeKind::Added),
-            (true, true) if filter.skips_routine_reports && self.is_routine_report() => None,
+            (true, true) if filter.wants_outlines && self.keeps_outline() => None,
             (true, true) => Some(ChangeKind::Modified),
             (true, false) => Some(ChangeKind::Deleted),
             (false, false) => None,
         }
     }
 
-    fn is_routine_report(&self) -> bool {
+    fn keeps_outline(&self) -> bool {
         let (Some(previous), Some(current)) = (&self.previous, &self.current) else { return false };
-        *self.is_routine_report.get_or_init(|| routine_report::is_routine_report(previous.value(), current.value()))
+        *self.keeps_outline.get_or_init(|| have_same_outline(previous.value(), current.value()))
     }
 }
 

@@ -6,8 +6,8 @@ use trireme_kinds::{
 };
 use trireme_primitives::selector::{FieldSelector, LabelSelector};
 
-use super::{CachedObject, SKIP_ROUTINE_REPORTS};
-use crate::query::Query;
+use super::CachedObject;
+use crate::{objects::outline::OUTLINE, query::Query};
 
 /// A namespace, a name, and selectors of labels and fields. The default selects everything.
 #[derive(Clone, Debug, Default)]
@@ -19,8 +19,8 @@ pub struct Filter {
     is_namespaced: bool,
     labels: Option<LabelSelector>,
     fields: Option<FieldSelector>,
-    /// A watch of Nodes that does not want their routine reports.
-    pub(super) skips_routine_reports: bool,
+    /// Such a watch gets no event for a change that keeps the outline.
+    pub(super) wants_outlines: bool,
 }
 
 impl Filter {
@@ -44,10 +44,6 @@ impl Filter {
         let fields = fields.map(|fields| fields.renamed(&names));
         let selected = |field: &str| fields.as_ref().and_then(|fields| fields.required_value(field)).map(str::to_owned);
         let is_namespaced = resource.scope == Scope::Namespaced;
-        let skips_routine_reports = query.flag(SKIP_ROUTINE_REPORTS);
-        if skips_routine_reports && !(resource.group.is_empty() && resource.plural == "nodes") {
-            return Err(Status::bad_request(format!("{SKIP_ROUTINE_REPORTS} is only supported for nodes")));
-        }
         Ok(Self {
             namespace: namespace
                 .map(str::to_owned)
@@ -56,7 +52,7 @@ impl Filter {
             is_namespaced,
             labels: labels.filter(|labels| !labels.is_everything()),
             fields: fields.filter(|fields| !fields.is_everything()),
-            skips_routine_reports,
+            wants_outlines: query.flag(OUTLINE),
         })
     }
 

@@ -1,0 +1,112 @@
+//! The outlines of Nodes and EndpointSlices, which every node lists and watches.
+
+use futures::StreamExt;
+use k8s_openapi::api::{core::v1::Node, discovery::v1::EndpointSlice};
+use kube::{
+    Api,
+    api::{ListParams, WatchEvent, WatchParams},
+};
+use serde_json::{Value, json};
+use trireme_controlloop::client::with_outlines;
+
+use crate::support::{TestServer, WatchStream};
+
+const OUTLINE: &str = "trireme.io/outline=true";
+const NODES: &str = "/api/v1/nodes";
+
+fn version(object: &Value) -> String {
+    object["metadata"]["resourceVersion"].as_str().unwrap().to_owned()
+}
+
+fn ready(status: &str, heartbeat_second: u8) -> Value {
+    let heartbeat = format!("2026-01-01T00:00:{heartbeat_second:02}Z");
+    json!({ "status": { "conditions": [{ "type": "Ready", "status": status, "lastHeartbeatTime": heartbeat }] } })
+}
+
+async fn versions_until_deletion(mut watch: WatchStream) -> Vec<String> {
+    let mut versions = Vec::new();
+    loop {
+        let event = watch.next().await.unwrap();
+        if event["type"] == "DELETED" {
+            return versions;
+        }
+        versions.push(version(&event["object"]));
+    }
+}
+
+#[tokio::test]
+async fn only_a_watch_that_asks_for_it_misses_routine_reports_and_it_misses_nothing_else() {
+    let server = TestServer::start().await;
+    let first = server.post(NODES, &json!({ "metadata": { "name": "first" } })).await.json();
+    let plain_path = format!("{NODES}?watch=true&resourceVersion={}", version(&first));
+    let sparing_path = format!("{plain_path}&{OUTLINE}");
+    let (plain, sparing) = (server.watch(&plain_path).await, server.watch(&sparing_path).await);
+
+    let created = version(&server.post(NODES, &json!({ "metadata": { "name": "a" } })).await.json());
+    let (mut all, mut relevant) = (vec![created.clone()], vec![created]);
+    for (subresource, patch, is_routine) in [
+        ("/status", ready("True", 1), false),
+        ("/status", ready("True", 2), true),
+        ("/status", json!({ "status": { "images": [{ "names": ["app:1"], "sizeBytes": 1 }] } }), true),
+        ("/status", json!({ "status": { "volumesInUse": ["v"], "volumesAttached": [{ "name": "v", "devicePath": "" }] } }), true),
+        ("/status", ready("False", 3), false),
+        ("/status", json!({ "status": { "addresses": [{ "type": "InternalIP", "address": "192.0.2.1" }] } }), false),
+        ("", json!({ "metadata": { "annotations": { "key": "value" } } }), false),
+        ("", json!({ "spec": { "podCIDR": "10.244.0.0/24" } }), false),
+        ("/status", ready("False", 4), true),
+        ("", json!({ "spec": { "taints": [{ "key": "node.kubernetes.io/unreachable", "effect": "NoExecute" }] } }), true),
+        ("", json!({ "spec": { "taints": [{ "key": "ToBeDeletedByClusterAutoscaler", "effect": "NoSchedule" }] } }), false),
+    ] {
+        let reply = server.patch(&format!("{NODES}/a{subresource}"), "merge", &patch).await;
+        assert_eq!(reply.code, 200, "{}", reply.message());
+        all.push(version(&reply.json()));
+        relevant.extend(all.last().cloned().filter(|_| !is_routine));
+    }
+    server.delete(&format!("{NODES}/a")).await;
+
+    assert_eq!(versions_until_deletion(plain).await, all);
+    assert_eq!(versions_until_deletion(sparing).await, relevant);
+    assert_eq!(versions_until_deletion(server.watch(&sparing_path).await).await, relevant, "a watch that resumes");
+}
+
+#[tokio::test]
+async fn the_client_of_a_node_lists_and_watches_outlines() {
+    let server = TestServer::start().await;
+    let client = with_outlines(server.client());
+    let addresses = json!([{ "type": "InternalIP", "address": "192.0.2.1" }]);
+    let mut node = ready("True", 1);
+    node["metadata"] = json!({ "name": "a", "labels": { "zone": "z" } });
+    node["status"]["addresses"] = addresses.clone();
+    node["status"]["capacity"] = json!({ "cpu": "2" });
+    let (nodes, no_options) = (Api::<Node>::all(client.clone()), ListParams::default());
+    let before = nodes.list(&no_options).await.unwrap().metadata.resource_version.unwrap();
+    assert_eq!(server.post(NODES, &node).await.code, 201);
+
+    let listed = nodes.list(&no_options).await.unwrap().items.remove(0);
+    let event = nodes.watch(&WatchParams::default(), &before).await.unwrap().boxed().next().await;
+    assert!(matches!(event, Some(Ok(WatchEvent::Added(watched))) if watched == listed));
+    assert_eq!((listed.metadata.labels.unwrap()["zone"].as_str(), listed.metadata.managed_fields), ("z", None));
+    let (conditions, endpoints) = (json!([{ "type": "Ready", "status": "True" }]), json!({ "kubeletEndpoint": { "Port": 0 } }));
+    assert_eq!(json!(listed.status), json!({ "addresses": addresses, "conditions": conditions, "daemonEndpoints": endpoints }));
+    assert!(nodes.get("a").await.unwrap().status.unwrap().capacity.is_some(), "a single Node is whole");
+
+    let endpoint = json!({ "addresses": ["10.244.0.2"], "conditions": { "ready": true }, "nodeName": "a", "zone": "z" });
+    let mut slice = json!({ "metadata": { "name": "web" }, "addressType": "IPv4", "endpoints": [endpoint] });
+    slice["endpoints"][0]["targetRef"] = json!({ "kind": "Pod", "name": "web-1" });
+    assert_eq!(server.post("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", &slice).await.code, 201);
+    let slices = Api::<EndpointSlice>::all(client).list(&no_options.fields("metadata.name=web")).await.unwrap();
+    assert_eq!(json!(slices.items[0].endpoints), json!([endpoint]));
+}
+
+#[tokio::test]
+async fn other_kinds_verbs_and_forms_have_no_outlines() {
+    let server = TestServer::start().await;
+    let why = "trireme.io/outline is only supported for lists and watches of nodes and endpointslices as JSON";
+    for (path, accept) in
+        [("/api/v1/pods", "application/json"), ("/api/v1/nodes/a", "application/json"), (NODES, "application/yaml")]
+    {
+        let refused = server.send(http::Method::GET, &format!("{path}?{OUTLINE}"), &[("accept", accept)], "").await;
+        assert!(refused.code == 400 && String::from_utf8_lossy(&refused.body).contains("is only supported"), "{path}");
+    }
+    assert_eq!(server.get(&format!("/api/v1/pods?{OUTLINE}")).await.message(), why);
+}
