@@ -194,8 +194,8 @@ pub async fn run(
 
 async fn run_pods(agent: &Arc<AgentContext>, shutdown: CancellationToken) {
     let pods = pool::run(Arc::clone(agent), shutdown);
-    let Some(shared) = &agent.config.shared_pod_work else { return pods.await };
-    if let Err(failure) = AbortOnDropHandle::new(shared.threads.spawn(pods)).await
+    let Some(threads) = &agent.config.pod_threads else { return pods.await };
+    if let Err(failure) = AbortOnDropHandle::new(threads.spawn(pods)).await
         && let Ok(panic) = failure.try_into_panic()
     {
         std::panic::resume_unwind(panic);

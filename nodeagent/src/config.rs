@@ -10,7 +10,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{Service, Taint};
-use tokio::{runtime::Handle, sync::Semaphore};
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::Informer;
 
@@ -107,8 +107,9 @@ pub struct NodeAgentConfig {
     pub sends_events: bool,
     /// The seed for random delays.
     pub seed: u64,
-    /// `None` for an agent that has its process to itself.
-    pub shared_pod_work: Option<SharedPodWork>,
+    /// Keeps the pods of one node from delaying the heartbeats of others in the same process. When a zone returns, all its pods have
+    /// work at the same moment, which real nodes would do on their own processors. `None` for an agent that is alone in its process.
+    pub pod_threads: Option<Handle>,
     pub more_metrics: Option<Arc<dyn MoreMetrics>>,
     /// Only for the metrics about its expiry.
     pub certificate_file: Option<PathBuf>,
@@ -122,14 +123,6 @@ pub trait MoreMetrics: std::fmt::Debug + Send + Sync {
     fn counters(&self) -> BoxFuture<'_, Vec<(&'static str, &'static str, u64)>>;
     /// The metrics of another process, as OpenMetrics text without its last line.
     fn text(&self) -> BoxFuture<'_, String>;
-}
-
-/// Keeps the pods of one node from delaying the heartbeats of others in the same process. When a zone returns, all its pods have
-/// work at the same moment, which real nodes would do on their own processors.
-#[derive(Clone, Debug)]
-pub struct SharedPodWork {
-    pub threads: Handle,
-    pub status_writes: Arc<Semaphore>,
 }
 
 /// How long the pods may take to stop when the machine shuts down.
@@ -185,7 +178,7 @@ impl NodeAgentConfig {
             kubelet_version: concat!("v1.36.0+trireme-", env!("CARGO_PKG_VERSION")).to_owned(),
             sends_events: true,
             seed: 0,
-            shared_pod_work: None,
+            pod_threads: None,
             more_metrics: None,
             certificate_file: None,
             more_routes: axum::Router::new(),

@@ -3,25 +3,17 @@
 use std::{net::IpAddr, ops::Range, sync::Arc, time::Duration};
 
 use kube::Client;
-use tokio::{runtime::Handle, sync::Semaphore, task::JoinSet};
+use tokio::{runtime::Handle, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 use trireme_containers::runtime::hollow::{HollowConfig, HollowRuntime};
 use trireme_primitives::clock::Clock;
 
-use crate::{
-    agent,
-    agent::NodeAgentError,
-    capacity::allocatable::Capacity,
-    config::{NodeAgentConfig, SharedPodWork},
-};
+use crate::{agent, agent::NodeAgentError, capacity::allocatable::Capacity, config::NodeAgentConfig};
 
 const CAPACITY: Capacity = Capacity { cpu_millis: 8000, memory_bytes: 32 << 30, ephemeral_storage_bytes: 100 << 30 };
 /// Simulated containers never change without an event, and checking them makes no request. It would only take processor time
 /// from masters on the same machine.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(24 * 3600);
-
-/// A little more than three masters process at a time for all nodes. With many more, a fleet could not read the answers in time.
-const CONCURRENT_STATUS_WRITES: usize = 512;
 
 #[derive(Clone, Debug)]
 pub struct FleetConfig {
@@ -49,10 +41,8 @@ pub async fn run_hollow_fleet<E: From<NodeAgentError>>(
     let shutdown = CancellationToken::new();
     let _stop_on_drop = shutdown.clone().drop_guard();
     let mut agents = JoinSet::new();
-    let shared =
-        SharedPodWork { threads: fleet.pod_threads.clone(), status_writes: Semaphore::new(CONCURRENT_STATUS_WRITES).into() };
     for number in numbers {
-        let config = NodeAgentConfig { shared_pod_work: Some(shared.clone()), ..node_config(fleet, number) };
+        let config = NodeAgentConfig { pod_threads: Some(fleet.pod_threads.clone()), ..node_config(fleet, number) };
         let runtime = Arc::new(HollowRuntime::new(HollowConfig::default(), Arc::clone(&clock)));
         agents.spawn(agent::run(connect(&config.name)?, config, runtime, Arc::clone(&clock), shutdown.child_token()));
         tokio::time::sleep(fleet.pause).await;

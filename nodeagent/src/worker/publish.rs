@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use kube::{
     Api,
@@ -68,11 +67,10 @@ pub async fn run(agent: Arc<AgentContext>, mut desired: watch::Receiver<DesiredP
         if let Some(time) = not_before.filter(|time| *time > Instant::now()) {
             tokio::time::sleep_until(time).await;
         }
-        let shared_limit = agent.config.shared_pod_work.as_ref().map(|shared| shared.status_writes.acquire());
-        let permits = (agent.status_writes.acquire().await, OptionFuture::from(shared_limit).await);
+        let permit = agent.status_writes.acquire().await;
         let publication = wanted.borrow_and_update().clone();
         let answer = tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(publish(&agent, &mut known, &publication))).await;
-        drop(permits);
+        drop(permit);
         match answer.unwrap_or_else(|_| Err(kube::Error::Service("the request timed out".into()))) {
             Ok(PublishResult::Written) => failures = 0,
             Ok(PublishResult::PodIsGone) => {

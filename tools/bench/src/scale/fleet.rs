@@ -9,6 +9,7 @@ use kube::Client;
 use tokio::{
     io::{self, AsyncBufReadExt, BufReader},
     runtime::{Builder, Handle},
+    task::JoinSet,
     time::sleep,
 };
 use trireme_controlloop::client;
@@ -20,6 +21,8 @@ use trireme_transport::{
     certificates::{Authority, Lifetime, Subject},
     tls::LiveCertificate,
 };
+
+use super::node_watches;
 
 /// The nodes of a zone start one after the other, with this pause.
 const START_PAUSE: Duration = Duration::from_millis(10);
@@ -59,11 +62,13 @@ pub async fn run(args: FleetArgs) -> Result<()> {
         pod_threads: pod_threads.handle().clone(),
     };
     let clients = RefCell::new(Vec::new());
+    let watches = RefCell::new(JoinSet::new());
     let connect = |name: &str| {
         let credentials = authority.issue(&Subject::node(name, Vec::new()), Lifetime::days(365), SystemClock.now())?;
         let client =
             client::connect(args.masters.clone(), LiveCertificate::new(authority.certificate(), &credentials)?.client()?)?;
         clients.borrow_mut().push((name.to_owned(), client.clone()));
+        watches.borrow_mut().spawn(node_watches::run(name.to_owned(), client.clone()));
         Ok(client)
     };
     let numbers = args.first..args.first.saturating_add(args.nodes);

@@ -4,6 +4,7 @@ pub mod args;
 pub mod fleet;
 mod html;
 mod limits;
+mod node_watches;
 mod observer;
 mod phases;
 mod probe;
