@@ -63,6 +63,11 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }
 
+fn lacks_available_pods(set: &ReplicaSet) -> bool {
+    let available = set.status.as_ref().and_then(|status| status.available_replicas);
+    available.unwrap_or(0) < set.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1)
+}
+
 impl Controller {
     fn replica_set_changed(&self, change: &Change<ReplicaSet>) {
         if let Change::Updated { old, new } = change
@@ -122,10 +127,8 @@ impl Controller {
             self.replica_sets.controlled_by(deployment_uid).into_iter().chain(self.replica_sets.orphans_in(&key.namespace));
         let sorted = sort_candidates(deployment_uid, is_deleting(&deployment.metadata), &spec.selector, candidates);
         let replica_sets = claim(deployment, &api, &sets_api, sorted).await?;
-        let pods = match strategy(deployment) {
-            Strategy::RollingUpdate => Vec::new(),
-            Strategy::Recreate => replica_sets.iter().flat_map(|set| self.pods.controlled_by(uid(&set.metadata))).collect(),
-        };
+        let needed = replica_sets.iter().filter(|set| strategy(deployment) == Strategy::Recreate || lacks_available_pods(set));
+        let pods = needed.flat_map(|set| self.pods.controlled_by(uid(&set.metadata))).collect();
         let decided = plan(&Observed { deployment, replica_sets, pods, now: self.clock.now() })?;
         self.apply(deployment, &sets_api, decided).await
     }

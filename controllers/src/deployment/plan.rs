@@ -42,7 +42,8 @@ pub struct Observed<'a> {
     pub deployment: &'a Deployment,
     /// The ReplicaSets that it owns, after adoption.
     pub replica_sets: Vec<Arc<ReplicaSet>>,
-    /// The pods of these ReplicaSets, also those that are being deleted. Only the Recreate strategy uses them.
+    /// The pods of these ReplicaSets, also those that are being deleted. A rolling update needs only those of sets that are not
+    /// fully available.
     pub pods: Vec<Arc<PodSummary>>,
     pub now: Timestamp,
 }
@@ -185,7 +186,9 @@ impl<'a> Planner<'a> {
     fn rolling_update(&mut self) -> Result<(), ControllerError> {
         let deployment = self.observed.deployment;
         self.sync_new_replica_set(IfMissing::Create)?;
-        if scale_new(&mut self.sets, deployment) || scale_down_old(&mut self.sets, deployment) {
+        if scale_new(&mut self.sets, deployment)
+            || scale_down_old(&mut self.sets, deployment, &self.observed.pods, self.observed.now)
+        {
             return Ok(());
         }
         self.clean_up_history_if_complete();
