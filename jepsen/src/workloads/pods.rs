@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
-use kube::api::{Patch, PatchParams};
+use kube::{
+    Client,
+    api::{Patch, PatchParams},
+};
 use rand::RngExt;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -54,6 +57,7 @@ pub async fn run(round: Round) -> Result<()> {
     round.create::<Deployment>(&deployment).await?;
     round.create::<ReplicaSet>(&filler).await?;
     let mut random = round.random("pods");
+    let mut was_available = false;
     for version in 1.. {
         let next = Instant::now() + CHANGE_INTERVAL;
         while Instant::now() < next {
@@ -63,8 +67,10 @@ pub async fn run(round: Round) -> Result<()> {
             sleep(POLL_INTERVAL).await;
         }
         let client = &round.kubernetes[random.random_range(0..round.kubernetes.len())];
+        // `maxUnavailable` keeps what is available. Before that, a rollout may delete a pod that is just becoming ready.
+        was_available = was_available || is_available(&round, client).await;
         // A failed request only means one change less.
-        if random.random_bool(0.5) {
+        if random.random_bool(0.5) && was_available {
             let template = json!({ "spec": { "template": pods(ROLLED, version) } });
             let _ = round.api::<Deployment>(client).patch(ROLLED, &PatchParams::default(), &Patch::Merge(template)).await;
         } else {
@@ -73,4 +79,10 @@ pub async fn run(round: Round) -> Result<()> {
         }
     }
     Ok(())
+}
+
+async fn is_available(round: &Round, client: &Client) -> bool {
+    let deployment = round.api::<Deployment>(client).get(ROLLED).await.ok();
+    let available = deployment.and_then(|deployment| deployment.status?.available_replicas).unwrap_or(0);
+    usize::try_from(available).is_ok_and(|available| available + MAX_UNAVAILABLE >= REPLICAS)
 }
