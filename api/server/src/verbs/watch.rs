@@ -34,8 +34,8 @@ const DEFAULT_WATCH_TIMEOUT: Duration = Duration::from_secs(1800);
 const MAX_WATCH_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Events that are waiting are sent together, up to about this size.
 const BATCH_BYTES: usize = 32 * 1024;
-/// A watch of outlines rests this long after each piece, for each watcher of its kind. So the watches of all nodes together send at
-/// most 4,000 pieces a second, however many nodes there are: the events in between share a piece.
+/// A watch of outlines rests this long after each piece, for each watcher of its kind, and the events in between share a piece. So up
+/// to 2,000 watchers of a kind together get at most 4,000 pieces a second.
 const OUTLINE_REST_PER_WATCHER: Duration = Duration::from_micros(250);
 const MAX_OUTLINE_REST: Duration = Duration::from_millis(500);
 
