@@ -36,16 +36,26 @@ fn text(output: &Output) -> (String, String) {
     (String::from_utf8_lossy(&output.stdout).into_owned(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
+/// Some releases of kubectl, such as 1.32, start to read a WebSocket before they have opened their streams. On a busy machine they
+/// can discard a quick answer, and say so. No server can prevent it: the protocol has no message for "my streams are open".
+fn discarded_an_early_answer(output: &Output) -> bool {
+    text(output).1.contains("Unknown stream id")
+}
+
 #[tokio::test]
 async fn exec() {
     let server = pod::start().await;
     let home = tempfile::tempdir().unwrap();
     for client in clients() {
         let run = async |arguments: &[&str], input: Vec<u8>| {
-            let mut process = client.command(&server, home.path().to_str().unwrap(), arguments).spawn().unwrap();
-            let mut stdin = process.stdin.take().unwrap();
-            let write = async move { drop(stdin.write_all(&input).await) };
-            tokio::join!(process.wait_with_output(), write).0.unwrap()
+            let once = async || {
+                let mut process = client.command(&server, home.path().to_str().unwrap(), arguments).spawn().unwrap();
+                let (mut stdin, input) = (process.stdin.take().unwrap(), &input);
+                let write = async move { drop(stdin.write_all(input).await) };
+                tokio::join!(process.wait_with_output(), write).0.unwrap()
+            };
+            let output = once().await;
+            if discarded_an_early_answer(&output) { once().await } else { output }
         };
         let output = run(&["exec", "web", "--", "sh", "-c", "echo out; echo err >&2; exit 3"], Vec::new()).await;
         let (stdout, stderr) = text(&output);
