@@ -90,7 +90,8 @@ check: packages-build ## Check formatting, lints, licences, documentation and wh
 	cargo fmt --all --check
 	cargo xtask console check
 	$(WITH_ROCKSDB) cargo clippy --locked --workspace --all-targets -- --deny warnings
-	$(WITH_ROCKSDB) RUSTDOCFLAGS="--deny warnings --allow rustdoc::private_intra_doc_links" cargo doc --locked --workspace --no-deps --document-private-items
+	$(WITH_ROCKSDB) RUSTDOC=tools/rustdoc-wrapper.sh RUSTDOCFLAGS="--deny warnings --allow rustdoc::private_intra_doc_links" \
+	  cargo doc --locked --workspace --no-deps --document-private-items
 	cargo test --locked --quiet --package xtask
 	@if command -v cargo-deny >/dev/null; then cargo deny --all-features check bans licenses sources; \
 	else echo "Skipped: cargo-deny is not installed, so licences and sources of dependencies were not checked (cargo install cargo-deny)."; fi
@@ -160,6 +161,10 @@ test-console: packages-test build ## Log in to the console by OpenID Connect, ru
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored console::long::
 
+.PHONY: test-benchmarks
+test-benchmarks: packages-test build ## Run every load of `trireme bench api` and every phase of `trireme bench scale`, at a tiny size
+	$(WITH_ROCKSDB) cargo test --locked --workspace --test e2e -- --test-threads=1 bench_api::long:: bench_scale::long::
+
 .PHONY: test-packages
 test-packages: packages-test-packages packages ## Install the packages: in a guest with systemd, for a local cluster, and arm64 under qemu
 	cargo xtask demo-image
@@ -169,7 +174,7 @@ test-packages: packages-test-packages packages ## Install the packages: in a gue
 	cargo xtask portable aarch64 test --locked --profile dist --package trireme-storage --tests
 
 .PHONY: test-long
-test-long: test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-packages jepsen ## Run the eight targets above, then break a cluster for half an hour and check that it keeps its promises
+test-long: test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-benchmarks test-packages jepsen ## Run the nine targets above, then break a cluster for half an hour and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 

@@ -25,20 +25,6 @@ fn bench(cluster: &Cluster, flags: &str) -> Command {
     command
 }
 
-#[tokio::test]
-async fn bench_api_prints_figures_and_cleans_up() {
-    let cluster = Cluster::start(Pods::Hollow, 1);
-    runs_every_load(&cluster);
-    runs_the_verbs_in_protobuf(&cluster);
-    assert!(!cluster.kubectl().ok(&["get", "nodes"]).contains("trireme-bench-"));
-    reports_finished_loads_after_an_interrupt(&cluster);
-    wait::until("the namespaces are deleted", Duration::from_secs(60), || async {
-        let namespaces = cluster.kubectl().ok(&["get", "namespaces"]);
-        if namespaces.contains("trireme-bench-") { Err(namespaces) } else { Ok(()) }
-    })
-    .await;
-}
-
 fn runs_every_load(cluster: &Cluster) {
     let done = bench(
         cluster,
@@ -102,4 +88,22 @@ fn reports_finished_loads_after_an_interrupt(cluster: &Cluster) {
     assert_eq!(progress.last().unwrap(), "trireme: interrupted");
     let lines: Value = serde_json::from_slice(&child.wait_with_output().unwrap().stdout).expect("JSON");
     assert!(lines[1]["ratios"]["operations_per_second"].as_f64() > Some(0.0), "{lines}");
+}
+
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn bench_api_prints_figures_and_cleans_up() {
+        let cluster = Cluster::start(Pods::Hollow, 1);
+        runs_every_load(&cluster);
+        runs_the_verbs_in_protobuf(&cluster);
+        assert!(!cluster.kubectl().ok(&["get", "nodes"]).contains("trireme-bench-"));
+        reports_finished_loads_after_an_interrupt(&cluster);
+        wait::until("the namespaces are deleted", Duration::from_secs(60), || async {
+            let namespaces = cluster.kubectl().ok(&["get", "namespaces"]);
+            if namespaces.contains("trireme-bench-") { Err(namespaces) } else { Ok(()) }
+        })
+        .await;
+    }
 }
