@@ -25,6 +25,7 @@ use crate::{
     conversion::Conversions,
     discovery::Discovery,
     fairness::Fairness,
+    first_catch_up::FirstCatchUp,
     limits::Limits,
     metrics::Metrics,
     metrics_api::{
@@ -53,6 +54,7 @@ pub struct ApiServer {
     pub(crate) metrics_api: Arc<MetricsApi>,
     pub(crate) metrics: Metrics,
     pub(crate) settings: Settings,
+    pub(crate) first_catch_up: FirstCatchUp,
     /// Ends the watches. Cancelled when the server stops.
     pub(crate) shutdown: CancellationToken,
     files: WatchedFiles,
@@ -161,6 +163,7 @@ impl ApiServer {
                 extra: config.extra,
                 console: config.console,
             },
+            first_catch_up: FirstCatchUp::default(),
             shutdown,
             files: security.files,
         })
@@ -201,6 +204,12 @@ impl ApiServer {
         panic.map_or(Ok(()), Err)
     }
 
+    /// Sends clients to other masters while this one is far behind. The returned future ends that, once the server has caught up.
+    pub fn catch_up_first(self: Arc<Self>) -> impl Future<Output = ()> {
+        self.first_catch_up.begin();
+        async move { self.first_catch_up.follow(|| self.objects.catch_up()).await }
+    }
+
     /// Whether the watch caches have been filled.
     pub fn is_ready(&self) -> bool {
         self.objects.caches().is_filled()
@@ -208,7 +217,7 @@ impl ApiServer {
 
     /// Whether the server answers requests for objects. It does not while its data is corrupt or cannot be decrypted.
     pub fn is_serving(&self) -> bool {
-        self.is_ready() && self.objects.store().check_serving().is_ok()
+        self.is_ready() && self.first_catch_up.is_done() && self.objects.store().check_serving().is_ok()
     }
 
     /// True while the server does not serve, because it cannot read a stored object.

@@ -65,7 +65,8 @@ async fn checks(server: &ApiServer, endpoint: &str) -> Vec<Check> {
         return checks;
     }
     checks.push(Check { name: "etcd", failure: store_failure(server).await });
-    let caches = (!server.is_ready()).then(|| "the watch caches are not filled yet".to_owned());
+    let is_synced = server.is_ready() && server.first_catch_up.is_done();
+    let caches = (!is_synced).then(|| "the watch caches are not filled yet".to_owned());
     checks.push(Check { name: "informer-sync", failure: caches });
     let stopping = server.metrics.is_stopping.load(Ordering::Relaxed);
     checks.push(Check { name: "shutdown", failure: stopping.then(|| "process is shutting down".to_owned()) });

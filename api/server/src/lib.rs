@@ -30,6 +30,7 @@ mod conversion;
 mod discovery;
 mod expiring_cache;
 mod fairness;
+mod first_catch_up;
 mod handle;
 mod health;
 mod http;

@@ -138,6 +138,7 @@ impl Servers {
         let tasks = TaskTracker::new();
         let shutdown = CancellationToken::new();
         let background = tasks.spawn(api_server.clone().run(cache_thread.clone(), shutdown.clone()));
+        tasks.spawn(shutdown.clone().run_until_cancelled_owned(api_server.clone().catch_up_first()));
         if let Some(console) = console {
             tasks.spawn(shutdown.clone().run_until_cancelled_owned(run_console(console, api_server.clone(), consensus.clone())));
         }

@@ -23,7 +23,7 @@ use self::{
 use crate::{
     ApiServer,
     access::{audit::Trail, authorization::RequestAttributes},
-    caller::context::RequestContext,
+    caller::context::{Origin, RequestContext},
     http::{
         body::{self, RequestBody, ResponseBody},
         respond,
@@ -94,6 +94,13 @@ impl ApiServer {
     ) -> Result<Response<ResponseBody>, Status> {
         let route = router::parse(request.uri().path());
         let query = Query::parse(request.uri().query());
+        if !self.first_catch_up.is_done() && connection.origin == Origin::Client && matches!(route, Route::Resource(_)) {
+            // Such a read needs no leader.
+            let reads_cache = request.method() == Method::GET && query.non_empty("resourceVersion").is_some() && self.is_ready();
+            if !reads_cache {
+                Box::pin(self.first_catch_up.admit()).await?;
+            }
+        }
         let proof = console::proof(&connection, &request);
         let (mut parts, body) = request.into_parts();
         let context = self.access.admit_caller(connection, &mut parts, &route, &query, trail).await?;
