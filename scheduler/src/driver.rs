@@ -7,7 +7,11 @@ use futures::{
     stream::{self, BoxStream},
 };
 use kube::Client;
-use tokio::{task::JoinSet, time::Instant};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinSet,
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::{Informers, RecorderSink, Update, error::message, informer::Watched};
 use trireme_placement::{pod_summary::PodSummary, volumes::VolumeWrite};
@@ -17,6 +21,7 @@ use crate::{
     action::{Action, ObjectUpdate},
     config::SchedulerConfig,
     devices::{claims::has_binding_conditions, writes::Outcome},
+    forecast::{Forecast, Forecasts},
     reports::UnschedulableReports,
     scheduler_core::SchedulerCore,
     writer::ApiWriter,
@@ -42,6 +47,8 @@ pub struct Scheduler {
     core: SchedulerCore,
     config: SchedulerConfig,
     updates: BoxStream<'static, ObjectUpdate>,
+    forecasts: Forecasts,
+    forecast_requests: mpsc::Receiver<oneshot::Sender<Forecast>>,
     start: Instant,
 }
 
@@ -49,7 +56,14 @@ impl Scheduler {
     /// Call it before other loops use the informers, so that they share its watches.
     pub fn new(informers: &Informers, config: SchedulerConfig) -> Self {
         let updates = subscribe_to_all(informers, &config);
-        Self { core: SchedulerCore::new(&config), config, updates, start: Instant::now() }
+        let (sender, forecast_requests) = mpsc::channel(1);
+        let core = SchedulerCore::new(&config);
+        Self { core, config, updates, forecasts: Forecasts(sender), forecast_requests, start: Instant::now() }
+    }
+
+    /// The scheduler answers while it [runs](Self::run).
+    pub fn forecasts(&self) -> Forecasts {
+        self.forecasts.clone()
     }
 
     /// Keeps the view of the cluster up to date until the future is dropped. A master that becomes the leader then need not read
@@ -63,7 +77,7 @@ impl Scheduler {
     /// Schedules pods until `shutdown` is cancelled. API errors do not end it: broken watches are retried with back-off, and failed
     /// bindings after the pod's back-off.
     pub async fn run(self, client: Client, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
-        let Self { core, config, updates, start } = self;
+        let Self { core, config, updates, forecast_requests, start, .. } = self;
         let events = RecorderSink::new(Arc::clone(&clock));
         let writer = ApiWriter::new(client.clone(), &events, &config, Arc::clone(&clock));
         let driver = Driver {
@@ -71,6 +85,7 @@ impl Scheduler {
             writer,
             clock,
             reports: UnschedulableReports::default(),
+            forecast_requests,
             writes: JoinSet::new(),
             max_in_flight: config.max_in_flight.max(1),
             start,
@@ -126,6 +141,7 @@ struct Driver {
     writer: ApiWriter,
     clock: Arc<dyn Clock>,
     reports: UnschedulableReports,
+    forecast_requests: mpsc::Receiver<oneshot::Sender<Forecast>>,
     /// The writes in flight.
     writes: JoinSet<WriteResult>,
     max_in_flight: usize,
@@ -141,6 +157,9 @@ impl Driver {
         while !shutdown.is_cancelled() {
             self.apply_available(&mut updates);
             self.core.advance(self.now());
+            if let Ok(reply) = self.forecast_requests.try_recv() {
+                self.send_forecast(reply);
+            }
             if self.can_schedule() {
                 self.schedule_next_pod();
                 tokio::task::yield_now().await;
@@ -153,11 +172,19 @@ impl Driver {
                     Some(update) => self.core.apply(update, self.now()),
                     None => break,
                 },
+                Some(reply) = self.forecast_requests.recv() => self.send_forecast(reply),
                 Some(result) = self.writes.join_next() => self.finish_write(result),
                 () = tokio::time::sleep_until(self.start + wake.unwrap_or_default()), if wake.is_some() => {}
             }
         }
         self.writes.shutdown().await;
+    }
+
+    fn send_forecast(&self, reply: oneshot::Sender<Forecast>) {
+        if let Some(forecast) = self.core.forecast() {
+            // The caller may have stopped waiting.
+            let _ = reply.send(forecast);
+        }
     }
 
     fn can_schedule(&self) -> bool {

@@ -27,6 +27,7 @@ pub mod constraints;
 pub mod devices;
 pub mod diagnosis;
 pub mod driver;
+pub mod forecast;
 mod journal;
 pub mod node;
 pub mod plugins;

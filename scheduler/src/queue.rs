@@ -101,6 +101,12 @@ impl SchedulingQueue {
         self.put(entry);
     }
 
+    /// The pods that are neither gated nor being bound, in any order.
+    pub fn waiting_pods(&self) -> Vec<Arc<PodInfo>> {
+        let waiting = self.entries.values().filter(|entry| !matches!(entry.state, PodState::Gated | PodState::InFlight));
+        waiting.map(|entry| Arc::clone(&entry.pod)).collect()
+    }
+
     pub fn remove(&mut self, uid: &str, now: Duration) {
         self.wake_next(uid, now);
         if let Some(entry) = self.take(uid) {

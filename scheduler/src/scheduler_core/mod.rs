@@ -19,6 +19,7 @@ use crate::{
     action::Action,
     cluster::Cluster,
     config::SchedulerConfig,
+    forecast::Forecast,
     pod_groups::Groups,
     profile::Profile,
     queue::SchedulingQueue,
@@ -91,6 +92,11 @@ impl SchedulerCore {
     /// Whether a pod can be scheduled now.
     pub fn has_work(&self) -> bool {
         self.is_ready() && (self.queue.has_active() || !self.due.is_empty())
+    }
+
+    /// A copy of the view with the pods that wait for a node. `None` until [`Self::is_ready`].
+    pub fn forecast(&self) -> Option<Forecast> {
+        self.is_ready().then(|| Forecast::new(self.cluster.clone(), self.queue.waiting_pods()))
     }
 
     /// Whether the pod still waits for a node.

@@ -5,6 +5,7 @@ mod common;
 mod core;
 mod devices;
 mod driver;
+mod forecast;
 mod properties;
 mod ranking;
 mod volumes;
