@@ -145,7 +145,7 @@ test-zones: packages-test build ## Cut zones off and run drills, with real conta
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e zone_failover::long::
 
 .PHONY: test-machines
-test-machines: packages-test build ## Upgrade, recover and replace machines of `init` and `join`, and their authority
+test-machines: packages-test build ## Upgrade, recover and replace machines of `init` and `join`, and their authority; add one with EC2
 	cargo xtask moto
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test machines -- --ignored --test-threads=1 real::long::
@@ -161,6 +161,13 @@ test-console: packages-test build ## Log in to the console by OpenID Connect, ru
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored console::long::
 
+.PHONY: test-clouds
+test-clouds: packages-test build ## Use plug-ins that misbehave, a real fence agent, and kube-apiserver as a member of a federation; needs micromamba
+	cargo xtask fence-agents
+	cargo xtask kubernetes
+	@$(if $(AS_ROOT),sudo -v)
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored --nocapture --test-threads=1 providers::long:: federation::long::
+
 .PHONY: test-benchmarks
 test-benchmarks: packages-test build ## Run every load of `trireme bench api` and every phase of `trireme bench scale`, at a tiny size
 	$(WITH_ROCKSDB) cargo test --locked --workspace --test e2e -- --test-threads=1 bench_api::long:: bench_scale::long::
@@ -174,7 +181,7 @@ test-packages: packages-test-packages packages ## Install the packages: in a gue
 	cargo xtask portable aarch64 test --locked --profile dist --package trireme-storage --tests
 
 .PHONY: test-long
-test-long: test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-benchmarks test-packages jepsen ## Run the nine targets above, then break a cluster for half an hour and check that it keeps its promises
+test-long: test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-clouds test-benchmarks test-packages jepsen ## Run the ten targets above, then break a cluster for half an hour and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 use kube::Client;
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::{Informers, Recorder};
+use trireme_placement::federation::Placed;
 use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 
 use crate::{
@@ -51,6 +52,8 @@ pub struct ControllersConfig {
     /// The certificate of the CA that signs the API server's certificate, as PEM, for `kube-root-ca.crt` (`--root-ca-file`).
     pub root_ca: Option<String>,
     pub masters: Masters,
+    /// The objects that run in the members of a federation, and not in this cluster.
+    pub placed: Placed,
     pub zone_metrics: ZoneMetrics,
 }
 
@@ -98,6 +101,7 @@ impl Default for ControllersConfig {
             terminated_pod_threshold: 12_500,
             root_ca: None,
             masters: Masters(Arc::new(Vec::new)),
+            placed: Placed::default(),
             zone_metrics: ZoneMetrics::default(),
         }
     }

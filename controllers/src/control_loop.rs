@@ -2,11 +2,14 @@
 
 use std::{fmt::Debug, hash::Hash, sync::Arc};
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, Either, join, join_all, ready};
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::{Change, ControllerError, Informer, Next, ObjectKey, WorkQueue, informer::Watched, run_workers};
+use trireme_placement::federation::Placed;
 
 use crate::context::ControllerContext;
+
+type IsLeftOut<C, K> = Arc<dyn Fn(&C, &K) -> bool + Send + Sync>;
 
 /// Connects a controller `C` to its informers and to its queue of keys `K`.
 #[must_use]
@@ -15,6 +18,10 @@ pub struct ControlLoop<C, K> {
     queue: Arc<WorkQueue<K>>,
     caches: Vec<BoxFuture<'static, ()>>,
     before_work: fn(&C),
+    placed: Placed,
+    is_left_out: IsLeftOut<C, K>,
+    /// Runs beside the workers.
+    requeuing: BoxFuture<'static, ()>,
     workers: usize,
     shutdown: CancellationToken,
 }
@@ -26,6 +33,9 @@ impl<C: Send + Sync + 'static, K: Clone + Eq + Hash + Debug + Send + Sync + 'sta
             queue: queue.clone(),
             caches: Vec::new(),
             before_work: |_| {},
+            placed: context.config.placed.clone(),
+            is_left_out: Arc::new(|_, _| false),
+            requeuing: Box::pin(ready(())),
             workers: context.config.workers,
             shutdown: context.shutdown.clone(),
         }
@@ -69,12 +79,20 @@ impl<C: Send + Sync + 'static, K: Clone + Eq + Hash + Debug + Send + Sync + 'sta
     where
         F: Future<Output = Result<Next, ControllerError>> + Send + 'static,
     {
-        let ControlLoop { controller, queue, caches, before_work, workers, shutdown } = self;
+        let ControlLoop { controller, queue, caches, before_work, is_left_out, requeuing, workers, shutdown, .. } = self;
         Box::pin(async move {
-            if shutdown.run_until_cancelled(join_all(caches)).await.is_some() {
-                before_work(&controller);
-                run_workers(queue, workers, shutdown, move |key| reconcile(controller.clone(), key)).await;
+            if shutdown.run_until_cancelled(join_all(caches)).await.is_none() {
+                return;
             }
+            before_work(&controller);
+            let pass = move |key| {
+                if is_left_out(&controller, &key) {
+                    Either::Left(ready(Ok(Next::Done)))
+                } else {
+                    Either::Right(reconcile(controller.clone(), key))
+                }
+            };
+            join(shutdown.run_until_cancelled(requeuing), run_workers(queue, workers, shutdown.clone(), pass)).await;
         })
     }
 }
@@ -85,6 +103,34 @@ impl<C: Send + Sync + 'static> ControlLoop<C, ObjectKey> {
         let queue = self.queue.clone();
         informer.on_change(move |change| queue.add(ObjectKey::of(&**change.object())));
         self.reads(informer)
+    }
+
+    /// Queues an object when the federation begins or ceases to place it in other clusters.
+    pub fn follows_placements<T: Watched>(mut self, informer: &Arc<Informer<T>>) -> Self {
+        let informer = informer.clone();
+        let queue = self.queue.clone();
+        self.caches.push(Box::pin(self.placed.clone().known()));
+        self.requeuing = Box::pin(self.placed.clone().follow(move |old, new| {
+            for object in informer.list().iter().filter(|object| old.contains(&***object) != new.contains(&***object)) {
+                queue.add(ObjectKey::of(&**object));
+            }
+        }));
+        self
+    }
+
+    /// Leaves out the objects that the federation places in other clusters.
+    pub fn except_placed<T: Watched>(self, informer: &Arc<Informer<T>>) -> Self {
+        self.except_placed_unless(informer, |_, _| false)
+    }
+
+    /// Like [`Self::except_placed`], for a kind of which some objects cannot move.
+    pub fn except_placed_unless<T: Watched>(mut self, informer: &Arc<Informer<T>>, stays: fn(&C, &T) -> bool) -> Self {
+        let objects = informer.clone();
+        let placed = self.placed.clone();
+        self.is_left_out = Arc::new(move |controller, key| {
+            objects.get(key).is_some_and(|object| placed.current().contains(&*object) && !stays(controller, &object))
+        });
+        self.follows_placements(informer)
     }
 }
 

@@ -31,7 +31,6 @@ mod control_loop;
 pub mod cron_job;
 pub mod daemon_set;
 mod deadline;
-mod definitions;
 pub mod deployment;
 pub mod device_taint_eviction;
 mod disruption;

@@ -46,6 +46,8 @@ pub struct NodeAgentConfig {
     pub annotations: BTreeMap<String, Option<String>>,
     /// Taints that the Node gets at its first registration.
     pub taints: Vec<Taint>,
+    /// Whether a cloud provider completes the Node and owns its addresses (the kubelet's `--cloud-provider=external`).
+    pub has_cloud_provider: bool,
     /// The node's address for other machines, and `status.hostIP` of its pods.
     pub node_ip: IpAddr,
     /// The node's address of the other IP version.
@@ -144,6 +146,7 @@ impl NodeAgentConfig {
             labels: BTreeMap::new(),
             annotations: BTreeMap::new(),
             taints: Vec::new(),
+            has_cloud_provider: false,
             node_ip,
             second_node_ip: None,
             listen: SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 10250),

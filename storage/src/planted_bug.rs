@@ -35,6 +35,8 @@ pub const NAMES: &[&str] = &[
     "delete/finalizers",
     // As `fence/ignored`. Also, a pod that has a node can be bound to another one.
     "binding/twice",
+    // A node counts as off as soon as its provider has been asked to power it off.
+    "fencing/unconfirmed",
 ];
 
 /// Whether this process has the bug. The name is one of [`NAMES`].

@@ -5,6 +5,7 @@ use std::{
     net::TcpListener,
     path::{Path, PathBuf},
     process::{Command, Output},
+    sync::Arc,
     time::Duration,
 };
 
@@ -50,12 +51,12 @@ pub enum Pods {
     Containerd,
 }
 
-/// The only cluster on this machine. Dropping it stops it and deletes its folder.
+/// A cluster of the only test that has any on this machine. Dropping it stops it and deletes its folder.
 pub struct Cluster {
     local: LocalCluster,
     port_base: u16,
     flags: Vec<String>,
-    _lock: Flock<File>,
+    lock: Arc<Flock<File>>,
 }
 
 impl Cluster {
@@ -79,7 +80,15 @@ impl Cluster {
     pub fn start_binary(binary: PathBuf, pods: Pods, nodes: usize, more_flags: &[&str]) -> Self {
         install_provider();
         failure::remember_panics();
-        let lock = lock_machine();
+        Self::start_under(Arc::new(lock_machine()), binary, pods, nodes, more_flags)
+    }
+
+    /// Another cluster for the same test.
+    pub fn start_another(&self, pods: Pods, nodes: usize, more_flags: &[&str]) -> Self {
+        Self::start_under(self.lock.clone(), binary(), pods, nodes, more_flags)
+    }
+
+    fn start_under(lock: Arc<Flock<File>>, binary: PathBuf, pods: Pods, nodes: usize, more_flags: &[&str]) -> Self {
         let port_base = free_ports();
         let folder = std::env::temp_dir().join(format!("trireme-e2e-{}-{port_base}", std::process::id()));
         let kind: &[&str] = match pods {
@@ -96,7 +105,7 @@ impl Cluster {
         };
         let mut flags: Vec<String> = kind.iter().chain(more_flags).map(|flag| (*flag).to_owned()).collect();
         flags.extend(["--nodes".to_owned(), nodes.to_string(), "--port-base".to_owned(), port_base.to_string()]);
-        let cluster = Self { local: LocalCluster::new(binary, folder), port_base, flags, _lock: lock };
+        let cluster = Self { local: LocalCluster::new(binary, folder), port_base, flags, lock };
         cluster.up();
         cluster
     }

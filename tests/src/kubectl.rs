@@ -5,9 +5,17 @@ use std::{
     io::Write,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
+    time::Duration,
 };
 
-use crate::cache;
+use tokio::time::sleep;
+
+use crate::{cache, wait::until};
+
+/// How long a test waits for an output.
+pub const PATIENCE: Duration = Duration::from_secs(90);
+/// Each probe starts a process, and must leave CPU time for the cluster.
+const PROBE_PAUSE: Duration = Duration::from_millis(200);
 
 /// A kubectl with the kubeconfig of one cluster.
 #[derive(Clone, Debug)]
@@ -70,6 +78,47 @@ impl Kubectl {
             output.status
         );
         stdout
+    }
+
+    /// `kubectl apply`.
+    ///
+    /// # Panics
+    /// When it fails.
+    pub fn apply(&self, manifests: &str) {
+        self.ok_with_input(&["apply", "--filename", "-"], manifests);
+    }
+
+    /// As [`Kubectl::ok`]. Spaces separate the arguments.
+    ///
+    /// # Panics
+    /// When it fails.
+    pub fn line(&self, arguments: &str) -> String {
+        self.ok(&arguments.split(' ').collect::<Vec<_>>())
+    }
+
+    /// Repeats a command until it succeeds and its output meets the condition. Spaces separate the arguments.
+    ///
+    /// # Panics
+    /// After [`PATIENCE`].
+    pub async fn until(&self, arguments: &str, holds: impl Fn(&str) -> bool) -> String {
+        until(&format!("the expected output of `kubectl {arguments}`"), PATIENCE, || async {
+            let output = self.run(&arguments.split(' ').collect::<Vec<_>>(), "");
+            let printed = text(&output.stdout);
+            if output.status.success() && holds(&printed) {
+                return Ok(printed);
+            }
+            sleep(PROBE_PAUSE).await;
+            Err(printed + &text(&output.stderr))
+        })
+        .await
+    }
+
+    /// Waits until a JSONPath template gives this for `objects`, which are arguments of `kubectl get`.
+    ///
+    /// # Panics
+    /// After [`PATIENCE`].
+    pub async fn until_shows(&self, objects: &str, template: &str, expected: &str) {
+        self.until(&format!("get {objects} --output=jsonpath={template}"), |printed| printed == expected).await;
     }
 
     /// Runs a command that must fail, and returns its standard error.

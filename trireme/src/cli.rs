@@ -15,6 +15,7 @@ use trireme_admin::{
     zones::{ZonesArgs, drill::DrillArgs},
 };
 use trireme_bench::BenchArgs;
+use trireme_cloud::command::ProviderArgs;
 use trireme_console::command::ConsoleArgs;
 use trireme_localcluster::{args::DataDirArgs, control::Direction, start::UpArgs};
 use trireme_machine::{
@@ -28,6 +29,7 @@ use trireme_machine::{
 use trireme_output::OutputFormat;
 
 use crate::{
+    federation::FederationArgs,
     logging::LogArgs,
     settings::{MasterSettings, NodeSettings, security::SecuritySettings},
 };
@@ -125,6 +127,10 @@ pub enum Command {
     Network(NetworkArgs),
     /// Cut a zone of any cluster off for a while, and report what clients see.
     Drill(DrillArgs),
+    /// Check the plug-in of a provider of machines.
+    Provider(ProviderArgs),
+    /// Add other clusters to this one's federation, or take them out.
+    Federation(FederationArgs),
     /// Show and change the group of masters.
     Member(MemberArgs),
     /// Move the leadership to another master.

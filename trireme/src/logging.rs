@@ -11,6 +11,8 @@ use crate::spans::{self, SpanArgs};
 
 /// The Raft library logs a line for each vote at `info`, so only its warnings are logged.
 const DEFAULT_FILTER: &str = "info,openraft=warn";
+/// kube logs each failed request as an error, such as each probe of a lost member cluster. Its callers report those that matter.
+const QUIET_CLIENT: &str = "kube_client::client::builder=off";
 
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -39,6 +41,7 @@ pub enum LogFormat {
 /// Starts logging for the whole process.
 pub fn start(args: &LogArgs) -> Result<()> {
     let filter = EnvFilter::try_new(&args.log_level).with_context(|| format!("`{}` is not a log filter", args.log_level))?;
+    let filter = filter.add_directive(QUIET_CLIENT.parse()?);
     let writer = match &args.log_file {
         None => BoxMakeWriter::new(std::io::stderr),
         Some(path) => {

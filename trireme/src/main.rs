@@ -13,6 +13,7 @@ mod allocators;
 mod cli;
 mod down;
 mod fail_points;
+mod federation;
 mod help_pages;
 mod image;
 mod logging;
@@ -147,6 +148,8 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::Zones(args) => zones::run(args).await,
         Command::Network(args) => network::run(args).await,
         Command::Drill(args) => zones::drill::run(args).await,
+        Command::Provider(args) => trireme_cloud::command::run(args).await,
+        Command::Federation(args) => federation::run(args).await,
         Command::Member(args) => members::run(args).await,
         Command::Leader(args) => members::run_leader(args).await,
         Command::Image(args) => match args.command {

@@ -50,7 +50,12 @@ impl FromStr for Part {
 }
 
 pub fn names() -> impl Iterator<Item = &'static str> {
-    OTHER_PARTS.iter().copied().chain(trireme_controllers::names()).chain(trireme_apiserver::loop_names())
+    OTHER_PARTS
+        .iter()
+        .copied()
+        .chain(trireme_controllers::names())
+        .chain([trireme_cloud::NAME, trireme_federation::NAME])
+        .chain(trireme_apiserver::loop_names())
 }
 
 /// Whether a part is to run.

@@ -60,6 +60,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     });
     ControlLoop::new(&context, &controller, &controller.queue)
         .reconciles(&controller.cron_jobs)
+        .except_placed(&controller.cron_jobs)
         .on(&controller.jobs, Controller::job_changed)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }

@@ -102,6 +102,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     });
     ControlLoop::new(&context, &controller, &controller.queue)
         .reads(&controller.control.owners)
+        .except_placed(&controller.control.owners)
         .reads(&controller.control.pods)
         .reads(&controller.history.cache)
         .on(&controller.nodes, Controller::node_changed)

@@ -54,6 +54,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     });
     ControlLoop::new(&context, &controller, &controller.queue)
         .reconciles(&controller.deployments)
+        .except_placed(&controller.deployments)
         .on(&controller.replica_sets, Controller::replica_set_changed)
         .on_later(&controller.pods, |controller, change| {
             if let Change::Deleted(pod) = change {

@@ -75,6 +75,10 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     });
     let jobs = ControlLoop::new(&context, &controller, &controller.queue)
         .reads(&controller.control.owners)
+        // A Job that has begun here ends here.
+        .except_placed_unless(&controller.control.owners, |controller, job| {
+            !controller.control.pods.controlled_by(uid(&job.metadata)).is_empty()
+        })
         .reads(&controller.control.pods)
         .on(&controller.namespaces, Controller::namespace_changed)
         .run(|controller, key| async move { controller.reconcile(key).await });

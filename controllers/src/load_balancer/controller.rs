@@ -18,6 +18,7 @@ use trireme_controlloop::{
     ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     error::{Doing, is_not_found},
 };
+use trireme_placement::federation::Placed;
 
 use super::{
     allocations::Allocations,
@@ -40,6 +41,7 @@ struct Controller {
     queue: Arc<WorkQueue<ObjectKey>>,
     recorder: Recorder,
     has_pool: bool,
+    placed: Placed,
     allocations: Mutex<Allocations>,
     /// Services that got no address. They are tried again when one becomes free.
     waiting: Mutex<BTreeSet<ObjectKey>>,
@@ -55,11 +57,13 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         queue: WorkQueue::new(NAME, context.seed),
         recorder: context.recorder.clone(),
         has_pool: !pool.is_empty(),
+        placed: context.config.placed.clone(),
         allocations: Mutex::new(Allocations::new(pool)),
         waiting: Mutex::default(),
     });
     ControlLoop::new(&context, &controller, &controller.queue)
         .reconciles(&controller.services)
+        .follows_placements(&controller.services)
         .reads(&controller.nodes)
         .before_work(Controller::restore_allocations)
         .run(|controller, key| async move { controller.reconcile(&key).await })
@@ -96,7 +100,9 @@ impl Controller {
     async fn reconcile(&self, key: &ObjectKey) -> Result<Next, ControllerError> {
         match self.services.get(key) {
             None => self.release(key),
-            Some(service) if self.has_pool && wants_load_balancer(&service) => self.ensure(key, &service).await?,
+            Some(service) if self.has_pool && wants_load_balancer(&service) && !self.placed.current().contains(&*service) => {
+                self.ensure(key, &service).await?
+            }
             Some(service) if is_managed(&service) || self.allocations.lock().has_any(key) => self.clean_up(key, &service).await?,
             Some(_) => drop(self.waiting.lock().remove(key)),
         }

@@ -11,7 +11,7 @@ use kube::{Api, Client};
 use parking_lot::Mutex;
 use serde_json::json;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
+    Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue, definitions,
     meta::{annotation, name},
 };
 use trireme_placement::{
@@ -20,7 +20,7 @@ use trireme_placement::{
 };
 
 use super::groups::{GROUPS_LIMIT_BYTES, Groups, groups};
-use crate::{context::ControllerContext, control_loop::ControlLoop, definitions, owned};
+use crate::{context::ControllerContext, control_loop::ControlLoop, owned};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = POLICIES_PART;

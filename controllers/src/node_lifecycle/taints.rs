@@ -5,13 +5,12 @@ use k8s_openapi::{
     api::core::v1::{Node, Taint},
     apimachinery::pkg::apis::meta::v1::Time,
 };
+use trireme_placement::nodes::{OUT_OF_SERVICE, has_taint};
 
 use super::health::condition;
 
 pub const NOT_READY: &str = "node.kubernetes.io/not-ready";
 pub const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
-/// The taint with which an operator confirms that a node is off and its pods no longer run.
-const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
 /// A condition, its status, and the NoSchedule taint for it.
@@ -36,7 +35,7 @@ pub enum Eviction {
 }
 
 pub fn is_out_of_service(node: &Node) -> bool {
-    node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).any(|taint| taint.key == OUT_OF_SERVICE)
+    has_taint(node, OUT_OF_SERVICE)
 }
 
 /// All taints that the node should have; `None` if it has them. Taints of other clients stay as they are.

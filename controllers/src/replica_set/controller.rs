@@ -53,6 +53,7 @@ pub fn start<O: ReplicaOwner>(context: ControllerContext) -> BoxFuture<'static, 
     });
     ControlLoop::new(&context, &controller, &queue)
         .reads(&controller.control.owners)
+        .except_placed(&controller.control.owners)
         .reads(&controller.control.pods)
         .reads(&controller.nodes)
         .run(|controller, key| async move { controller.reconcile(&key).await })

@@ -86,6 +86,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     });
     ControlLoop::new(&context, &controller, &controller.queue)
         .reads(&controller.control.owners)
+        .except_placed(&controller.control.owners)
         .reads(&controller.control.pods)
         .reads(&controller.history.cache)
         .on(&controller.claims.cache, |controller, change| {

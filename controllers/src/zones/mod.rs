@@ -34,7 +34,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tokio::sync::watch;
-use trireme_controlloop::informer::Informer;
+use trireme_controlloop::{definitions, informer::Informer};
 use trireme_placement::{
     pod_summary::PodSummary,
     zones::{Zone, ZonePolicy},
@@ -47,7 +47,7 @@ use self::{
     suspicion::Suspicion,
     workloads::Workloads,
 };
-use crate::{context::ControllerContext, definitions, moving::MoveStep};
+use crate::{context::ControllerContext, moving::MoveStep};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = FAILOVER_PART;

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::{sync::Notify, time::sleep};
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Informer, ObjectKey,
+    Change, ControllerError, EventKind, Informer, ObjectKey, definitions,
     error::{Doing, is_already_exists, is_not_found},
     meta::name,
 };
@@ -31,7 +31,6 @@ use super::{
     suspicion::Suspicion,
 };
 use crate::{
-    definitions,
     node_lifecycle::{is_unknown, node_of},
     pod_status,
 };

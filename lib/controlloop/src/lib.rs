@@ -6,7 +6,9 @@
 
 pub mod claim;
 pub mod client;
+pub mod conditions;
 mod custom_kind;
+pub mod definitions;
 pub mod discovery;
 pub mod error;
 pub mod expectations;

@@ -15,6 +15,15 @@ use trireme_primitives::{
 
 pub type LabelMap = BTreeMap<String, String>;
 
+/// The taint that confirms that a node is off and its pods no longer run.
+pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// The taint with which a node of `--cloud-provider external` registers. Its provider removes it.
+pub const UNINITIALIZED: &str = "node.cloudprovider.kubernetes.io/uninitialized";
+/// The annotation in which such a node names its own addresses, separated by commas.
+pub const PROVIDED_ADDRESSES: &str = "alpha.kubernetes.io/provided-node-ip";
+/// Nodes with this label get no traffic of load balancers.
+pub const NOT_BALANCED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+
 /// One of `nodeSelectorTerms`. All its requirements must match. A term without requirements matches no node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeTerm {
@@ -236,6 +245,20 @@ pub fn host_ports(spec: &core::PodSpec) -> Vec<HostPort> {
 pub fn is_ready(node: &core::Node) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+}
+
+/// Whether the node sends no heartbeats, so that its condition `Ready` is unknown.
+pub fn is_silent(node: &core::Node) -> bool {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "Unknown")
+}
+
+pub fn taints(node: &core::Node) -> &[core::Taint] {
+    node.spec.as_ref().and_then(|spec| spec.taints.as_deref()).unwrap_or_default()
+}
+
+pub fn has_taint(node: &core::Node, key: &str) -> bool {
+    taints(node).iter().any(|taint| taint.key == key)
 }
 
 pub fn internal_addresses(node: &core::Node) -> impl Iterator<Item = IpAddr> {

@@ -7,6 +7,7 @@ use hickory_proto::rr::{
     Name, RData, Record, RecordType,
     rdata::{CNAME, NS, PTR, TXT},
 };
+use trireme_placement::federation::{CLUSTER_SET_DOMAIN, imported_name};
 
 use super::{
     domain::{Domain, TTL, lower_case},
@@ -91,6 +92,9 @@ pub fn lookup(domain: &Domain, zone: &Zone, name: &Name, kind: RecordType) -> An
 fn at_name(domain: &Domain, zone: &Zone, owner: &Name, kind: RecordType) -> AtName {
     let name = lower_case(owner);
     let Some(relative) = domain.relative(&name) else {
+        if let Some(relative) = name.strip_suffix(CLUSTER_SET_DOMAIN).and_then(|rest| rest.strip_suffix(".svc.")) {
+            return at_imported(domain, zone, owner, relative, kind);
+        }
         return if kind == RecordType::PTR { at_address(domain, zone, owner) } else { AtName::Outside };
     };
     // From the right to the left.
@@ -123,6 +127,30 @@ fn at_name(domain: &Domain, zone: &Zone, owner: &Name, kind: RecordType) -> AtNa
         }
         _ => AtName::NoSuchName,
     }
+}
+
+/// `service.namespace.svc.clusterset.local` (KEP-1645). Another server may know the names that the federation has not imported.
+fn at_imported(domain: &Domain, zone: &Zone, owner: &Name, relative: &str, kind: RecordType) -> AtName {
+    let labels: Vec<&str> = relative.rsplit('.').collect();
+    let [namespace, service, below @ ..] = labels.as_slice() else { return AtName::Outside };
+    let key = service_key(namespace, &imported_name(service));
+    if zone.service(&key).is_none() {
+        return AtName::Outside;
+    }
+    // Its endpoints have no names, as most of them are in other clusters.
+    let part = Part::parse(below).filter(|part| !matches!(part, Part::Endpoint(_)));
+    let Some(mut records) = part.and_then(|part| service_records(domain, zone, owner, &key, part, kind)) else {
+        return AtName::NoSuchName;
+    };
+    // The namespace, the Service, `svc` and the two labels of the domain.
+    let whole = owner.trim_to(5);
+    for answer in &mut records.answers {
+        if let RData::SRV(port) = &mut answer.data {
+            port.target = whole.clone();
+        }
+    }
+    records.additionals.iter_mut().for_each(|address| address.name = whole.clone());
+    AtName::Records(records)
 }
 
 fn at_apex(domain: &Domain, zone: &Zone, owner: &Name, kind: RecordType) -> AtName {

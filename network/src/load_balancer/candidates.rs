@@ -15,7 +15,7 @@ use trireme_controlloop::{
     meta::{is_deleting, name, namespace},
 };
 use trireme_placement::{
-    nodes::{internal_addresses, is_ready},
+    nodes::{NOT_BALANCED, internal_addresses, is_ready},
     traffic::SERVICE_NAME_LABEL,
 };
 use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily, zones::ZONE_LABEL};
@@ -27,8 +27,6 @@ use super::{arp::MacAddress, claim::Place};
 pub const HARDWARE_ADDRESS: &str = "trireme.io/hardware-address";
 /// The annotation of Services whose addresses come from the cluster's own pool. Others have their own way to be reached.
 const MANAGED: &str = "trireme.io/load-balancer";
-/// Nodes with this label get no traffic of load balancers.
-const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
 /// What the ranking depends on.
 pub struct Cluster {
@@ -156,7 +154,7 @@ fn interface_of(node: &Node) -> Option<MacAddress> {
 /// A node needs an address of the same family, with which it passes connections on.
 fn candidate(node: &Node, subnet: IpCidr, family: IpFamily) -> Option<Candidate<'_>> {
     let labels = node.metadata.labels.as_ref();
-    let is_excluded = labels.and_then(|labels| labels.get(EXCLUDED)).is_some_and(|value| value != "false");
+    let is_excluded = labels.and_then(|labels| labels.get(NOT_BALANCED)).is_some_and(|value| value != "false");
     let addresses: Vec<IpAddr> = internal_addresses(node).collect();
     let is_neighbour = addresses.iter().any(|address| subnet.contains(*address));
     let has_family = addresses.iter().any(|address| IpFamily::of(*address) == family);
@@ -278,7 +276,7 @@ mod tests {
     #[test]
     fn some_nodes_never_answer() {
         let mut excluded = (*node(1, "zone-a", "True")).clone();
-        excluded.metadata.labels.get_or_insert_default().insert(EXCLUDED.to_owned(), String::new());
+        excluded.metadata.labels.get_or_insert_default().insert(NOT_BALANCED.to_owned(), String::new());
         let mut elsewhere = (*node(2, "zone-a", "True")).clone();
         elsewhere.status =
             serde_json::from_value(json!({"addresses": [{"type": "InternalIP", "address": "198.51.100.2"}]})).unwrap();

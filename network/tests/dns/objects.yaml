@@ -94,3 +94,10 @@ apiVersion: v1
 kind: Service
 metadata: { name: address, namespace: shop }
 spec: { type: ExternalName, externalName: 192.0.2.1 }
+---
+apiVersion: v1
+kind: Service
+metadata: { name: clusterset-web, namespace: shop }
+spec:
+  clusterIP: 10.96.7.7
+  ports: [{ name: http, port: 80 }]

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::{
     api::core::v1::{
         ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeFeatures, NodeRuntimeHandler,
-        NodeRuntimeHandlerFeatures, NodeSpec, NodeStatus, NodeSystemInfo,
+        NodeRuntimeHandlerFeatures, NodeSpec, NodeStatus, NodeSystemInfo, Taint,
     },
     apimachinery::pkg::{
         api::resource::Quantity,
@@ -14,6 +14,7 @@ use k8s_openapi::{
     },
 };
 use trireme_containers::runtime::HandlerFeatures;
+use trireme_placement::nodes::{PROVIDED_ADDRESSES, UNINITIALIZED};
 
 use crate::{
     capacity::{allocatable::Capacity, eviction_thresholds::Pressure, machine},
@@ -199,9 +200,22 @@ fn cpu_quantity(millis: u64) -> String {
     if millis.is_multiple_of(1000) { (millis / 1000).to_string() } else { format!("{millis}m") }
 }
 
+/// `None` removes an annotation.
+pub fn annotations(config: &NodeAgentConfig) -> BTreeMap<String, Option<String>> {
+    let addresses: Vec<String> = config.node_ips().into_iter().map(|address| address.to_string()).collect();
+    let mut annotations = config.annotations.clone();
+    annotations.insert(PROVIDED_ADDRESSES.to_owned(), config.has_cloud_provider.then(|| addresses.join(",")));
+    annotations
+}
+
 /// The Node to register.
 pub fn node(config: &NodeAgentConfig, status: NodeStatus) -> Node {
-    let own = config.annotations.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+    let own = annotations(config).into_iter().filter_map(|(key, value)| Some((key, value?)));
+    let mut taints = config.taints.clone();
+    if config.has_cloud_provider {
+        let value = Some("true".to_owned());
+        taints.push(Taint { key: UNINITIALIZED.to_owned(), value, effect: "NoSchedule".to_owned(), time_added: None });
+    }
     let attached = ("volumes.kubernetes.io/controller-managed-attach-detach".to_owned(), "true".to_owned());
     Node {
         metadata: ObjectMeta {
@@ -210,7 +224,7 @@ pub fn node(config: &NodeAgentConfig, status: NodeStatus) -> Node {
             annotations: Some(own.chain([attached]).collect()),
             ..ObjectMeta::default()
         },
-        spec: Some(NodeSpec { taints: (!config.taints.is_empty()).then(|| config.taints.clone()), ..NodeSpec::default() }),
+        spec: Some(NodeSpec { taints: (!taints.is_empty()).then_some(taints), ..NodeSpec::default() }),
         status: Some(status),
     }
 }

@@ -54,6 +54,7 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
         next_report: None,
         jitter: Jitter::new(&agent.config.name, agent.config.seed),
         must_read: true,
+        has_addresses: false,
         drivers: DriverStatus::default(),
     };
     tokio::select! {
@@ -113,6 +114,8 @@ struct Reporter {
     jitter: Jitter,
     /// Whether the next check must read the Node.
     must_read: bool,
+    /// Whether the stored Node has any.
+    has_addresses: bool,
     /// What the stored Node says about the volumes in use and the devices.
     drivers: DriverStatus,
 }
@@ -168,7 +171,8 @@ impl Reporter {
         let Lean(node) = match self.nodes.create(&PostParams::default(), &Lean(wanted)).await {
             Ok(node) => node,
             Err(kube::Error::Api(refusal)) if refusal.code == 409 => {
-                let patch = json!({ "metadata": { "labels": object::labels(config), "annotations": config.annotations } });
+                let patch =
+                    json!({ "metadata": { "labels": object::labels(config), "annotations": object::annotations(config) } });
                 self.nodes.patch(&config.name, &PatchParams::default(), &Patch::Merge(&patch)).await?
             }
             Err(error) => return Err(error),
@@ -239,12 +243,15 @@ impl Reporter {
 
     async fn report(&mut self) -> Result<(), kube::Error> {
         let images = (!self.images.is_empty()).then(|| self.images.clone());
-        let status = NodeStatus { conditions: Some(self.conditions.clone()), images, ..self.fixed_status() };
+        let mut status = NodeStatus { conditions: Some(self.conditions.clone()), images, ..self.fixed_status() };
+        if self.agent.config.has_cloud_provider && self.has_addresses {
+            status.addresses = None;
+        }
         let mut patch = json!({ "status": status });
         let (drivers, version) = self.driver_status();
         drivers.write_to(&mut patch["status"]);
         // Addresses would be merged by their type, which those of both IP versions share.
-        if let Some(addresses) = patch["status"]["addresses"].as_array_mut() {
+        if let Some(addresses) = patch["status"].get_mut("addresses").and_then(|addresses| addresses.as_array_mut()) {
             addresses.push(json!({ "$patch": "replace" }));
         }
         match self.nodes.patch_status(&self.agent.config.name, &PatchParams::default(), &Patch::Strategic(&patch)).await {
@@ -274,6 +281,7 @@ impl Reporter {
 
     /// Takes over the Node's uid, its address ranges, its volumes and what admission needs.
     async fn adopt(&mut self, node: &Node) {
+        self.has_addresses = node.status.iter().flat_map(|status| &status.addresses).any(|all| !all.is_empty());
         self.drivers = self.driver_status().0.as_stored_in(node);
         self.agent.node.send_replace(Some(Arc::new(NodeView::new(node, self.agent.allocatable, self.agent.config.max_pods))));
         let uid = node.metadata.uid.clone();

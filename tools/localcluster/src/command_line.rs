@@ -190,9 +190,9 @@ fn node(layout: &Layout, spec: &ClusterSpec, node: &NodeSpec) -> NodeCommandLine
 }
 
 /// The flag that gives a node an equal share of this machine. Amounts that come later in it take precedence.
-fn capacity(spec: &ClusterSpec) -> Option<OsString> {
-    let chosen = spec.node_capacity.as_ref()?;
-    let share = (10_000 / spec.nodes.len().max(1)) as f64 / 100.0;
+fn capacity(spec: &ClusterSpec, node: &NodeSpec) -> Option<OsString> {
+    let chosen = node.on_demand.as_ref().map(|size| &size.capacity).or(spec.node_capacity.as_ref())?;
+    let share = (10_000 / spec.permanent_nodes().count().max(1)) as f64 / 100.0;
     Some(format!("--capacity=cpu={share}%,memory={share}%,ephemeral-storage={share}%,{chosen}").into())
 }
 
@@ -209,7 +209,7 @@ pub fn process_arguments(layout: &Layout, spec: &ClusterSpec, name: &str) -> Res
         return Ok(master(layout, spec, found)
             .arguments()
             .into_iter()
-            .chain(["--default-storage-class".into()])
+            .chain(["--default-storage-class".into(), "--provider-dir".into(), layout.providers().into()])
             .chain((spec.nodes.is_empty() && spec.network == NetworkMode::Shared).then(|| POD_CIDR_WITHOUT_NODES.into()))
             .chain(pool.into_iter().chain(security).chain(scheduler).flatten())
             .collect());
@@ -219,7 +219,11 @@ pub fn process_arguments(layout: &Layout, spec: &ClusterSpec, name: &str) -> Res
     let shared = ["--image-dir".into(), layout.images().into()].into_iter().chain(SHARED_MACHINE.map(OsString::from));
     let encryption = spec.encrypt_pods.then(|| "--encrypt-pods".into());
     let mut arguments = node(layout, spec, found).arguments()?;
-    arguments.extend(shared.chain(encryption).chain(capacity(spec)));
+    arguments.extend(shared.chain(encryption).chain(capacity(spec, found)));
+    if let Some(size) = &found.on_demand {
+        arguments.push("--cloud-provider=external".into());
+        arguments.extend(size.max_pods.map(|pods| format!("--max-pods={pods}").into()));
+    }
     // Pulls then find what the user's own programs find: the resolver, registries and proxies on loopback, and VPNs.
     if spec.network != NetworkMode::Shared {
         arguments.extend(["--pull-network-namespace".into(), namespaces::file(&namespaces::machine_name(spec)).into()]);

@@ -11,7 +11,11 @@ use tokio::{
 };
 use trireme_primitives::member::MemberId;
 
-use crate::{layout::Layout, process::ProcessState, spec::MasterSpec};
+use crate::{
+    layout::Layout,
+    process::ProcessState,
+    spec::{MasterSpec, OnDemand},
+};
 
 /// How long a command may take. A stop waits until the processes have ended.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(90);
@@ -33,6 +37,10 @@ pub enum Request {
     RemoveMaster { name: String, ids: BTreeMap<String, MemberId> },
     /// Create and start another node.
     AddNode { name: Option<String>, zone: Option<String> },
+    /// The same for a machine group. Does nothing if that node exists.
+    AddMachine { name: String, zone: String, size: OnDemand },
+    /// Kill a node with its containers, and take it off the network.
+    PowerOff { name: String },
     /// Stop a node and its pods, and delete its data.
     RemoveNode { name: String },
     /// Stop every process, then the supervisor.

@@ -117,6 +117,16 @@ impl Layout {
         self.root.join("scheduler.yaml")
     }
 
+    /// The folder of the plug-ins of all masters.
+    pub fn providers(&self) -> PathBuf {
+        self.root.join("providers")
+    }
+
+    /// This file exists from the power failure of a node until its next start.
+    pub fn powered_off(&self, node: &str) -> PathBuf {
+        self.process(node).join("powered-off")
+    }
+
     pub fn kubeconfig(&self) -> PathBuf {
         self.root.join("kubeconfig")
     }

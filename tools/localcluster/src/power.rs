@@ -19,6 +19,8 @@ pub fn cut(layout: &Layout, name: &str) -> Result<()> {
     loop {
         let found = processes(|pid| is_helper(pid, &data_dir) || is_in_cgroup(pid, &cgroup))?;
         if found.is_empty() {
+            // Only for the provider `local`. A full disk must not keep a machine on.
+            let _ = fs::write(layout.powered_off(name), "");
             return Ok(());
         }
         for process in found {

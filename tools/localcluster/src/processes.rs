@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use nix::sys::signal::Signal;
 use tokio::sync::Mutex;
 use tracing::{info, warn};
+use trireme_containers::files::remove_tree;
 
 use crate::{
     command_line::process_arguments,
@@ -73,6 +74,8 @@ impl Processes {
         if ids.get(name).is_some_and(ProcessId::is_running) {
             return Ok(());
         }
+        let mark = self.layout.powered_off(name);
+        remove_tree(&mark).with_context(|| format!("cannot delete {}", mark.display()))?;
         network::set_power(spec, name, Power::On).await?;
         let mut command = launch::command_for(spec, &self.program, name);
         command.args(process_arguments(&self.layout, spec, name)?);

@@ -18,7 +18,7 @@ use crate::{
     node_pods::clear_node,
     pki,
     processes::Processes,
-    spec::{ClusterSpec, MasterSpec, NetworkMode},
+    spec::{ClusterSpec, MasterSpec, NetworkMode, NodeSpec, OnDemand},
 };
 
 /// A running cluster.
@@ -102,10 +102,15 @@ impl RunningCluster {
     }
 
     /// Creates and starts another node. Returns its name.
-    pub async fn add_node(&self, name: Option<&str>, zone: Option<&str>) -> Result<String> {
+    pub async fn add_node(&self, name: Option<&str>, zone: Option<&str>, on_demand: Option<OnDemand>) -> Result<String> {
         let _changing = self.changing.lock().await;
         let mut spec = ClusterSpec::clone(&self.spec());
-        let node = spec.new_node(name, zone)?;
+        // A new leader repeats the call of an earlier one.
+        let is_repeated = |node: &&NodeSpec| Some(node.name.as_str()) == name && node.on_demand.is_some() && on_demand.is_some();
+        if let Some(node) = spec.nodes.iter().find(is_repeated) {
+            return Ok(node.name.clone());
+        }
+        let node = NodeSpec { on_demand, ..spec.new_node(name, zone)? };
         let folder = self.layout.process(&node.name);
         ensure!(!folder.exists(), "{} is there already; delete it first", folder.display());
         spec.nodes.push(node.clone());

@@ -79,6 +79,19 @@ pub struct NodeSpec {
     pub zone: String,
     pub address: IpAddr,
     pub port: u16,
+    /// Present if the provider `local` has added the node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_demand: Option<OnDemand>,
+}
+
+/// A node of a machine group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct OnDemand {
+    /// The value of `--capacity`.
+    pub capacity: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_pods: Option<u32>,
 }
 
 /// The user's choices for a new cluster.
@@ -123,7 +136,7 @@ impl ClusterSpec {
         });
         let nodes = (0..options.nodes).map(|index| {
             let (address, port) = node_socket(options.network, subnet, options.port_base, index);
-            NodeSpec { name: format!("node-{}", index + 1), zone: zone(index), address, port }
+            NodeSpec { name: format!("node-{}", index + 1), zone: zone(index), address, port, on_demand: None }
         });
         Self {
             format: FORMAT,
@@ -268,7 +281,7 @@ impl ClusterSpec {
         let mut sockets = (0..MAX_NODES).map(|slot| node_socket(self.network, self.subnet, self.port_base, slot));
         let free = sockets.find(|socket| self.nodes.iter().all(|node| (node.address, node.port) != *socket));
         let (address, port) = free.with_context(|| format!("a local cluster has at most {MAX_NODES} nodes; remove one first"))?;
-        Ok(NodeSpec { name, zone, address, port })
+        Ok(NodeSpec { name, zone, address, port, on_demand: None })
     }
 
     /// # Errors
@@ -350,6 +363,11 @@ impl ClusterSpec {
             bail!("this cluster has no process and no zone `{name}`; its processes are {}", known.join(", "));
         }
         Ok(meant)
+    }
+
+    /// The nodes that the user has created.
+    pub fn permanent_nodes(&self) -> impl Iterator<Item = &NodeSpec> {
+        self.nodes.iter().filter(|node| node.on_demand.is_none())
     }
 
     /// Every process, masters first.

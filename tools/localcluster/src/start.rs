@@ -203,7 +203,7 @@ pub fn check_unchanged(layout: &Layout, spec: &ClusterSpec, args: &UpArgs) -> Re
         Ok(())
     };
     let masters = spec.masters.len();
-    let nodes = spec.nodes.len();
+    let nodes = spec.permanent_nodes().count();
     check("--masters", args.masters.is_some_and(|count| count != masters), Some(masters.to_string()))?;
     check("--nodes", args.nodes.is_some_and(|count| count != nodes), Some(nodes.to_string()))?;
     let runtime = spec.runtime.to_possible_value().map(|value| value.get_name().to_owned());
@@ -229,7 +229,7 @@ fn is_other<T: PartialEq>(given: &Option<T>, stored: &Option<T>) -> bool {
 fn zones_differ(spec: &ClusterSpec, zones: &[String]) -> bool {
     // Masters that were added later were not spread over the zones.
     let masters = spec.masters.iter().take_while(|master| master.member_id.is_none());
-    let all = masters.map(|master| &master.zone).enumerate().chain(spec.nodes.iter().map(|node| &node.zone).enumerate());
+    let all = masters.map(|master| &master.zone).enumerate().chain(spec.permanent_nodes().map(|node| &node.zone).enumerate());
     zones.is_empty() || all.into_iter().any(|(index, zone)| *zone != zones[index % zones.len()])
 }
 

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use nix::fcntl::{Flock, FlockArg};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -19,6 +19,7 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{info, warn};
 use trireme_controlloop::client;
+use trireme_output::shell_word;
 use trireme_primitives::clock::SystemClock;
 use trireme_transport::{
     certificates,
@@ -29,6 +30,7 @@ use crate::{
     balancer,
     control::{Action, Answer, Process, Request},
     cuts::{self, Cuts},
+    launch,
     layout::Layout,
     machine,
     network::{self, Power},
@@ -123,6 +125,9 @@ impl Supervisor {
 
     async fn start_all(&self) -> Result<()> {
         let spec = self.cluster.spec();
+        if let Err(error) = install_provider(&self.cluster.layout) {
+            warn!("failed to write the provider `local`; machine groups cannot use it: {error:#}");
+        }
         network::ensure(&spec).await?;
         if spec.network != NetworkMode::Shared {
             cuts::remove_rules(&spec).await;
@@ -199,8 +204,19 @@ impl Supervisor {
                 Ok(Vec::new())
             }
             Request::AddNode { name, zone } => {
-                let name = self.cluster.add_node(name.as_deref(), zone.as_deref()).await?;
+                let name = self.cluster.add_node(name.as_deref(), zone.as_deref(), None).await?;
                 Ok(processes.list(std::iter::once(name)).await)
+            }
+            Request::AddMachine { name, zone, size } => {
+                let name = self.cluster.add_node(Some(name), Some(zone), Some(size.clone())).await?;
+                Ok(processes.list(std::iter::once(name)).await)
+            }
+            Request::PowerOff { name } => {
+                ensure!(spec.nodes.iter().any(|node| node.name == *name), "this cluster has no node `{name}`");
+                network::set_power(&spec, name, Power::Off).await?;
+                processes.act(&spec, name, Action::Kill).await?;
+                self.cut_power(&spec, std::slice::from_ref(name)).await?;
+                Ok(Vec::new())
             }
             Request::RemoveNode { name } => {
                 self.cluster.remove_node(name).await?;
@@ -254,6 +270,16 @@ async fn connect_nodes(mut specs: watch::Receiver<Arc<ClusterSpec>>, api: kube::
         let routing = routes::follow_nodes(spec.clone(), api.clone(), stop.clone());
         tokio::join!(machine::follow(spec.clone(), stop.clone()), routing, watching);
     }
+}
+
+/// Writes the plug-in `local`, which calls this program.
+fn install_provider(layout: &Layout) -> Result<()> {
+    let [program, folder] = [launch::own_path()?.as_path(), layout.root()].map(|path| shell_word(&path.to_string_lossy()));
+    let script = format!("#!/bin/sh\nexec {program} provider local --data-dir {folder} \"$@\"\n");
+    let path = layout.providers().join("local");
+    certificates::create_private_folder(&layout.providers())?;
+    certificates::write_private(&path, script.as_bytes())?;
+    Ok(std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700))?)
 }
 
 async fn listen(address: SocketAddr) -> Result<TcpListener> {

@@ -4,11 +4,11 @@ use std::{path::Path, process::Command};
 
 use anyhow::{Context, Result};
 
-use crate::{process, workspace};
+use crate::{packages, process, workspace};
 
 const PYTHON_PACKAGES: &str = include_str!("../python-packages.txt");
 /// The extra `server` would bring what all of AWS needs.
-const MOTO_PACKAGES: &str = "moto[s3]==5.* flask flask-cors";
+const MOTO_PACKAGES: &str = "moto[ec2,s3]==5.* flask flask-cors";
 const HELM_PACKAGE: &str = "kubernetes-helm=4.2.0";
 
 /// Makes a virtual environment with the packages `kubernetes`, `kopf` and `grpcio`, and a generator of clients.
@@ -46,6 +46,13 @@ pub fn install_helm() -> Result<()> {
 pub fn install_traefik() -> Result<()> {
     let micromamba = process::find_program("micromamba").context("Traefik comes from conda-forge; install micromamba")?;
     install_from_conda(&micromamba, &workspace::cache()?.join("traefik"), "traefik=3")
+}
+
+/// kube-apiserver and kube-controller-manager. etcd comes from apt.
+pub fn install_kubernetes() -> Result<()> {
+    packages::provide_program("etcd", "etcd-server")?;
+    let micromamba = process::find_program("micromamba").context("Kubernetes comes from conda-forge; install micromamba")?;
+    install_from_conda(&micromamba, &workspace::cache()?.join("kubernetes"), "kubernetes-server")
 }
 
 pub fn install_from_conda(micromamba: &Path, folder: &Path, package: &str) -> Result<()> {

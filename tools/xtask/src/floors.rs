@@ -24,12 +24,14 @@ const FLOORS: &[(&str, u8)] = &[
     ("trireme-apiserver", 4),
     ("trireme-controllers", 4),
     ("trireme-etcd", 4),
+    ("trireme-federation", 4),
     ("trireme-localcluster", 4),
     ("trireme-network", 4),
     ("trireme-nodeagent", 4),
     ("trireme-scheduler", 4),
     ("trireme-admin", 5),
     ("trireme-bench", 5),
+    ("trireme-cloud", 5),
     ("trireme-gateway", 5),
     ("trireme-jepsen", 5),
     ("trireme-console", 6),
@@ -52,8 +54,10 @@ const CONFINED: &[(&str, &str)] =
 
 /// Crates that use only the Kubernetes API of the cluster. They may not import the store.
 const API_CLIENTS: &[&str] = &[
+    "trireme-cloud",
     "trireme-controllers",
     "trireme-controlloop",
+    "trireme-federation",
     "trireme-gateway",
     "trireme-network",
     "trireme-nodeagent",

@@ -58,9 +58,13 @@ enum Task {
     DemoImage(demo_image::DemoImageArgs),
     /// Build images of real applications from packages, and print the paths of their archives.
     Images(images::ImagesArgs),
+    /// Install the package fence-agents, whose `fence_dummy` powers a node off in a test.
+    FenceAgents,
     /// Install a kubelet with containerd and runc into the cache, to compare our node agent with.
     Kubelet,
-    /// Install moto, which stands in for S3, into the cache.
+    /// Install kube-apiserver and kube-controller-manager, which are a member in the tests of the federation, into the cache.
+    Kubernetes,
+    /// Install moto, which stands in for S3 and EC2, into the cache.
     Moto,
     /// Install Traefik, which the gateway is tested and measured beside, into the cache.
     Traefik,
@@ -83,7 +87,9 @@ fn main() -> ExitCode {
         Task::Console(args) => console::run(&args),
         Task::DemoImage(args) => demo_image::run(&args),
         Task::Images(args) => images::run(&args),
+        Task::FenceAgents => packages::provide_file("/usr/sbin/fence_dummy", "fence-agents"),
         Task::Kubelet => kubelet::run(),
+        Task::Kubernetes => clients::install_kubernetes(),
         Task::Moto => clients::install_moto(),
         Task::Traefik => clients::install_traefik(),
         Task::Released => released::run(),

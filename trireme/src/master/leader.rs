@@ -4,7 +4,7 @@
 //! term in which the loop started, so the store refuses writes that arrive in a later term. A master that loses its quorum for a
 //! moment can lead again in the same term. Its new loops start only when the outcome of all earlier writes is known.
 
-use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use tokio::{
@@ -15,15 +15,18 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use trireme_apiserver::{ApiServer, CONTROLLER_MANAGER, RequestContext};
+use trireme_cloud::CloudConfig;
 use trireme_consensus::{Consensus, Leadership};
-use trireme_controllers::{ControllersConfig, Master, Masters, ZoneMetrics, address_pool::AddressPool};
+use trireme_controllers::{ControllersConfig, ZoneMetrics, address_pool::AddressPool};
 use trireme_controlloop::Informers;
+use trireme_federation::FederationConfig;
 use trireme_kinds::features::Gate;
+use trireme_placement::federation::Placed;
 use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 use trireme_scheduler::{Scheduler, SchedulerConfig};
 use trireme_storage::{model::Term, planted_bug, store::Store};
 
-use super::{master_leases, standby::Standby};
+use super::{master_leases, standby::Standby, voters::Voters};
 use crate::{
     parts::{LOAD_BALANCERS, Part, SCHEDULER, is_enabled},
     settings::{MasterSettings, parse_api_switches, read_scheduler_config},
@@ -57,6 +60,9 @@ pub struct Leader {
     pub default_storage_class: bool,
     /// The parts that another program replaces.
     pub disabled: Vec<Part>,
+    pub provider_dir: PathBuf,
+    /// Whether `trireme init` or `join` has set up this machine.
+    pub is_managed: bool,
     pub zone_metrics: ZoneMetrics,
     pub clock: Arc<dyn Clock>,
 }
@@ -232,6 +238,38 @@ impl Leader {
         let [shared, scheduler_client] =
             [CONTROLLER_MANAGER, trireme_apiserver::SCHEDULER].map(|user| client(RequestContext::control_loop(user)));
         let client_of = Arc::new(move |account: &str| client(RequestContext::controller(account)));
+        let voters = Voters { consensus: self.consensus.clone(), is_managed: self.is_managed };
+        let mut loops = JoinSet::new();
+        let mut placed = Placed::default();
+        if is_enabled(&self.disabled, trireme_federation::NAME) {
+            let selection;
+            (selection, placed) = Placed::channel();
+            let federation = FederationConfig {
+                client: client_of(trireme_federation::NAME),
+                shared_client: shared.clone(),
+                informers: informers.clone(),
+                clock: self.clock.clone(),
+                seed: term.0,
+                selection,
+            };
+            loops.spawn(trireme_federation::run(federation, stop.clone()));
+        }
+        if is_enabled(&self.disabled, trireme_cloud::NAME) {
+            let cloud = CloudConfig {
+                client: client_of(trireme_cloud::NAME),
+                shared_client: shared.clone(),
+                informers: informers.clone(),
+                clock: self.clock.clone(),
+                seed: term.0,
+                plugin_dir: self.provider_dir.clone(),
+                forecasts: scheduler.as_ref().map(Scheduler::forecasts),
+                masters: Arc::new(voters.clone()),
+                has_address_pool: !self.ranges.load_balancers.is_empty(),
+                placed: placed.clone(),
+                skips_confirmation: planted_bug!("fencing/unconfirmed"),
+            };
+            loops.spawn(trireme_cloud::run(cloud, stop.clone()));
+        }
         let controllers = ControllersConfig {
             seed: term.0,
             pod_cidrs: self.ranges.pods.clone(),
@@ -241,7 +279,8 @@ impl Leader {
             node_grace: self.node_grace,
             default_storage_class: self.default_storage_class,
             root_ca: Some(self.root_ca.clone()),
-            masters: voters(self.consensus.clone()),
+            masters: voters.for_controllers(),
+            placed,
             zone_metrics: self.zone_metrics.clone(),
             // `load-balancers` is no controller's name. That controller runs without a pool, because existing Services have its
             // finalizer.
@@ -249,7 +288,6 @@ impl Leader {
             ..ControllersConfig::default()
         };
         let controlling = trireme_controllers::run(informers, shared, client_of, controllers, self.clock.clone(), stop.clone());
-        let mut loops = JoinSet::new();
         loops.spawn(keep_first_objects(self.api_server.clone(), self.consensus.clone(), term, self.advertise, stop.clone()));
         loops.spawn(controlling);
         let disabled = self.disabled.clone();
@@ -262,13 +300,6 @@ impl Leader {
         }
         loops
     }
-}
-
-fn voters(consensus: Arc<Consensus>) -> Masters {
-    Masters(Arc::new(move || {
-        let voters = consensus.status().members.into_iter().filter(|member| member.voter);
-        voters.map(|voter| Master { name: voter.member.name, zone: voter.member.zone }).collect()
-    }))
 }
 
 /// Creates the cluster's first objects, and restores those that were deleted: without `kube-node-lease` no node could report.

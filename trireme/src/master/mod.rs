@@ -12,6 +12,7 @@ mod servers;
 mod shared_address;
 mod signer;
 mod standby;
+mod voters;
 
 use std::{future::pending, sync::Arc, time::Duration};
 
@@ -173,6 +174,8 @@ impl ControlLoops {
             node_grace: Duration::from_secs(settings.node_grace_seconds),
             default_storage_class: settings.default_storage_class,
             disabled: settings.disable.clone(),
+            provider_dir: settings.provider_dir.clone(),
+            is_managed: settings.managed,
             zone_metrics,
             clock: Arc::new(SystemClock),
         };

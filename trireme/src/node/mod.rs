@@ -129,7 +129,8 @@ async fn open_runtime(settings: &NodeSettings) -> Result<OpenRuntime> {
 fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeAgentConfig {
     let mut config = NodeAgentConfig::new(settings.name.clone(), settings.address);
     config.second_node_ip = settings.second_address;
-    config.zone = settings.zone.clone();
+    config.zone = settings.zone.clone().unwrap_or_default();
+    config.has_cloud_provider = settings.cloud_provider.is_some();
     config.labels = settings.labels.iter().map(|label| (label.key.clone(), label.value.clone())).collect();
     // Only on the node's own address, because several agents may share a machine.
     config.listen = SocketAddr::new(settings.address, settings.port);

@@ -233,7 +233,7 @@ mod tests {
         let settings: NodeSettings = parse_as(file, &[]).unwrap();
         let printed = to_yaml(&settings, &serde_json::json!({})).unwrap();
         for settings in [settings, parse_as(&printed, &[]).unwrap()] {
-            assert_eq!((settings.name.as_str(), settings.zone.as_str()), ("007", "no"));
+            assert_eq!((settings.name.as_str(), settings.zone.as_deref()), ("007", Some("no")));
             assert_eq!(settings.data_dir, Path::new("/d, e"));
             assert_eq!(settings.masters, ["a:6443", "b:6443"]);
             let labels: Vec<String> = settings.labels.iter().map(ToString::to_string).collect();

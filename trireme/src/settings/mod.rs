@@ -16,7 +16,7 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use jiff::SignedDuration;
 use serde::Serialize;
 use trireme_containers::{
@@ -116,6 +116,9 @@ pub struct MasterSettings {
     /// A KubeSchedulerConfiguration with the profiles of the scheduler. The same on every master.
     #[arg(long, env = "TRIREME_SCHEDULER_CONFIG", value_name = "FILE")]
     pub scheduler_config: Option<PathBuf>,
+    /// The folder with the executables and sockets that Providers may name. The same content on every master.
+    #[arg(long, env = "TRIREME_PROVIDER_DIR", value_name = "DIR", default_value = "/usr/local/lib/trireme/providers")]
+    pub provider_dir: PathBuf,
     /// `trireme init` or `join` has set up this machine. Other machines can join here, and administrators can upgrade it.
     #[arg(long, env = "TRIREME_MANAGED")]
     pub managed: bool,
@@ -172,9 +175,12 @@ pub struct NodeSettings {
     /// This node's name, unique in the cluster.
     #[arg(long, env = "TRIREME_NAME", value_name = "NAME")]
     pub name: String,
-    /// The availability zone that this node is in.
-    #[arg(long, env = "TRIREME_ZONE", value_name = "ZONE")]
-    pub zone: String,
+    /// The availability zone that this node is in. Required without `--cloud-provider`.
+    #[arg(long, env = "TRIREME_ZONE", value_name = "ZONE", required_unless_present = "cloud_provider")]
+    pub zone: Option<String>,
+    /// The node takes no pods until a Provider or a cloud controller manager has given it its zone and addresses.
+    #[arg(long, env = "TRIREME_CLOUD_PROVIDER", value_enum, value_name = "KIND")]
+    pub cloud_provider: Option<CloudProvider>,
     /// The folder for the volumes, logs and containers of pods.
     #[arg(long, env = "TRIREME_DATA_DIR", value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -271,6 +277,13 @@ pub struct NodeSettings {
     #[arg(long, env = "TRIREME_HEARTBEAT_SECONDS", value_name = "SECONDS", default_value_t = 10,
           value_parser = clap::value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
     pub heartbeat_seconds: u64,
+}
+
+/// The only value that a kubelet still accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CloudProvider {
+    External,
 }
 
 fn mirror(text: &str) -> Result<(String, String), &'static str> {

@@ -39,6 +39,12 @@ impl Amounts {
         self.cpu >= wanted.cpu && self.memory >= wanted.memory && self.pods >= wanted.pods
     }
 
+    /// How many times `wanted` fits.
+    fn times(self, wanted: Amounts) -> i64 {
+        let pairs = [(self.cpu, wanted.cpu), (self.memory, wanted.memory), (self.pods, wanted.pods)];
+        pairs.into_iter().filter_map(|(free, wanted)| free.checked_div(wanted)).min().unwrap_or(0)
+    }
+
     fn subtract(&mut self, used: Amounts) {
         self.cpu = self.cpu.saturating_sub(used.cpu).max(0);
         self.memory = self.memory.saturating_sub(used.memory).max(0);
@@ -69,6 +75,14 @@ struct NodeRoom {
     /// Those that keep new pods away.
     taints: Vec<Taint>,
     free: Amounts,
+}
+
+impl NodeRoom {
+    fn fits(&self, name: &str, demand: &Demand) -> bool {
+        self.free.covers(demand.amounts)
+            && self.taints.iter().all(|taint| taint.is_tolerated_by(&demand.tolerations))
+            && demand.affinity.matches(name, &self.labels)
+    }
 }
 
 /// What is free on the nodes that take pods.
@@ -103,14 +117,15 @@ impl Room {
         room
     }
 
+    /// How many more pods with this demand fit.
+    pub fn count(&self, demand: &Demand) -> u64 {
+        let fitting = self.nodes.iter().filter(|(name, node)| node.fits(name, demand));
+        fitting.map(|(_, node)| node.free.times(demand.amounts).unsigned_abs()).fold(0, u64::saturating_add)
+    }
+
     /// Reserves room on the emptiest node that fits, in a zone that `is_allowed`. Returns whether there was one.
     pub fn take(&mut self, demand: &Demand, is_allowed: impl Fn(&str) -> bool) -> bool {
-        let fitting = self.nodes.iter_mut().filter(|(name, node)| {
-            is_allowed(&node.zone)
-                && node.free.covers(demand.amounts)
-                && node.taints.iter().all(|taint| taint.is_tolerated_by(&demand.tolerations))
-                && demand.affinity.matches(name, &node.labels)
-        });
+        let fitting = self.nodes.iter_mut().filter(|(name, node)| is_allowed(&node.zone) && node.fits(name, demand));
         let Some((_, node)) = fitting.max_by_key(|(_, node)| (node.free.cpu, node.free.memory)) else { return false };
         node.free.subtract(demand.amounts);
         true

@@ -40,6 +40,11 @@ pub fn run(args: &TokenArgs) -> Result<()> {
     Ok(())
 }
 
+/// This master's address, and a token with which a new machine joins as a node.
+pub fn for_new_node(lifetime: SignedDuration) -> Result<(String, String)> {
+    Ok((Description::load_existing()?.machine.address.to_string(), issue(Role::Node, lifetime)?.to_string()))
+}
+
 pub(super) fn say_line(role: Role, lifetime: SignedDuration) -> Result<()> {
     let token = issue(role, lifetime)?;
     say!("{}\n\n  {}", advice(&token), line(&token)?);

@@ -13,9 +13,17 @@ use crate::workloads::{
 };
 
 const POD: &str = "pods/postgres-0";
+const FENCING: &str = "
+apiVersion: trireme.io/v1alpha1
+kind: Provider
+metadata: {name: local}
+spec: {executable: local, fencing: {}}
+";
 
-pub async fn follows_its_volume_from_a_dead_node(cluster: &Cluster, storage: &Storage) {
-    let manifests = [include_str!("../manifests/writer.yaml"), include_str!("../manifests/single-postgres.yaml")];
+pub async fn follows_its_volume_from_a_dead_node<'a>(cluster: &'a Cluster, storage: &Storage) -> Namespace<'a> {
+    // That node never fails.
+    let writer = include_str!("../manifests/writer.yaml").replace("node-4", "node-3");
+    let manifests = [&writer, include_str!("../manifests/single-postgres.yaml")];
     let namespace = Namespace::with(cluster, "single", &manifests.join("---\n")).await;
     let before = more_rows(&namespace).await;
     assert_eq!(namespace.text(POD, "/spec/nodeName").await, "node-1");
@@ -38,16 +46,42 @@ pub async fn follows_its_volume_from_a_dead_node(cluster: &Cluster, storage: &St
     namespace.wait_for(POD, "/spec/nodeName", "node-4").await;
     namespace.wait_for(POD, "/status/phase", "Running").await;
     println!("taint → the pod runs on another node: {:.1?}", tainted.elapsed());
-    let acknowledged = more_rows(&namespace).await;
-    let stored = numbers(&namespace.exec("postgres-0", "psql -h /tmp -U postgres -Atc 'SELECT id FROM entries'").await.unwrap());
-    assert!(acknowledged.is_superset(&before));
-    assert_eq!(acknowledged.difference(&stored).next(), None, "a lost row");
+    assert_no_row_is_lost(&namespace, &before).await;
 
     // The node cleans up when it is back.
     cluster.trireme(&["heal", "node-1"]);
     cluster.trireme(&["start", "node-1"]);
     namespace.wait_for("/api/v1/nodes/node-1", "/status/volumesInUse", Value::Null).await;
     more_rows(&namespace).await;
+    namespace
+}
+
+/// The node is only cut off, so its database runs on until the provider powers it off.
+pub async fn moves_back_when_its_node_is_fenced(namespace: &Namespace<'_>) {
+    namespace.kubectl("taint node node-1 node.kubernetes.io/out-of-service-").await;
+    namespace.apply(FENCING).await;
+    namespace.wait_for("/apis/trireme.io/v1alpha1/providers/local", "/status/conditions/1/reason", "On").await;
+    namespace.wait_for("/api/v1/nodes/node-4", "/spec/providerID", "local://node-4").await;
+    let before = more_rows(namespace).await;
+
+    namespace.cluster.trireme(&["cut", "node-4"]);
+    let lost = Instant::now();
+    namespace.wait_for(POD, "/spec/nodeName", "node-1").await;
+    assert!(namespace.cluster.layout().powered_off("node-4").exists());
+    namespace.wait_for(POD, "/status/phase", "Running").await;
+    println!("a node is cut off → its pod runs on another node: {:.1?}", lost.elapsed());
+    assert_no_row_is_lost(namespace, &before).await;
+
+    namespace.cluster.trireme(&["heal", "node-4"]);
+    namespace.cluster.trireme(&["start", "node-4"]);
+    namespace.wait_for("/api/v1/nodes/node-4", "/spec/taints", Value::Null).await;
+}
+
+async fn assert_no_row_is_lost(namespace: &Namespace<'_>, before: &BTreeSet<u64>) {
+    let acknowledged = more_rows(namespace).await;
+    let stored = numbers(&namespace.exec("postgres-0", "psql -h /tmp -U postgres -Atc 'SELECT id FROM entries'").await.unwrap());
+    assert!(acknowledged.is_superset(before));
+    assert_eq!(acknowledged.difference(&stored).next(), None, "a lost row");
 }
 
 /// Waits until the database acknowledges new rows, and returns all that it has acknowledged.

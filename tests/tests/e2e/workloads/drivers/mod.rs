@@ -23,12 +23,13 @@ async fn volumes_and_devices_come_from_drivers() {
     image::load(cluster);
     image::load_packaged(cluster, "patroni");
     let storage = &Storage::start(cluster, &[("node-1", "zone-a"), ("node-2", "zone-b"), ("node-4", "zone-a")]).await;
-    tokio::join!(
+    let (database, ..) = tokio::join!(
         database::follows_its_volume_from_a_dead_node(cluster, storage),
         crashes::an_agent_that_is_killed_in_any_step_leaks_nothing(cluster, storage),
         volumes::every_form_of_volume_works(cluster, storage),
         devices::pods_get_devices_in_both_ways(cluster),
     );
+    database::moves_back_when_its_node_is_fenced(&database).await;
     assert!(!storage.controller.log().contains("REFUSED SECOND ATTACHMENT"));
 }
 

@@ -1,5 +1,7 @@
 //! The rarer events in the life of a cluster.
 
+mod ec2;
+
 use std::{fs, process::Stdio, time::Duration};
 
 use trireme_tests::{cache, wait::until};

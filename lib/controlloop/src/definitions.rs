@@ -1,4 +1,4 @@
-//! Creates the CustomResourceDefinitions of the group `trireme.io`, or brings them up to date.
+//! Creates the CustomResourceDefinitions of the kinds that control loops bring along.
 
 use std::time::Duration;
 
@@ -9,19 +9,33 @@ use kube::{
 };
 use serde_json::json;
 use tokio::time::sleep;
-use trireme_controlloop::{
-    ControllerError,
-    error::{Doing, is_already_exists},
+
+use crate::{
+    error::{ControllerError, Doing, is_already_exists},
     meta::name,
 };
 
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
-/// Returns when that has succeeded. `yaml` is a list of definitions.
+fn parse(yaml: &'static str) -> Vec<CustomResourceDefinition> {
+    trireme_text::yaml::from_str(yaml).unwrap_or_else(|error| unreachable!("a built-in definition is invalid: {error}"))
+}
+
+/// For kinds that another program may have defined. Existing definitions stay as they are.
+pub async fn create_missing(client: &Client, yaml: &'static str) -> Result<(), ControllerError> {
+    let api: Api<CustomResourceDefinition> = Api::all(client.clone());
+    for definition in parse(yaml) {
+        let name = name(&definition.metadata);
+        if api.get_opt(name).await.doing(|| format!("reading the definition {name}"))?.is_none() {
+            api.create(&PostParams::default(), &definition).await.doing(|| format!("creating the definition {name}"))?;
+        }
+    }
+    Ok(())
+}
+
+/// Creates the definitions in the list `yaml`, or brings them up to date. Returns when that has succeeded.
 pub async fn install(client: &Client, yaml: &'static str) {
-    let definitions: Vec<CustomResourceDefinition> =
-        trireme_text::yaml::from_str(yaml).unwrap_or_else(|error| unreachable!("a built-in definition is invalid: {error}"));
-    for definition in definitions {
+    for definition in parse(yaml) {
         while let Err(error) = write(client, &definition).await {
             tracing::warn!(%error, "failed to define a kind of Trireme; retrying");
             sleep(RETRY_PAUSE).await;

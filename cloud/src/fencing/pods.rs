@@ -1,0 +1,61 @@
+//! Finds the nodes that have a pod whose replacement waits until the machine is off.
+
+use std::{collections::HashMap, sync::Arc};
+
+use k8s_openapi::api::apps::v1::{Deployment, ReplicaSet};
+use trireme_controlloop::{
+    Informer, ObjectKey,
+    meta::{controller_of, is_deleting, namespace},
+};
+use trireme_placement::pod_summary::PodSummary;
+
+use crate::context::{Cloud, is_workload, node_of};
+
+/// What the pods of one node mean for its fencing.
+#[derive(Debug, Default)]
+pub struct NodePods {
+    /// One that must not run twice, and could run elsewhere.
+    pub waiting: Option<ObjectKey>,
+    pub has_terminating: bool,
+}
+
+pub struct Owners {
+    replica_sets: Arc<Informer<ReplicaSet>>,
+    deployments: Arc<Informer<Deployment>>,
+}
+
+impl Owners {
+    pub async fn watch(cloud: &Cloud) -> Self {
+        let owners = Self { replica_sets: cloud.config.informers.get(), deployments: cloud.config.informers.get() };
+        tokio::join!(owners.replica_sets.synced(), owners.deployments.synced(), cloud.claims.synced());
+        owners
+    }
+
+    /// Visits every pod of the cluster.
+    pub fn survey<'a>(&self, cloud: &Cloud, nodes: impl Iterator<Item = &'a str>) -> HashMap<&'a str, NodePods> {
+        let mut by_node: HashMap<&str, NodePods> = nodes.map(|node| (node, NodePods::default())).collect();
+        for pod in cloud.pods.list() {
+            let Some(found) = node_of(&pod).and_then(|node| by_node.get_mut(node)) else { continue };
+            found.has_terminating |= is_deleting(&pod.metadata) && pod.metadata.deletion_grace_period_seconds != Some(0);
+            if found.waiting.is_none() && is_workload(&pod) && self.must_not_run_twice(&pod) && !cloud.has_local_volume(&pod) {
+                found.waiting = Some(ObjectKey::of(&*pod));
+            }
+        }
+        by_node
+    }
+
+    fn must_not_run_twice(&self, pod: &PodSummary) -> bool {
+        // Nothing would replace a pod without an owner.
+        let Some(owner) = controller_of(&pod.metadata) else { return false };
+        let has_volumes = pod.spec.as_ref().is_some_and(|spec| !spec.claims.0.is_empty()) || !pod.inline_disks().is_empty();
+        has_volumes || owner.kind == "StatefulSet" || self.strategy(pod).is_some_and(|strategy| strategy == "Recreate")
+    }
+
+    fn strategy(&self, pod: &PodSummary) -> Option<String> {
+        let key = |name: &str| ObjectKey::new(namespace(&pod.metadata), name);
+        let set = controller_of(&pod.metadata).filter(|owner| owner.kind == "ReplicaSet")?;
+        let set = self.replica_sets.get(&key(&set.name))?;
+        let deployment = self.deployments.get(&key(&controller_of(&set.metadata)?.name))?;
+        deployment.spec.as_ref()?.strategy.as_ref()?.type_.clone()
+    }
+}

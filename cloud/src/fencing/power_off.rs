@@ -1,0 +1,56 @@
+//! One attempt to power a node off, and to tell the cluster that it is.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::Node;
+use trireme_controlloop::{ControllerError, EventKind, meta::name};
+use trireme_placement::nodes::OUT_OF_SERVICE;
+
+use super::limits::{Obstacle, check_quorum};
+use crate::{
+    context::{Cloud, Voter},
+    node_edits::{add_taint, taint},
+    objects::fenced_by,
+    plugin::{Plugin, PluginError},
+};
+
+#[derive(Debug, thiserror::Error)]
+pub enum NotOff {
+    #[error("the plug-in says that it is still on")]
+    StillOn,
+    #[error(transparent)]
+    Plugin(#[from] PluginError),
+    #[error(transparent)]
+    Limit(#[from] Obstacle),
+    #[error(transparent)]
+    Api(#[from] ControllerError),
+}
+
+/// `also_fenced` has the nodes whose taint the cache may not show yet.
+pub async fn keeps_quorum(cloud: &Cloud, node: &Node, also_fenced: &[Arc<Node>]) -> Result<(), Obstacle> {
+    let masters = &cloud.config.masters;
+    let voters = masters.voters();
+    if !voters.iter().any(|voter| voter.runs_on(node)) {
+        return Ok(());
+    }
+    let mut off = cloud.nodes.list();
+    off.retain(|other| fenced_by(other).is_some());
+    let stays_on = |voter: &&Voter| !voter.runs_on(node) && !off.iter().chain(also_fenced).any(|other| voter.runs_on(other));
+    let answers = join_all(voters.iter().filter(stays_on).map(|voter| masters.answers(&voter.name))).await;
+    check_quorum(answers.into_iter().filter(|answers| *answers).count(), voters.len())
+}
+
+/// `node` is the Node as it was before the call. If it changes meanwhile, the machine may run again, and the taint is refused.
+pub async fn attempt(cloud: &Cloud, plugin: &Plugin, node: &Node) -> Result<(), NotOff> {
+    let name = name(&node.metadata);
+    keeps_quorum(cloud, node, &[]).await?;
+    let answer = plugin.power_off(name).await;
+    if !cloud.config.skips_confirmation && !answer? {
+        return Err(NotOff::StillOn);
+    }
+    add_taint(&cloud.config.client, node, taint(OUT_OF_SERVICE, Some("nodeshutdown"), "NoExecute")).await?;
+    tracing::info!(node = name, "the node is off; its pods and volumes move");
+    cloud.recorder.event(node, EventKind::Normal, "Fenced", "The machine is off. Its pods and volumes move to other nodes");
+    Ok(())
+}

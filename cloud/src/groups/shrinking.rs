@@ -1,0 +1,189 @@
+//! Chooses the machines to drain: those that have been idle for long enough, and those above a group's maximum.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
+
+use k8s_openapi::api::core::v1::Node;
+use tokio::time::Instant;
+use trireme_controlloop::{
+    EventKind, ObjectKey,
+    conditions::Finding,
+    meta::{annotation, controller_of, name, uid},
+};
+use trireme_placement::{
+    local_volumes,
+    nodes::{NodeTerm, is_ready},
+    pod_summary::PodSummary,
+    volumes::Volume,
+};
+use trireme_scheduler::{forecast::Forecast, node::NodeSpec};
+
+use super::group::Group;
+use crate::{
+    context::{Cloud, is_workload, node_of},
+    objects::Phase,
+};
+
+/// The annotations of Kubernetes' cluster autoscaler, which many charts set.
+const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
+/// Machines without pods go this many at a time. One with pods goes alone.
+const MAX_EMPTY_DRAINS: usize = 10;
+/// Each costs a search for all its pods.
+const MAX_TRIALS_PER_PASS: usize = 20;
+
+/// The pods that would have to move, by node.
+pub type Workloads = HashMap<String, Vec<Arc<PodSummary>>>;
+
+/// Visits every pod of the cluster.
+pub fn workloads(cloud: &Cloud, groups: &[Group]) -> Workloads {
+    let machines = groups.iter().flat_map(|group| &group.status.machines);
+    let mut by_node: Workloads = machines.map(|machine| (machine.name.clone(), Vec::new())).collect();
+    if !by_node.is_empty() {
+        for pod in cloud.pods.list().into_iter().filter(|pod| is_workload(pod)) {
+            if let Some(pods) = node_of(&pod).and_then(|node| by_node.get_mut(node)) {
+                pods.push(pod);
+            }
+        }
+    }
+    by_node
+}
+
+/// A machine that may be drained now, if its pods fit elsewhere.
+pub struct Candidate {
+    group: usize,
+    machine: String,
+    zone: String,
+}
+
+#[derive(Default)]
+pub struct Idleness {
+    since: HashMap<String, Instant>,
+}
+
+impl Idleness {
+    /// `is_calm` is false while a zone is lost. Then machines only go if their group is too large.
+    pub fn candidates(&mut self, cloud: &Cloud, groups: &mut [Group], workloads: &Workloads, is_calm: bool) -> Vec<Candidate> {
+        let before = std::mem::take(&mut self.since);
+        let mut candidates = Vec::new();
+        let mut kept_volumes = None;
+        for (position, group) in groups.iter_mut().enumerate() {
+            let (min, max) = group.bounds();
+            let size = group.staying().count();
+            if size <= min || group.provider.is_none() {
+                continue;
+            }
+            let idle_time = Duration::from_secs(group.object.spec.idle_seconds.into());
+            for machine in group.status.machines.iter().filter(|machine| machine.phase == Phase::Running) {
+                let Some((node, pods)) = cloud.node(&machine.name).zip(workloads.get(&machine.name)) else { continue };
+                if size <= max {
+                    if !is_calm || !is_ready(&node) || !is_idle(&node, pods, group.object.spec.idle_percent) {
+                        continue;
+                    }
+                    let since = before.get(&machine.name).copied().unwrap_or_else(Instant::now);
+                    self.since.insert(machine.name.clone(), since);
+                    if since.elapsed() < idle_time {
+                        continue;
+                    }
+                }
+                let volumes = kept_volumes.get_or_insert_with(|| cloud.volumes.list());
+                match obstacle(cloud, &node, pods, volumes) {
+                    None => {
+                        candidates.push(Candidate { group: position, machine: machine.name.clone(), zone: machine.zone.clone() })
+                    }
+                    Some(why) if size > max => {
+                        group.problem.get_or_insert(Finding::fails("Blocked", format!("{} stays: {why}", machine.name)));
+                    }
+                    Some(_) => {}
+                }
+            }
+        }
+        candidates
+    }
+
+    /// A machine that could not be vacated waits its idle time again, so that others get their turn.
+    fn restart(&mut self, machine: &str) {
+        self.since.remove(machine);
+    }
+}
+
+fn is_idle(node: &Node, pods: &[Arc<PodSummary>], percent: u32) -> bool {
+    let allocatable = NodeSpec::new(node).allocatable;
+    let is_below = |resource: &str, all_millis: i128| {
+        let requested: i128 = pods.iter().map(|pod| i128::from(pod.request_millis(resource))).sum();
+        requested * 100 < all_millis * i128::from(percent)
+    };
+    pods.is_empty()
+        || is_below("cpu", allocatable.cpu_milli.into()) && is_below("memory", i128::from(allocatable.memory_bytes) * 1000)
+}
+
+/// What would be lost with the machine.
+fn obstacle(cloud: &Cloud, node: &Node, pods: &[Arc<PodSummary>], volumes: &[Arc<Volume>]) -> Option<String> {
+    if annotation(&node.metadata, SCALE_DOWN_DISABLED) == Some("true") {
+        return Some(format!("it has the annotation {SCALE_DOWN_DISABLED}"));
+    }
+    if cloud.config.masters.voters().iter().any(|voter| voter.runs_on(node)) {
+        return Some("a master runs on it".to_owned());
+    }
+    if let Some(volume) = volumes.iter().find(|volume| is_on(volume, node)) {
+        return Some(format!("the volume {} is on its disk", name(&volume.metadata)));
+    }
+    pods.iter().find_map(|pod| match annotation(&pod.metadata, SAFE_TO_EVICT) {
+        Some("false") => Some(format!("the pod {} is not safe to evict", ObjectKey::of(&**pod))),
+        Some("true") => None,
+        _ => controller_of(&pod.metadata).is_none().then(|| format!("nothing would replace the pod {}", ObjectKey::of(&**pod))),
+    })
+}
+
+/// Whether the volume has been claimed, and only this node can reach it. It counts also while no pod uses it.
+fn is_on(volume: &Volume, node: &Node) -> bool {
+    let own_name = name(&node.metadata);
+    let Some(spec) = volume.spec.as_ref().filter(|spec| spec.claim_ref.is_some()) else { return false };
+    if let Some(owner) = volume.metadata.labels.as_ref().and_then(|labels| labels.get(local_volumes::NODE_LABEL)) {
+        return owner == own_name;
+    }
+    let mut terms = spec.node_affinity.iter().flat_map(|affinity| &affinity.required).flat_map(|all| &all.node_selector_terms);
+    terms.any(|term| {
+        let requirements = term.match_expressions.iter().chain(&term.match_fields).flatten();
+        let values: BTreeSet<&str> = requirements.flat_map(|one| one.values.iter().flatten()).map(String::as_str).collect();
+        values.contains(own_name) && NodeTerm::new(term).matches(own_name, &node.metadata.labels.clone().unwrap_or_default())
+    })
+}
+
+/// Starts to drain candidates whose pods fit elsewhere. The fullest zone of a group loses a machine first.
+pub fn shrink(
+    cloud: &Cloud,
+    groups: &mut [Group],
+    mut candidates: Vec<Candidate>,
+    (workloads, idleness): (&Workloads, &mut Idleness),
+    forecast: &mut Forecast,
+) {
+    let mut drains = 0;
+    for _ in 0..MAX_TRIALS_PER_PASS {
+        let order = |candidate: &Candidate| {
+            let pods = workloads[&candidate.machine].len();
+            (pods > 0, std::cmp::Reverse(groups[candidate.group].count_in(&candidate.zone)), pods)
+        };
+        let Some(best) = (0..candidates.len()).min_by_key(|position| order(&candidates[*position])) else { return };
+        let Candidate { group, machine, .. } = candidates.swap_remove(best);
+        let group = &mut groups[group];
+        let pods: Vec<&str> = workloads[&machine].iter().map(|pod| uid(&pod.metadata)).collect();
+        if drains >= if pods.is_empty() { MAX_EMPTY_DRAINS } else { 1 } {
+            return;
+        }
+        let (min, max) = group.bounds();
+        let size = group.staying().count();
+        // Above the maximum it goes even if its pods must wait for room. Their budgets still hold.
+        if size <= min || !forecast.vacate(&machine, &pods) && size <= max {
+            idleness.restart(&machine);
+            continue;
+        }
+        let why = if size > max { "the group is above its maximum, or is being deleted" } else { "it is idle" };
+        group.events.push((EventKind::Normal, "RemovingMachine", format!("Draining {machine}: {why}")));
+        group.set_phase(&machine, Phase::Draining, cloud.now());
+        drains += 1;
+    }
+}

@@ -1,0 +1,4 @@
+//! What `make test-clouds` runs.
+
+mod fence_agent;
+mod misbehaving;

@@ -1,0 +1,59 @@
+//! Tells the control loops about the masters, which are no objects of the API.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use anyhow::Result;
+use futures::future::BoxFuture;
+use jiff::SignedDuration;
+use tokio::time::timeout;
+use trireme_cloud::{Join, Voter};
+use trireme_consensus::{Consensus, GroupMember};
+use trireme_controllers::{Master, Masters};
+use trireme_machine::commands::token;
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone)]
+pub struct Voters {
+    pub consensus: Arc<Consensus>,
+    /// Whether `trireme init` or `join` has set up this machine.
+    pub is_managed: bool,
+}
+
+impl Voters {
+    fn members(&self) -> impl Iterator<Item = GroupMember> + use<> {
+        self.consensus.status().members.into_iter().filter(|member| member.voter)
+    }
+
+    pub fn for_controllers(self) -> Masters {
+        Masters(Arc::new(move || {
+            self.members().map(|voter| Master { name: voter.member.name, zone: voter.member.zone }).collect()
+        }))
+    }
+}
+
+impl trireme_cloud::Masters for Voters {
+    fn voters(&self) -> Vec<Voter> {
+        let address = |voter: &GroupMember| voter.member.address.parse::<SocketAddr>().ok().map(|address| address.ip());
+        self.members().map(|voter| Voter { address: address(&voter), name: voter.member.name }).collect()
+    }
+
+    fn answers(&self, name: &str) -> BoxFuture<'static, bool> {
+        let id = self.members().find(|voter| voter.member.name == name).map(|voter| voter.member_id);
+        let consensus = self.consensus.clone();
+        Box::pin(async move {
+            let Some(id) = id else { return false };
+            if id == consensus.member_id() {
+                return true;
+            }
+            // One that cannot take entries is no part of a quorum.
+            let status = timeout(ANSWER_TIMEOUT, consensus.peer_status(id)).await;
+            matches!(status, Ok(Ok(status)) if status.leader == Some(consensus.member_id()) && !status.no_space && !status.diverged)
+        })
+    }
+
+    fn invitation(&self, valid_for: SignedDuration) -> Result<Option<Join>> {
+        let invitation = self.is_managed.then(|| token::for_new_node(valid_for)).transpose()?;
+        Ok(invitation.map(|(master, token)| Join { master, token }))
+    }
+}
