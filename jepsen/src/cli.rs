@@ -79,7 +79,7 @@ struct RunArgs {
     /// Inject no faults.
     #[arg(long, conflicts_with = "faults")]
     no_faults: bool,
-    /// What clients do, separated by commas [default: all workloads that the store supports].
+    /// What clients do, separated by commas [default: all workloads that the store supports; with `smoke`, not `volumes`].
     #[arg(long, value_enum, value_delimiter = ',')]
     workloads: Vec<Workload>,
     /// The store to start.
@@ -204,6 +204,7 @@ impl RunArgs {
         if self.store == Store::Trireme {
             pools.push(Pool::Pods);
             pools.extend(workloads.contains(&Workload::Zones).then_some(Pool::Zones));
+            pools.extend(workloads.contains(&Workload::Volumes).then_some(Pool::Volumes));
             if has_fail_points(&software)? {
                 // With simulated power cuts, a member keeps unsynced data in memory. A full disk would lose this data, too, so
                 // the state engine cannot have both faults.
@@ -248,6 +249,8 @@ impl RunArgs {
         if workloads.is_empty() {
             workloads = Workload::value_variants().to_vec();
             workloads.retain(|workload| has_kubernetes || !workload.needs_kubernetes());
+            // One fencing would take most of its time.
+            workloads.retain(|workload| self.profile != Profile::Smoke || *workload != Workload::Volumes);
         }
         let seed = self.seed.unwrap_or_else(new_seed);
         let output = self.output.clone().unwrap_or_else(|| format!("trireme-jepsen-{seed}").into());

@@ -150,7 +150,7 @@ async fn round(
         pause: config.pause,
         stop: stop.clone(),
     };
-    let mut clients = start(&config.workloads, &shared);
+    let mut clients = start(&config.workloads, &shared, cluster);
     let context = FaultContext {
         cluster: cluster.clone(),
         changes: changes.clone(),
@@ -180,10 +180,11 @@ async fn round(
     Ok(findings)
 }
 
-fn start(workloads: &[Workload], round: &Round) -> JoinSet<(Workload, Result<()>)> {
+fn start(workloads: &[Workload], round: &Round, cluster: &Arc<Cluster>) -> JoinSet<(Workload, Result<()>)> {
     let mut clients = JoinSet::new();
     for workload in workloads.iter().copied() {
         let round = round.clone();
+        let cluster = cluster.clone();
         clients.spawn(async move {
             let done = match workload {
                 Workload::Registers => workloads::registers::run(round).await,
@@ -195,6 +196,7 @@ fn start(workloads: &[Workload], round: &Round) -> JoinSet<(Workload, Result<()>
                 Workload::ObjectWatches => workloads::object_watches::run(round).await,
                 Workload::Pods => workloads::pods::run(round).await,
                 Workload::Zones => workloads::zones::run(round).await,
+                Workload::Volumes => workloads::volumes::run(round, cluster).await,
             };
             (workload, done)
         });

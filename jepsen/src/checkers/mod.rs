@@ -13,6 +13,7 @@ mod pods;
 mod registers;
 mod sets;
 mod state;
+mod volumes;
 mod watches;
 mod zones;
 
@@ -28,8 +29,8 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     let by_answers: [Checker; 6] =
         [registers::findings, sets::findings, locks::findings, leases::findings, state::findings, availability::findings];
     // These need all changes of the store. They are recorded at the end of a round, before the members are compared.
-    let by_changes: [Checker; 5] =
-        [watches::findings, objects::findings, object_watches::findings, pods::findings, zones::findings];
+    let by_changes: [Checker; 6] =
+        [watches::findings, objects::findings, object_watches::findings, pods::findings, zones::findings, volumes::findings];
     let is_complete = records.iter().any(|record| matches!(record, Record::State { .. }));
     let checkers = by_answers.iter().chain(by_changes.iter().filter(|_| is_complete));
     checkers.flat_map(|check| check(records)).collect()

@@ -62,7 +62,11 @@ pub fn member(shape: &Shape, layout: &Layout, members: &[Member], member: &Membe
             ("--snapshot-entries", shape.snapshot_entries.to_string()),
             ("--kept-entries", shape.kept_entries.to_string()),
         ]);
-        return [master.arguments(), log].concat();
+        let mut arguments = [master.arguments(), log].concat();
+        if shape.pools.contains(&Pool::Volumes) {
+            arguments.extend(["--provider-dir".into(), layout.providers().into()]);
+        }
+        return arguments;
     }
     flags([
         ("--name", member.name.clone()),

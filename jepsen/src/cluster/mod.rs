@@ -62,6 +62,7 @@ const FAKE_TIME_LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 pub struct Node {
     pub name: String,
     pub zone: String,
+    pub pool: Pool,
     pub process: Process,
     pub machine: Option<Machine>,
 }
@@ -327,7 +328,7 @@ fn prepare_node(
         namespace: machine.as_ref().map(|machine| machine.namespace.clone()),
     };
     let process = Process::new(name.clone(), layout.process_log(&name), launch);
-    Ok(Node { zone, process, machine, name })
+    Ok(Node { zone, pool, process, machine, name })
 }
 
 /// The zone of a node that this program has started.

@@ -8,6 +8,7 @@ const LABEL: &str = "pool";
 pub enum Pool {
     Pods,
     Zones,
+    Volumes,
 }
 
 impl Pool {
@@ -15,6 +16,7 @@ impl Pool {
         match self {
             Self::Pods => "pods",
             Self::Zones => "zones",
+            Self::Volumes => "volumes",
         }
     }
 

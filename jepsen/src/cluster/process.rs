@@ -7,6 +7,7 @@ use std::{
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
     process::{Child, ChildStdin, Command, ExitStatus, Stdio},
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
@@ -54,6 +55,8 @@ pub struct Process {
     log: PathBuf,
     launch: Mutex<Launch>,
     running: Mutex<Option<Running>>,
+    /// Its machine has no power, so nothing starts it.
+    is_off: AtomicBool,
 }
 
 struct Running {
@@ -82,7 +85,7 @@ impl Death {
 impl Process {
     /// A process that has not been started. Its output goes to `log`.
     pub fn new(name: String, log: PathBuf, launch: Launch) -> Self {
-        Self { name, log, launch: Mutex::new(launch), running: Mutex::new(None) }
+        Self { name, log, launch: Mutex::new(launch), running: Mutex::new(None), is_off: AtomicBool::new(false) }
     }
 
     /// Changes how the process is started the next time.
@@ -104,7 +107,7 @@ impl Process {
     /// When it cannot be started.
     pub fn start(&self, fail_points: FailPoints) -> Result<()> {
         let mut running = self.running.lock();
-        if running.is_some() {
+        if running.is_some() || self.is_off.load(Ordering::SeqCst) {
             return Ok(());
         }
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
@@ -195,6 +198,23 @@ impl Process {
         Ok(())
     }
 
+    /// Kills the process. Until [`Self::switch_on`], the end of a fault does not start it.
+    pub fn switch_off(&self) {
+        self.is_off.store(true, Ordering::SeqCst);
+        if let Some(mut running) = self.running.lock().take() {
+            // It may have ended already.
+            let _ = running.child.kill();
+            let _ = running.child.wait();
+        }
+    }
+
+    /// # Errors
+    /// When it cannot be started.
+    pub fn switch_on(&self) -> Result<()> {
+        self.is_off.store(false, Ordering::SeqCst);
+        self.start(FailPoints::None)
+    }
+
     /// Fails if the process was started and has ended without a signal from us.
     ///
     /// # Errors
@@ -227,11 +247,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        if let Some(mut running) = self.running.lock().take() {
-            // It may have ended already.
-            let _ = running.child.kill();
-            let _ = running.child.wait();
-        }
+        self.switch_off();
     }
 }
 

@@ -8,6 +8,7 @@ pub mod pairs;
 pub mod pods;
 pub mod registers;
 pub mod sets;
+pub mod volumes;
 pub mod watches;
 pub mod zones;
 
@@ -57,12 +58,14 @@ pub enum Workload {
     Pods,
     /// Drain nodes in two zones at once, under a Deployment with a disruption budget and a StatefulSet.
     Zones,
+    /// Freeze the nodes of a StatefulSet, and power them off through a provider that is slow or fails.
+    Volumes,
 }
 
 impl Workload {
     /// Whether it uses the Kubernetes API, which etcd does not have.
     pub fn needs_kubernetes(self) -> bool {
-        matches!(self, Self::Objects | Self::ObjectWatches | Self::Pods | Self::Zones)
+        matches!(self, Self::Objects | Self::ObjectWatches | Self::Pods | Self::Zones | Self::Volumes)
     }
 }
 

@@ -47,7 +47,8 @@ fn pods(app: &str) -> Value {
     })
 }
 
-fn zone_api(master: &Client, kind: &str, plural: &str) -> Api<DynamicObject> {
+/// A kind of the group `trireme.io`.
+pub(super) fn own_api(master: &Client, kind: &str, plural: &str) -> Api<DynamicObject> {
     let kind = GroupVersionKind::gvk("trireme.io", "v1alpha1", kind);
     Api::all_with(master.clone(), &ApiResource::from_gvk_with_plural(&kind, plural))
 }
@@ -61,12 +62,12 @@ pub async fn prepare(master: &Client, node_count: usize) -> Result<()> {
         "apiVersion": "trireme.io/v1alpha1", "kind": "ZonePolicy", "metadata": { "name": "default" }, "spec": { "settleSeconds": 0 },
     }));
     soon("all zones are healthy", || async {
-        zone_api(master, "ZonePolicy", "zonepolicies").patch("default", &PatchParams::apply("jepsen"), &policy).await?;
+        own_api(master, "ZonePolicy", "zonepolicies").patch("default", &PatchParams::apply("jepsen"), &policy).await?;
         let nodes = Api::<Node>::all(master.clone());
         for node in nodes.list(&ListParams::default()).await? {
             nodes.uncordon(&node.name_any()).await?;
         }
-        let zones = zone_api(master, "Zone", "zones").list(&ListParams::default()).await?;
+        let zones = own_api(master, "Zone", "zones").list(&ListParams::default()).await?;
         let states: Vec<&Value> = zones.iter().map(|zone| &zone.data["status"]).collect();
         let ready: u64 = states.iter().filter_map(|status| status["readyNodes"].as_u64()).sum();
         let is_healthy = ready == node_count as u64 && states.iter().all(|status| status["state"] == "Healthy");
