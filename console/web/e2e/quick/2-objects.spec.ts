@@ -100,3 +100,11 @@ test("names, values, events and logs stay text, and a Secret is hidden until ask
   await button(page, "Show password").click();
   await expect(page.getByText("correct-horse")).toBeVisible();
 });
+
+test("machine groups and member clusters are listed with their state", async ({ admin: page }) => {
+  const navigation = page.getByRole("navigation", { name: "Pages" });
+  await navigation.getByRole("link", { name: "MachineGroups" }).click();
+  await expect(page.getByRole("row", { name: /workers/ })).toContainText("the provider missing does not exist");
+  await navigation.getByRole("link", { name: "MemberClusters" }).click();
+  await expect(page.getByRole("row", { name: /west/ })).toContainText("Unreachable");
+});

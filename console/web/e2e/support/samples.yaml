@@ -90,3 +90,13 @@ spec:
       image: demo:1
       resources:
         requests: { cpu: "4000" }
+---
+apiVersion: trireme.io/v1alpha1
+kind: MachineGroup
+metadata: { name: workers }
+spec: { provider: missing, zones: [zone-a], max: 5, capacity: { cpu: 1, memory: 1Gi } }
+---
+apiVersion: trireme.io/v1alpha1
+kind: MemberCluster
+metadata: { name: west }
+spec: { server: "https://127.0.0.1:1", secretName: missing }

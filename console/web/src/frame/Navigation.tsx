@@ -21,6 +21,8 @@ const COMMON_RESOURCES = {
   Cluster: ["nodes", "namespaces", "events"],
   Workloads: ["pods", "deployments.apps", "statefulsets.apps", "jobs.batch"],
   Resources: ["services", "ingresses.networking.k8s.io", "configmaps", "secrets", "persistentvolumeclaims"],
+  Machines: ["machinegroups.trireme.io", "providers.trireme.io"],
+  Federation: ["memberclusters.trireme.io", "placements.trireme.io"],
 };
 
 function useGroups(): Record<string, Entry[]> {
@@ -53,6 +55,8 @@ function useGroups(): Record<string, Entry[]> {
     Cluster: [...zones, ...lists(COMMON_RESOURCES.Cluster)],
     Workloads: [{ title: "Overview", address: inNamespace("/workloads", namespace) }, ...lists(COMMON_RESOURCES.Workloads)],
     Resources: [...lists(COMMON_RESOURCES.Resources), { title: "All kinds", address: "/kinds" }],
+    Machines: lists(COMMON_RESOURCES.Machines),
+    Federation: lists(COMMON_RESOURCES.Federation),
   };
 }
 
