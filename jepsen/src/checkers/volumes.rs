@@ -59,13 +59,14 @@ impl Past {
         let volume = change.name.to_owned();
         let pod = change.object.clone().or_else(|| change.previous())?;
         let node = pod["spec"]["nodeName"].as_str()?.to_owned();
-        if ["Succeeded", "Failed"].contains(&pod["status"]["phase"].as_str().unwrap_or_default()) {
+        let phase = &pod["status"]["phase"];
+        if phase == "Succeeded" || pod["status"]["containerStatuses"][0]["state"]["terminated"].is_object() {
             self.bound.remove(&volume);
             self.writers.remove(&(volume, node));
             return None;
         }
-        // Its node may not know that.
-        if change.object.is_none() {
+        // A controller has ended it. Its node may not know that.
+        if change.object.is_none() || phase == "Failed" {
             self.bound.remove(&volume);
             return None;
         }
@@ -94,6 +95,7 @@ mod tests {
         for (step, revision) in steps.iter().zip(2..) {
             records.push(match *step {
                 "ended" => change("core/pods", "writer-0", revision, pod("a", "Succeeded"), pod("a", "Running")),
+                "collected" => change("core/pods", "writer-0", revision, pod("a", "Failed"), pod("a", "Running")),
                 "removed" => change("core/pods", "writer-0", revision, None, pod("a", "Running")),
                 power => {
                     let Record::Change(mut event) = change_of_key("round-1/power/a", revision, Some(json!(0)), None) else {
@@ -110,6 +112,7 @@ mod tests {
 
     #[test]
     fn a_volume_moves_only_from_a_node_that_has_ended_its_pod_or_was_off() {
+        assert!(is_found(&["collected", "removed"]), "only the node can say that a pod has ended");
         assert!(is_found(&["removed"]) && is_found(&["1 off", "2 on", "removed"]));
         assert!(is_found(&["1 off", "2 on", "1 off", "removed"]), "a late record counts for nothing");
         assert!(!is_found(&["ended", "removed"]) && !is_found(&["1 off", "removed"]) && !is_found(&["1 off", "removed", "2 on"]));

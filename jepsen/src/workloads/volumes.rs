@@ -40,8 +40,8 @@ pub const WRITER: &str = "writer";
 pub const POWER_KEYS: &str = "power/";
 const PROVIDER: &str = "jepsen";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Longer than the masters wait for a heartbeat.
-const FREEZE_SECONDS: Range<u64> = 14..22;
+/// Longer than the masters wait for a heartbeat. Each new leader waits anew.
+const FREEZE_SECONDS: Range<u64> = 14..45;
 const POWER_OFF_MILLIS: Range<u64> = 0..6000;
 const OFF_TIME: Duration = Duration::from_secs(3);
 
@@ -69,7 +69,7 @@ pub async fn run(round: Round, cluster: Arc<Cluster>) -> Result<()> {
         let random = round.random(&node.name);
         Switch { round: &round, cluster: &cluster, node, folder: folder.clone(), random, changes: 0 }.run()
     });
-    tokio::try_join!(try_join_all(switches.collect::<Vec<_>>()), freeze_agents(&round, &nodes)).map(drop)
+    tokio::try_join!(try_join_all(switches.collect::<Vec<_>>()), freeze_agents(&round, &nodes, &folder)).map(drop)
 }
 
 async fn create_objects(round: &Round, folder: &Path) -> Result<()> {
@@ -104,13 +104,18 @@ async fn has_writer(round: &Round, master: &Client, node: &str) -> Result<bool> 
     Ok(!timeout(ANSWER_TIMEOUT, round.api::<Pod>(master).list(&selected)).await??.items.is_empty())
 }
 
-async fn freeze_agents(round: &Round, nodes: &[&cluster::Node]) -> Result<()> {
+async fn freeze_agents(round: &Round, nodes: &[&cluster::Node], folder: &Path) -> Result<()> {
     let mut random = round.random("volumes");
     while round.stop.run_until_cancelled(sleep(OFF_TIME)).await.is_some() {
         let Some((node, master)) = nodes.choose(&mut random).zip(round.kubernetes.choose(&mut random)) else { break };
         if has_writer(round, master, &node.name).await.unwrap_or(false) {
             node.process.signal(Signal::SIGSTOP)?;
-            round.stop.run_until_cancelled(sleep(Duration::from_secs(random.random_range(FREEZE_SECONDS)))).await;
+            let until_off = async {
+                while !folder.join(format!("{}.off", node.name)).exists() {
+                    sleep(POLL_INTERVAL).await;
+                }
+            };
+            round.stop.run_until_cancelled(timeout(Duration::from_secs(random.random_range(FREEZE_SECONDS)), until_off)).await;
             node.process.signal(Signal::SIGCONT)?;
         }
     }
