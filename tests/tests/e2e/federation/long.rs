@@ -49,6 +49,12 @@ kind: Widget
 metadata: {name: w, namespace: shop}
 spec: {replicas: 8, extra: here}
 ";
+const BY_ROOM: &str = "
+apiVersion: trireme.io/v1alpha1
+kind: Placement
+metadata: {name: roomy}
+spec: {objects: [{apiVersion: apps/v1, kind: Deployment, namespace: default, name: roomy}], replicas: ByFreeRoom}
+";
 
 #[tokio::test]
 #[ignore = "needs root and Kubernetes"]
@@ -69,6 +75,14 @@ async fn kubernetes_is_a_member_like_any_other() {
     kubectl.until_shows("deployment/web", "{.status.readyReplicas}/{.status.replicas}", "4/8").await;
     real.until("get serviceimport/web --output=jsonpath={.spec.ips[0]}", |address| address.starts_with("10.200.0.")).await;
 
+    // These pods run in the host until they are placed.
+    kubectl.line("create deployment roomy --image none --replicas 6");
+    kubectl.until_shows("deployment/roomy", REPLICAS, "6/6").await;
+    kubectl.apply(BY_ROOM);
+    own.kubectl().until_shows("deployment/roomy", REPLICAS, "6/6").await;
+    kubectl.until("get pods --output name", str::is_empty).await;
+    assert_eq!(real.line("get pods --selector app=roomy --output name"), "");
+
     kubectl.line("create namespace shop");
     kubectl.apply(WIDGETS);
     kubectl.line("wait --for condition=Established crd/widgets.example.com");
@@ -87,7 +101,7 @@ async fn kubernetes_is_a_member_like_any_other() {
     real.until("get jobs,pods --namespace shop --output name", str::is_empty).await;
 
     // Its defaults and its controllers start no fight over the copies.
-    kubectl.until_shows("placements", "{.items[*].status.conditions[0].reason}", "Placed Placed").await;
+    kubectl.until_shows("placements", "{.items[*].status.conditions[0].reason}", "Placed Placed Placed").await;
     let copies = || versions(&real, "deployments,services,secrets,widgets,serviceimports,serviceexports,endpointslices");
     let before = copies();
     sleep(Duration::from_secs(5)).await;
