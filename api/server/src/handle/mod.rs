@@ -97,7 +97,8 @@ impl ApiServer {
         if !self.first_catch_up.is_done() && connection.origin == Origin::Client && matches!(route, Route::Resource(_)) {
             // Such a read needs no leader.
             let reads_cache = request.method() == Method::GET && query.non_empty("resourceVersion").is_some() && self.is_ready();
-            if !reads_cache {
+            // A master with corrupt data never catches up, and has an answer of its own.
+            if !reads_cache && self.objects.store().check_serving().is_ok() {
                 Box::pin(self.first_catch_up.admit()).await?;
             }
         }
