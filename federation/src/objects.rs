@@ -43,7 +43,7 @@ pub struct MemberSpec {
 #[serde(default)]
 pub struct MemberStatus {
     pub conditions: Vec<Condition>,
-    /// The kinds of which it may have copies. By this, a new leader finds those that no Placement names any more.
+    /// The kinds of which it may have copies. By this, a new leader finds those that Placements no longer name.
     pub kinds: Vec<RecordedKind>,
 }
 

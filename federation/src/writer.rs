@@ -202,7 +202,7 @@ impl Writer {
         let ObjectKey { namespace, name } = ObjectKey::of(wanted);
         let api = api_of(&self.client, resource, &namespace);
         if annotation(&current.metadata, CREATED).is_some() {
-            // The fields of a `create` have another owner than those of an apply, and no apply could remove them. kubectl mends
+            // The fields of a `create` have another owner than those of an apply, and no apply could remove them. kubectl repairs
             // that in the same way when an object moves to server-side apply.
             let mut whole = api.get(&name).await?.metadata;
             if whole.uid == current.metadata.uid && own_created_fields(&mut whole) {

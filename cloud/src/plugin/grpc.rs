@@ -10,10 +10,7 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-use super::{
-    MAX_ANSWER_BYTES,
-    messages::{Answer, Operation, Request},
-};
+use super::messages::{Answer, MAX_ANSWER_BYTES, Operation, Request};
 use crate::objects::Settings;
 
 /// Connects at the first call, and again after the plug-in has restarted.

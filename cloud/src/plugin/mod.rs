@@ -20,8 +20,6 @@ use tonic::transport::Channel;
 use self::messages::{Answer, Ingress, LoadBalancer, Machine, OFF, Operation, Request};
 use crate::objects::{ProviderSpec, Settings};
 
-/// Enough for 50,000 machines.
-const MAX_ANSWER_BYTES: usize = 16 << 20;
 const MAX_MESSAGE_CHARS: usize = 500;
 /// A shorter line of a secret, such as `}`, is also a part of most other texts.
 const MIN_HIDDEN_CHARS: usize = 3;
@@ -130,7 +128,7 @@ mod tests {
         let path = folder.join("fence_test");
         std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o700)).unwrap();
-        let secrets = Settings::from([("password".to_owned(), "s3\"cret\n".to_owned())]);
+        let secrets = Settings::from([("password".to_owned(), "s3\"kret\n".to_owned())]);
         Plugin::new(&ProviderSpec { timeout_seconds: 2, ..spec }, secrets, folder).unwrap()
     }
 
@@ -143,7 +141,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let cases = [
             ("cat >&2; exit 3", r#""password":"[hidden]\n""#),
-            ("printf 'wrong password\\ns3\"cret' >&2; exit 1", "wrong password [hidden]"),
+            ("printf 'wrong password\\ns3\"kret' >&2; exit 1", "wrong password [hidden]"),
             ("echo hello", "is not the JSON of an answer"),
             ("yes", "more than 16 MiB"),
             (r#"echo '{"machines": [{"name": "a"}, {"name": "a"}]}'"#, "two machines are called a"),
@@ -153,7 +151,7 @@ mod tests {
         ];
         for (script, expected) in cases {
             let error = executable(folder.path(), script).list_machines().await.unwrap_err().to_string();
-            assert!(error.contains(expected) && !error.contains("cret") && !error.contains('\n'), "{script}: {error}");
+            assert!(error.contains(expected) && !error.contains("kret") && !error.contains('\n'), "{script}: {error}");
         }
     }
 

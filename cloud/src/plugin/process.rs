@@ -15,10 +15,7 @@ use tokio::{
     process::Command,
 };
 
-use super::{
-    MAX_ANSWER_BYTES,
-    messages::{Answer, Operation, Request},
-};
+use super::messages::{Answer, MAX_ANSWER_BYTES, Operation, Request};
 
 /// Kills the program and its children when a call is given up.
 struct ProcessGroup(Option<Pid>);

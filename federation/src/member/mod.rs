@@ -3,7 +3,10 @@
 mod contact;
 mod copies;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::Arc,
+};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::{sync::Notify, time::Instant};
@@ -44,18 +47,13 @@ fn update(federation: &Arc<Federation>, contacts: &mut Contacts) {
     let mut new = Vec::new();
     for cluster in federation.clusters.list() {
         let name = name(&cluster.metadata).to_owned();
-        if !members.contains_key(&name) {
+        if let Entry::Vacant(entry) = members.entry(name.clone()) {
             let health =
                 conditions::find(&cluster.status.conditions, READY).map_or(Health::New, |ready| Health::named(&ready.reason));
             let since = Mutex::new(Instant::now());
-            let member = Arc::new(Member {
-                name: name.clone(),
-                id: Mutex::default(),
-                health: Mutex::new(health),
-                session: RwLock::default(),
-                since,
-            });
-            members.insert(name, member.clone());
+            let member =
+                Arc::new(Member { name, id: Mutex::default(), health: Mutex::new(health), session: RwLock::default(), since });
+            entry.insert(member.clone());
             new.push((member, cluster));
         }
     }

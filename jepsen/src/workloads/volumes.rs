@@ -40,7 +40,7 @@ pub const WRITER: &str = "writer";
 pub const POWER_KEYS: &str = "power/";
 const PROVIDER: &str = "jepsen";
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Longer than the masters wait for a heartbeat. Each new leader waits anew.
+/// Longer than the masters wait for a heartbeat. Each new leader waits again.
 const FREEZE_SECONDS: Range<u64> = 14..45;
 const POWER_OFF_MILLIS: Range<u64> = 0..6000;
 const OFF_TIME: Duration = Duration::from_secs(3);

@@ -4,7 +4,7 @@ use std::{path::Path, process::Command};
 
 use anyhow::{Context, Result};
 
-use crate::{packages, process, workspace};
+use crate::{process, workspace};
 
 const PYTHON_PACKAGES: &str = include_str!("../python-packages.txt");
 /// The extra `server` would bring what all of AWS needs.
@@ -48,9 +48,8 @@ pub fn install_traefik() -> Result<()> {
     install_from_conda(&micromamba, &workspace::cache()?.join("traefik"), "traefik=3")
 }
 
-/// kube-apiserver and kube-controller-manager. etcd comes from apt.
+/// kube-apiserver and kube-controller-manager.
 pub fn install_kubernetes() -> Result<()> {
-    packages::provide_program("etcd", "etcd-server")?;
     let micromamba = process::find_program("micromamba").context("Kubernetes comes from conda-forge; install micromamba")?;
     install_from_conda(&micromamba, &workspace::cache()?.join("kubernetes"), "kubernetes-server")
 }

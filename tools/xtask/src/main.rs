@@ -89,7 +89,7 @@ fn main() -> ExitCode {
         Task::Images(args) => images::run(&args),
         Task::FenceAgents => packages::provide_file("/usr/sbin/fence_dummy", "fence-agents"),
         Task::Kubelet => kubelet::run(),
-        Task::Kubernetes => clients::install_kubernetes(),
+        Task::Kubernetes => packages::provide_program("etcd", "etcd-server").and_then(|_| clients::install_kubernetes()),
         Task::Moto => clients::install_moto(),
         Task::Traefik => clients::install_traefik(),
         Task::Released => released::run(),
