@@ -14,6 +14,7 @@ use crate::{
     pod::PodInfo,
     reservation::Reservation,
     schedule::Decision,
+    tallies::KeptTallies,
 };
 
 /// Asks a running scheduler for a copy of its view.
@@ -58,6 +59,7 @@ pub struct Forecast {
     pending: Vec<Arc<PodInfo>>,
     /// The pods that DaemonSets would start on a new node.
     daemons: Vec<PodInfo>,
+    tallies: KeptTallies,
     rng: StdRng,
 }
 
@@ -70,7 +72,7 @@ impl Forecast {
             let size = (pod.requests.cpu_milli, pod.requests.memory_bytes);
             (Reverse(pod.priority), Reverse(size), pod.controller.clone(), Arc::clone(&pod.uid))
         });
-        Self { cluster, pending, daemons: Vec::new(), rng: StdRng::seed_from_u64(0) }
+        Self { cluster, pending, daemons: Vec::new(), tallies: KeptTallies::default(), rng: StdRng::seed_from_u64(0) }
     }
 
     /// Each needs a name, a uid and its DaemonSet as the controller.
@@ -170,7 +172,7 @@ impl Forecast {
 
     /// Tries the nodes of `open` from the last one. Takes out those that no pod with the same needs will fit.
     fn place(&mut self, pod: &Arc<PodInfo>, open: &mut Vec<NodeIndex>) -> Option<Reservation> {
-        let node = first_fit(pod, &self.cluster, open)?;
+        let node = first_fit(pod, &self.cluster, &mut self.tallies, open)?;
         Reservation::of(pod, Decision::Node(node), &mut self.cluster, &mut self.rng).ok()
     }
 
@@ -207,18 +209,20 @@ fn is_twin(one: &PodInfo, other: &PodInfo) -> bool {
         && !other.has_volumes()
 }
 
-fn first_fit(pod: &PodInfo, cluster: &Cluster, open: &mut Vec<NodeIndex>) -> Option<Arc<str>> {
+fn first_fit(pod: &Arc<PodInfo>, cluster: &Cluster, tallies: &mut KeptTallies, open: &mut Vec<NodeIndex>) -> Option<Arc<str>> {
     if open.is_empty() {
         return None;
     }
-    let filters = Filters::new(pod, cluster);
+    let filters = Filters::without_tallied(pod, cluster);
     if filters.claim_obstacle().is_some() || filters.devices.is_err() {
         return None;
     }
+    let tallies = tallies.of(pod, cluster);
     for position in (0..open.len()).rev() {
+        let passes_tallies = || tallies.check(&tallies.cells(open[position])).is_ok();
         let with_room = cluster.node(open[position]).filter(|(node, spec)| check_alone(pod, node, spec, cluster).is_ok());
         match with_room {
-            Some((node, spec)) if filters.check(node, spec).is_ok() => return Some(Arc::clone(&node.name)),
+            Some((node, spec)) if passes_tallies() && filters.check(node, spec).is_ok() => return Some(Arc::clone(&node.name)),
             Some(_) => {}
             None => _ = open.swap_remove(position),
         }

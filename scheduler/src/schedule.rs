@@ -20,7 +20,7 @@ use crate::{
     tallies::{
         Tallies,
         domains::{DomainCache, Domains},
-        rule::rules,
+        rule::filter_rules,
     },
 };
 
@@ -164,8 +164,7 @@ impl ScheduleAlgorithm {
         if waits_for_victims(pod, cluster, diagnosis) {
             return Err("not eligible due to a terminating pod on the nominated node.".to_owned());
         }
-        let filters = rules(pod, cluster).into_iter().filter(|rule| rule.effect.is_filter()).collect();
-        let mut tallies = Tallies::new(filters, pod, cluster, &mut self.domains);
+        let mut tallies = Tallies::new(filter_rules(pod, cluster), pod, cluster, &mut self.domains);
         VictimSearch::among(diagnosis.preemptible.iter().copied(), cluster).find_plan(pod, &mut tallies, cluster)
     }
 }

@@ -38,12 +38,21 @@ pub struct Filters<'a> {
 impl<'a> Filters<'a> {
     pub fn new(pod: &'a PodInfo, cluster: &'a Cluster) -> Self {
         Self {
+            spread: SpreadFilter::new(pod, cluster),
+            affinity: pod.profile.runs(Plugin::InterPodAffinity).then(|| AffinityFilter::new(pod, cluster)),
+            ..Self::without_tallied(pod, cluster)
+        }
+    }
+
+    /// For a caller that checks spreading and inter-pod affinity with tallies. Preparing those two visits all nodes.
+    pub(crate) fn without_tallied(pod: &'a PodInfo, cluster: &'a Cluster) -> Self {
+        Self {
             pod,
             cluster,
             devices: DeviceFilter::new(pod, cluster.devices()),
             volumes: VolumeFilter::new(pod, &cluster.storage),
-            spread: SpreadFilter::new(pod, cluster),
-            affinity: pod.profile.runs(Plugin::InterPodAffinity).then(|| AffinityFilter::new(pod, cluster)),
+            spread: SpreadFilter::default(),
+            affinity: None,
         }
     }
 

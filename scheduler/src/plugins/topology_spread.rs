@@ -30,6 +30,7 @@ struct HardConstraint<'a> {
 }
 
 /// The hard constraints of one pod, evaluated against the assigned pods.
+#[derive(Default)]
 pub struct SpreadFilter<'a> {
     constraints: Vec<HardConstraint<'a>>,
 }

@@ -98,12 +98,10 @@ impl Ranking {
         self.devices = devices;
         let mut changed = std::mem::take(&mut self.unsearched);
         for (node, change) in cluster.journal.since(self.position) {
-            let affects_other_nodes = match change {
-                Change::Assigned(other) => self.tallies.count(other, *node, 1, pod, cluster),
-                Change::Unassigned(other) => self.tallies.count(other, *node, -1, pod, cluster),
-                Change::Devices if self.devices.is_none() => continue,
-                Change::Nominations | Change::Devices => false,
-            };
+            if matches!(change, Change::Devices) && self.devices.is_none() {
+                continue;
+            }
+            let affects_other_nodes = self.tallies.follow(change, *node, pod, cluster);
             changed.push(*node);
             self.search.take_if(|_| affects_other_nodes);
         }

@@ -2,8 +2,9 @@
 //! assigning a pod changes a few numbers, and checking a node reads a few.
 
 pub mod domains;
+mod kept;
 pub mod rule;
 mod set;
 pub mod tally;
 
-pub use self::set::Tallies;
+pub use self::{kept::KeptTallies, set::Tallies};

@@ -67,6 +67,11 @@ impl Rule {
     }
 }
 
+/// The rules that can reject a node.
+pub fn filter_rules(pod: &PodInfo, cluster: &Cluster) -> Vec<Rule> {
+    rules(pod, cluster).into_iter().filter(|rule| rule.effect.is_filter()).collect()
+}
+
 /// The pod's filters in Kubernetes' order, then its scores.
 pub fn rules(pod: &PodInfo, cluster: &Cluster) -> Vec<Rule> {
     let mut rules = Vec::new();

@@ -5,7 +5,7 @@ use super::{
     rule::{Effect, Rule},
     tally::{Cell, Tally},
 };
-use crate::{cluster::Cluster, node::NodeIndex, pod::PodInfo, rejection::Rejection};
+use crate::{cluster::Cluster, journal::Change, node::NodeIndex, pod::PodInfo, rejection::Rejection};
 
 #[derive(Debug)]
 pub struct Tallies(pub Vec<Tally>);
@@ -30,6 +30,15 @@ impl Tallies {
             }
         }
         affects_filter
+    }
+
+    /// Applies an entry of the cluster's journal. Returns whether a filter counts it.
+    pub(crate) fn follow(&mut self, change: &Change, node: NodeIndex, subject: &PodInfo, cluster: &Cluster) -> bool {
+        match change {
+            Change::Assigned(pod) => self.count(pod, node, 1, subject, cluster),
+            Change::Unassigned(pod) => self.count(pod, node, -1, subject, cluster),
+            Change::Nominations | Change::Devices => false,
+        }
     }
 
     /// The node's cell in each tally.

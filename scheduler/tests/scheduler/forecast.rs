@@ -49,10 +49,13 @@ fn spread() -> Value {
         "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": {"app": "web"}}}]})
 }
 
+fn apart(app: &str) -> Value {
+    json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [
+        {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": app}}}]}}})
+}
+
 #[test]
 fn machines_are_added_only_where_pods_would_fit() {
-    let apart = json!({"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [
-        {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "web"}}}]}}});
     let cases = [
         ("evenly over the zones", pods(20, "1", json!({})), 99, "abca"),
         ("up to the limit", pods(20, "1", json!({})), 2, "ab"),
@@ -60,7 +63,7 @@ fn machines_are_added_only_where_pods_would_fit() {
         ("none for a pod that is too large", pods(2, "5", json!({})), 99, ""),
         ("none for a label that they lack", pods(2, "1", json!({"nodeSelector": {"gpu": "yes"}})), 99, ""),
         ("in the pod's zone", pods(5, "1", json!({"nodeSelector": {"topology.kubernetes.io/zone": "c"}})), 99, "cc"),
-        ("one for each pod with anti-affinity", pods(4, "1m", apart), 99, "abc"),
+        ("one for each pod with anti-affinity", pods(4, "1m", apart("web")), 99, "abc"),
     ];
     for (name, pods, limit, expected) in cases {
         assert_eq!(grow(forecast(&[json!({"name": "old", "zone": "a"})], &[pods]), limit), expected, "{name}");
@@ -72,6 +75,12 @@ fn a_spread_gets_a_machine_only_in_the_full_zone() {
     let nodes = ZONES.map(|zone| json!({"name": zone, "zone": zone}));
     let filler = json!({"name": "filler", "node": "b", "requests": {"cpu": "4"}});
     assert_eq!(grow(forecast(&nodes, &[filler, pods(9, "1", spread())]), 99), "b");
+}
+
+#[test]
+fn pods_of_one_size_with_different_rules_are_counted_apart() {
+    let group = |app: &str| json!({"name": app, "copies": 3, "owner": app, "labels": {"app": app}, "spec": apart(app)});
+    assert_eq!(grow(forecast(&[json!({"name": "old", "zone": "a"})], &[group("db"), group("web")]), 99), "ab");
 }
 
 #[test]
