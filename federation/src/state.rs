@@ -69,6 +69,7 @@ pub struct Division {
     pub given: Shares,
     /// Until when they may move.
     pub deadline: Instant,
+    pub is_by_room: bool,
 }
 
 pub struct Federation {

@@ -55,10 +55,12 @@ impl Divided<'_> {
         // A new leader goes on from the copies.
         let (last_wanted, mut before) = previous.map_or((&current, current.clone()), |last| (&last.wanted, last.given.clone()));
         before.retain(|name, _| self.members.iter().any(|member| member.name == *name));
+        let is_by_room = self.rule.replicas == Replicas::ByFreeRoom;
+        let was_by_room = previous.is_none_or(|last| last.is_by_room);
         let wanted = match self.rule.replicas {
             Replicas::ByFreeRoom if previous.is_none() && !is_complete => return None,
             // Room changes all the time, and pods must not follow it.
-            Replicas::ByFreeRoom if self.still_fits(last_wanted) => last_wanted.clone(),
+            Replicas::ByFreeRoom if was_by_room && self.still_fits(last_wanted) => last_wanted.clone(),
             Replicas::ByFreeRoom => divide(self.total, &self.rooms(&ready)?, &self.key.to_string()),
             Replicas::ByWeight | Replicas::Copied => divide(self.total, &self.weights(), &self.key.to_string()),
         };
@@ -70,7 +72,7 @@ impl Divided<'_> {
             _ => now + MOVE_TIME,
         };
         let given = if now < deadline { without_gap(&wanted, &before, &ready) } else { wanted.clone() };
-        Some(Division { wanted, given, deadline })
+        Some(Division { wanted, given, deadline, is_by_room })
     }
 
     fn still_fits(&self, shares: &Shares) -> bool {

@@ -82,6 +82,10 @@ async fn kubernetes_is_a_member_like_any_other() {
     own.kubectl().until_shows("deployment/roomy", REPLICAS, "6/6").await;
     kubectl.until("get pods --output name", str::is_empty).await;
     assert_eq!(real.line("get pods --selector app=roomy --output name"), "");
+    for (division, share) in [("ByWeight", "3"), ("ByFreeRoom", "0")] {
+        kubectl.line(&format!(r#"patch placement/roomy --type merge --patch {{"spec":{{"replicas":"{division}"}}}}"#));
+        real.until_shows("deployment/roomy", "{.spec.replicas}", share).await;
+    }
 
     kubectl.line("create namespace shop");
     kubectl.apply(WIDGETS);
