@@ -38,10 +38,15 @@ pub enum LogFormat {
     Json,
 }
 
+/// A level that names kube's client decides about all its lines.
+fn filter(level: &str) -> Result<EnvFilter> {
+    let filter = EnvFilter::try_new(level).with_context(|| format!("`{level}` is not a log filter"))?;
+    Ok(if level.contains("kube_client") { filter } else { filter.add_directive(QUIET_CLIENT.parse()?) })
+}
+
 /// Starts logging for the whole process.
 pub fn start(args: &LogArgs) -> Result<()> {
-    let filter = EnvFilter::try_new(&args.log_level).with_context(|| format!("`{}` is not a log filter", args.log_level))?;
-    let filter = filter.add_directive(QUIET_CLIENT.parse()?);
+    let filter = filter(&args.log_level)?;
     let writer = match &args.log_file {
         None => BoxMakeWriter::new(std::io::stderr),
         Some(path) => {
@@ -79,5 +84,22 @@ impl LogArgs {
     pub fn to_stderr() -> Self {
         let spans = SpanArgs { tracing_endpoint: None, tracing_ratio: spans::DEFAULT_RATIO };
         Self { log_format: LogFormat::Human, log_level: DEFAULT_FILTER.to_owned(), log_file: None, spans }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::{Level, enabled, subscriber::with_default};
+
+    use super::*;
+
+    #[test]
+    fn failed_requests_of_the_client_are_logged_only_if_the_level_names_it() {
+        for (level, expected) in [("debug", false), ("info,kube_client=warn", true), ("kube_client::client::builder=error", true)]
+        {
+            let subscriber = tracing_subscriber::registry().with(filter(level).unwrap());
+            let is_logged = with_default(subscriber, || enabled!(target: "kube_client::client::builder", Level::ERROR));
+            assert_eq!(is_logged, expected, "{level}");
+        }
     }
 }
