@@ -1,13 +1,17 @@
 //! What a local cluster consists of. `trireme up` decides it once and saves it in the cluster's folder for later starts.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+mod addresses;
+mod planning;
 
-use anyhow::{Context, Result, bail, ensure};
+use std::net::{IpAddr, SocketAddr};
+
+use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use trireme_containers::choice::RuntimeChoice;
 use trireme_primitives::member::MemberId;
 use trireme_transport::certificates::{Lifetime, write_private};
 
+pub use self::addresses::{MAX_MASTERS, MAX_NODES};
 use crate::{api_switches::ApiSwitches, layout::Layout};
 
 /// The version of `cluster.yaml` that this binary writes, and the newest that it reads.
@@ -113,49 +117,10 @@ pub struct ClusterOptions {
 
 /// The length of the prefix of the cluster's id that distinguishes the clusters of one machine.
 const SHORT_ID_CHARS: usize = 8;
-/// How far a master's peer port is above its API port.
-const PEER_PORT_OFFSET: u16 = 100;
-/// How far the ports of node agents are above the base, where all processes share loopback.
-const AGENT_PORT_OFFSET: u16 = 200;
 /// How far the port of a master's etcd API is above its API port.
 const ETCD_PORT_OFFSET: u16 = 300;
-/// The last byte of the first and the last address of Services of type LoadBalancer. Nodes and masters have lower ones.
-const FIRST_LOAD_BALANCER: u8 = 200;
-const LAST_LOAD_BALANCER: u8 = 250;
-/// As many masters and nodes as fit between the port ranges.
-pub const MAX_MASTERS: usize = 9;
-pub const MAX_NODES: usize = 99;
 
 impl ClusterSpec {
-    /// A new cluster, with the masters and nodes spread evenly over the zones.
-    pub fn new(options: &ClusterOptions, cluster_id: String, subnet: u8) -> Self {
-        let zone = |index: usize| options.zones[index % options.zones.len()].clone();
-        let masters = (0..options.masters).map(|index| {
-            let (api, peer) = master_sockets(options.network, subnet, options.port_base, index);
-            MasterSpec { name: format!("master-{}", index + 1), zone: zone(index), api, peer, member_id: None }
-        });
-        let nodes = (0..options.nodes).map(|index| {
-            let (address, port) = node_socket(options.network, subnet, options.port_base, index);
-            NodeSpec { name: format!("node-{}", index + 1), zone: zone(index), address, port, on_demand: None }
-        });
-        Self {
-            format: FORMAT,
-            cluster_id,
-            port_base: options.port_base,
-            runtime: options.runtime,
-            network: options.network,
-            subnet,
-            node_grace_seconds: options.node_grace_seconds,
-            certificate_lifetime: options.certificate_lifetime,
-            disabled: options.disabled.clone(),
-            api_switches: options.api_switches.clone(),
-            encrypt_pods: options.encrypt_pods,
-            node_capacity: Some(options.node_capacity.clone().unwrap_or_default()),
-            masters: masters.collect(),
-            nodes: nodes.collect(),
-        }
-    }
-
     /// Reads the cluster in a folder. `None` when there is none.
     pub fn load(layout: &Layout) -> Result<Option<Self>> {
         let path = layout.spec();
@@ -210,24 +175,6 @@ impl ClusterSpec {
         write_private(&layout.spec(), trireme_text::yaml::to_string(self)?.as_bytes())
     }
 
-    /// The address of the balancer over all masters.
-    pub fn balancer(&self) -> SocketAddr {
-        SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), self.port_base)
-    }
-
-    /// The host's own address on the bridge between the namespaces.
-    pub fn bridge_address(&self) -> IpAddr {
-        host(self.subnet, 1)
-    }
-
-    /// The addresses of Services of type LoadBalancer: a part of the subnet between the namespaces, so that this machine reaches
-    /// them. `None` if the nodes have no namespaces of their own.
-    pub fn load_balancer_pool(&self) -> Option<String> {
-        let first = host(self.subnet, FIRST_LOAD_BALANCER);
-        let last = host(self.subnet, LAST_LOAD_BALANCER);
-        (self.network != NetworkMode::Shared).then(|| format!("{first}-{last}"))
-    }
-
     /// Part of the names of network interfaces and namespaces, unique on this machine.
     pub fn short_id(&self) -> &str {
         &self.cluster_id[..SHORT_ID_CHARS]
@@ -236,89 +183,6 @@ impl ClusterSpec {
     /// The bridge between the namespaces.
     pub fn bridge_name(&self) -> String {
         format!("tri{}", self.short_id())
-    }
-
-    /// Where node agents reach the masters, those in `zone` first.
-    ///
-    /// The balancer comes last. It also knows masters that are added later.
-    pub fn masters_seen_by(&self, zone: &str) -> Vec<SocketAddr> {
-        let mut masters: Vec<&MasterSpec> = self.masters.iter().collect();
-        masters.sort_by_key(|master| master.zone != zone);
-        let masters = masters.into_iter().map(|master| self.master_api_for_nodes(master));
-        masters.chain(self.balancers().pop()).collect()
-    }
-
-    /// Where the balancer listens: on loopback and, if nodes have their own namespaces, on the bridge.
-    pub fn balancers(&self) -> Vec<SocketAddr> {
-        let on_bridge = (self.network != NetworkMode::Shared).then(|| SocketAddr::new(self.bridge_address(), self.port_base));
-        std::iter::once(self.balancer()).chain(on_bridge).collect()
-    }
-
-    /// Plans another master. By default, its name has the next number, and its zone is the one with the fewest masters.
-    ///
-    /// # Errors
-    /// When all ports for masters are in use, or the name is taken or invalid.
-    pub fn new_master(&self, name: Option<&str>, zone: Option<&str>) -> Result<MasterSpec> {
-        let masters: Vec<(&str, &str)> = self.masters.iter().map(|master| (&*master.name, &*master.zone)).collect();
-        let (name, zone) = self.name_and_zone("master", &masters, name, zone)?;
-        // The ports of removed masters are reused last.
-        let slots = (self.masters.len()..MAX_MASTERS).chain(0..self.masters.len());
-        let mut sockets = slots.map(|slot| master_sockets(self.network, self.subnet, self.port_base, slot));
-        let free = |peer: SocketAddr| !self.masters.iter().any(|master| master.peer == peer);
-        let (api, peer) = sockets
-            .find(|(_, peer)| free(*peer))
-            .with_context(|| format!("a local cluster has at most {MAX_MASTERS} masters; remove one first"))?;
-        Ok(MasterSpec { name, zone, api, peer, member_id: None })
-    }
-
-    /// As [`ClusterSpec::new_master`], for a node.
-    ///
-    /// # Errors
-    /// When all addresses for nodes are in use, or the name is taken or invalid.
-    pub fn new_node(&self, name: Option<&str>, zone: Option<&str>) -> Result<NodeSpec> {
-        let nodes: Vec<(&str, &str)> = self.nodes.iter().map(|node| (&*node.name, &*node.zone)).collect();
-        let (name, zone) = self.name_and_zone("node", &nodes, name, zone)?;
-        let mut sockets = (0..MAX_NODES).map(|slot| node_socket(self.network, self.subnet, self.port_base, slot));
-        let free = sockets.find(|socket| self.nodes.iter().all(|node| (node.address, node.port) != *socket));
-        let (address, port) = free.with_context(|| format!("a local cluster has at most {MAX_NODES} nodes; remove one first"))?;
-        Ok(NodeSpec { name, zone, address, port, on_demand: None })
-    }
-
-    /// # Errors
-    /// When there is no such node, or the cluster could not do without it.
-    pub fn without_node(&self, name: &str) -> Result<Self> {
-        let mut spec = self.clone();
-        spec.nodes.retain(|node| node.name != name);
-        ensure!(spec.nodes.len() < self.nodes.len(), "this cluster has no node `{name}`");
-        // Its masters would start with another range of pods.
-        ensure!(!spec.nodes.is_empty() || self.network != NetworkMode::Shared, "{name} is the last node");
-        Ok(spec)
-    }
-
-    /// Checks or chooses both for a new process. `others` has the names and zones of those of its `kind`.
-    fn name_and_zone(
-        &self,
-        kind: &str,
-        others: &[(&str, &str)],
-        name: Option<&str>,
-        zone: Option<&str>,
-    ) -> Result<(String, String)> {
-        let number = |name: &str| name.strip_prefix(kind)?.strip_prefix('-')?.parse::<usize>().ok();
-        let next = 1 + others.iter().filter_map(|(name, _)| number(name)).max().unwrap_or(0);
-        let name = name.map_or_else(|| format!("{kind}-{next}"), str::to_owned);
-        let wrong = trireme_primitives::names::is_dns1123_label(&name);
-        ensure!(wrong.is_empty(), "`{name}` is not a {kind}'s name: {}", wrong.join("; "));
-        ensure!(!self.process_names().any(|process| process == name), "this cluster has a process `{name}` already");
-        ensure!(!self.zones().contains(&name.as_str()), "`{name}` is not a {kind}'s name: a zone is called so");
-        let count_in = |zone: &&str| others.iter().filter(|(_, own)| own == zone).count();
-        let zone = zone.or_else(|| self.zones().into_iter().min_by_key(count_in)).unwrap_or("zone-a").to_owned();
-        ensure!(
-            !zone.is_empty()
-                && trireme_primitives::names::is_label_value(&zone).is_empty()
-                && !self.process_names().any(|one| one == zone),
-            "`{zone}` is not a zone's name: it must be a label value, and no process's name"
-        );
-        Ok((name, zone))
     }
 
     /// The zones that have masters or nodes, in the order in which the user named them.
@@ -331,23 +195,6 @@ impl ClusterSpec {
             }
         }
         zones
-    }
-
-    /// Where node agents reach this master: over the bridge if they have their own namespaces.
-    pub fn master_api_for_nodes(&self, master: &MasterSpec) -> SocketAddr {
-        match self.network {
-            NetworkMode::Nodes => SocketAddr::new(self.bridge_address(), master.api.port()),
-            NetworkMode::Shared | NetworkMode::Masters => master.api,
-        }
-    }
-
-    /// Where this master serves the etcd API. If the masters share an address, each has its own port.
-    pub fn etcd_address(&self, master: &MasterSpec) -> SocketAddr {
-        let port = match self.network {
-            NetworkMode::Masters => 2379,
-            NetworkMode::Shared | NetworkMode::Nodes => master.api.port() + ETCD_PORT_OFFSET,
-        };
-        SocketAddr::new(master.api.ip(), port)
     }
 
     /// The processes that `name` refers to: one master or node, or all of a zone.
@@ -377,38 +224,11 @@ impl ClusterSpec {
     }
 }
 
-/// Where the master in `slot` serves the API and its peers.
-fn master_sockets(network: NetworkMode, subnet: u8, port_base: u16, slot: usize) -> (SocketAddr, SocketAddr) {
-    match network {
-        NetworkMode::Masters => {
-            let address = host(subnet, 101 + slot as u8);
-            (SocketAddr::new(address, 6443), SocketAddr::new(address, 2380))
-        }
-        NetworkMode::Shared | NetworkMode::Nodes => {
-            let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
-            let port = port_base + 1 + slot as u16;
-            (SocketAddr::new(loopback, port), SocketAddr::new(loopback, port + PEER_PORT_OFFSET))
-        }
-    }
-}
-
-/// The address and the port of the node in `slot`.
-fn node_socket(network: NetworkMode, subnet: u8, port_base: u16, slot: usize) -> (IpAddr, u16) {
-    match network {
-        NetworkMode::Shared => (IpAddr::V4(Ipv4Addr::LOCALHOST), port_base + AGENT_PORT_OFFSET + 1 + slot as u16),
-        NetworkMode::Nodes | NetworkMode::Masters => (host(subnet, 2 + slot as u8), 10250),
-    }
-}
-
-fn host(subnet: u8, last: u8) -> IpAddr {
-    IpAddr::V4(Ipv4Addr::new(100, 64, subnet, last))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn options(network: NetworkMode) -> ClusterOptions {
+    pub(super) fn options(network: NetworkMode) -> ClusterOptions {
         ClusterOptions {
             masters: 3,
             nodes: 4,
@@ -431,40 +251,6 @@ mod tests {
         let zones: Vec<&str> = spec.nodes.iter().map(|node| node.zone.as_str()).collect();
         assert_eq!(zones, ["zone-a", "zone-b", "zone-c", "zone-a"]);
         assert_eq!(spec.masters[2].zone, "zone-c");
-    }
-
-    #[test]
-    fn every_socket_of_a_cluster_has_its_own_address() {
-        for network in [NetworkMode::Shared, NetworkMode::Nodes, NetworkMode::Masters] {
-            let spec = ClusterSpec::new(&options(network), "0123456789".into(), 7);
-            let mut sockets: Vec<SocketAddr> = vec![spec.balancer()];
-            sockets.extend(spec.masters.iter().flat_map(|master| [master.api, master.peer, spec.etcd_address(master)]));
-            sockets.extend(spec.nodes.iter().map(|node| SocketAddr::new(node.address, node.port)));
-            let all = sockets.len();
-            sockets.sort();
-            sockets.dedup();
-            assert_eq!(sockets.len(), all, "{network:?}");
-        }
-    }
-
-    #[test]
-    fn a_new_master_gets_a_free_name_zone_and_port() {
-        let mut spec = ClusterSpec::new(&options(NetworkMode::Shared), "0123456789".into(), 0);
-        let port = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port);
-        let fourth = spec.new_master(None, None).unwrap();
-        assert_eq!((fourth.name.as_str(), fourth.zone.as_str(), fourth.peer), ("master-4", "zone-a", port(6547)));
-        spec.masters.push(fourth);
-        spec.masters.remove(1);
-        let fifth = spec.new_master(None, Some("zone-c")).unwrap();
-        assert_eq!((fifth.name.as_str(), fifth.zone.as_str(), fifth.api), ("master-5", "zone-c", port(6448)));
-        assert_eq!(spec.new_master(None, None).unwrap().zone, "zone-b");
-        for taken in ["master-1", "node-2", "zone-a", "Upper"] {
-            assert!(spec.new_master(Some(taken), None).is_err(), "{taken}");
-        }
-        while spec.masters.len() < MAX_MASTERS {
-            spec.masters.push(spec.new_master(None, None).unwrap());
-        }
-        assert!(spec.new_master(None, None).unwrap_err().to_string().contains("at most 9 masters"));
     }
 
     #[test]
