@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::{sync::Semaphore, task};
+use tokio_util::task::AbortOnDropHandle;
 
 pub struct Turns(Arc<Semaphore>);
 
@@ -23,7 +24,8 @@ impl Turns {
             let _turn = turns.acquire().await;
             task::yield_now().await;
         });
-        let _ = turn.await;
+        // A caller that gives up leaves the queue.
+        let _ = AbortOnDropHandle::new(turn).await;
     }
 }
 
