@@ -96,7 +96,10 @@ impl Changes {
 
 /// A watch goes on after a compaction. Without the changes in between, every checker would report writes as lost.
 fn check_none_is_missing(known: Revision, first_read: Option<Revision>) -> Result<()> {
-    ensure!(first_read == Some(known + 1), "the changes after revision {known} were compacted before they were recorded");
+    ensure!(
+        first_read == Some(known + 1),
+        "a watch lacks the change after revision {known}: the store has skipped it, or compacted it before it was recorded"
+    );
     Ok(())
 }
 
