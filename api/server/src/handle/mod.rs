@@ -102,9 +102,6 @@ impl ApiServer {
                 Box::pin(self.first_catch_up.admit()).await?;
             }
         }
-        if connection.node_name().is_some() && query.flag("watch") {
-            Box::pin(self.limits.start_watch_of_node()).await?;
-        }
         let proof = console::proof(&connection, &request);
         let (mut parts, body) = request.into_parts();
         let context = self.access.admit_caller(connection, &mut parts, &route, &query, trail).await?;

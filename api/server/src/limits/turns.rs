@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use tokio::{sync::Semaphore, task};
-use tokio_util::task::AbortOnDropHandle;
 
 pub struct Turns(Arc<Semaphore>);
 
@@ -24,8 +23,7 @@ impl Turns {
             let _turn = turns.acquire().await;
             task::yield_now().await;
         });
-        // A caller that gives up leaves the queue.
-        let _ = AbortOnDropHandle::new(turn).await;
+        let _ = turn.await;
     }
 }
 
