@@ -1,6 +1,5 @@
 //! Which requests a FlowSchema matches.
 
-use serde::Deserialize;
 use serde_json::Value;
 use trireme_schema::json::Json;
 
@@ -23,21 +22,18 @@ enum Subject {
 }
 
 /// An entry of `resourceRules` or `nonResourceRules`.
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
 struct Requests {
     verbs: Vec<String>,
     api_groups: Vec<String>,
     resources: Vec<String>,
     namespaces: Vec<String>,
     cluster_scope: bool,
-    #[serde(rename = "nonResourceURLs")]
     paths: Vec<String>,
 }
 
 impl Rule {
     pub fn new(rule: &Value) -> Self {
-        let requests = |field: &str| Vec::deserialize(&rule[field]).unwrap_or_default();
+        let requests = |field: &str| rule[field].items().iter().map(Requests::new).collect();
         Self {
             subjects: rule["subjects"].items().iter().map(Subject::new).collect(),
             resources: requests("resourceRules"),
@@ -74,6 +70,18 @@ impl Subject {
 }
 
 impl Requests {
+    fn new(entry: &Value) -> Self {
+        let list = |field: &str| entry[field].texts().map(str::to_owned).collect();
+        Self {
+            verbs: list("verbs"),
+            api_groups: list("apiGroups"),
+            resources: list("resources"),
+            namespaces: list("namespaces"),
+            cluster_scope: entry["clusterScope"].flag(),
+            paths: list("nonResourceURLs"),
+        }
+    }
+
     fn matches(&self, request: &Attributes<'_>) -> bool {
         let has = |list: &[String], name: &str| list.iter().any(|listed| listed == "*" || listed == name);
         if !has(&self.verbs, request.verb) {

@@ -85,6 +85,13 @@ async fn a_schema_acts_once_its_level_exists_and_never_on_administrators() {
     server.until_metric(rejected).await;
     server.until_metric(r#"apiserver_flowcontrol_nominal_limit_seats{priority_level="node-heartbeats"} 600"#).await;
 
+    // Such a rule is stored with `namespaces: null`.
+    let cluster_wide = json!({ "verbs": ["list"], "apiGroups": [""], "resources": ["pods"], "clusterScope": true });
+    let changed = jail(json!({ "kind": "User", "user": { "name": "ann" } }), ("resourceRules", cluster_wide));
+    assert_eq!(server.patch(&schema, "merge", &changed).await.code, 200);
+    assert_eq!(get(&server, &ann, "/api/v1/pods").await.code, 429);
+    assert_eq!(get(&server, &ann, "/api/v1/namespaces/default/pods").await.code, 200);
+
     let paths = json!({ "verbs": ["*"], "nonResourceURLs": ["/apis/*"] });
     let changed = jail(json!({ "kind": "Group", "group": { "name": "system:authenticated" } }), ("nonResourceRules", paths));
     assert_eq!(server.patch(&schema, "merge", &changed).await.code, 200);
