@@ -77,6 +77,13 @@ pub async fn answer(
     notes.labels = RequestLabels::new(if is_apply && action.verb() == "patch" { "apply" } else { action.verb() }, &path);
     notes.labels.dry_run = if call.query.non_empty("dryRun").is_some() { "All" } else { "" };
 
+    let place_of_list = match (action, call.context.node_name()) {
+        (Action::Watch, Some(_)) => Box::pin(server.limits.node_feeds.start_watch()).await.map(|()| None)?,
+        (Action::List, Some(_)) if accepted.is_outline => {
+            Some(Box::pin(server.limits.node_feeds.start_outline_list(&resource)).await?)
+        }
+        _ => None,
+    };
     let seat = call.wait_for_seat().await?;
     let _in_flight = server.metrics.begin(action.verb());
     let options = call.response_options(accepted, include, server.objects.now());
@@ -115,7 +122,8 @@ pub async fn answer(
         answer = socket.serve(&server.limits, &server.shutdown, answer, accepted.encoding)?;
     }
     let response = respond::respond(server.limits.work_pool(), answer, &options).await?;
-    Ok(if seats_of_list.is_some() { response.map(|body| body::keeping(body, seats_of_list)) } else { response })
+    let kept = [place_of_list, seats_of_list];
+    Ok(if kept.iter().any(Option::is_some) { response.map(|body| body::keeping(body, kept)) } else { response })
 }
 
 fn as_outlines(accepted: Accepted, action: Action, resource: &Resource) -> Result<Accepted, Status> {

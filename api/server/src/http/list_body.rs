@@ -19,7 +19,10 @@ use super::{
     response_options::ResponseOptions,
     table,
 };
-use crate::{limits::work_pool::WorkPool, objects::form};
+use crate::{
+    limits::{caller_class::CallerClass, work_pool::WorkPool},
+    objects::form,
+};
 
 /// The size of the objects that are encoded at a time.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -80,13 +83,20 @@ impl ListBody {
         body::stream(stream::unfold((self, pool), move |(mut list, pool)| async move {
             let is_copied = list.options.accepted.form == Form::Full && list.compression.is_none();
             let (piece, list) = if is_copied {
-                pool.take_turn().await;
+                if !list.is_paced_already() {
+                    pool.take_turn().await;
+                }
                 (list.next_piece(), list)
             } else {
                 pool.run(list.options.class, move || (list.next_piece(), list)).await
             };
             piece.map(|piece| (piece, (list, pool)))
         }))
+    }
+
+    /// Only few such lists are sent at a time (`limits/node_feeds.rs`).
+    fn is_paced_already(&self) -> bool {
+        self.options.accepted.is_outline && self.options.class == CallerClass::Nodes
     }
 
     /// The next bytes to send; `None` at the end.

@@ -2,10 +2,17 @@
 
 pub mod caller_class;
 pub mod lane;
+pub mod node_feeds;
 pub mod seats;
+pub mod sending;
 mod state;
 pub mod stream_limit;
 pub mod turns;
 pub mod work_pool;
 
 pub use state::Limits;
+
+/// Half of the cores, which is also how many threads the async runtime has.
+fn threads() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)
+}

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use trireme_kinds::status::Status;
 
 use super::{
+    node_feeds::NodeFeeds,
     stream_limit::{OpenStreams, STREAMS, StreamPermit, WATCHES},
-    turns::Turns,
     work_pool::WorkPool,
 };
 
@@ -14,8 +14,7 @@ pub struct Limits {
     streams: Arc<OpenStreams>,
     watches: Arc<OpenStreams>,
     work_pool: Arc<WorkPool>,
-    /// For handshakes, and for the watches that nodes start. After a failure, thousands come at once.
-    pub connecting: Turns,
+    pub node_feeds: NodeFeeds,
 }
 
 impl Default for Limits {
@@ -24,7 +23,7 @@ impl Default for Limits {
             streams: OpenStreams::new(STREAMS),
             watches: OpenStreams::new(WATCHES),
             work_pool: Arc::default(),
-            connecting: Turns::default(),
+            node_feeds: NodeFeeds::default(),
         }
     }
 }

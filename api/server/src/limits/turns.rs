@@ -3,18 +3,16 @@
 use std::sync::Arc;
 
 use tokio::{sync::Semaphore, task};
+use tokio_util::task::AbortOnDropHandle;
 
 pub struct Turns(Arc<Semaphore>);
 
-impl Default for Turns {
-    /// One for each thread of the async runtime.
-    fn default() -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Self(Arc::new(Semaphore::new(cores.div_ceil(2))))
-    }
-}
-
 impl Turns {
+    /// `steps` is how many are taken in one round of all other tasks, for each thread of the async runtime.
+    pub fn per_thread(steps: usize) -> Self {
+        Self(Arc::new(Semaphore::new(steps * super::threads())))
+    }
+
     /// Waits until the caller may take its next step on the async runtime. Only a few do so before all other tasks run again.
     pub async fn take(&self) {
         let turns = self.0.clone();
@@ -23,7 +21,8 @@ impl Turns {
             let _turn = turns.acquire().await;
             task::yield_now().await;
         });
-        let _ = turn.await;
+        // A caller that gives up leaves the queue.
+        let _ = AbortOnDropHandle::new(turn).await;
     }
 }
 
@@ -33,7 +32,7 @@ mod tests {
 
     #[tokio::test]
     async fn other_tasks_run_between_the_steps_of_many_lists() {
-        let turns = Arc::new(Turns::default());
+        let turns = Arc::new(Turns::per_thread(1));
         let lists: Vec<_> =
             (0..2000).map(|_| turns.clone()).map(|turns| tokio::spawn(async move { turns.take().await })).collect();
         let mut own_turns = 0;

@@ -57,13 +57,12 @@ pub struct WorkPool {
 
 impl Default for WorkPool {
     fn default() -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
         // One class gets at most half of the cores, so that the other classes and the store can always run.
-        let threads = |class| (class, Arc::new(Semaphore::new(cores.div_ceil(2))));
+        let threads = |class| (class, Arc::new(Semaphore::new(super::threads())));
         Self {
             threads: CallerClass::ALL.map(threads).into(),
             starts: CallerClass::ALL.map(threads).into(),
-            turns: Turns::default(),
+            turns: Turns::per_thread(1),
         }
     }
 }

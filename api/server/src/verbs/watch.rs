@@ -213,6 +213,9 @@ impl Session {
                 () = &mut self.end => self.is_finished = true,
                 delivery = self.subscription.next() => {
                     self.add(delivery);
+                    if self.outlined.is_some() {
+                        Box::pin(self.server.limits.node_feeds.take_turn_for_outlines()).await;
+                    }
                     self.must_rest = self.add_waiting();
                 }
                 () = &mut self.next_bookmark, if self.bookmarks == Bookmarks::Allowed => self.add_bookmark(),

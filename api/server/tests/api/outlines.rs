@@ -1,12 +1,20 @@
 //! The outlines of Nodes and EndpointSlices, which every node lists and watches.
 
-use futures::StreamExt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, future, stream::FuturesUnordered};
+use http::Request;
+use http_body_util::Empty;
 use k8s_openapi::api::{core::v1::Node, discovery::v1::EndpointSlice};
 use kube::{
     Api,
     api::{ListParams, WatchEvent, WatchParams},
 };
 use serde_json::{Value, json};
+use tokio::time::timeout;
+use tower::ServiceExt;
+use trireme_apiserver::RequestContext;
 use trireme_controlloop::client::with_outlines;
 
 use crate::support::{TestServer, WatchStream};
@@ -109,4 +117,33 @@ async fn other_kinds_verbs_and_forms_have_no_outlines() {
         assert!(refused.code == 400 && String::from_utf8_lossy(&refused.body).contains("is only supported"), "{path}");
     }
     assert_eq!(server.get(&format!("/api/v1/pods?{OUTLINE}")).await.message(), why);
+}
+
+#[tokio::test]
+async fn a_list_of_outlines_has_no_pages() {
+    let server = TestServer::start().await;
+    for name in ["a", "b", "c"] {
+        assert_eq!(server.post(NODES, &json!({ "metadata": { "name": name } })).await.code, 201);
+    }
+    let list = server.get(&format!("{NODES}?limit=1&{OUTLINE}")).await.json();
+    assert_eq!((list["items"].as_array().unwrap().len(), &list["metadata"]["continue"]), (3, &Value::Null));
+}
+
+#[tokio::test]
+async fn lists_of_outlines_that_nodes_do_not_read_hold_up_only_other_such_lists() {
+    let server = TestServer::start().await;
+    let node = server.api.service(RequestContext::authenticated("system:node:a", ["system:nodes".to_owned()]));
+    let ask = |path: String| node.clone().oneshot(Request::get(path).body(Empty::<Bytes>::new()).unwrap());
+    let mut lists: FuturesUnordered<_> = (0..2000).map(|_| ask(format!("{NODES}?{OUTLINE}"))).collect();
+    let mut unread = Vec::new();
+    while let Ok(Some(Ok(answer))) = timeout(Duration::from_millis(500), lists.next()).await {
+        unread.push(answer);
+    }
+    assert!(!lists.is_empty(), "all lists are sent at once");
+
+    for path in [NODES.to_owned(), format!("/apis/discovery.k8s.io/v1/endpointslices?{OUTLINE}")] {
+        assert_eq!(ask(path).await.unwrap().status(), 200);
+    }
+    drop(unread);
+    assert!(lists.all(|answer| future::ready(answer.unwrap().status() == 200)).await);
 }

@@ -15,13 +15,12 @@ use super::{
     metrics::SchemaMetrics,
     queues::{Claim, Entry, Queues},
 };
+use crate::limits::sending::Sending;
 
 const UID_HEADERS: [HeaderName; 2] =
     [HeaderName::from_static("x-kubernetes-pf-flowschema-uid"), HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid")];
 /// As in Kubernetes.
 const LIST_BYTES_PER_SEAT: u64 = 100_000;
-/// How long a list keeps its seats while a slow client reads it.
-const SENDING_LIMIT: Duration = Duration::from_secs(10);
 /// How long a request keeps its seat while it waits for another server.
 const PATIENCE: Duration = Duration::from_millis(500);
 
@@ -157,7 +156,7 @@ impl Seat {
     ///
     /// # Errors
     /// 429 when that takes too long.
-    pub async fn admit_list(self, size_bytes: impl FnOnce() -> usize) -> Result<Option<oneshot::Sender<()>>, Status> {
+    pub async fn admit_list(self, size_bytes: impl FnOnce() -> usize) -> Result<Option<Sending>, Status> {
         let Some(mut held) = self.0 else { return Ok(None) };
         // Kubernetes' limit is 15% of the level. A flow can also run four lists at a time.
         let most = (held.claim.level.nominal_seats * 15).div_ceil(100).min(held.claim.flow_seats / 4);
@@ -169,12 +168,7 @@ impl Seat {
         held.claim.seats = seats;
         let waiting = held.flow.class.queues.lock().enlarge(&held.claim, 1);
         held.wait(Some(waiting)).await?;
-        let (sending, sent) = oneshot::channel();
-        tokio::spawn(async move {
-            let _held = held;
-            let _ = timeout(SENDING_LIMIT, sent).await;
-        });
-        Ok(Some(sending))
+        Ok(Some(Sending::holding(held)))
     }
 
     /// Holds the seat while `work` runs, unless that calls [`give_up_seat_if_slow`].

@@ -1,5 +1,8 @@
 //! The listener: TLS with optional client certificates, HTTP/1.1 and HTTP/2.
 
+mod handshakes;
+mod read_ahead;
+
 use std::{
     net::SocketAddr,
     sync::{Arc, atomic::Ordering},
@@ -27,6 +30,7 @@ use trireme_transport::{
     tcp::TcpConnection,
 };
 
+use self::{handshakes::Handshakes, read_ahead::ReadAhead};
 use crate::{
     ApiServer,
     access::authentication::certificate,
@@ -74,8 +78,10 @@ impl ApiServer {
         let address = listener.local_addr()?;
         tracing::info!(%address, "serving the API");
         let tls = with_protocols(tls);
-        let connections =
-            accept(listener, &shutdown, |stream, peer| self.clone().connection(stream, peer, tls.clone(), shutdown.clone()));
+        let handshakes = Handshakes::start();
+        let connections = accept(listener, &shutdown, |stream, peer| {
+            self.clone().connection(stream, peer, handshakes.turn(), tls.clone(), shutdown.clone())
+        });
         let connections = connections.await;
         self.metrics.is_stopping.store(true, Ordering::Relaxed);
         self.shutdown.cancel();
@@ -87,10 +93,15 @@ impl ApiServer {
         self: Arc<Self>,
         stream: TcpConnection,
         peer: SocketAddr,
+        turn: impl Future<Output = ()>,
         tls: Arc<rustls::ServerConfig>,
         shutdown: CancellationToken,
     ) {
-        self.limits.connecting.take().await;
+        let mut stream = ReadAhead::new(stream);
+        tokio::select! {
+            () = stream.closed() => return,
+            () = turn => {}
+        }
         let Some(stream) = handshake(stream, peer, tls).await else { return };
         let client = Identity::of_client(stream.get_ref().1);
         let expires_at = client.as_ref().map(|client| client.expires_at);
@@ -132,9 +143,6 @@ impl ApiServer {
                         });
                         if let Some(end) = expires_at.filter(|_| ConsoleRoute::of(request.uri().path()).is_some()) {
                             request.extensions_mut().insert(CertificateEnd(end));
-                        }
-                        if context.node_name().is_some() && request.uri().query().is_some_and(|it| it.contains("watch=true")) {
-                            server.limits.connecting.take().await;
                         }
                         // Boxed, because hyper and tokio move the future several times.
                         Ok::<_, std::convert::Infallible>(Box::pin(server.handle(context, request)).await)
