@@ -13,6 +13,7 @@ use std::{
 };
 
 use http::{Method, Request, Response};
+use hyper_util::client::legacy;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -23,8 +24,10 @@ use trireme_transport::tcp::TcpConnection;
 const MAX_FAILURES: u32 = 3;
 /// How long a master may take until it starts to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// A request that its caller cancels counts as a failure if it has run for this long.
+/// A request that ends without an answer counts as a failure if it has waited for this long.
 const MIN_FAILED_REQUEST_TIME: Duration = Duration::from_secs(5);
+/// For this time, the client rather waits for a busy master than returns to the one that it has abandoned.
+const AVOID_FOR: Duration = Duration::from_secs(30);
 /// After this time new connections try the first master of the list again, so that clients stay distributed over the masters.
 const RETURN_TO_FIRST_AFTER: Duration = Duration::from_secs(300);
 /// How long the kernel of a master may take to accept a connection, which it also does while the master is busy.
@@ -46,8 +49,12 @@ struct State {
     /// master.
     generation: u64,
     failures: u32,
+    /// Requests without an answer are blamed only for their wait after this, so those that wait together count once. `None` while
+    /// they wait for a connection.
+    blame_from: Option<Instant>,
     /// Cancelled when the current master is abandoned. This ends its connections.
     abandoned: CancellationToken,
+    last_abandoned: Option<(String, Instant)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,15 +63,26 @@ enum RequestResult {
     Written,
     /// A successful read. The master may have served it from its cache without a quorum.
     Read,
-    /// No response, or a server error.
+    /// A server error, or a broken connection.
     Failed,
+    /// The request timed out, or its caller cancelled it.
+    Unanswered { started: Instant },
+    /// No master took the connection.
+    NotSent,
 }
 
 impl Masters {
     pub fn new(names: Vec<String>) -> Arc<Masters> {
-        let changed_at = Instant::now();
-        let abandoned = CancellationToken::new();
-        let state = State { names, preferred: 0, changed_at, generation: 0, failures: 0, abandoned };
+        let state = State {
+            names,
+            preferred: 0,
+            changed_at: Instant::now(),
+            generation: 0,
+            failures: 0,
+            blame_from: None,
+            abandoned: CancellationToken::new(),
+            last_abandoned: None,
+        };
         Arc::new(Masters { state: Mutex::new(state) })
     }
 
@@ -77,23 +95,32 @@ impl Masters {
         }
     }
 
-    /// The masters to try for a new connection, and the token that ends this connection.
-    pub fn candidates(&self) -> (Vec<String>, CancellationToken) {
+    /// The masters to try for a new connection.
+    pub fn candidates(&self) -> Vec<String> {
         let state = self.state.lock();
         let first = if state.changed_at.elapsed() < RETURN_TO_FIRST_AFTER { state.preferred } else { 0 };
         let mut names = state.names.clone();
         names.rotate_left(first);
-        (names, state.abandoned.clone())
+        names
     }
 
-    /// Prefers the master to which a connection was made, unless `abandoned`, the connection's token, was cancelled meanwhile.
-    pub(super) fn on_connected(&self, master: &str, abandoned: &CancellationToken) {
+    pub(super) fn is_avoided(&self, master: &str) -> bool {
+        self.state.lock().last_abandoned.as_ref().is_some_and(|(name, at)| name == master && at.elapsed() < AVOID_FOR)
+    }
+
+    pub(super) fn on_connecting(&self) {
+        self.state.lock().blame_from = None;
+    }
+
+    /// Prefers the master to which a connection was made. Returns the token that ends this connection.
+    pub(super) fn on_connected(&self, master: &str) -> CancellationToken {
         let mut state = self.state.lock();
-        let Some(index) = state.names.iter().position(|name| name == master) else { return };
-        if !abandoned.is_cancelled() && index != state.preferred {
+        state.blame_from = Some(Instant::now());
+        if let Some(index) = state.names.iter().position(|name| name == master).filter(|index| *index != state.preferred) {
             state.preferred = index;
             state.changed_at = Instant::now();
         }
+        state.abandoned.clone()
     }
 
     /// Abandons the current master if its machine does not answer. For a caller that knows of lost machines: pings alone need
@@ -124,8 +151,14 @@ impl Masters {
         }
         match result {
             RequestResult::Written => state.failures = 0,
-            RequestResult::Read => {}
+            RequestResult::Read | RequestResult::NotSent => {}
             RequestResult::Failed => state.failures += 1,
+            RequestResult::Unanswered { started } => {
+                if state.blame_from.is_some_and(|from| from.max(started).elapsed() >= MIN_FAILED_REQUEST_TIME) {
+                    state.failures += 1;
+                    state.blame_from = Some(Instant::now());
+                }
+            }
         }
         if state.failures < MAX_FAILURES || state.names.len() < 2 {
             return;
@@ -138,6 +171,7 @@ impl Masters {
 
 impl State {
     fn abandon_current(&mut self) {
+        self.last_abandoned = Some((self.names[self.preferred].clone(), Instant::now()));
         self.preferred = (self.preferred + 1) % self.names.len();
         self.changed_at = Instant::now();
         self.generation += 1;
@@ -185,14 +219,15 @@ where
         let pending = PendingRequest::start(&self.masters);
         let response = self.inner.call(request);
         Box::pin(async move {
-            let response = match timeout(RESPONSE_TIMEOUT, response).await {
-                Ok(response) => response.map_err(Into::into),
-                Err(_) => Err(format!("the master did not respond within {RESPONSE_TIMEOUT:?}").into()),
+            let Ok(response) = timeout(RESPONSE_TIMEOUT, response).await else {
+                return Err(format!("the master did not respond within {RESPONSE_TIMEOUT:?}").into());
             };
+            let response: Result<_, BoxError> = response.map_err(Into::into);
             pending.finish(match &response {
                 Ok(response) if response.status().is_server_error() => RequestResult::Failed,
                 Ok(_) if is_read => RequestResult::Read,
                 Ok(_) => RequestResult::Written,
+                Err(error) if error.downcast_ref().is_some_and(legacy::Error::is_connect) => RequestResult::NotSent,
                 Err(_) => RequestResult::Failed,
             });
             response
@@ -200,7 +235,7 @@ where
     }
 }
 
-/// Records the result of one request, also if the caller cancels it.
+/// Records the result of one request. If it is dropped before, the request had no answer.
 struct PendingRequest {
     masters: Weak<Masters>,
     generation: u64,
@@ -222,10 +257,8 @@ impl PendingRequest {
 
 impl Drop for PendingRequest {
     fn drop(&mut self) {
-        if let Some(masters) = self.masters.upgrade()
-            && self.started.elapsed() >= MIN_FAILED_REQUEST_TIME
-        {
-            masters.record_result(self.generation, RequestResult::Failed);
+        if let Some(masters) = self.masters.upgrade() {
+            masters.record_result(self.generation, RequestResult::Unanswered { started: self.started });
         }
     }
 }
@@ -239,21 +272,22 @@ mod tests {
     }
 
     fn first(masters: &Masters) -> String {
-        masters.candidates().0[0].clone()
+        masters.candidates()[0].clone()
     }
 
     #[test]
     fn a_master_is_abandoned_after_failures_without_a_write_in_between() {
-        use RequestResult::{Failed, Read, Written};
+        use RequestResult::{Failed, NotSent, Read, Written};
         for (results, expected) in [
             (vec![Failed, Failed], "a"),
             (vec![Failed, Failed, Failed], "b"),
             (vec![Failed, Failed, Written, Failed, Failed], "a"),
+            (vec![Failed, Failed, NotSent], "a"),
             // A master without a quorum can still serve reads from its cache.
             (vec![Failed, Read, Failed, Read, Failed], "b"),
         ] {
             let masters = masters();
-            let (_, abandoned) = masters.candidates();
+            let abandoned = masters.on_connected("a");
             for result in &results {
                 masters.record_result(masters.generation(), *result);
             }
@@ -265,21 +299,18 @@ mod tests {
     #[test]
     fn late_results_of_an_abandoned_master_do_not_count_for_the_next() {
         let masters = masters();
-        let (_, abandoned) = masters.candidates();
         for _ in 0..10 {
             masters.record_result(0, RequestResult::Failed);
         }
         assert_eq!(first(&masters), "b");
-        masters.on_connected("a", &abandoned);
-        assert_eq!(first(&masters), "b", "a connection that started earlier does not count");
-        masters.on_connected("c", &masters.candidates().1);
+        assert!(!masters.on_connected("c").is_cancelled());
         assert_eq!(first(&masters), "c");
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_first_master_is_tried_again_after_a_while() {
         let masters = masters();
-        masters.on_connected("c", &masters.candidates().1);
+        masters.on_connected("c");
         assert_eq!(first(&masters), "c");
         tokio::time::advance(RETURN_TO_FIRST_AFTER).await;
         assert_eq!(first(&masters), "a");
@@ -288,12 +319,12 @@ mod tests {
     #[test]
     fn a_new_list_keeps_the_current_master_unless_it_lacks_it() {
         let masters = masters();
-        masters.on_connected("c", &masters.candidates().1);
+        masters.on_connected("c");
         masters.replace(["d", "c"].map(str::to_owned).to_vec());
-        assert_eq!(masters.candidates().0, ["c", "d"]);
+        assert_eq!(masters.candidates(), ["c", "d"]);
         masters.replace(vec!["e".to_owned()]);
         masters.replace(Vec::new());
-        assert_eq!(masters.candidates().0, ["e"]);
+        assert_eq!(masters.candidates(), ["e"]);
     }
 
     #[tokio::test]
@@ -301,7 +332,7 @@ mod tests {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let masters = Masters::new(vec![address.clone(), "b".to_owned()]);
-        let (_, abandoned) = masters.candidates();
+        let abandoned = masters.on_connected(&address);
         masters.leave_if_unreachable().await;
         assert_eq!((first(&masters), abandoned.is_cancelled()), (address, false), "a master that is only busy");
         drop(listener);
@@ -312,23 +343,48 @@ mod tests {
     #[test]
     fn the_only_master_is_never_abandoned() {
         let masters = Masters::new(vec!["a".to_owned()]);
-        let (_, abandoned) = masters.candidates();
+        let abandoned = masters.on_connected("a");
         for _ in 0..10 {
             masters.record_result(0, RequestResult::Failed);
         }
         assert!(!abandoned.is_cancelled());
     }
 
+    async fn cancel_ten_requests_after(masters: &Arc<Masters>, wait: Duration) {
+        let _requests: Vec<PendingRequest> = (0..10).map(|_| PendingRequest::start(masters)).collect();
+        tokio::time::advance(wait).await;
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn a_cancelled_request_counts_as_a_failure_only_after_a_while() {
+    async fn cancelled_requests_count_only_after_a_while_and_once_if_they_waited_together() {
         let masters = masters();
+        masters.on_connected("a");
         for _ in 0..10 {
-            drop(PendingRequest::start(&masters));
+            cancel_ten_requests_after(&masters, MIN_FAILED_REQUEST_TIME / 2).await;
         }
-        assert_eq!(first(&masters), "a");
-        let requests: Vec<PendingRequest> = (0..3).map(|_| PendingRequest::start(&masters)).collect();
-        tokio::time::advance(MIN_FAILED_REQUEST_TIME).await;
-        drop(requests);
-        assert_eq!(first(&masters), "b");
+        for expected in ["a", "a", "b"] {
+            cancel_ten_requests_after(&masters, MIN_FAILED_REQUEST_TIME).await;
+            assert_eq!(first(&masters), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_wait_for_a_connection_is_no_failure() {
+        let masters = masters();
+        masters.on_connected("a");
+        masters.on_connecting();
+        for _ in 0..MAX_FAILURES {
+            cancel_ten_requests_after(&masters, MIN_FAILED_REQUEST_TIME).await;
+        }
+        assert_eq!((first(&masters).as_str(), masters.state.lock().failures), ("a", 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_abandoned_master_is_avoided_for_a_while() {
+        let masters = masters();
+        masters.state.lock().abandon_current();
+        assert_eq!(["a", "b"].map(|master| masters.is_avoided(master)), [true, false]);
+        tokio::time::advance(AVOID_FOR).await;
+        assert!(!masters.is_avoided("a"));
     }
 }

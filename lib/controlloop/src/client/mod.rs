@@ -37,7 +37,7 @@ use tokio_util::{
 };
 use tower::{Layer, Service};
 use trireme_transport::{
-    dial::{self, MASTER, dial},
+    dial::{self, MASTER},
     tcp::TcpConnection,
 };
 
@@ -62,7 +62,7 @@ pub fn connect(masters: Vec<String>, tls: ClientConfig) -> anyhow::Result<kube::
 
 /// As [`connect`], for a list that the caller changes later.
 pub fn connect_to(masters: Arc<Masters>, tls: ClientConfig) -> anyhow::Result<kube::Client> {
-    anyhow::ensure!(!masters.candidates().0.is_empty(), "the list of masters is empty");
+    anyhow::ensure!(!masters.candidates().is_empty(), "the list of masters is empty");
     let connector = FailoverConnector {
         runtime: Handle::current(),
         masters: Arc::clone(&masters),
@@ -101,19 +101,32 @@ struct FailoverConnector {
 
 impl FailoverConnector {
     async fn connect(self) -> io::Result<MasterStream> {
-        let (masters, abandoned) = self.masters.candidates();
+        self.masters.on_connecting();
         let limit = self.for_handshake.timeout();
         let mut failures = Vec::new();
         let mut has_expired = false;
-        for master in masters {
-            match timeout(limit, dial(&master, MASTER, &self.tls)).await {
+        let mut is_one_busy = false;
+        for master in self.masters.candidates() {
+            // A master that cannot serve is quick to shake hands, so it would get all clients of the busy ones.
+            if is_one_busy && self.masters.is_avoided(&master) {
+                failures.push(format!("{master}: its requests failed a moment ago"));
+                continue;
+            }
+            let mut has_accepted = false;
+            let dialing = async {
+                let connection = TcpConnection::connect(&master).await?;
+                has_accepted = true;
+                dial::secure(connection, MASTER, &self.tls).await
+            };
+            match timeout(limit, dialing).await {
                 Ok(Ok(stream)) => {
-                    self.masters.on_connected(&master, &abandoned);
+                    let abandoned = self.masters.on_connected(&master);
                     return Ok(MasterStream::new(stream, abandoned, Silence::new(self.for_ping)));
                 }
                 Ok(Err(error)) => failures.push(format!("{master}: {error}")),
                 Err(_elapsed) => {
                     has_expired = true;
+                    is_one_busy |= has_accepted;
                     failures.push(format!("{master}: no response within {limit:?}"));
                 }
             }
@@ -273,6 +286,17 @@ mod tests {
             assert!(client.apiserver_version().await.is_err());
             assert!((expected..expected + PING_TIMEOUT).contains(&started.elapsed()), "{:?}", started.elapsed());
         }
+    }
+
+    #[tokio::test]
+    async fn a_client_waits_for_a_busy_master_and_does_not_return_to_one_that_failed() {
+        let (server, tls) = tls();
+        let (failing, failed_requests) = master(Arc::clone(&server), StatusCode::SERVICE_UNAVAILABLE).await;
+        let client = connect(vec![failing, silent_master(server, Duration::from_secs(60)).await], tls).unwrap();
+        for _ in 0..4 {
+            assert!(client.apiserver_version().await.is_err());
+        }
+        assert_eq!(failed_requests.load(Ordering::SeqCst), 3);
     }
 
     #[tokio::test]

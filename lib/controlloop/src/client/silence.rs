@@ -18,30 +18,34 @@ pub struct Silence {
     /// For the answer to a ping.
     patience: Arc<Patience>,
     since: Instant,
-    /// Runs from the ping on. A client that was too busy to send one must not blame the master.
-    timer: Option<Pin<Box<Sleep>>>,
+    /// When the ping was sent, and the timer that runs from then on. A client that was too busy to send one must not blame the master.
+    ping: Option<(Instant, Pin<Box<Sleep>>)>,
 }
 
 impl Silence {
     pub fn new(patience: Arc<Patience>) -> Self {
-        Self { patience, since: Instant::now(), timer: None }
+        Self { patience, since: Instant::now(), ping: None }
     }
 
     pub fn on_read(&mut self) {
-        (self.since, self.timer) = (Instant::now(), None);
+        self.since = Instant::now();
+        if let Some((sent, _)) = self.ping.take() {
+            self.patience.on_answer(sent.elapsed());
+        }
     }
 
     /// `context` is that of the task which also reads.
     pub fn on_write(&mut self, context: &mut Context<'_>) {
-        if self.timer.is_none() && self.since.elapsed() >= PING_INTERVAL {
-            let _not_yet = self.timer.insert(Box::pin(sleep(self.patience.timeout()))).as_mut().poll(context);
+        if self.ping.is_none() && self.since.elapsed() >= PING_INTERVAL {
+            let (_, timer) = self.ping.insert((Instant::now(), Box::pin(sleep(self.patience.timeout()))));
+            let _not_yet = timer.as_mut().poll(context);
         }
     }
 
     pub fn poll_too_long(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let Some(timer) = &mut self.timer else { return Poll::Pending };
+        let Some((_, timer)) = &mut self.ping else { return Poll::Pending };
         ready!(timer.as_mut().poll(context));
-        self.timer = None;
+        self.ping = None;
         self.patience.on_expired();
         Poll::Ready(())
     }
