@@ -32,7 +32,7 @@ impl Heartbeat {
         Heartbeat {
             uid: uid(&node.metadata).to_owned(),
             status_at: condition(node, "Ready").and_then(|ready| ready.last_heartbeat_time.as_ref()).map(|time| time.0),
-            lease_at: lease.and_then(|lease| lease.spec.as_ref()?.renew_time.as_ref()).map(|time| time.0),
+            lease_at: renewal_of(lease),
             seen: now,
         }
     }
@@ -43,6 +43,14 @@ impl Heartbeat {
         let seen = if same { self.seen } else { current.seen };
         *self = Heartbeat { seen, ..current };
     }
+
+    pub fn has_renewal_of(&self, lease: Option<&Lease>) -> bool {
+        self.lease_at == renewal_of(lease)
+    }
+}
+
+fn renewal_of(lease: Option<&Lease>) -> Option<Timestamp> {
+    Some(lease?.spec.as_ref()?.renew_time.as_ref()?.0)
 }
 
 /// One condition of a node.

@@ -126,15 +126,36 @@ impl Monitor {
     async fn check_heartbeats(&self, now: Instant) -> HashSet<String> {
         let nodes = self.nodes.list();
         let unresponsive = self.update_heartbeats(&nodes, now);
+        let unreachable: HashSet<String> =
+            nodes.iter().filter(|node| is_unknown(node)).map(|node| name(&node.metadata).to_owned()).collect();
+        let unreachable = Mutex::new(unreachable);
         futures::stream::iter(nodes.iter().filter(|node| unresponsive.contains(name(&node.metadata))))
             .for_each_concurrent(CONCURRENT_REQUESTS, |node| async {
-                if mark_unknown(&self.client, &self.recorder, node, self.clock.now()).await {
-                    info!(node = name(&node.metadata), "node stopped posting its status");
+                let node_name = name(&node.metadata);
+                if is_unknown(node) || self.confirm_silence(node_name).await {
+                    unreachable.lock().insert(node_name.to_owned());
+                    if mark_unknown(&self.client, &self.recorder, node, self.clock.now()).await {
+                        info!(node = node_name, "node stopped posting its status");
+                    }
                 }
             })
             .await;
-        let unknown = nodes.iter().filter(|node| unresponsive.contains(name(&node.metadata)) || is_unknown(node));
-        unknown.map(|node| name(&node.metadata).to_owned()).collect()
+        unreachable.into_inner()
+    }
+
+    /// Reads the node's Lease from the store, because the informer of a busy leader may be far behind.
+    async fn confirm_silence(&self, node: &str) -> bool {
+        let stored = Api::<Lease>::namespaced(self.client.clone(), NODE_LEASE_NAMESPACE).get_opt(node).await;
+        let Ok(lease) = stored.inspect_err(|error| warn!(node, %error, "failed to read the node's Lease; retrying")) else {
+            return false;
+        };
+        match self.state.lock().heartbeats.get_mut(node) {
+            Some(heartbeat) if !heartbeat.has_renewal_of(lease.as_ref()) => {
+                heartbeat.seen = Instant::now();
+                false
+            }
+            _ => true,
+        }
     }
 
     /// Marks the pods of unreachable nodes as not ready. Skips the nodes that come back meanwhile.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use http::Method;
 use serde_json::{Value, json};
-use trireme_controlloop::testing::FakeApi;
+use trireme_controlloop::testing::{FakeApi, Stall};
 
 use super::taints::{NOT_READY, UNREACHABLE};
 use crate::{
@@ -107,6 +107,22 @@ async fn a_failed_zone_is_evicted_and_recovers() {
     pass_time(&api, &["a", "b", "c"], clock, 400).await;
     assert!(api.get("pods", "patient").is_some());
     assert!(has_event(&api, "TaintManagerEviction", "Cancelling deletion of Pod n/patient"));
+    running.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_heartbeats_the_informer_has_not_seen_yet_stays_ready() {
+    let api = FakeApi::default();
+    for name in ["alive", "dead"] {
+        add_node(&api, name, "za");
+        add_pod(&api, &format!("on-{name}"), name, None);
+    }
+    let running = start(&api);
+    let clock = pass_time(&api, &["alive"], 0, 2).await;
+    api.stall("leases", Stall::Hold);
+    pass_time(&api, &["alive"], clock, 40).await;
+    assert_eq!(["alive", "dead"].map(|name| ready(api.get("nodes", name))), ["True", "Unknown"]);
+    assert_eq!(["on-alive", "on-dead"].map(|name| ready(api.get("pods", name))), ["True", "False"]);
     running.stop().await;
 }
 
