@@ -15,6 +15,7 @@ mod index;
 mod node_changes;
 mod object;
 mod pinned_snapshots;
+mod replay;
 mod resource;
 mod snapshot;
 mod subscription;

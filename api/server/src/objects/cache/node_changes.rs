@@ -1,7 +1,7 @@
-//! When the pods of each node last changed. After the loss of a master, thousands of nodes resume their watches at once, from
-//! bookmarks that are up to a minute old. Nearly all of them have missed nothing, and this tells so without a search through the events.
+//! At which revisions the pods of each node have changed. After the loss of a master, thousands of nodes resume their watches at once.
+//! This tells what each has missed without a search through the events of all others.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 
 use trireme_storage::model::Revision;
 
@@ -14,12 +14,11 @@ pub struct NodeChanges {
     floor: Revision,
 }
 
-#[derive(Clone, Copy)]
-pub struct Changes {
+struct Changes {
     /// The ring has all events of the node after this revision.
-    pub floor: Revision,
-    /// The node has no event after this revision.
-    pub newest: Revision,
+    floor: Revision,
+    /// Their revisions, each once and in order.
+    revisions: VecDeque<Revision>,
 }
 
 fn nodes_of(event: &CacheEvent) -> impl Iterator<Item = &str> {
@@ -32,15 +31,18 @@ impl NodeChanges {
         Self { by_node: HashMap::new(), floor }
     }
 
-    pub fn of(&self, node: &str) -> Changes {
-        self.by_node.get(node).copied().unwrap_or(Changes { floor: self.floor, newest: self.floor })
+    /// The revisions of the node's events after a revision; `None` if they are not all known.
+    pub fn after(&self, node: &str, after: Revision) -> Option<Vec<Revision>> {
+        let Some(changes) = self.by_node.get(node) else { return (after >= self.floor).then(Vec::new) };
+        (after >= changes.floor).then(|| changes.revisions.iter().copied().filter(|revision| *revision > after).collect())
     }
 
     pub fn on_new_event(&mut self, event: &CacheEvent) {
         for node in nodes_of(event) {
             match self.by_node.get_mut(node) {
-                Some(changes) => changes.newest = event.revision,
-                None => drop(self.by_node.insert(node.into(), Changes { floor: self.floor, newest: event.revision })),
+                Some(changes) if changes.revisions.back() == Some(&event.revision) => {}
+                Some(changes) => changes.revisions.push_back(event.revision),
+                None => drop(self.by_node.insert(node.into(), Changes { floor: self.floor, revisions: [event.revision].into() })),
             }
         }
     }
@@ -50,8 +52,9 @@ impl NodeChanges {
         for node in nodes_of(event) {
             let Some(changes) = self.by_node.get_mut(node) else { continue };
             changes.floor = changes.floor.max(event.revision);
-            if changes.newest <= changes.floor && !has_pods(node) {
-                self.floor = self.floor.max(changes.newest);
+            changes.revisions.pop_front_if(|oldest| *oldest <= event.revision);
+            if changes.revisions.is_empty() && !has_pods(node) {
+                self.floor = self.floor.max(changes.floor);
                 self.by_node.remove(node);
             }
         }

@@ -25,6 +25,7 @@ use super::{
     node_changes::NodeChanges,
     object::ObjectReader,
     pinned_snapshots::PinnedSnapshots,
+    replay,
 };
 
 /// How many events may wait for a slow watcher before it is disconnected.
@@ -96,6 +97,24 @@ impl State {
             if is_loaded {
                 self.unloadable = dropped.revision;
             }
+        }
+    }
+
+    /// A whole zone of nodes may resume at once. Their watches of their own Node and pods must not each search the ring.
+    fn missed(&mut self, bucket: &Bucket, filter: &Filter, after: Revision) -> Result<VecDeque<Delivery>, SubscribeError> {
+        let events = &*self.ring.make_contiguous();
+        let is_complete = after >= self.ring_floor;
+        let revisions = match bucket {
+            Bucket::Node(node) => self.node_changes.after(node, after),
+            Bucket::Object(path) if is_complete => {
+                self.objects.get(path.as_str()).and_then(|object| replay::revisions_of(events, object, after))
+            }
+            _ => None,
+        };
+        match revisions {
+            Some(revisions) => Ok(replay::at(events, &revisions, filter)),
+            None if is_complete => Ok(replay::after(events, after, filter)),
+            None => Err(SubscribeError::TooOld { requested: after, oldest: self.ring_floor }),
         }
     }
 
@@ -238,21 +257,7 @@ impl ResourceCache {
     /// When the ring no longer has all events since then.
     pub fn subscribe(self: &Arc<Self>, filter: Filter, after: Revision) -> Result<Subscription, SubscribeError> {
         let mut state = self.state.lock();
-        let bucket = self.bucket(&filter);
-        let of_node = if let Bucket::Node(node) = &bucket { Some(state.node_changes.of(node)) } else { None };
-        if of_node.is_some_and(|changes| changes.newest <= after) {
-            return Ok(self.register(&mut state, filter, VecDeque::new()));
-        }
-        if after < of_node.map_or(state.ring_floor, |changes| changes.floor.min(state.ring_floor)) {
-            return Err(SubscribeError::TooOld { requested: after, oldest: state.ring_floor });
-        }
-        // After the loss of a master, each of its nodes resumes the watch of its own Node. They must not all search the ring.
-        if matches!(&bucket, Bucket::Object(path) if state.objects.get(path.as_str()).is_some_and(|it| it.revision <= after)) {
-            return Ok(self.register(&mut state, filter, VecDeque::new()));
-        }
-        let start = state.ring.partition_point(|event| event.revision <= after);
-        let revisions = state.ring.make_contiguous()[start..].chunk_by(|left, right| left.revision == right.revision);
-        let replay = revisions.filter_map(|changes| Delivery::of(changes, &filter)).collect();
+        let replay = state.missed(&self.bucket(&filter), &filter, after)?;
         Ok(self.register(&mut state, filter, replay))
     }
 
@@ -526,6 +531,24 @@ mod tests {
             for (node, after) in (0..4).flat_map(|node| (0..=transactions.len() as u64).map(move |after| (node, after))) {
                 let missed = history.iter().filter(|(revision, nodes)| *revision > after && nodes.contains(&Some(node))).count();
                 prop_assert!(missed_by(&cache, node, after).is_none_or(|events| events.len() == missed));
+            }
+        }
+
+        #[test]
+        fn a_watch_of_one_object_or_node_resumes_with_what_a_search_of_all_events_finds(
+            transactions in prop::collection::vec(prop::collection::btree_map(0..3_u8, prop::option::of(0..2_u8), 1..3), 1..20),
+        ) {
+            let cache = pod_cache(100);
+            for (revision, changes) in (1..).zip(&transactions) {
+                change_pods(&cache, revision, changes.clone());
+            }
+            let mut state = cache.state.lock();
+            for (name, query) in [(Some("1"), None), (None, Some("fieldSelector=spec.nodeName%3D1"))] {
+                let filter = Filter::parse(cache.resource(), Some("n"), name, &Query::parse(query)).expect("a filter");
+                for after in (0..=transactions.len() as u64).map(Revision) {
+                    let [found, searched] = [cache.bucket(&filter), Bucket::All].map(|bucket| state.missed(&bucket, &filter, after));
+                    prop_assert_eq!(format!("{found:?}"), format!("{searched:?}"));
+                }
             }
         }
     }
