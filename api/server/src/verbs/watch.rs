@@ -21,7 +21,7 @@ use crate::{
     caller::context::Origin,
     conversion::UnconvertedEvents,
     http::{answer::Answer, body, request::ApiRequest, table::IncludeObject, watch_frames::WatchFrames},
-    limits::stream_limit::StreamPermit,
+    limits::{seats::give_up_seat_if_slow, stream_limit::StreamPermit},
     objects::{
         cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
         store_error::too_large_resource_version,
@@ -125,7 +125,7 @@ async fn resume(
     if subscribed.is_ok() || request.context.node_name().is_some() && cache.selects_few(filter) {
         return subscribed;
     }
-    if let Err(error) = server.objects.caches().load_events(server.objects.store(), after).await {
+    if let Err(error) = give_up_seat_if_slow(server.objects.caches().load_events(server.objects.store(), after)).await {
         tracing::debug!(%error, %after, "failed to load events from history for a watch");
     }
     cache.subscribe(filter.clone(), after)

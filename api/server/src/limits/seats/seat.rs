@@ -177,7 +177,8 @@ impl Seat {
     }
 }
 
-/// For a call to another server, so that one that hangs does not use up the seats of requests that have nothing to do with it.
+/// For a call to another server, or for work that many requests share. If it hangs, it must not use up the seats of requests that have
+/// nothing to do with it.
 pub async fn give_up_seat_if_slow<T>(call: impl Future<Output = T>) -> T {
     let mut call = pin!(call);
     if let Ok(answer) = timeout(PATIENCE, call.as_mut()).await {

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, ops::ControlFlow, sync::Arc};
 
+use tokio::runtime::Handle;
 use trireme_storage::{
     model::{Event, EventKind, KeyRange, KeyValue, Revision},
     store::{Store, StoreError},
@@ -104,10 +105,14 @@ impl Caches {
                 loaded.insert(segment.clone(), events);
             }
         }
+        if loaded.is_empty() {
+            return Ok(());
+        }
         let store = store.clone();
-        let load = tokio::spawn(async move {
+        // It takes hundreds of steps, and as a task each would wait for all the clients that reconnect.
+        let load = tokio::task::spawn_blocking(move || {
             let _loading = loading;
-            load(store.as_ref(), after, loaded).await
+            Handle::current().block_on(load(store.as_ref(), after, loaded))
         });
         load.await.map_err(|error| StoreError::Failed(error.to_string()))?
     }
