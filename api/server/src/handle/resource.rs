@@ -78,9 +78,12 @@ pub async fn answer(
     notes.labels.dry_run = if call.query.non_empty("dryRun").is_some() { "All" } else { "" };
 
     let place_of_list = match (action, call.context.node_name()) {
-        (Action::Watch, Some(_)) => Box::pin(server.limits.node_feeds.start_watch()).await.map(|()| None)?,
-        (Action::List, Some(_)) if accepted.is_outline => {
-            Some(Box::pin(server.limits.node_feeds.start_outline_list(&resource)).await?)
+        (Action::Watch, Some(_)) => {
+            Box::pin(server.limits.node_feeds.start_watch(&resource)).await;
+            None
+        }
+        (Action::List, Some(node)) if accepted.is_outline => {
+            Some(Box::pin(server.limits.node_feeds.start_outline_list(node, &resource)).await?)
         }
         _ => None,
     };
@@ -122,8 +125,10 @@ pub async fn answer(
         answer = socket.serve(&server.limits, &server.shutdown, answer, accepted.encoding)?;
     }
     let response = respond::respond(server.limits.work_pool(), answer, &options).await?;
-    let kept = [place_of_list, seats_of_list];
-    Ok(if kept.iter().any(Option::is_some) { response.map(|body| body::keeping(body, kept)) } else { response })
+    if place_of_list.is_none() && seats_of_list.is_none() {
+        return Ok(response);
+    }
+    Ok(response.map(|body| body::keeping(body, (place_of_list, seats_of_list))))
 }
 
 fn as_outlines(accepted: Accepted, action: Action, resource: &Resource) -> Result<Accepted, Status> {

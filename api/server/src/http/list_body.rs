@@ -20,7 +20,7 @@ use super::{
     table,
 };
 use crate::{
-    limits::{caller_class::CallerClass, work_pool::WorkPool},
+    limits::{caller_class::CallerClass, turns::next_round, work_pool::WorkPool},
     objects::form,
 };
 
@@ -83,7 +83,9 @@ impl ListBody {
         body::stream(stream::unfold((self, pool), move |(mut list, pool)| async move {
             let is_copied = list.options.accepted.form == Form::Full && list.compression.is_none();
             let (piece, list) = if is_copied {
-                if !list.is_paced_already() {
+                if list.is_one_of_few() {
+                    next_round().await;
+                } else {
                     pool.take_turn().await;
                 }
                 (list.next_piece(), list)
@@ -95,7 +97,7 @@ impl ListBody {
     }
 
     /// Only few such lists are sent at a time (`limits/node_feeds.rs`).
-    fn is_paced_already(&self) -> bool {
+    fn is_one_of_few(&self) -> bool {
         self.options.accepted.is_outline && self.options.class == CallerClass::Nodes
     }
 

@@ -1,19 +1,21 @@
 //! Paces the lists and watches of nodes. After a failure, thousands start at once. They get what heartbeats and other writes leave.
-//!
-//! A refusal costs about as much as the start of a watch, and the node asks again. So requests wait long here.
 
 use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::Semaphore, time::timeout};
 use trireme_kinds::{registry::Resource, status::Status};
 
-use super::{sending::Sending, turns::Turns};
+use super::{
+    sending::Sending,
+    stream_limit::{self, OpenStreams, StreamPermit},
+    turns::Turns,
+};
 
 /// With the wait for a seat, this is less than a node waits for an answer. It would take the master for broken, and move with all
 /// its watches to the next one.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// These three are for each thread of the async runtime.
-const WATCH_STARTS_PER_ROUND: usize = 16;
+const WATCH_STARTS_PER_ROUND: usize = 32;
 const OUTLINE_PIECES_PER_ROUND: usize = 8;
 const OUTLINE_LISTS: usize = 4;
 
@@ -22,6 +24,13 @@ pub struct NodeFeeds {
     outline_pieces: Turns,
     node_lists: Arc<Semaphore>,
     slice_lists: Arc<Semaphore>,
+    lists_by_node: Arc<OpenStreams>,
+}
+
+/// Keep it until the list is sent.
+pub struct PlaceOfList {
+    _among_all: Sending,
+    _of_node: Arc<StreamPermit>,
 }
 
 impl Default for NodeFeeds {
@@ -32,24 +41,30 @@ impl Default for NodeFeeds {
             outline_pieces: Turns::per_thread(OUTLINE_PIECES_PER_ROUND),
             node_lists: lists(),
             slice_lists: lists(),
+            lists_by_node: OpenStreams::new(stream_limit::OUTLINE_LISTS),
         }
     }
 }
 
 impl NodeFeeds {
-    /// # Errors
-    /// 429 if the watch gets no turn in time.
-    pub async fn start_watch(&self) -> Result<(), Status> {
-        timeout(WAIT_TIMEOUT, self.watch_starts.take()).await.map_err(|_| refusal())
+    /// A watch that gets no turn in time starts without one. A refusal would cost as much, and the node would ask again.
+    pub async fn start_watch(&self, resource: &Resource) {
+        // A node has one watch of pods, and can neither start nor remove any without it.
+        if &*resource.plural != "pods" {
+            let _ = timeout(WAIT_TIMEOUT, self.watch_starts.take()).await;
+        }
     }
 
     /// Waits until few lists of the kind's outlines are being sent. Meanwhile the list has no seat, which the node's writes need.
     ///
     /// # Errors
-    /// 429 if that takes too long.
-    pub async fn start_outline_list(&self, resource: &Resource) -> Result<Sending, Status> {
+    /// 429 if that takes too long, or the node has too many such lists.
+    pub async fn start_outline_list(&self, node: &str, resource: &Resource) -> Result<PlaceOfList, Status> {
+        let of_node = self.lists_by_node.open(&format!("{}/{node}", resource.plural))?;
         let lists = if &*resource.plural == "nodes" { &self.node_lists } else { &self.slice_lists };
-        timeout(WAIT_TIMEOUT, lists.clone().acquire_owned()).await.map(Sending::holding).map_err(|_| refusal())
+        let too_long = |_| Status::too_many_requests("Too many nodes are starting lists, please try again later.", 1);
+        let place = timeout(WAIT_TIMEOUT, lists.clone().acquire_owned()).await.map_err(too_long)?;
+        Ok(PlaceOfList { _among_all: Sending::holding(place), _of_node: of_node })
     }
 
     /// Waits until a watch of outlines may send its next piece.
@@ -58,22 +73,20 @@ impl NodeFeeds {
     }
 }
 
-fn refusal() -> Status {
-    Status::too_many_requests("Too many nodes are starting lists and watches, please try again later.", 1)
-}
-
 #[cfg(test)]
 mod tests {
-    use futures::future::join_all;
+    use futures::{FutureExt, future::join_all};
+    use trireme_kinds::builtin;
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_watch_that_gets_no_turn_in_time_is_refused() {
-        let feeds = NodeFeeds::default();
-        let watches = join_all((0..1000 * crate::limits::threads()).map(|_| feeds.start_watch()));
-        let (answers, ()) = tokio::join!(watches, tokio::time::advance(WAIT_TIMEOUT));
-        assert_eq!(answers.last().unwrap().as_ref().unwrap_err().code, 429);
-        feeds.start_watch().await.unwrap();
+    async fn a_watch_starts_without_a_turn_if_it_is_of_pods_or_has_waited_too_long() {
+        let feeds = NodeFeeds { watch_starts: Turns::per_thread(0), ..NodeFeeds::default() };
+        let registry = builtin::default_registry();
+        let start = |plural| feeds.start_watch(registry.get("", "v1", plural).unwrap());
+        let began = tokio::time::Instant::now();
+        let waits = join_all(["pods", "services"].map(|plural| start(plural).map(|()| began.elapsed()))).await;
+        assert_eq!(waits, [Duration::ZERO, WAIT_TIMEOUT]);
     }
 }

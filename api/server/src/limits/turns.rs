@@ -2,8 +2,25 @@
 
 use std::sync::Arc;
 
-use tokio::{sync::Semaphore, task};
+use tokio::{runtime::Handle, sync::Semaphore, task};
 use tokio_util::task::AbortOnDropHandle;
+
+/// A busy thread of tokio runs at least this many tasks before it returns to one that has yielded (`event_interval`).
+const TASKS_PER_YIELD: usize = 61;
+
+/// Returns when about all tasks that are ready now have run.
+///
+/// One yield is not enough. tokio keeps the tasks that other threads wake, and those that do not fit a thread's queue, in a global
+/// queue. It takes only a few from there while the thread has tasks of its own, and the results of all writes wait there.
+pub async fn next_round() {
+    let runtime = Handle::current().metrics();
+    for _ in 0..=runtime.global_queue_depth() / TASKS_PER_YIELD {
+        task::yield_now().await;
+        if runtime.global_queue_depth() == 0 {
+            return;
+        }
+    }
+}
 
 pub struct Turns(Arc<Semaphore>);
 
@@ -19,7 +36,7 @@ impl Turns {
         // In a task of its own, because an answer is only polled while its client reads.
         let turn = tokio::spawn(async move {
             let _turn = turns.acquire().await;
-            task::yield_now().await;
+            next_round().await;
         });
         // A caller that gives up leaves the queue.
         let _ = AbortOnDropHandle::new(turn).await;
@@ -28,6 +45,11 @@ impl Turns {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::{
+        Barrier,
+        atomic::{AtomicUsize, Ordering},
+    };
+
     use super::*;
 
     #[tokio::test]
@@ -42,5 +64,32 @@ mod tests {
             own_turns += 1;
         }
         assert!(own_turns >= lists.len() / at_a_time / 4, "{own_turns}");
+    }
+
+    #[test]
+    fn tasks_that_other_threads_wake_do_not_wait_for_many_steps() {
+        const STEPS_PER_ROUND: usize = 32;
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).global_queue_interval(31).build().unwrap();
+        let turns = Arc::new(Turns(Arc::new(Semaphore::new(STEPS_PER_ROUND))));
+        let steps = Arc::new(AtomicUsize::new(0));
+        for (turns, steps) in (0..100).map(|_| (turns.clone(), steps.clone())) {
+            runtime.spawn(async move {
+                loop {
+                    turns.take().await;
+                    steps.fetch_add(1, Ordering::Relaxed);
+                }
+            });
+        }
+        // The thread stands still until all of them wait.
+        let held = Arc::new(Barrier::new(2));
+        let of_thread = held.clone();
+        runtime.spawn(async move { [of_thread.wait(), of_thread.wait()] });
+        held.wait();
+        let before = steps.load(Ordering::Relaxed);
+        let woken = (0..5000).map(|_| steps.clone()).map(|steps| runtime.spawn(async move { steps.load(Ordering::Relaxed) }));
+        let last = woken.last().unwrap();
+        held.wait();
+        let taken = runtime.block_on(last).unwrap() - before;
+        assert!(taken <= 10 * STEPS_PER_ROUND, "{taken}");
     }
 }

@@ -1,14 +1,16 @@
-//! Lets new connections begin their TLS handshakes two at a time, between the steps of all other tasks.
+//! Lets new connections begin their TLS handshakes a few at a time, between the steps of all other tasks.
 //!
 //! When more come than the server can take, a plain queue would serve only clients that are about to give up. So the newest goes
 //! first, as it still has all its patience. The oldest goes with it, so that a patient client gets in as well.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, iter};
 
-use tokio::{
-    sync::{mpsc, oneshot},
-    task,
-};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::limits::turns::next_round;
+
+/// How many of the newest connections begin in one round of all other tasks, and how many of the oldest.
+const PAIRS_PER_ROUND: usize = 4;
 
 #[derive(Clone)]
 pub struct Handshakes(mpsc::UnboundedSender<oneshot::Sender<()>>);
@@ -21,12 +23,11 @@ impl Handshakes {
             while let Some(first) = arrivals.recv().await {
                 let mut waiting = VecDeque::from([first]);
                 while !waiting.is_empty() {
-                    task::yield_now().await;
-                    waiting.extend(std::iter::from_fn(|| arrivals.try_recv().ok()));
-                    waiting.retain(|connection| !connection.is_closed());
-                    for next in [waiting.pop_back(), waiting.pop_front()].into_iter().flatten() {
-                        // It may have left just now.
-                        let _ = next.send(());
+                    next_round().await;
+                    waiting.extend(iter::from_fn(|| arrivals.try_recv().ok()));
+                    for _ in 0..PAIRS_PER_ROUND {
+                        admit_one(|| waiting.pop_back());
+                        admit_one(|| waiting.pop_front());
                     }
                 }
             }
@@ -43,9 +44,15 @@ impl Handshakes {
     }
 }
 
+/// Skips the connections that have left.
+fn admit_one(next: impl FnMut() -> Option<oneshot::Sender<()>>) {
+    iter::from_fn(next).any(|connection| connection.send(()).is_ok());
+}
+
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
+    use tokio::task;
 
     use super::*;
 
@@ -53,7 +60,7 @@ mod tests {
     async fn the_newest_and_the_oldest_go_first_and_those_that_have_left_take_no_turn() {
         let handshakes = Handshakes::start();
         let mut waiting: Vec<_> = (0..1000).map(|number| (number, Box::pin(handshakes.turn()))).collect();
-        waiting.retain(|(number, _)| (500..506).contains(number));
+        waiting.retain(|(number, _)| (500..500 + 3 * PAIRS_PER_ROUND).contains(number));
         let mut rounds = Vec::new();
         for _ in 0..10 {
             task::yield_now().await;
@@ -61,6 +68,7 @@ mod tests {
             rounds.push(admitted.map(|(number, _)| number).collect::<Vec<_>>());
         }
         rounds.retain(|round| !round.is_empty());
-        assert_eq!(rounds, [[500, 505], [501, 504], [502, 503]]);
+        let third = |number: usize| 500 + number * PAIRS_PER_ROUND..500 + (number + 1) * PAIRS_PER_ROUND;
+        assert_eq!(rounds, [third(0).chain(third(2)).collect::<Vec<_>>(), third(1).collect()]);
     }
 }

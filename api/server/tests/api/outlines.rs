@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt, future, stream::FuturesUnordered};
-use http::Request;
+use http::{Request, Response};
 use http_body_util::Empty;
 use k8s_openapi::api::{core::v1::Node, discovery::v1::EndpointSlice};
 use kube::{
@@ -129,21 +129,34 @@ async fn a_list_of_outlines_has_no_pages() {
     assert_eq!((list["items"].as_array().unwrap().len(), &list["metadata"]["continue"]), (3, &Value::Null));
 }
 
+async fn get_as_node(server: &TestServer, number: usize, path: String) -> Response<impl Sized + use<>> {
+    let node = RequestContext::authenticated(format!("system:node:{number}"), ["system:nodes".to_owned()]);
+    server.api.service(node).oneshot(Request::get(path).body(Empty::<Bytes>::new()).unwrap()).await.unwrap()
+}
+
+#[tokio::test]
+async fn one_node_cannot_take_all_places_for_lists_of_outlines() {
+    let server = TestServer::start().await;
+    let list = |node| get_as_node(&server, node, format!("{NODES}?{OUTLINE}"));
+    let answers = [list(1).await, list(1).await, list(1).await, list(2).await];
+    assert_eq!(answers.each_ref().map(Response::status), [200, 200, 429, 200]);
+    drop(answers);
+    assert_eq!(list(1).await.status(), 200);
+}
+
 #[tokio::test]
 async fn lists_of_outlines_that_nodes_do_not_read_hold_up_only_other_such_lists() {
     let server = TestServer::start().await;
-    let node = server.api.service(RequestContext::authenticated("system:node:a", ["system:nodes".to_owned()]));
-    let ask = |path: String| node.clone().oneshot(Request::get(path).body(Empty::<Bytes>::new()).unwrap());
-    let mut lists: FuturesUnordered<_> = (0..2000).map(|_| ask(format!("{NODES}?{OUTLINE}"))).collect();
+    let mut lists: FuturesUnordered<_> = (0..2000).map(|node| get_as_node(&server, node, format!("{NODES}?{OUTLINE}"))).collect();
     let mut unread = Vec::new();
-    while let Ok(Some(Ok(answer))) = timeout(Duration::from_millis(500), lists.next()).await {
+    while let Ok(Some(answer)) = timeout(Duration::from_millis(500), lists.next()).await {
         unread.push(answer);
     }
     assert!(!lists.is_empty(), "all lists are sent at once");
 
     for path in [NODES.to_owned(), format!("/apis/discovery.k8s.io/v1/endpointslices?{OUTLINE}")] {
-        assert_eq!(ask(path).await.unwrap().status(), 200);
+        assert_eq!(get_as_node(&server, 0, path).await.status(), 200);
     }
     drop(unread);
-    assert!(lists.all(|answer| future::ready(answer.unwrap().status() == 200)).await);
+    assert!(lists.all(|answer| future::ready(answer.status() == 200)).await);
 }
