@@ -112,8 +112,8 @@ fn last_known(revision: Revision) -> Revision {
     if planted_bug!("watch/late-start") { revision.next() } else { revision }
 }
 
-/// Starts a watch after a revision. Loads events from the store's history if the cache no longer has them, except for
-/// the few objects of a node. To list them again costs far less, and a whole zone of nodes may have been away.
+/// Starts a watch after a revision. Loads events from the store's history if the cache no longer has them, except for a node that
+/// has few objects or has missed very many events. To list again then costs less, and a whole zone of nodes may have been away.
 async fn resume(
     server: &ApiServer,
     request: &ApiRequest,
@@ -122,7 +122,7 @@ async fn resume(
     after: Revision,
 ) -> Result<Subscription, SubscribeError> {
     let subscribed = cache.subscribe(filter.clone(), after);
-    if subscribed.is_ok() || request.context.node_name().is_some() && cache.selects_few(filter) {
+    if subscribed.is_ok() || request.context.node_name().is_some() && (cache.selects_few(filter) || cache.has_overflowed()) {
         return subscribed;
     }
     if let Err(error) = give_up_seat_if_slow(server.objects.caches().load_events(server.objects.store(), after)).await {

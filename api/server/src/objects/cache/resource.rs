@@ -69,6 +69,8 @@ struct State {
     ring_floor: Revision,
     /// The size of all events in `ring`.
     ring_bytes: usize,
+    /// Whether the ring has dropped an event since the cache was filled.
+    has_overflowed: bool,
     /// When events were last loaded from history.
     loaded_at: Option<Instant>,
     /// Events up to this revision need too much memory to be loaded.
@@ -93,6 +95,7 @@ impl State {
             let Some(dropped) = self.ring.pop_front() else { return };
             self.ring_bytes = self.ring_bytes.saturating_sub(dropped.size_bytes());
             self.ring_floor = dropped.revision;
+            self.has_overflowed = true;
             self.node_changes.on_dropped_event(&dropped, |node| self.by_node.on(node).next().is_some());
             if is_loaded {
                 self.unloadable = dropped.revision;
@@ -161,6 +164,7 @@ impl ResourceCache {
                 ring: VecDeque::new(),
                 ring_floor: Revision::default(),
                 ring_bytes: 0,
+                has_overflowed: false,
                 loaded_at: None,
                 unloadable: Revision::default(),
                 pins: PinnedSnapshots::default(),
@@ -191,6 +195,11 @@ impl ResourceCache {
 
     pub fn watcher_count(&self) -> usize {
         self.state.lock().watchers.len()
+    }
+
+    /// Whether the cache has seen more events than it keeps.
+    pub fn has_overflowed(&self) -> bool {
+        self.state.lock().has_overflowed
     }
 
     pub fn object_count(&self) -> usize {
@@ -376,6 +385,7 @@ impl ResourceCache {
         state.revision = revision;
         state.ring.clear();
         state.ring_bytes = 0;
+        state.has_overflowed = false;
         state.ring_floor = revision;
         state.pins.clear();
         for watcher in state.watchers.drain() {
