@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use tokio::{runtime::Handle, sync::Semaphore, task};
+use tokio::{
+    runtime::Handle,
+    sync::{Semaphore, oneshot},
+    task,
+};
 use tokio_util::task::AbortOnDropHandle;
 
 /// A busy thread of tokio runs at least this many tasks before it returns to one that has yielded (`event_interval`).
@@ -10,16 +14,18 @@ const TASKS_PER_YIELD: usize = 61;
 
 /// Returns when about all tasks that are ready now have run.
 ///
-/// One yield is not enough. tokio keeps the tasks that other threads wake, and those that do not fit a thread's queue, in a global
+/// A yield is not always enough. tokio keeps the tasks that other threads wake, and those that do not fit a thread's queue, in a global
 /// queue. It takes only a few from there while the thread has tasks of its own, and the results of all writes wait there.
 pub async fn next_round() {
-    let runtime = Handle::current().metrics();
-    for _ in 0..=runtime.global_queue_depth() / TASKS_PER_YIELD {
-        task::yield_now().await;
-        if runtime.global_queue_depth() == 0 {
-            return;
-        }
+    let runtime = Handle::current();
+    if runtime.metrics().global_queue_depth() <= TASKS_PER_YIELD {
+        return task::yield_now().await;
     }
+    // Only another thread can put a task at the end of that queue.
+    let (last_task, has_run) = oneshot::channel();
+    task::spawn_blocking(move || drop(runtime.spawn(async { last_task.send(()) })));
+    // Fails only while the runtime stops.
+    let _ = has_run.await;
 }
 
 pub struct Turns(Arc<Semaphore>);
