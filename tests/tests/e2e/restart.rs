@@ -51,7 +51,12 @@ async fn containers_survive_the_death_of_agents_and_masters() {
         before,
         "after the agent's restart"
     );
-    assert_eq!(cluster.kubectl().ok(&["logs", "deployment/web"]), "started one\n");
+    // The first heartbeat does not wait for the agent's list of pods.
+    until("the logs of an adopted container", TIMEOUT, || async {
+        let logs = cluster.kubectl().run(&["logs", "deployment/web"], "");
+        if logs.stdout == b"started one\n" { Ok(()) } else { Err(format!("{logs:?}")) }
+    })
+    .await;
 
     // Pods keep running when all masters die.
     let last = heartbeat(&client, "node-2").await.expect("the node has a Lease");
