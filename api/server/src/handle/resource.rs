@@ -88,9 +88,6 @@ pub async fn answer(
         _ => None,
     };
     let seat = call.wait_for_seat().await?;
-    if call.context.node_name().is_some() && !matches!(action, Action::Watch) && place_of_list.is_none() {
-        Box::pin(server.limits.node_feeds.start_request(&resource)).await;
-    }
     let _in_flight = server.metrics.begin(action.verb());
     let options = call.response_options(accepted, include, server.objects.now());
     let time_limit = time_limit(&call.query)?;

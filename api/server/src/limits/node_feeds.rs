@@ -1,4 +1,4 @@
-//! Paces what nodes ask for beside their heartbeats. After a failure, thousands list, watch and report at once.
+//! Paces the lists and watches of nodes. After a failure, thousands start at once. They get what heartbeats and other writes leave.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,15 +14,13 @@ use super::{
 /// With the wait for a seat, this is less than a node waits for an answer. It would take the master for broken, and move with all
 /// its watches to the next one.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
-/// These four are for each thread of the async runtime.
+/// These three are for each thread of the async runtime.
 const WATCH_STARTS_PER_ROUND: usize = 32;
-const REQUESTS_PER_ROUND: usize = 6;
 const OUTLINE_PIECES_PER_ROUND: usize = 8;
 const OUTLINE_LISTS: usize = 4;
 
 pub struct NodeFeeds {
     watch_starts: Turns,
-    requests: Turns,
     outline_pieces: Turns,
     node_lists: Arc<Semaphore>,
     slice_lists: Arc<Semaphore>,
@@ -40,7 +38,6 @@ impl Default for NodeFeeds {
         let lists = || Arc::new(Semaphore::new(OUTLINE_LISTS * super::threads()));
         Self {
             watch_starts: Turns::per_thread(WATCH_STARTS_PER_ROUND),
-            requests: Turns::per_thread(REQUESTS_PER_ROUND),
             outline_pieces: Turns::per_thread(OUTLINE_PIECES_PER_ROUND),
             node_lists: lists(),
             slice_lists: lists(),
@@ -70,13 +67,6 @@ impl NodeFeeds {
         Ok(PlaceOfList { _among_all: Sending::holding(place), _of_node: of_node })
     }
 
-    /// For any other request of a node, once it has a seat. A status costs several heartbeats, so seats alone leave those too little time.
-    pub async fn start_request(&self, resource: &Resource) {
-        if &*resource.plural != "leases" {
-            self.requests.take().await;
-        }
-    }
-
     /// Waits until a watch of outlines may send its next piece.
     pub async fn take_turn_for_outlines(&self) {
         self.outline_pieces.take().await;
@@ -98,14 +88,5 @@ mod tests {
         let began = tokio::time::Instant::now();
         let waits = join_all(["pods", "services"].map(|plural| start(plural).map(|()| began.elapsed()))).await;
         assert_eq!(waits, [Duration::ZERO, WAIT_TIMEOUT]);
-    }
-
-    #[tokio::test]
-    async fn only_a_heartbeat_needs_no_turn() {
-        let feeds = NodeFeeds::default();
-        let registry = builtin::default_registry();
-        let starts_at_once =
-            |(group, plural)| feeds.start_request(registry.get(group, "v1", plural).unwrap()).now_or_never().is_some();
-        assert_eq!([("coordination.k8s.io", "leases"), ("", "nodes"), ("", "pods")].map(starts_at_once), [true, false, false]);
     }
 }
