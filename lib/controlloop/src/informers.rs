@@ -9,6 +9,7 @@ use std::{
 
 use futures::{
     Stream, StreamExt,
+    future::BoxFuture,
     stream::{self, BoxStream},
 };
 use kube::{Api, Client, api::ListParams, core::ApiResource};
@@ -123,6 +124,10 @@ impl Informers {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(task));
     }
 }

@@ -6,6 +6,7 @@
 
 pub mod claim;
 pub mod client;
+mod collection;
 pub mod conditions;
 mod custom_kind;
 pub mod definitions;

@@ -2,6 +2,7 @@
 //! that were reported before, so that users of the stream need no special handling for lists.
 
 use std::{
+    any::Any,
     collections::{HashMap, HashSet, VecDeque},
     fmt::{Debug, Display},
     time::Duration,
@@ -13,7 +14,7 @@ use futures::{
 };
 use kube::{
     Api, Resource,
-    api::{ListParams, WatchEvent, WatchParams},
+    api::{ListParams, ObjectMeta, WatchParams},
 };
 use serde::de::DeserializeOwned;
 use tokio::{
@@ -21,7 +22,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{lean::Lean, retry::Retry};
+use crate::{
+    collection::{AnyObject, Collection, Event},
+    lean::Lean,
+    retry::Retry,
+};
 
 pub const OBJECTS_PER_PAGE: u32 = 500;
 /// The server ends a watch after this time at the latest.
@@ -42,7 +47,10 @@ impl ObjectKey {
     }
 
     pub fn of<K: Resource>(object: &K) -> Self {
-        let meta = object.meta();
+        Self::from_metadata(object.meta())
+    }
+
+    fn from_metadata(meta: &ObjectMeta) -> Self {
         ObjectKey::new(meta.namespace.clone().unwrap_or_default(), meta.name.clone().unwrap_or_default())
     }
 }
@@ -82,16 +90,16 @@ impl<K> Update<K> {
 }
 
 /// Turns lists and events into updates.
-struct Reported<K> {
+struct Reported {
     /// The objects that have been reported as present.
     uids: HashMap<ObjectKey, String>,
     /// Those of them that the current list has not shown yet.
     unlisted: HashSet<ObjectKey>,
     /// What the user of the stream has not taken yet.
-    updates: VecDeque<Update<K>>,
+    updates: VecDeque<Update<AnyObject>>,
 }
 
-impl<K: Resource> Reported<K> {
+impl Reported {
     fn new() -> Self {
         Self { uids: HashMap::new(), unlisted: HashSet::new(), updates: VecDeque::new() }
     }
@@ -106,9 +114,9 @@ impl<K: Resource> Reported<K> {
         }
     }
 
-    fn present(&mut self, object: K) {
-        let key = ObjectKey::of(&object);
-        let uid = object.meta().uid.as_deref().unwrap_or_default();
+    fn present(&mut self, object: AnyObject) {
+        let key = ObjectKey::from_metadata(object.metadata());
+        let uid = object.metadata().uid.as_deref().unwrap_or_default();
         self.unlisted.remove(&key);
         if self.uids.get(&key).is_none_or(|known| known != uid) {
             self.gone(key.clone(), None);
@@ -117,7 +125,7 @@ impl<K: Resource> Reported<K> {
         self.updates.push_back(Update::Present(object));
     }
 
-    fn gone(&mut self, key: ObjectKey, last_state: Option<K>) {
+    fn gone(&mut self, key: ObjectKey, last_state: Option<AnyObject>) {
         if let Some(uid) = self.uids.remove(&key) {
             self.updates.push_back(Update::Gone { key, uid, last_state });
         }
@@ -125,18 +133,18 @@ impl<K: Resource> Reported<K> {
 }
 
 /// What a stream does next.
-enum Step<K> {
+enum Step {
     List { continue_token: Option<String> },
     StartWatch,
-    Read(BoxStream<'static, kube::Result<WatchEvent<Lean<K>>>>),
+    Read(BoxStream<'static, kube::Result<Event>>),
 }
 
-struct Follower<K> {
-    api: Api<Lean<K>>,
+struct Follower {
+    collection: Collection,
     selection: ListParams,
     retry: Retry,
-    step: Step<K>,
-    reported: Reported<K>,
+    step: Step,
+    reported: Reported,
     /// All changes up to this resourceVersion have been reported.
     version: String,
     /// Whether a list is complete, and [`Update::Listed`] has not been reported for it yet.
@@ -144,11 +152,11 @@ struct Follower<K> {
     required_version: watch::Receiver<Option<u64>>,
 }
 
-impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Follower<K> {
-    async fn next(&mut self) -> Update<K> {
+impl Follower {
+    async fn next(&mut self) -> Update<AnyObject> {
         loop {
             if let Some(update) = self.reported.updates.pop_front() {
-                // Decoded objects are large, and a process can have thousands of streams.
+                // A list makes the queue long, and a process can have thousands of streams.
                 if self.reported.updates.is_empty() {
                     self.reported.updates = VecDeque::new();
                 }
@@ -180,9 +188,9 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Follower<K
                 };
                 match event {
                     Some(Err(kube::Error::SerdeError(error))) => {
-                        tracing::warn!(url = self.api.resource_url(), %error, "failed to decode an event; skipping it");
+                        tracing::warn!(url = self.collection.path(), %error, "failed to decode an event; skipping it");
                     }
-                    Some(event) => self.on_event(event?)?,
+                    Some(event) => self.on_event(event?),
                     None => return Ok(()),
                 }
                 self.step = Step::Read(events);
@@ -194,13 +202,14 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Follower<K
     async fn list_page(&mut self, continue_token: Option<String>) -> kube::Result<()> {
         self.step = Step::List { continue_token: None };
         let is_first = continue_token.is_none();
-        let page = self.api.list(&ListParams { continue_token, limit: Some(OBJECTS_PER_PAGE), ..self.selection.clone() }).await?;
+        let page =
+            self.collection.list(&ListParams { continue_token, limit: Some(OBJECTS_PER_PAGE), ..self.selection.clone() }).await?;
         if is_first {
             self.is_list_unreported = false;
             self.reported.begin_list();
         }
-        for object in page.items {
-            self.reported.present(object.0);
+        for object in page.items.unwrap_or_default() {
+            self.reported.present(object);
         }
         match page.metadata.continue_.filter(|token| !token.is_empty()) {
             Some(token) => self.step = Step::List { continue_token: Some(token) },
@@ -220,25 +229,23 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Follower<K
         let ListParams { label_selector, field_selector, .. } = self.selection.clone();
         let timeout = self.retry.jitter.up_to(LONGEST_WATCH).as_secs().try_into().ok();
         let params = WatchParams { label_selector, field_selector, timeout, ..WatchParams::default() };
-        self.step = Step::Read(self.api.watch(&params, &self.version).await?.boxed());
+        self.step = Step::Read(self.collection.watch(&params, &self.version).await?);
         Ok(())
     }
 
-    fn on_event(&mut self, event: WatchEvent<Lean<K>>) -> kube::Result<()> {
+    fn on_event(&mut self, event: Event) {
         match event {
-            WatchEvent::Added(Lean(object)) | WatchEvent::Modified(Lean(object)) => {
-                self.version = object.meta().resource_version.clone().unwrap_or_default();
+            Event::Present(object) => {
+                self.version = object.metadata().resource_version.clone().unwrap_or_default();
                 self.reported.present(object);
             }
-            WatchEvent::Deleted(Lean(object)) => {
-                self.version = object.meta().resource_version.clone().unwrap_or_default();
-                self.reported.gone(ObjectKey::of(&object), Some(object));
+            Event::Deleted(object) => {
+                self.version = object.metadata().resource_version.clone().unwrap_or_default();
+                self.reported.gone(ObjectKey::from_metadata(object.metadata()), Some(object));
             }
-            WatchEvent::Bookmark(bookmark) => self.version = bookmark.metadata.resource_version,
-            WatchEvent::Error(status) => return Err(kube::Error::Api(status)),
+            Event::Bookmark { version } => self.version = version,
         }
         self.retry.reset();
-        Ok(())
     }
 
     async fn back_off(&mut self, error: &kube::Error) {
@@ -247,7 +254,7 @@ impl<K: Resource + Clone + DeserializeOwned + Debug + Send + 'static> Follower<K
         if code == 410 {
             self.step = Step::List { continue_token: None };
         }
-        let url = self.api.resource_url();
+        let url = self.collection.path();
         // It is routine that a custom kind is removed or changed.
         if matches!(code, 404 | 410) {
             tracing::debug!(url, %error, "failed to list or watch; retrying");
@@ -280,8 +287,25 @@ pub(crate) fn follow_up_to<K>(
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
 {
+    let typed = |object: AnyObject| match (object as Box<dyn Any>).downcast::<Lean<K>>() {
+        Ok(object) => object.0,
+        Err(_) => unreachable!("a collection returns objects of its own type"),
+    };
+    follow_collection(Collection::of(api), selection, retry, required_version).map(move |update| match update {
+        Update::Present(object) => Update::Present(typed(object)),
+        Update::Gone { key, uid, last_state } => Update::Gone { key, uid, last_state: last_state.map(typed) },
+        Update::Listed => Update::Listed,
+    })
+}
+
+fn follow_collection(
+    collection: Collection,
+    selection: ListParams,
+    retry: Retry,
+    required_version: watch::Receiver<Option<u64>>,
+) -> BoxStream<'static, Update<AnyObject>> {
     let follower = Follower {
-        api,
+        collection,
         selection,
         retry,
         step: Step::List { continue_token: None },
@@ -290,7 +314,7 @@ where
         is_list_unreported: false,
         required_version,
     };
-    stream::unfold(Box::new(follower), |mut follower| async move { Some((follower.next().await, follower)) })
+    stream::unfold(Box::new(follower), |mut follower| async move { Some((follower.next().await, follower)) }).boxed()
 }
 
 #[cfg(test)]
@@ -300,13 +324,13 @@ mod tests {
 
     use super::*;
 
-    fn node(name: &str, uid: &str) -> Node {
-        serde_json::from_value(json!({ "metadata": { "name": name, "uid": uid } })).unwrap()
+    fn node(name: &str, uid: &str) -> AnyObject {
+        serde_json::from_value::<Box<Node>>(json!({ "metadata": { "name": name, "uid": uid } })).unwrap()
     }
 
-    fn take_updates(reported: &mut Reported<Node>) -> Vec<String> {
-        let describe = |update| match update {
-            Update::Present(node) => format!("{} is there", ObjectKey::of::<Node>(&node)),
+    fn take_updates(reported: &mut Reported) -> Vec<String> {
+        let describe = |update: Update<AnyObject>| match update {
+            Update::Present(node) => format!("{} is there", ObjectKey::from_metadata(node.metadata())),
             Update::Gone { key, uid, last_state } => format!("{key} ({uid}) is gone, {}", last_state.is_some()),
             Update::Listed => "listed".to_owned(),
         };

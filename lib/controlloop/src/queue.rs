@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{sync::Notify, task::JoinSet, time::Instant};
@@ -225,8 +225,18 @@ pub fn back_off(exponent: u32, base: Duration, max: Duration) -> Duration {
 pub async fn run_workers<K, F, Fut>(queue: Arc<WorkQueue<K>>, workers: usize, shutdown: CancellationToken, reconcile: F)
 where
     K: Clone + Eq + Hash + Debug + Send + Sync + 'static,
-    F: Fn(K) -> Fut + Clone + Send + Sync + 'static,
-    Fut: Future<Output = Result<Next, ControllerError>> + Send,
+    F: Fn(K) -> Fut + Send + Sync + 'static,
+    Fut: Future<Output = Result<Next, ControllerError>> + Send + 'static,
+{
+    spawn_workers(queue, workers, shutdown, Arc::new(move |key| reconcile(key).boxed())).await;
+}
+
+/// Boxed, so that the workers are compiled once for each type of key, and not for each control loop.
+type Reconcile<K> = Arc<dyn Fn(K) -> BoxFuture<'static, Result<Next, ControllerError>> + Send + Sync>;
+
+async fn spawn_workers<K>(queue: Arc<WorkQueue<K>>, workers: usize, shutdown: CancellationToken, reconcile: Reconcile<K>)
+where
+    K: Clone + Eq + Hash + Debug + Send + Sync + 'static,
 {
     let mut tasks = JoinSet::new();
     for _ in 0..workers.max(1) {

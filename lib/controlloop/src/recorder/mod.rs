@@ -12,7 +12,7 @@ use std::{
     },
 };
 
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Event, ObjectReference};
 use kube::{
@@ -119,7 +119,11 @@ impl RecorderSink {
     }
 
     /// Writes events until `shutdown` is cancelled or all recorders are dropped.
-    pub async fn run(self, client: Client, shutdown: CancellationToken) {
+    pub fn run(self, client: Client, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(self.write_events(client, shutdown))
+    }
+
+    async fn write_events(self, client: Client, shutdown: CancellationToken) {
         let RecorderSink { senders, receivers, .. } = self;
         drop(senders);
         tokio::select! {
