@@ -8,6 +8,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use prometheus_client::registry::Registry;
 use tokio::{net::TcpListener, sync::watch};
 use trireme_primitives::member::MemberId;
@@ -94,7 +95,11 @@ impl Consensus {
 
     /// Opens the data, serves the other members, and joins the group. A member of the initial list waits until all the others
     /// run, and forms the group with them. Does not wait for a leader.
-    pub async fn start(config: MasterConfig) -> Result<Arc<Self>, ConsensusError> {
+    pub fn start(config: MasterConfig) -> BoxFuture<'static, Result<Arc<Self>, ConsensusError>> {
+        Box::pin(Self::open_and_join(config))
+    }
+
+    async fn open_and_join(config: MasterConfig) -> Result<Arc<Self>, ConsensusError> {
         let channels = Channels::new(config.dialer.clone(), &config.tls, &config.cluster_id, &config.timing)?;
         let initial_members = config.initial_members()?;
         let data = MemberData::open(&config, &initial_members).await?;

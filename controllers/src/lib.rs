@@ -210,7 +210,18 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 /// Runs the controllers until `shutdown` is cancelled or one of them panics. Leaves no task behind.
 ///
 /// `client` writes events.
-pub async fn run(
+pub fn run(
+    informers: Informers,
+    client: Client,
+    client_of: AccountClients,
+    config: ControllersConfig,
+    clock: Arc<dyn Clock>,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(run_controllers(informers, client, client_of, config, clock, shutdown))
+}
+
+async fn run_controllers(
     informers: Informers,
     client: Client,
     client_of: AccountClients,

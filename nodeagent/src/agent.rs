@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
-use futures::future::OptionFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use kube::Client;
 use parking_lot::RwLock;
 use tokio::{
@@ -61,7 +61,17 @@ pub enum NodeAgentError {
 /// # Errors
 /// If the runtime does not answer at the start, or the agent cannot create its data folder or listen on its address. The agent
 /// waits for an API server that does not answer.
-pub async fn run(
+pub fn run(
+    client: Client,
+    config: NodeAgentConfig,
+    runtime: Arc<dyn Runtime>,
+    clock: Arc<dyn Clock>,
+    shutdown: CancellationToken,
+) -> BoxFuture<'static, Result<(), NodeAgentError>> {
+    Box::pin(run_agent(client, config, runtime, clock, shutdown))
+}
+
+async fn run_agent(
     client: Client,
     mut config: NodeAgentConfig,
     runtime: Arc<dyn Runtime>,

@@ -4,6 +4,7 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures::{
     FutureExt, Stream, StreamExt,
+    future::BoxFuture,
     stream::{self, BoxStream},
 };
 use kube::Client;
@@ -68,7 +69,11 @@ impl Scheduler {
 
     /// Keeps the view of the cluster up to date until the future is dropped. A master that becomes the leader then need not read
     /// all pods first.
-    pub async fn stand_by(&mut self) {
+    pub fn stand_by(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(self.apply_updates())
+    }
+
+    async fn apply_updates(&mut self) {
         while let Some(update) = self.updates.next().await {
             self.core.apply(update, self.start.elapsed());
         }
@@ -76,7 +81,11 @@ impl Scheduler {
 
     /// Schedules pods until `shutdown` is cancelled. API errors do not end it: broken watches are retried with back-off, and failed
     /// bindings after the pod's back-off.
-    pub async fn run(self, client: Client, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
+    pub fn run(self, client: Client, clock: Arc<dyn Clock>, shutdown: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(self.schedule(client, clock, shutdown))
+    }
+
+    async fn schedule(self, client: Client, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
         let Self { core, config, updates, forecast_requests, start, .. } = self;
         let events = RecorderSink::new(Arc::clone(&clock));
         let writer = ApiWriter::new(client.clone(), &events, &config, Arc::clone(&clock));

@@ -63,7 +63,16 @@ impl EtcdServer {
     ///
     /// # Errors
     /// If the listener has no address.
-    pub async fn serve(
+    pub fn serve(
+        self,
+        listener: TcpListener,
+        tls: Arc<rustls::ServerConfig>,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, Result<(), ServeError>> {
+        Box::pin(self.accept_connections(listener, tls, shutdown))
+    }
+
+    async fn accept_connections(
         self,
         listener: TcpListener,
         tls: Arc<rustls::ServerConfig>,

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use trireme_kinds::{builtin, status::Status};
@@ -177,7 +178,11 @@ impl ApiServer {
     ///
     /// # Errors
     /// After a panic. The server must then stop, because its objects, keys or policies would grow stale.
-    pub async fn run(self: Arc<Self>, cache_threads: Handle, shutdown: CancellationToken) -> Result<(), TaskPanic> {
+    pub fn run(self: Arc<Self>, cache_threads: Handle, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), TaskPanic>> {
+        Box::pin(self.run_tasks(cache_threads, shutdown))
+    }
+
+    async fn run_tasks(self: Arc<Self>, cache_threads: Handle, shutdown: CancellationToken) -> Result<(), TaskPanic> {
         let mut tasks = NamedTasks::default();
         let objects = self.objects.clone();
         let stop = shutdown.clone();

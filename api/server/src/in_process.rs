@@ -2,13 +2,12 @@
 
 use std::{
     convert::Infallible,
-    future::Future,
-    pin::Pin,
     sync::Arc,
     task::{Context, Poll},
 };
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use http::{Request, Response};
 use http_body::Body;
 use http_body_util::BodyExt;
@@ -17,7 +16,7 @@ use tower::Service;
 use crate::{
     ApiServer,
     caller::context::RequestContext,
-    http::body::{BodyError, BoxError, ResponseBody},
+    http::body::{BodyError, BoxError, RequestBody, ResponseBody},
 };
 
 /// The API for one caller. Cloning is cheap.
@@ -34,6 +33,14 @@ impl ApiServer {
     }
 }
 
+impl ApiService {
+    /// Not generic, so that the steps of a request are compiled only in this crate.
+    fn answer(&self, request: Request<RequestBody>) -> BoxFuture<'static, Result<Response<ResponseBody>, Infallible>> {
+        let Self { server, context } = self.clone();
+        Box::pin(async move { Ok(server.handle(context, request).await) })
+    }
+}
+
 impl<B> Service<Request<B>> for ApiService
 where
     B: Body<Data = Bytes> + Send + 'static,
@@ -41,16 +48,13 @@ where
 {
     type Response = Response<ResponseBody>;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
     fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        let server = self.server.clone();
-        let context = self.context.clone();
-        let request = request.map(|body| body.map_err(BodyError::new).boxed_unsync());
-        Box::pin(async move { Ok(server.handle(context, request).await) })
+        self.answer(request.map(|body| body.map_err(BodyError::new).boxed_unsync()))
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{fs, io, path::Path, sync::Arc, time::Duration};
 
+use futures::future::LocalBoxFuture;
 use tokio::{
     io::BufReader,
     sync::mpsc,
@@ -26,7 +27,11 @@ enum State {
 }
 
 /// Reads the agent's commands from the standard input. Call it on a thread that serves no connections: it blocks.
-pub async fn run(folder: &Path, id: &str, clock: Arc<dyn Clock>) {
+pub fn run<'a>(folder: &'a Path, id: &'a str, clock: Arc<dyn Clock>) -> LocalBoxFuture<'a, ()> {
+    Box::pin(follow_commands(folder, id, clock))
+}
+
+async fn follow_commands(folder: &Path, id: &str, clock: Arc<dyn Clock>) {
     let mut server = Server::new(folder, Limits::default(), clock);
     let (sender, mut commands) = mpsc::channel(1);
     tokio::spawn(read_commands(sender));

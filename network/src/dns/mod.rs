@@ -39,7 +39,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::{join, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use trireme_containers::network::NetworkError;
@@ -91,7 +91,16 @@ impl DnsConfig {
 type ZoneReceiver = watch::Receiver<Option<Arc<Zone>>>;
 
 /// Serves the addresses of the Service `kube-system/kube-dns` on this node until `shutdown`.
-pub async fn serve_dns(config: DnsConfig, informers: &Informers, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
+pub fn serve_dns(
+    config: DnsConfig,
+    informers: &Informers,
+    clock: Arc<dyn Clock>,
+    shutdown: CancellationToken,
+) -> BoxFuture<'_, ()> {
+    Box::pin(follow_and_serve(config, informers, clock, shutdown))
+}
+
+async fn follow_and_serve(config: DnsConfig, informers: &Informers, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
     let domain = match Domain::new(&config.domain) {
         Ok(domain) => domain,
         Err(error) => return tracing::error!(config.domain, %error, "the cluster's domain is no domain name; there is no DNS"),

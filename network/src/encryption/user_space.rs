@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::LocalBoxFuture;
 use gotatun::device::{DeviceBuilder, uapi::UapiServer};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
@@ -64,7 +65,11 @@ pub(super) async fn start(program: &[OsString], interface: &str, log: &Path) -> 
 }
 
 /// Creates the interface and encrypts its packets until it is deleted.
-pub async fn encrypt(interface: &str) -> Result<(), NetworkError> {
+pub fn encrypt(interface: &str) -> LocalBoxFuture<'_, Result<(), NetworkError>> {
+    Box::pin(run_device(interface))
+}
+
+async fn run_device(interface: &str) -> Result<(), NetworkError> {
     wait_for_port().await?;
     let control = UapiServer::default_unix_socket(interface, None, None).map_err(failed("listen for wg"))?;
     let builder = DeviceBuilder::new().with_uapi(control).with_default_udp();

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
+use futures::future::LocalBoxFuture;
 use kube::Client;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use trireme_containers::network::NetworkError;
@@ -47,7 +48,11 @@ impl Enforcer {
     }
 
     /// Runs until it is dropped. The rules of an earlier process stay until all objects are known.
-    pub async fn run(mut self) {
+    pub fn run(self) -> LocalBoxFuture<'static, ()> {
+        Box::pin(self.enforce_changes())
+    }
+
+    async fn enforce_changes(mut self) {
         self.policies.synced().await;
         let mut attached = self.gate.pods.subscribe();
         let mut checks = interval(CHECK_INTERVAL);

@@ -26,6 +26,7 @@ mod this_node;
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use trireme_containers::network::NetworkError;
@@ -72,7 +73,17 @@ pub struct ServicesConfig {
 }
 
 /// Keeps the rules up to date until `shutdown`. They stay after that.
-pub async fn run(
+pub fn run(
+    informers: &Informers,
+    config: ServicesConfig,
+    recorder: Recorder,
+    clock: Arc<dyn Clock>,
+    shutdown: CancellationToken,
+) -> BoxFuture<'_, ()> {
+    Box::pin(keep_rules(informers, config, recorder, clock, shutdown))
+}
+
+async fn keep_rules(
     informers: &Informers,
     config: ServicesConfig,
     recorder: Recorder,

@@ -30,6 +30,7 @@ mod zones;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
+use futures::future::BoxFuture;
 
 pub use self::local::LocalBenchmark;
 use self::{
@@ -70,7 +71,11 @@ enum BenchCommand {
 }
 
 /// Runs a benchmark and prints a report.
-pub async fn run(args: BenchArgs) -> anyhow::Result<()> {
+pub fn run(args: BenchArgs) -> BoxFuture<'static, anyhow::Result<()>> {
+    Box::pin(dispatch(args))
+}
+
+async fn dispatch(args: BenchArgs) -> anyhow::Result<()> {
     // One thread, so that the client takes little processor time from the servers.
     let benchmark = move || {
         let runtime =

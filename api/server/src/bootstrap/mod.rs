@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use trireme_kinds::{names::BuiltIn, registry::Part, status::Status};
 use trireme_schema::json::Json;
@@ -37,7 +38,19 @@ impl ApiServer {
     ///
     /// # Errors
     /// When a write fails. The call can be repeated.
-    pub async fn bootstrap(self: &Arc<Self>, context: &RequestContext, masters: &[SocketAddr]) -> Result<(), BootstrapError> {
+    pub fn bootstrap<'a>(
+        self: &'a Arc<Self>,
+        context: &'a RequestContext,
+        masters: &'a [SocketAddr],
+    ) -> BoxFuture<'a, Result<(), BootstrapError>> {
+        Box::pin(self.write_first_objects(context, masters))
+    }
+
+    async fn write_first_objects(
+        self: &Arc<Self>,
+        context: &RequestContext,
+        masters: &[SocketAddr],
+    ) -> Result<(), BootstrapError> {
         // The other objects do not depend on the roles.
         let roles = self.bootstrap_roles(context).await;
         for (name, value, description) in [
@@ -73,7 +86,11 @@ impl ApiServer {
     ///
     /// # Errors
     /// When a write fails. The call can be repeated.
-    pub async fn bootstrap_roles(&self, context: &RequestContext) -> Result<(), BootstrapError> {
+    pub fn bootstrap_roles<'a>(&'a self, context: &'a RequestContext) -> BoxFuture<'a, Result<(), BootstrapError>> {
+        Box::pin(self.write_default_roles(context))
+    }
+
+    async fn write_default_roles(&self, context: &RequestContext) -> Result<(), BootstrapError> {
         for name in NAMESPACES {
             let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
             self.create_if_missing(context, BuiltIn::Namespaces, None, namespace).await?;

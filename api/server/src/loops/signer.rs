@@ -4,6 +4,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use futures::future::BoxFuture;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 use trireme_kinds::{builtin::auth::request_der, conditions::set_condition, names::BuiltIn, registry::Part, status::Status};
@@ -35,7 +36,11 @@ pub struct SignerConfig {
 
 impl ApiServer {
     /// Runs the built-in signers until the future is dropped. This master need not lead.
-    pub async fn sign_certificates(self: Arc<Self>, config: SignerConfig) {
+    pub fn sign_certificates(self: Arc<Self>, config: SignerConfig) -> BoxFuture<'static, ()> {
+        Box::pin(self.sign_until_dropped(config))
+    }
+
+    async fn sign_until_dropped(self: Arc<Self>, config: SignerConfig) {
         let Some(cache) = self.objects.cache_of(BuiltIn::CertificateSigningRequests) else { return };
         let mut changes = Changes::of(cache.clone());
         let context = RequestContext::anonymous().for_loop(ACCOUNT);

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::{
@@ -69,7 +70,16 @@ impl ApiServer {
     ///
     /// # Errors
     /// When the listener has no address.
-    pub async fn serve(
+    pub fn serve(
+        self: Arc<Self>,
+        listener: TcpListener,
+        tls: Arc<rustls::ServerConfig>,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, Result<(), ServeError>> {
+        Box::pin(self.accept_connections(listener, tls, shutdown))
+    }
+
+    async fn accept_connections(
         self: Arc<Self>,
         listener: TcpListener,
         tls: Arc<rustls::ServerConfig>,
