@@ -85,6 +85,11 @@ impl Informers {
         Informers { by_kind: Arc::default(), shutdown: ends, ..self.clone() }
     }
 
+    /// Further informers that share nothing with these, and use another client.
+    pub fn with_client(&self, client: Client) -> Informers {
+        Informers { client, by_kind: Arc::default(), ..self.clone() }
+    }
+
     /// The informer of a resource, if one has been requested.
     pub fn of_resource(&self, resource: &ApiResource) -> Option<Arc<dyn MetadataInformer>> {
         self.by_kind.lock().values().find(|informer| informer.has_resource(resource)).cloned()

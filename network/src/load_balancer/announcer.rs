@@ -11,6 +11,7 @@ use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
 };
+use kube::Client;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, MissedTickBehavior, interval, sleep},
@@ -27,6 +28,7 @@ use super::{
     claim::{Action, Claim, Place, TICK},
     interface::{Interface, node_is_protected, protect_node},
     neighbours::{Holder, Neighbours},
+    readiness::{self, Readiness},
 };
 use crate::{addresses, avoided::AvoidedReceiver, netlink::Netlink, nft};
 
@@ -48,6 +50,7 @@ pub async fn hardware_address(own: IpAddr) -> Option<MacAddress> {
 /// Answers for addresses of Services as the cluster's objects say, until `shutdown`. Works on while no master answers.
 pub async fn follow_services(
     informers: Informers,
+    client: Client,
     node: String,
     own: IpAddr,
     avoided: AvoidedReceiver,
@@ -60,7 +63,7 @@ pub async fn follow_services(
     let (sender, ranks) = watch::channel(None);
     let ranking = async {
         let Some(subnet) = subnet_of(own, &shutdown).await else { return };
-        rank_nodes(&informers, &node, subnet, avoided, &sender).await;
+        rank_nodes(&informers, &client, &node, subnet, avoided, &sender).await;
     };
     tokio::select! {
         () = ranking => {}
@@ -81,6 +84,7 @@ async fn subnet_of(own: IpAddr, shutdown: &CancellationToken) -> Option<IpCidr> 
 /// Ranks the nodes after each change.
 async fn rank_nodes(
     informers: &Informers,
+    client: &Client,
     node: &str,
     subnet: IpCidr,
     mut avoided: AvoidedReceiver,
@@ -105,11 +109,18 @@ async fn rank_nodes(
     });
     nodes.on_change(move |change| notify(is_node_relevant(change), &on_node));
     tokio::join!(services.synced(), slices.synced(), nodes.synced());
+    let mut readiness = None;
     loop {
         let cluster = Cluster { services: services.list(), slices: slices.list(), nodes: nodes.list() };
+        let mut places = cluster.places(node, subnet);
+        if readiness::is_needed(places.values().map(|place| place.rank), cluster.nodes.len()) {
+            let readiness = readiness.get_or_insert_with(|| Readiness::follow(informers, client.clone(), changed.clone()));
+            places = Cluster { nodes: readiness.nodes().await, ..cluster }.places(node, subnet);
+        } else {
+            readiness = None;
+        }
         let is_away = avoided.borrow_and_update().is_away;
-        let places = cluster.places(node, subnet).into_iter();
-        let ranked = Some(places.map(|(address, place)| (address, Place { is_away, ..place })).collect());
+        let ranked = Some(places.into_iter().map(|(address, place)| (address, Place { is_away, ..place })).collect());
         ranks.send_if_modified(|ranks| {
             let is_new = *ranks != ranked;
             *ranks = ranked;

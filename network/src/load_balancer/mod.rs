@@ -13,6 +13,7 @@ mod claim;
 mod interface;
 mod ndp;
 mod neighbours;
+mod readiness;
 mod shared_address;
 
 pub use announcer::{announce, follow_services, hardware_address, withdraw_all};

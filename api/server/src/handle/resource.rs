@@ -34,7 +34,7 @@ use crate::{
     metrics_api::{self, resources::CUSTOM_GROUP},
     objects::{
         keys,
-        outline::{OUTLINE, has_outline},
+        outline::{OUTLINE, Outline, has_outline},
         store_error::status_of,
     },
     subresource::{connect_options, handler::StreamHandler},
@@ -70,7 +70,7 @@ pub async fn answer(
         return Box::pin(stream(server, handler, call, (resource, path), body, &mut notes.warnings)).await;
     }
     let accepted = negotiate(WatchSocket::accept(&call.parts, &call.query).or(call.header(header::ACCEPT)), &resource)?;
-    let accepted = if call.query.flag(OUTLINE) { as_outlines(accepted, action, &resource)? } else { accepted };
+    let accepted = with_outline(accepted, Outline::requested(&call.query), action, &resource)?;
     let accepted = if call.query.flag("pretty") { accepted.pretty() } else { accepted };
     let include = IncludeObject::parse(call.query.get("includeObject"))?;
     let is_apply = call.header(header::CONTENT_TYPE).is_some_and(|media_type| media_type.contains("apply-patch"));
@@ -82,7 +82,7 @@ pub async fn answer(
             Box::pin(server.limits.node_feeds.start_watch(&resource)).await;
             None
         }
-        (Action::List, Some(node)) if accepted.is_outline => {
+        (Action::List, Some(node)) if accepted.outline.is_some() => {
             Some(Box::pin(server.limits.node_feeds.start_outline_list(node, &resource)).await?)
         }
         _ => None,
@@ -131,12 +131,15 @@ pub async fn answer(
     Ok(response.map(|body| body::keeping(body, (place_of_list, seats_of_list))))
 }
 
-fn as_outlines(accepted: Accepted, action: Action, resource: &Resource) -> Result<Accepted, Status> {
+fn with_outline(accepted: Accepted, outline: Option<Outline>, action: Action, resource: &Resource) -> Result<Accepted, Status> {
+    if outline.is_none() {
+        return Ok(accepted);
+    }
     if accepted != Accepted::JSON || !matches!(action, Action::List | Action::Watch) || !has_outline(resource) {
         let supported = "lists and watches of nodes and endpointslices as JSON";
         return Err(Status::bad_request(format!("{OUTLINE} is only supported for {supported}")));
     }
-    Ok(Accepted { is_outline: true, ..accepted })
+    Ok(Accepted { outline, ..accepted })
 }
 
 /// A definition that any master has acknowledged is in force here, too, unless the client accepts old data.

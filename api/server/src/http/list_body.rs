@@ -98,7 +98,7 @@ impl ListBody {
 
     /// Only few such lists are sent at a time (`limits/node_feeds.rs`).
     fn is_one_of_few(&self) -> bool {
-        self.options.accepted.is_outline && self.options.class == CallerClass::Nodes
+        self.options.accepted.outline.is_some() && self.options.class == CallerClass::Nodes
     }
 
     /// The next bytes to send; `None` at the end.

@@ -3,7 +3,10 @@
 use trireme_kinds::{registry::Resource, status::Status};
 use trireme_schema::protobuf;
 
-use crate::objects::form::{Format, METADATA_KIND};
+use crate::objects::{
+    form::{Format, METADATA_KIND},
+    outline::Outline,
+};
 
 /// The form of an answer's object or list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,11 +54,11 @@ pub struct Accepted {
     pub form: Form,
     pub encoding: Encoding,
     /// Only with full objects as JSON.
-    pub is_outline: bool,
+    pub outline: Option<Outline>,
 }
 
 impl Accepted {
-    pub const JSON: Self = Self { form: Form::Full, encoding: Encoding::Json, is_outline: false };
+    pub const JSON: Self = Self { form: Form::Full, encoding: Encoding::Json, outline: None };
 
     /// The same with indented JSON.
     pub fn pretty(self) -> Self {
@@ -70,8 +73,7 @@ impl Accepted {
         match (self.encoding, self.form) {
             (Encoding::Protobuf, Form::Full) => Format::Protobuf,
             (Encoding::Protobuf, _) => Format::MetadataProtobuf,
-            _ if self.is_outline => Format::Outline,
-            _ => Format::Json,
+            _ => self.outline.map_or(Format::Json, Format::Outline),
         }
     }
 }
@@ -146,7 +148,7 @@ fn supported(media: &MediaType<'_>) -> Option<Accepted> {
         }
         _ => return None,
     };
-    Some(Accepted { form, encoding, is_outline: false })
+    Some(Accepted { form, encoding, outline: None })
 }
 
 #[cfg(test)]

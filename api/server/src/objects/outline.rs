@@ -7,6 +7,8 @@ use serde_json::Value;
 use trireme_kinds::registry::Resource;
 use trireme_schema::json::Json;
 
+use crate::query::Query;
+
 /// The parameter of such a request. Kubernetes and the releases do not know it, and send everything.
 pub const OUTLINE: &str = "trireme.io/outline";
 
@@ -14,16 +16,36 @@ const NODE_STATUS_FIELDS: [&str; 3] = ["addresses", "conditions", "daemonEndpoin
 /// The taints that only repeat a Node's conditions.
 const CONDITION_TAINT_PREFIX: &str = "node.kubernetes.io/";
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Outline {
+    /// What every node follows. The loss of a zone changes none of it in a Node.
+    WithoutReadiness,
+    /// For the few nodes that may answer for the address of a load balancer.
+    WithReadiness,
+}
+
+impl Outline {
+    /// Each contains the one before it.
+    pub const ALL: [Self; 2] = [Self::WithoutReadiness, Self::WithReadiness];
+
+    pub fn requested(query: &Query) -> Option<Self> {
+        match query.get(OUTLINE) {
+            Some("without-readiness") => Some(Self::WithoutReadiness),
+            _ => query.flag(OUTLINE).then_some(Self::WithReadiness),
+        }
+    }
+}
+
 pub fn has_outline(resource: &Resource) -> bool {
     matches!((&*resource.group, &*resource.plural), ("", "nodes") | ("discovery.k8s.io", "endpointslices"))
 }
 
-pub fn outline(mut object: Value) -> Value {
+pub fn outline(mut object: Value, wanted: Outline) -> Value {
     for path in ["metadata.managedFields", "metadata.generation", "metadata.ownerReferences"] {
         object.remove_at(path);
     }
     if object["kind"] == "Node" {
-        outline_node(&mut object);
+        outline_node(&mut object, wanted);
     } else {
         object.remove_at("metadata.annotations");
         for endpoint in object.items_mut("endpoints") {
@@ -33,9 +55,9 @@ pub fn outline(mut object: Value) -> Value {
     object
 }
 
-fn outline_node(node: &mut Value) {
+fn outline_node(node: &mut Value, wanted: Outline) {
     keep_fields(node.place("status"), &NODE_STATUS_FIELDS);
-    keep_items(node, "status.conditions", |condition| condition["type"] == "Ready");
+    keep_items(node, "status.conditions", |condition| wanted == Outline::WithReadiness && condition["type"] == "Ready");
     for condition in node.items_mut("status.conditions") {
         keep_fields(condition, &["type", "status"]);
     }
@@ -49,7 +71,7 @@ fn keep_fields(object: &mut Value, names: &[&str]) {
 }
 
 /// Removes the list if nothing is left.
-fn keep_items(object: &mut Value, path: &str, is_kept: fn(&Value) -> bool) {
+fn keep_items(object: &mut Value, path: &str, is_kept: impl Fn(&Value) -> bool) {
     let Some(Value::Array(mut items)) = object.remove_at(path) else { return };
     items.retain(is_kept);
     if !items.is_empty() {
@@ -57,10 +79,15 @@ fn keep_items(object: &mut Value, path: &str, is_kept: fn(&Value) -> bool) {
     }
 }
 
-pub fn have_same_outline(before: Value, after: Value) -> bool {
+/// The smallest outline in which two versions of an object differ.
+pub fn smallest_changed(before: Value, after: Value) -> Option<Outline> {
     let [before, after] = [before, after].map(|mut object| {
         object.remove_at("metadata.resourceVersion");
-        outline(object)
+        outline(object, Outline::WithReadiness)
     });
-    before == after
+    if before == after {
+        return None;
+    }
+    let is_only_readiness = outline(before, Outline::WithoutReadiness) == outline(after, Outline::WithoutReadiness);
+    Some(if is_only_readiness { Outline::WithReadiness } else { Outline::WithoutReadiness })
 }

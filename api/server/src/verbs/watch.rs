@@ -99,7 +99,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         next_bookmark: Box::pin(sleep(first_bookmark)),
         end: timeout(duration, server.shutdown.clone().cancelled_owned()).map(drop).boxed(),
         is_finished: false,
-        outlined: request.accepted.is_outline.then(|| Arc::downgrade(&cache)),
+        outlined: request.accepted.outline.map(|_| Arc::downgrade(&cache)),
         must_rest: false,
         _permit: permit,
     };

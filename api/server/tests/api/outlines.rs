@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tower::ServiceExt;
 use trireme_apiserver::RequestContext;
-use trireme_controlloop::client::with_outlines;
+use trireme_controlloop::client::{with_outlines, with_outlines_and_readiness};
 
 use crate::support::{TestServer, WatchStream};
 
@@ -78,9 +78,27 @@ async fn only_a_watch_that_asks_for_it_misses_routine_reports_and_it_misses_noth
 }
 
 #[tokio::test]
+async fn a_node_that_is_lost_and_returns_causes_no_event_without_readiness() {
+    let server = TestServer::start().await;
+    let created = version(&server.post(NODES, &json!({ "metadata": { "name": "a" } })).await.json());
+    let path = format!("{NODES}?watch=true&resourceVersion={created}&trireme.io/outline=without-readiness");
+    let mut watches = vec![server.watch(&path).await];
+    for status in ["True", "Unknown", "True"] {
+        assert_eq!(server.patch(&format!("{NODES}/a/status"), "merge", &ready(status, 1)).await.code, 200);
+    }
+    watches.push(server.watch(&path).await);
+    let routed = server.patch(&format!("{NODES}/a"), "merge", &json!({ "spec": { "podCIDR": "10.244.0.0/24" } })).await.json();
+    server.delete(&format!("{NODES}/a")).await;
+    watches.push(server.watch(&path).await);
+    for watch in watches {
+        assert_eq!(versions_until_deletion(watch).await, [version(&routed)]);
+    }
+}
+
+#[tokio::test]
 async fn the_client_of_a_node_lists_and_watches_outlines() {
     let server = TestServer::start().await;
-    let client = with_outlines(server.client());
+    let client = with_outlines_and_readiness(server.client());
     let addresses = json!([{ "type": "InternalIP", "address": "192.0.2.1" }]);
     let mut node = ready("True", 1);
     node["metadata"] = json!({ "name": "a", "labels": { "zone": "z" } });
@@ -97,6 +115,8 @@ async fn the_client_of_a_node_lists_and_watches_outlines() {
     let (conditions, endpoints) = (json!([{ "type": "Ready", "status": "True" }]), json!({ "kubeletEndpoint": { "Port": 0 } }));
     assert_eq!(json!(listed.status), json!({ "addresses": addresses, "conditions": conditions, "daemonEndpoints": endpoints }));
     assert!(nodes.get("a").await.unwrap().status.unwrap().capacity.is_some(), "a single Node is whole");
+    let smaller = Api::<Node>::all(with_outlines(server.client())).list(&no_options).await.unwrap().items.remove(0);
+    assert_eq!(json!(smaller.status), json!({ "addresses": addresses, "daemonEndpoints": endpoints }));
 
     let endpoint = json!({ "addresses": ["10.244.0.2"], "conditions": { "ready": true }, "nodeName": "a", "zone": "z" });
     let mut slice = json!({ "metadata": { "name": "web" }, "addressType": "IPv4", "endpoints": [endpoint] });

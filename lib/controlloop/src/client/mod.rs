@@ -46,7 +46,10 @@ use self::{
     patience::Patience,
     silence::{PING_INTERVAL, Silence},
 };
-pub use self::{failover::Masters, outlines::with_outlines};
+pub use self::{
+    failover::Masters,
+    outlines::{with_outlines, with_outlines_and_readiness},
+};
 
 /// How long a master may take to accept a connection and finish the handshake before the next one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

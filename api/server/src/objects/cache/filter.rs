@@ -7,7 +7,7 @@ use trireme_kinds::{
 use trireme_primitives::selector::{FieldSelector, LabelSelector};
 
 use super::CachedObject;
-use crate::{objects::outline::OUTLINE, query::Query};
+use crate::{objects::outline::Outline, query::Query};
 
 /// A namespace, a name, and selectors of labels and fields. The default selects everything.
 #[derive(Clone, Debug, Default)]
@@ -20,7 +20,7 @@ pub struct Filter {
     labels: Option<LabelSelector>,
     fields: Option<FieldSelector>,
     /// Such a watch gets no event for a change that keeps the outline.
-    pub(super) wants_outlines: bool,
+    pub(super) outline: Option<Outline>,
 }
 
 impl Filter {
@@ -52,7 +52,7 @@ impl Filter {
             is_namespaced,
             labels: labels.filter(|labels| !labels.is_everything()),
             fields: fields.filter(|fields| !fields.is_everything()),
-            wants_outlines: query.flag(OUTLINE),
+            outline: Outline::requested(query),
         })
     }
 

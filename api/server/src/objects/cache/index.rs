@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use tokio::sync::mpsc;
 
 use super::{CacheEvent, Delivery, Filter, bucket::Bucket};
+use crate::objects::outline::Outline;
 
 /// One registered watcher.
 pub struct Watcher {
@@ -16,16 +17,18 @@ pub struct Watcher {
 #[derive(Default)]
 pub struct WatcherIndex {
     buckets: HashMap<Bucket, HashMap<u64, Watcher>>,
+    count: usize,
 }
 
 impl WatcherIndex {
     pub fn insert(&mut self, bucket: Bucket, id: u64, watcher: Watcher) {
         self.buckets.entry(bucket).or_default().insert(id, watcher);
+        self.count += 1;
     }
 
     pub fn remove(&mut self, bucket: &Bucket, id: u64) {
         if let Some(watchers) = self.buckets.get_mut(bucket) {
-            watchers.remove(&id);
+            self.count -= usize::from(watchers.remove(&id).is_some());
             if watchers.is_empty() {
                 self.buckets.remove(bucket);
             }
@@ -33,7 +36,7 @@ impl WatcherIndex {
     }
 
     pub fn len(&self) -> usize {
-        self.buckets.values().map(HashMap::len).sum()
+        self.count
     }
 
     /// Calls `deliver` once for each watcher that the events may concern. Removes those for which it returns false.
@@ -42,6 +45,12 @@ impl WatcherIndex {
             return;
         }
         let mut visited = vec![Bucket::All];
+        for outline in Outline::ALL {
+            let bucket = Bucket::Outlines(outline);
+            if self.buckets.contains_key(&bucket) && events.iter().any(|event| event.changes(outline)) {
+                visited.push(bucket);
+            }
+        }
         for object in events.iter().flat_map(|event| [&event.current, &event.previous]).flatten() {
             visited.push(Bucket::Object(object.path.to_string()));
             if let Some(namespace) = object.namespace() {
@@ -55,7 +64,7 @@ impl WatcherIndex {
         visited.dedup();
         for bucket in &visited {
             if let Some(watchers) = self.buckets.get_mut(bucket) {
-                watchers.retain(|_, watcher| deliver(watcher));
+                self.count -= watchers.extract_if(|_, watcher| !deliver(watcher)).count();
                 if watchers.is_empty() {
                     self.buckets.remove(bucket);
                 }
@@ -65,6 +74,7 @@ impl WatcherIndex {
 
     /// Removes and returns all watchers.
     pub fn drain(&mut self) -> Vec<Watcher> {
+        self.count = 0;
         self.buckets.drain().flat_map(|(_, watchers)| watchers.into_values()).collect()
     }
 }

@@ -27,6 +27,7 @@ use super::{
     pinned_snapshots::PinnedSnapshots,
     replay,
 };
+use crate::objects::outline::{Outline, has_outline};
 
 /// How many events may wait for a slow watcher before it is disconnected.
 const WATCHER_BUFFER_EVENTS: usize = 1024;
@@ -82,6 +83,8 @@ struct State {
     watchers: WatcherIndex,
     by_node: PathsByNode,
     node_changes: NodeChanges,
+    /// No outline without readiness has changed after this revision.
+    outline_revision: Revision,
     /// The last revision of a cache that the feeder no longer feeds.
     retired_at: Option<Revision>,
 }
@@ -103,12 +106,13 @@ impl State {
         }
     }
 
-    /// A whole zone of nodes may resume at once. Their watches of their own Node and pods must not each search the ring.
+    /// A whole zone of nodes may resume at once. Their watches must not each search the ring.
     fn missed(&mut self, bucket: &Bucket, filter: &Filter, after: Revision) -> Result<VecDeque<Delivery>, SubscribeError> {
         let events = &*self.ring.make_contiguous();
         let is_complete = after >= self.ring_floor;
         let revisions = match bucket {
             Bucket::Node(node) => self.node_changes.after(node, after),
+            Bucket::Outlines(Outline::WithoutReadiness) if after >= self.outline_revision => Some(Vec::new()),
             Bucket::Object(path) if is_complete => {
                 self.objects.get(path.as_str()).and_then(|object| replay::revisions_of(events, object, after))
             }
@@ -172,6 +176,7 @@ impl ResourceCache {
                 watchers: WatcherIndex::default(),
                 by_node: PathsByNode::default(),
                 node_changes: NodeChanges::default(),
+                outline_revision: Revision::default(),
                 retired_at: None,
             }),
             loading_snapshot: tokio::sync::Mutex::default(),
@@ -314,6 +319,9 @@ impl ResourceCache {
             state.node_changes.on_new_event(&event);
             events.push(event);
         }
+        if has_outline(self.resource()) && events.iter().any(|event| event.changes(Outline::WithoutReadiness)) {
+            state.outline_revision = revision;
+        }
         self.deliver(&mut state, &events);
         state.ring.extend(events);
         state.revision = revision;
@@ -381,6 +389,7 @@ impl ResourceCache {
         let mut state = self.state.lock();
         state.by_node = PathsByNode::of(&objects);
         state.node_changes = NodeChanges::starting_at(revision);
+        state.outline_revision = revision;
         state.objects = objects;
         state.revision = revision;
         state.ring.clear();
@@ -620,5 +629,18 @@ mod tests {
             assert!(matches!(watch.try_next(), TryNext::Delivery(Delivery::Transaction(events)) if events.len() == 2));
             assert!(matches!(watch.try_next(), TryNext::Empty));
         }
+    }
+
+    #[test]
+    fn a_watch_of_outlines_resumes_from_before_the_ring_unless_one_has_changed() {
+        let nodes = builtin::default_registry().get("", "v1", "nodes").expect("nodes").clone();
+        let cache = Arc::new(ResourceCache::new(nodes, 1).expect("a cache"));
+        for (revision, zone) in [(1, "a"), (2, "b"), (3, "b"), (4, "b")] {
+            let stored = format!(r#"{{"apiVersion":"v1","kind":"Node","metadata":{{"labels":{{"zone":"{zone}"}}}}}}"#);
+            cache.apply(Revision(revision), vec![("n".to_owned(), cache.parse("n", stored.as_bytes(), Revision(revision)))]);
+        }
+        let query = Query::parse(Some("trireme.io/outline=without-readiness"));
+        let filter = Filter::parse(cache.resource(), None, None, &query).expect("a filter");
+        assert_eq!([1, 2].map(|after| cache.subscribe(filter.clone(), Revision(after)).is_ok()), [false, true]);
     }
 }
