@@ -106,7 +106,7 @@ impl Caches {
         for (cache, objects) in filled {
             cache.replace(objects, at);
         }
-        self.applied.send_replace(at);
+        self.applied.set(at);
         Ok(())
     }
 
@@ -130,7 +130,7 @@ impl Caches {
                 cache.apply(revision, changes);
             }
         }
-        self.applied.send_replace(revision);
+        self.applied.set(revision);
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 //!
 //! Invariant: a watcher gets every change that its filter selects exactly once, in the order of revisions, or its stream ends.
 
+mod applied;
 mod bucket;
 mod by_node;
 mod catalogue;
@@ -35,6 +36,7 @@ use tokio::sync::{Mutex, watch};
 use trireme_kinds::registry::{Resource, Versions};
 use trireme_storage::{model::Revision, store::StoreError};
 
+use self::applied::Applied;
 use super::read_barrier::ReadBarrier;
 
 /// How long a request waits until this server has a revision that the client has seen on another one.
@@ -45,7 +47,7 @@ pub struct Caches {
     /// Written by the feeder.
     catalogue: watch::Sender<Arc<Catalogue>>,
     /// The caches and the watchers have every change up to this revision. Written by the feeder.
-    applied: watch::Sender<Revision>,
+    applied: Applied,
     /// Whether the caches have been complete once. Written by the feeder.
     filled: watch::Sender<bool>,
     /// Locked while events are loaded from the store's history.
@@ -65,7 +67,7 @@ impl Caches {
     pub fn new(builtin: Vec<Versions>, ring_capacity: usize, followers: Vec<Arc<dyn Follower>>) -> Self {
         Self {
             catalogue: watch::Sender::new(Arc::new(Catalogue::new(builtin, ring_capacity))),
-            applied: watch::Sender::new(Revision::default()),
+            applied: Applied::default(),
             filled: watch::Sender::new(false),
             loading_history: Arc::default(),
             followers,
@@ -83,7 +85,7 @@ impl Caches {
 
     /// The revision up to which the caches are complete.
     pub fn applied(&self) -> Revision {
-        *self.applied.borrow()
+        self.applied.get()
     }
 
     pub fn is_filled(&self) -> bool {
@@ -99,15 +101,14 @@ impl Caches {
             return Ok(());
         }
         let mut filled = self.filled.subscribe();
-        let mut applied = self.applied.subscribe();
         let reached = async {
-            // `wait_for` fails only when the sender is dropped, and `self` owns both senders.
-            filled.wait_for(|filled| *filled).await.is_ok() && applied.wait_for(|now| *now >= revision).await.is_ok()
+            // `wait_for` fails only when the sender is dropped, and `self` owns it.
+            let _ = filled.wait_for(|filled| *filled).await.map(drop);
+            self.applied.reached(revision).await;
         };
-        match tokio::time::timeout(CATCH_UP_TIMEOUT, reached).await {
-            Ok(true) => Ok(()),
-            _ => Err(CacheBehind { requested: revision, current: self.applied() }),
-        }
+        tokio::time::timeout(CATCH_UP_TIMEOUT, reached)
+            .await
+            .map_err(|_| CacheBehind { requested: revision, current: self.applied() })
     }
 
     /// Waits until the caches hold every write that any master had acknowledged before the call.
