@@ -9,12 +9,14 @@ use trireme_consensus::Threads;
 pub struct MasterThreads {
     pub watch_cache: Threads,
     pub control_loops: Threads,
+    pub node_api: Threads,
 }
 
 impl MasterThreads {
     pub fn start() -> io::Result<Self> {
         Ok(Self {
             watch_cache: of_master().thread_name("watch-cache").worker_threads(1).build()?.into(),
+            node_api: of_master().thread_name("node-api").build()?.into(),
             control_loops: of_master().thread_name("control-loops").build()?.into(),
         })
     }

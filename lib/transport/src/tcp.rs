@@ -7,7 +7,7 @@
 use std::{
     io::{self, IoSlice},
     net::SocketAddr,
-    os::fd::AsRawFd,
+    os::fd::{AsFd, AsRawFd},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -79,6 +79,17 @@ impl TcpConnection {
             }
         });
         Self { reader, writer, _watch: AbortOnDropHandle::new(watch) }
+    }
+
+    /// From now on, the caller's runtime waits for the socket.
+    ///
+    /// # Errors
+    /// When the process has no free file descriptor, or in the moment of a check. The connection must be closed then.
+    pub fn move_to_current_runtime(&mut self) -> io::Result<()> {
+        let copy = self.reader.as_ref().as_fd().try_clone_to_owned()?;
+        let former = std::mem::replace(self, Self::new(TcpStream::from_std(copy.into())?));
+        // Dropping the writer would end the stream of the copy, too.
+        Arc::into_inner(former.writer).map(OwnedWriteHalf::forget).ok_or_else(|| io::Error::other("the socket is being checked"))
     }
 
     /// # Errors

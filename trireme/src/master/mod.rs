@@ -57,7 +57,7 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
     let etcd_port = etcd.local_addr()?.port();
     let joining = join_cluster(&settings, peer, etcd_port, certificates.peer_tls()?, &shutdown);
     let Some(consensus) = joining.await? else { return Ok(()) };
-    let mut servers = Servers::start(servers_config, api, etcd, &consensus, threads.watch_cache.handle());
+    let mut servers = Servers::start(servers_config, api, etcd, &consensus, &threads);
     servers.update_certificates(&settings, &certificates, consensus.clone());
     if let Some(schedule) = snapshots {
         servers.save_snapshots(schedule, consensus.clone());

@@ -31,6 +31,7 @@ use crate::{
     process_metrics::ProcessCollector,
     random_seed::random_seed,
     settings::{MasterSettings, parse_api_switches},
+    threads::MasterThreads,
     version::KUBERNETES_MINOR,
 };
 
@@ -110,7 +111,7 @@ impl Servers {
         api: Vec<TcpListener>,
         etcd: TcpListener,
         consensus: &Arc<Consensus>,
-        cache_thread: &Handle,
+        threads: &MasterThreads,
     ) -> Self {
         let ServersConfig {
             advertise_api,
@@ -137,21 +138,21 @@ impl Servers {
             create_api_server(consensus, added, (service_cidrs, pod_cidrs), served, components, node_client, security);
         let tasks = TaskTracker::new();
         let shutdown = CancellationToken::new();
-        let background = tasks.spawn(api_server.clone().run(cache_thread.clone(), shutdown.clone()));
+        let background = tasks.spawn(api_server.clone().run(threads.watch_cache.handle().clone(), shutdown.clone()));
         tasks.spawn(shutdown.clone().run_until_cancelled_owned(api_server.clone().catch_up_first()));
         if let Some(console) = console {
             tasks.spawn(shutdown.clone().run_until_cancelled_owned(run_console(console, api_server.clone(), consensus.clone())));
         }
         let api_shutdown = shutdown.child_token();
         let servers = Self { api_server, background, tasks, shutdown, api_tasks: TaskTracker::new(), api_shutdown };
-        servers.serve_kubernetes_api(api, &api_tls);
+        servers.serve_kubernetes_api(api, &api_tls, threads.node_api.handle());
         servers.serve_etcd_api(etcd, etcd_tls, consensus, &cluster_id);
         servers
     }
 
-    fn serve_kubernetes_api(&self, listeners: Vec<TcpListener>, tls: &Arc<ServerConfig>) {
+    fn serve_kubernetes_api(&self, listeners: Vec<TcpListener>, tls: &Arc<ServerConfig>, node_threads: &Handle) {
         for listener in listeners {
-            let serving = self.api_server.clone().serve(listener, tls.clone(), self.api_shutdown.clone());
+            let serving = self.api_server.clone().serve(listener, tls.clone(), node_threads.clone(), self.api_shutdown.clone());
             self.api_tasks.spawn(async move {
                 if let Err(error) = serving.await {
                     error!(%error, "Kubernetes API server stopped");

@@ -1,9 +1,10 @@
 //! Lets work that comes in masses take its steps one after the other, between those of all other tasks.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use tokio::{
-    runtime::Handle,
+    runtime::{self, Handle},
     sync::{Semaphore, oneshot},
     task,
 };
@@ -28,17 +29,22 @@ pub async fn next_round() {
     let _ = has_run.await;
 }
 
-pub struct Turns(Arc<Semaphore>);
+pub struct Turns {
+    steps_per_round: usize,
+    /// The long rounds of one runtime must not hold up the steps on another.
+    by_runtime: Mutex<HashMap<runtime::Id, Arc<Semaphore>>>,
+}
 
 impl Turns {
     /// `steps` is how many are taken in one round of all other tasks, for each thread of the async runtime.
     pub fn per_thread(steps: usize) -> Self {
-        Self(Arc::new(Semaphore::new(steps * super::threads())))
+        Self { steps_per_round: steps * super::threads(), by_runtime: Mutex::default() }
     }
 
     /// Waits until the caller may take its next step on the async runtime. Only a few do so before all other tasks run again.
     pub async fn take(&self) {
-        let turns = self.0.clone();
+        let new = || Arc::new(Semaphore::new(self.steps_per_round));
+        let turns = self.by_runtime.lock().entry(Handle::current().id()).or_insert_with(new).clone();
         // In a task of its own, because an answer is only polled while its client reads.
         let turn = tokio::spawn(async move {
             let _turn = turns.acquire().await;
@@ -64,7 +70,7 @@ mod tests {
         let lists: Vec<_> =
             (0..2000).map(|_| turns.clone()).map(|turns| tokio::spawn(async move { turns.take().await })).collect();
         let mut own_turns = 0;
-        let at_a_time = turns.0.available_permits();
+        let at_a_time = turns.steps_per_round;
         while !lists.iter().all(task::JoinHandle::is_finished) {
             task::yield_now().await;
             own_turns += 1;
@@ -76,7 +82,7 @@ mod tests {
     fn tasks_that_other_threads_wake_do_not_wait_for_many_steps() {
         const STEPS_PER_ROUND: usize = 32;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).global_queue_interval(31).build().unwrap();
-        let turns = Arc::new(Turns(Arc::new(Semaphore::new(STEPS_PER_ROUND))));
+        let turns = Arc::new(Turns { steps_per_round: STEPS_PER_ROUND, by_runtime: Mutex::default() });
         let steps = Arc::new(AtomicUsize::new(0));
         for (turns, steps) in (0..100).map(|_| (turns.clone(), steps.clone())) {
             runtime.spawn(async move {

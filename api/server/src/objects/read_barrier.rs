@@ -2,10 +2,13 @@
 //!
 //! Invariant: a caller gets the result of a barrier that began after its call.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::{
+    runtime::{self, Handle},
+    sync::oneshot,
+};
 use trireme_storage::{
     gather::gather,
     model::Revision,
@@ -16,8 +19,9 @@ type Caller = oneshot::Sender<Result<Revision, StoreError>>;
 
 pub struct ReadBarrier {
     store: Arc<dyn Store>,
-    /// The callers of the next barrier; `None` while no task serves them.
-    waiting: Mutex<Option<Vec<Caller>>>,
+    /// The callers of the next barrier, for each runtime on which a task serves them. A caller relies only on its own runtime, because
+    /// another one may be busy.
+    waiting: Mutex<HashMap<runtime::Id, Vec<Caller>>>,
 }
 
 impl ReadBarrier {
@@ -32,7 +36,7 @@ impl ReadBarrier {
             tokio::spawn(self.clone().serve());
             Vec::new()
         };
-        self.waiting.lock().get_or_insert_with(start).push(caller);
+        self.waiting.lock().entry(Handle::current().id()).or_insert_with(start).push(caller);
         result.await.unwrap_or_else(|_| Err(StoreError::Unavailable("the server shuts down".to_owned())))
     }
 
@@ -48,9 +52,11 @@ impl ReadBarrier {
 
     /// `None` if nobody waits.
     async fn next_callers(&self) -> Option<Vec<Caller>> {
-        gather(|| self.waiting.lock().as_ref().map_or(0, Vec::len)).await;
+        let runtime = Handle::current().id();
+        gather(|| self.waiting.lock().get(&runtime).map_or(0, Vec::len)).await;
         let mut waiting = self.waiting.lock();
-        waiting.take_if(|callers| callers.is_empty());
-        waiting.as_mut().map(std::mem::take)
+        let callers = waiting.remove(&runtime).filter(|callers| !callers.is_empty())?;
+        waiting.insert(runtime, Vec::new());
+        Some(callers)
     }
 }

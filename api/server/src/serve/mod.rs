@@ -22,8 +22,10 @@ use rand::RngExt;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpListener,
+    runtime::Handle,
 };
-use tokio_util::sync::CancellationToken;
+use tokio_rustls::server::TlsStream;
+use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use trireme_transport::{
     identity::Identity,
     joined_writes::JoinedWrites,
@@ -68,21 +70,25 @@ struct Client {
 impl ApiServer {
     /// Serves the API on a listener until `shutdown` is cancelled. Running requests then have a few seconds to finish.
     ///
+    /// The connections of nodes are served on `node_threads`, so that no other client waits behind thousands of them.
+    ///
     /// # Errors
     /// When the listener has no address.
     pub fn serve(
         self: Arc<Self>,
         listener: TcpListener,
         tls: Arc<rustls::ServerConfig>,
+        node_threads: Handle,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<(), ServeError>> {
-        Box::pin(self.accept_connections(listener, tls, shutdown))
+        Box::pin(self.accept_connections(listener, tls, node_threads, shutdown))
     }
 
     async fn accept_connections(
         self: Arc<Self>,
         listener: TcpListener,
         tls: Arc<rustls::ServerConfig>,
+        node_threads: Handle,
         shutdown: CancellationToken,
     ) -> Result<(), ServeError> {
         let address = listener.local_addr()?;
@@ -90,7 +96,7 @@ impl ApiServer {
         let tls = with_protocols(tls);
         let handshakes = Handshakes::start();
         let connections = accept(listener, &shutdown, |stream, peer| {
-            self.clone().connection(stream, peer, handshakes.turn(), tls.clone(), shutdown.clone())
+            self.clone().connection(stream, peer, handshakes.turn(), tls.clone(), node_threads.clone(), shutdown.clone())
         });
         let connections = connections.await;
         self.metrics.is_stopping.store(true, Ordering::Relaxed);
@@ -105,6 +111,7 @@ impl ApiServer {
         peer: SocketAddr,
         turn: impl Future<Output = ()>,
         tls: Arc<rustls::ServerConfig>,
+        node_threads: Handle,
         shutdown: CancellationToken,
     ) {
         let mut stream = ReadAhead::new(stream);
@@ -112,12 +119,36 @@ impl ApiServer {
             () = stream.closed() => return,
             () = turn => {}
         }
-        let Some(stream) = handshake(stream, peer, tls).await else { return };
+        let Some(mut stream) = handshake(stream, peer, tls).await else { return };
         let client = Identity::of_client(stream.get_ref().1);
         let expires_at = client.as_ref().map(|client| client.expires_at);
         let context = certificate::caller(stream.get_ref().1, client);
-        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         let client = Client { peer, context, expires_at };
+        if client.context.as_ref().and_then(RequestContext::node_name).is_none() {
+            // Boxed, because this task also stays for each node.
+            return Box::pin(self.serve_stream(stream, client, shutdown)).await;
+        }
+        let serving = node_threads.spawn(async move {
+            match stream.get_mut().0.get_mut().move_to_current_runtime() {
+                Ok(()) => self.serve_stream(stream, client, shutdown).await,
+                Err(error) => tracing::warn!(%peer, %error, "failed to move the connection of a node to its threads"),
+            }
+        });
+        if let Err(failure) = AbortOnDropHandle::new(serving).await
+            && let Ok(panic) = failure.try_into_panic()
+        {
+            std::panic::resume_unwind(panic);
+        }
+    }
+
+    async fn serve_stream(
+        self: Arc<Self>,
+        stream: TlsStream<ReadAhead<TcpConnection>>,
+        client: Client,
+        shutdown: CancellationToken,
+    ) {
+        let peer = client.peer;
+        let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         // HTTP/1.1 can pass its stream to another task, in an upgrade.
         if !is_http2 {
             return self.serve_requests(stream, client, shutdown).await;

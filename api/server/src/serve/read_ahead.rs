@@ -23,6 +23,10 @@ impl<S: AsyncRead + Unpin> ReadAhead<S> {
         Self { stream, early: BytesMut::new() }
     }
 
+    pub fn get_mut(&mut self) -> &mut S {
+        &mut self.stream
+    }
+
     /// Returns when the other end has closed the connection. Cancelling it loses nothing.
     pub async fn closed(&mut self) {
         while self.early.len() < MAX_EARLY_BYTES {

@@ -437,10 +437,14 @@ impl TestServer {
 
     /// Serves over TLS on a free port. Returns its address.
     pub async fn listen(&self, authority: &Authority) -> SocketAddr {
+        self.listen_with(authority, tokio::runtime::Handle::current()).await
+    }
+
+    pub async fn listen_with(&self, authority: &Authority, node_threads: tokio::runtime::Handle) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (api, tls, shutdown) = (self.api.clone(), authority.server_config(), self.shutdown.clone());
-        tokio::spawn(async move { api.serve(listener, tls, shutdown).await.expect("it serves") });
+        tokio::spawn(async move { api.serve(listener, tls, node_threads, shutdown).await.expect("it serves") });
         address
     }
 }
