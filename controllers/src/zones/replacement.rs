@@ -23,6 +23,7 @@ use trireme_placement::{
 
 use super::{
     controller::{Controller, Zones},
+    pause,
     policy::{Fate, PodInDownZone, WhenFull, has_own_toleration},
     state::{age, are_most_down},
 };
@@ -73,7 +74,7 @@ pub async fn run(controller: &Controller) {
             leaving.set(HashSet::new());
         }
         if zones.values().any(|zone| zone.state.is_down()) {
-            sleep(PASS_INTERVAL).await;
+            sleep(pause::after_pods(controller.pods.count(), PASS_INTERVAL)).await;
         } else if current.changed().await.is_err() {
             return;
         }

@@ -19,7 +19,10 @@ use trireme_placement::{
     zones::{NODE_LEASE_NAMESPACE, ProbeReport, ZoneCondition, zone_label},
 };
 
-use super::evidence::{Evidence, NodeFacts};
+use super::{
+    evidence::{Evidence, NodeFacts},
+    pause,
+};
 use crate::{context::ControllerContext, control_loop::weak_handler, node_lifecycle::mark_unknown};
 
 const JUDGE_INTERVAL: Duration = Duration::from_millis(100);
@@ -102,7 +105,7 @@ impl Suspicion {
             self.lost_zones.send_if_modified(|lost| std::mem::replace(lost, verdict.lost_zones.clone()) != verdict.lost_zones);
             let suspects = nodes.iter().filter(|node| is_ready(node) && verdict.suspects.contains(name(&node.metadata)));
             futures::stream::iter(suspects).for_each_concurrent(CONCURRENT_REQUESTS, |node| self.suspect(node)).await;
-            sleep(JUDGE_INTERVAL).await;
+            sleep(pause::after_nodes(nodes.len(), JUDGE_INTERVAL)).await;
             if !self.evidence.lock().has_accusations() {
                 self.has_new_evidence.notified().await;
             }

@@ -27,6 +27,7 @@ use trireme_primitives::names::is_dns1123_subdomain;
 
 use super::{
     controller::{Controller, DEFINITIONS, Zones},
+    pause,
     state::{self, Observed},
     suspicion::Suspicion,
 };
@@ -58,7 +59,7 @@ pub async fn run(controller: &Controller, suspicion: &Suspicion, objects: &Infor
                 definitions::install(&controller.context.client, DEFINITIONS).await;
             }
         }
-        sleep(MIN_PAUSE).await;
+        sleep(pause::after_nodes(controller.nodes.count(), MIN_PAUSE)).await;
         tokio::select! {
             () = nodes_changed.notified() => {}
             () = suspicion.has_new_report.notified() => {}

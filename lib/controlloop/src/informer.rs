@@ -191,6 +191,10 @@ impl<K: Watched> Informer<K> {
         self.cache.read().objects.get(key).cloned()
     }
 
+    pub fn count(&self) -> usize {
+        self.cache.read().objects.len()
+    }
+
     /// All objects, ordered by namespace and name.
     pub fn list(&self) -> Vec<Arc<K>> {
         self.cache.read().objects.values().cloned().collect()
