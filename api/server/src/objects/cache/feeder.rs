@@ -2,8 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -23,6 +22,12 @@ use crate::{
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Each attempt reads most of the store, and an administrator has to act first.
 const STALLED_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Reading one event from history takes about as long as finding this many objects unchanged in a new fill.
+const OBJECTS_PER_EVENT: u64 = 10;
+const MIN_SKIPPED_REVISIONS: u64 = 10_000;
+
+/// The caches of a master that has just started are so far behind its store that filling them again is faster.
+struct FarBehind;
 
 impl Caches {
     /// Fills the caches and applies every change of the store to them until `shutdown` is cancelled. Retries after errors of the
@@ -34,7 +39,7 @@ impl Caches {
                 fed = self.feed(&store, is_stalled) => fed,
             };
             match fed {
-                Ok(never) => match never {},
+                Ok(FarBehind) => tracing::info!("the watch cache is far behind the store; refilling it"),
                 Err(StoreError::Diverged(_)) => {
                     tracing::error!("the store stopped serving; clearing the watch cache");
                     self.clear();
@@ -60,9 +65,11 @@ impl Caches {
     }
 
     /// Fills the caches, then applies the events of the store until its watch fails.
-    async fn feed(&self, store: &Arc<dyn Store>, is_stalled: &Sender<bool>) -> Result<Infallible, StoreError> {
+    async fn feed(&self, store: &Arc<dyn Store>, is_stalled: &Sender<bool>) -> Result<FarBehind, StoreError> {
         let at = store.revision();
         self.fill(store, at).await?;
+        let objects: usize = self.catalogue().caches().map(|cache| cache.object_count()).sum();
+        let lag_limit = (objects as u64 / OBJECTS_PER_EVENT).max(MIN_SKIPPED_REVISIONS);
         let mut watch = store.watch(at.next()).await?;
         // The caches may only be used once they hold everything that the store held when the watch started.
         let target = store.revision();
@@ -70,6 +77,10 @@ impl Caches {
             if !self.is_filled() && self.applied() >= target {
                 is_stalled.send_replace(false);
                 self.filled.send_replace(true);
+            }
+            // Later, a new fill would make all watchers list again.
+            if !self.has_caught_up.load(Ordering::Relaxed) && store.revision().0 > self.applied().0 + lag_limit {
+                return Ok(FarBehind);
             }
             self.apply(store, watch.next().await?).await?;
         }

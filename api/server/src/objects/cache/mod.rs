@@ -22,7 +22,13 @@ mod snapshot;
 mod subscription;
 mod texts;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 pub use catalogue::{Catalogue, DEFINITIONS};
 pub use event::{CacheEvent, ChangeKind, Delivery, WatchEvent};
@@ -50,6 +56,8 @@ pub struct Caches {
     applied: Applied,
     /// Whether the caches have been complete once. Written by the feeder.
     filled: watch::Sender<bool>,
+    /// Whether a read barrier has succeeded since the start.
+    has_caught_up: AtomicBool,
     /// Locked while events are loaded from the store's history.
     loading_history: Arc<Mutex<()>>,
     followers: Vec<Arc<dyn Follower>>,
@@ -69,6 +77,7 @@ impl Caches {
             catalogue: watch::Sender::new(Arc::new(Catalogue::new(builtin, ring_capacity))),
             applied: Applied::default(),
             filled: watch::Sender::new(false),
+            has_caught_up: AtomicBool::new(false),
             loading_history: Arc::default(),
             followers,
         }
@@ -120,6 +129,7 @@ impl Caches {
         self.wait_for(revision).await.map_err(|behind| {
             StoreError::Unavailable(format!("the watch cache is at revision {} of {}", behind.current, behind.requested))
         })?;
+        self.has_caught_up.store(true, Ordering::Relaxed);
         Ok(revision)
     }
 }
