@@ -7,6 +7,7 @@ mod call;
 mod console;
 mod other_paths;
 mod resource;
+mod shared_list;
 
 use std::{panic::AssertUnwindSafe, sync::Arc};
 

@@ -9,6 +9,7 @@ use trireme_kinds::{registry::Resource, status::Status};
 use super::{
     action::Action,
     call::{Call, Notes},
+    shared_list,
 };
 use crate::{
     ApiServer,
@@ -109,6 +110,10 @@ pub async fn answer(
         body: bytes::Bytes::new(),
     };
     drop(call.parts);
+    if place_of_list.is_some() && shared_list::can_answer(&request, &options) {
+        let answering = Box::pin(shared_list::answer(server, &request, &options));
+        return tokio::time::timeout(time_limit, answering).await.map_err(|_| timed_out())?;
+    }
 
     let running = read_and_run(server, action, body, request, seat, &mut notes.warnings);
     let answered = tokio::time::timeout(time_limit, running).await;

@@ -2,8 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{sync::Semaphore, time::timeout};
+use bytes::Bytes;
+use http::Response;
+use tokio::{
+    sync::{Mutex, Semaphore},
+    time::{Instant, timeout},
+};
 use trireme_kinds::{registry::Resource, status::Status};
+use trireme_storage::model::Revision;
 
 use super::{
     sending::Sending,
@@ -25,6 +31,16 @@ pub struct NodeFeeds {
     node_lists: Arc<Semaphore>,
     slice_lists: Arc<Semaphore>,
     lists_by_node: Arc<OpenStreams>,
+    /// Locked while the next one is made.
+    pub shared_list: Mutex<Option<SharedList>>,
+}
+
+/// The outlines of all Nodes at one revision, ready to be sent.
+pub struct SharedList {
+    pub revision: Revision,
+    pub response: Response<Bytes>,
+    /// No newer one is made before this time.
+    pub kept_until: Instant,
 }
 
 /// Keep it until the list is sent.
@@ -42,6 +58,7 @@ impl Default for NodeFeeds {
             node_lists: lists(),
             slice_lists: lists(),
             lists_by_node: OpenStreams::new(stream_limit::OUTLINE_LISTS),
+            shared_list: Mutex::default(),
         }
     }
 }

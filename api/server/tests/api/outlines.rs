@@ -180,3 +180,27 @@ async fn lists_of_outlines_that_nodes_do_not_read_hold_up_only_other_such_lists(
     drop(unread);
     assert!(lists.all(|answer| future::ready(answer.status() == 200)).await);
 }
+
+#[tokio::test]
+async fn nodes_share_one_compressed_list_until_an_outline_changes() {
+    let server = TestServer::start().await;
+    for name in ["a", "b"] {
+        let node = json!({ "metadata": { "name": name, "annotations": { "large": name.repeat(200_000) } } });
+        assert_eq!(server.post(NODES, &node).await.code, 201);
+    }
+    let list = async |number: u8, options: ListParams| {
+        let node = RequestContext::authenticated(format!("system:node:{number}"), ["system:nodes".to_owned()]);
+        let service =
+            ServiceExt::<Request<kube::client::Body>>::map_response(server.api.service(node), |response: Response<_>| {
+                assert_eq!(response.headers()["content-encoding"], "gzip");
+                response
+            });
+        Api::<Node>::all(with_outlines(kube::Client::new(service, "default"))).list(&options).await.unwrap()
+    };
+    let first = list(1, ListParams::default()).await;
+    assert_eq!(server.patch(&format!("{NODES}/a/status"), "merge", &ready("True", 1)).await.code, 200);
+    assert_eq!(list(2, ListParams::default()).await.metadata, first.metadata);
+    assert_eq!((first.items.len(), list(3, ListParams::default().fields("metadata.name=b")).await.items.len()), (2, 1));
+    server.delete(&format!("{NODES}/a")).await;
+    assert_eq!(list(4, ListParams::default()).await.items, first.items[1..]);
+}

@@ -66,13 +66,26 @@ async fn open(client: &Client, request: Request<Vec<u8>>) -> Result<Body> {
 async fn list(client: &Client, collection: &kube::core::Request) -> Result<String> {
     let mut options = ListParams::default().limit(OBJECTS_PER_PAGE);
     loop {
-        let page = open(client, collection.list(&options)?).await?.collect().await?.to_bytes();
-        let head = &page[..memmem::find(&page, b"\"items\":").context("no list")?];
+        let head = &head_of(open(client, collection.list(&options)?).await?).await?;
         options.continue_token = last_text(head, CONTINUE).filter(|token| !token.is_empty());
         if options.continue_token.is_none() {
             return last_text(head, VERSION).context("a list without a version");
         }
     }
+}
+
+/// Reads a list to its end, and returns what comes before its items.
+async fn head_of(mut list: Body) -> Result<Vec<u8>> {
+    let mut head = Vec::new();
+    let mut items_start = None;
+    while let Some(frame) = list.frame().await {
+        if let (Ok(piece), None) = (frame?.into_data(), items_start) {
+            head.extend_from_slice(&piece);
+            items_start = memmem::find(&head, b"\"items\":");
+        }
+    }
+    head.truncate(items_start.context("no list")?);
+    Ok(head)
 }
 
 #[derive(PartialEq, Eq)]

@@ -83,7 +83,6 @@ struct State {
     watchers: WatcherIndex,
     by_node: PathsByNode,
     node_changes: NodeChanges,
-    /// No outline without readiness has changed after this revision.
     outline_revision: Revision,
     /// The last revision of a cache that the feeder no longer feeds.
     retired_at: Option<Revision>,
@@ -205,6 +204,11 @@ impl ResourceCache {
     /// Whether the cache has seen more events than it keeps.
     pub fn has_overflowed(&self) -> bool {
         self.state.lock().has_overflowed
+    }
+
+    /// No outline without readiness has changed after this revision.
+    pub fn outline_revision(&self) -> Revision {
+        self.state.lock().outline_revision
     }
 
     pub fn object_count(&self) -> usize {

@@ -1,0 +1,64 @@
+//! Gives all nodes the same compressed list of the Nodes' outlines, for as long as none of those changes. With 5,000 nodes, a list for
+//! each would take minutes of processor time and 16 GB of traffic.
+
+use std::time::Duration;
+
+use http::Response;
+use http_body_util::BodyExt;
+use tokio::time::{Instant, sleep_until};
+use trireme_kinds::status::Status;
+
+use crate::{
+    ApiServer,
+    http::{
+        answer::Answer,
+        body::{self, ResponseBody},
+        request::ApiRequest,
+        respond::respond,
+        response_options::ResponseOptions,
+    },
+    limits::node_feeds::SharedList,
+    objects::{cache::Filter, outline::Outline},
+    verbs::{list::collect, list_options::ListOptions},
+};
+
+/// The pause between two lists that are encoded, for each Node. While thousands register, a late list costs less than their events.
+const REST_PER_NODE: Duration = Duration::from_micros(200);
+
+/// Whether the request is the usual one of a node.
+pub fn can_answer(request: &ApiRequest, options: &ResponseOptions) -> bool {
+    let narrowing = ["labelSelector", "fieldSelector", "resourceVersion", "continue"];
+    &*request.resource.plural == "nodes"
+        && options.accepted.outline == Some(Outline::WithoutReadiness)
+        && options.accepts_gzip
+        && !options.is_recorded
+        && narrowing.iter().all(|name| request.query.non_empty(name).is_none())
+}
+
+/// The list has every change of an outline that was acknowledged before the call.
+pub async fn answer(
+    server: &ApiServer,
+    request: &ApiRequest,
+    options: &ResponseOptions,
+) -> Result<Response<ResponseBody>, Status> {
+    let list_options = ListOptions::parse(&request.query, false)?;
+    let everything = Filter::default();
+    server.objects.catch_up().await?;
+    let needed = server.objects.cache(&request.resource)?.outline_revision();
+    let mut shared = server.limits.node_feeds.shared_list.lock().await;
+    match &*shared {
+        Some(list) if list.revision >= needed => {
+            server.metrics.count_list(&everything);
+            return Ok(list.response.clone().map(body::full));
+        }
+        Some(outdated) => sleep_until(outdated.kept_until).await,
+        None => {}
+    }
+    let list = collect(server, request, &list_options, &everything).await?;
+    let revision = list.revision;
+    let kept_until = Instant::now() + REST_PER_NODE.mul_f64(list.objects.len() as f64);
+    let (head, pieces) = respond(server.limits.work_pool(), Answer::List(list), options).await?.into_parts();
+    let bytes = pieces.collect().await.map_err(|error| Status::internal(error.to_string()))?.to_bytes();
+    let list = shared.insert(SharedList { revision, kept_until, response: Response::from_parts(head, bytes) });
+    Ok(list.response.clone().map(body::full))
+}
