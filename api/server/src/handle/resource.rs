@@ -88,7 +88,10 @@ pub async fn answer(
         }
         _ => None,
     };
-    let seat = call.wait_for_seat().await?;
+    // To refuse a watch that a node resumes would cost as much as to start it, and the node would ask again.
+    let resumes = matches!(action, Action::Watch) && call.query.non_empty("resourceVersion").is_some_and(|after| after != "0");
+    let needs_seat = !resumes || call.query.flag("sendInitialEvents") || call.context.node_name().is_none();
+    let seat = if needs_seat { call.wait_for_seat().await? } else { Seat::default() };
     let _in_flight = server.metrics.begin(action.verb());
     let options = call.response_options(accepted, include, server.objects.now());
     let time_limit = time_limit(&call.query)?;

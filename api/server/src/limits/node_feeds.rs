@@ -1,9 +1,14 @@
 //! Paces the lists and watches of nodes. After a failure, thousands start at once. They get what heartbeats and other writes leave.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::Response;
+use jiff::Timestamp;
 use tokio::{
     sync::{Mutex, Semaphore},
     time::{Instant, timeout},
@@ -105,5 +110,28 @@ mod tests {
         let began = tokio::time::Instant::now();
         let waits = join_all(["pods", "services"].map(|plural| start(plural).map(|()| began.elapsed()))).await;
         assert_eq!(waits, [Duration::ZERO, WAIT_TIMEOUT]);
+    }
+}
+
+/// Each node has its own moment in the period, at which all its watches get their bookmarks in one packet.
+pub fn until_bookmarks(node: &str, period: Duration, now: Timestamp) -> Duration {
+    let offset = u128::from(BuildHasherDefault::<DefaultHasher>::default().hash_one(node));
+    let since_moment = (now.as_nanosecond().unsigned_abs() + offset).checked_rem(period.as_nanos());
+    period - Duration::from_nanos_u128(since_moment.unwrap_or(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_watches_of_one_node_get_their_bookmarks_together() {
+        let period = Duration::from_secs(60);
+        let moment = |node, second| {
+            let start = Timestamp::from_second(second).unwrap();
+            (start + until_bookmarks(node, period, start)).as_millisecond() % 60_000
+        };
+        assert_eq!(moment("a", 1000), moment("a", 1234));
+        assert_ne!(moment("a", 1000), moment("b", 1000));
     }
 }

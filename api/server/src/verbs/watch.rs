@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture, stream};
 use rand::RngExt;
 use serde_json::json;
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 use trireme_kinds::status::Status;
 use trireme_storage::{model::Revision, planted_bug};
 
@@ -21,7 +21,7 @@ use crate::{
     caller::context::Origin,
     conversion::UnconvertedEvents,
     http::{answer::Answer, body, request::ApiRequest, table::IncludeObject, watch_frames::WatchFrames},
-    limits::{seats::give_up_seat_if_slow, stream_limit::StreamPermit},
+    limits::{node_feeds::until_bookmarks, seats::give_up_seat_if_slow, stream_limit::StreamPermit},
     objects::{
         cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
         store_error::too_large_resource_version,
@@ -85,8 +85,11 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         |seconds| Duration::from_secs(seconds).min(MAX_WATCH_TIMEOUT),
     );
     // A new leader must know that its loops have all changes before they act.
-    let first_bookmark =
-        if request.context.origin == Origin::ControlLoop { Duration::ZERO } else { server.settings.bookmark_period };
+    let first_bookmark = match request.context.node_name() {
+        _ if request.context.origin == Origin::ControlLoop => Duration::ZERO,
+        Some(node) => until_bookmarks(node, server.settings.bookmark_period, server.objects.now()),
+        None => server.settings.bookmark_period,
+    };
     let session = Session {
         server: server.clone(),
         frames,
@@ -302,7 +305,10 @@ impl Session {
         if self.add_waiting() && self.unconverted_bytes() == 0 {
             self.sent_up_to = self.sent_up_to.max(applied);
             self.frames.add_bookmark(json!({ "resourceVersion": self.sent_up_to.to_string() }));
-            self.next_bookmark.set(sleep(self.server.settings.bookmark_period));
+            let period = self.server.settings.bookmark_period;
+            // Counted from the last deadline, so that the watches of a node stay in step.
+            let next = (self.next_bookmark.deadline() + period).max(Instant::now() + period / 2);
+            self.next_bookmark.as_mut().reset(next);
         }
     }
 

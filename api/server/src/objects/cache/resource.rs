@@ -363,6 +363,11 @@ impl ResourceCache {
             state.ring.push_front(event);
         }
         state.ring_floor = after;
+        let mut node_changes = NodeChanges::starting_at(after);
+        for event in &state.ring {
+            node_changes.on_new_event(event);
+        }
+        state.node_changes = node_changes;
         state.shrink_ring(self.ring_capacity);
     }
 
