@@ -55,7 +55,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     let known_masters = NodeMasters::new(&settings.masters, &settings.data_dir);
     settings.masters = known_masters.current();
     let masters = client::Masters::new(settings.masters.clone());
-    let client = client::connect_to(masters.clone(), client_tls.clone())?;
+    let client = client::connect_node(masters.clone(), client_tls.clone(), Duration::from_secs(settings.heartbeat_seconds))?;
     let OpenRuntime { runtime, network, .. } = open_runtime(&settings).await?;
     // One for the whole process: every part of the node gets a clone.
     let informers = Informers::new(client::with_outlines(client.clone()), TaskTracker::new(), shutdown.clone(), short_seed());

@@ -20,12 +20,17 @@ use tokio_util::sync::CancellationToken;
 use tower::{Layer, Service};
 use trireme_transport::tcp::TcpConnection;
 
+use super::{patience::Patience, silence::PING_TIMEOUT};
+
 /// After this many failures without a successful write in between, the client goes to another master.
 const MAX_FAILURES: u32 = 3;
 /// How long a master may take until it starts to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A request that ends without an answer counts as a failure if it has waited for this long.
 const MIN_FAILED_REQUEST_TIME: Duration = Duration::from_secs(5);
+/// A master that is slow to answer pings is overloaded, and the next one would be too, once all its clients had moved there. So it gets
+/// at most one failure for missing answers in this time.
+const BUSY_FAILURE_INTERVAL: Duration = Duration::from_secs(40);
 /// For this time, the client rather waits for a busy master than returns to the one that it has abandoned.
 const AVOID_FOR: Duration = Duration::from_secs(30);
 /// After this time new connections try the first master of the list again, so that clients stay distributed over the masters.
@@ -36,6 +41,7 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The masters in order of preference, and the state of the current one.
 pub struct Masters {
     state: Mutex<State>,
+    pub(super) ping_patience: Arc<Patience>,
 }
 
 struct State {
@@ -83,7 +89,7 @@ impl Masters {
             abandoned: CancellationToken::new(),
             last_abandoned: None,
         };
-        Arc::new(Masters { state: Mutex::new(state) })
+        Arc::new(Masters { state: Mutex::new(state), ping_patience: Arc::new(Patience::new(PING_TIMEOUT)) })
     }
 
     /// Changes the list, unless the new one is empty. Open connections stay.
@@ -154,7 +160,9 @@ impl Masters {
             RequestResult::Read | RequestResult::NotSent => {}
             RequestResult::Failed => state.failures += 1,
             RequestResult::Unanswered { started } => {
-                if state.blame_from.is_some_and(|from| from.max(started).elapsed() >= MIN_FAILED_REQUEST_TIME) {
+                let interval = if self.ping_patience.is_raised() { BUSY_FAILURE_INTERVAL } else { MIN_FAILED_REQUEST_TIME };
+                if started.elapsed() >= MIN_FAILED_REQUEST_TIME && state.blame_from.is_some_and(|from| from.elapsed() >= interval)
+                {
                     state.failures += 1;
                     state.blame_from = Some(Instant::now());
                 }
@@ -386,5 +394,17 @@ mod tests {
         assert_eq!(["a", "b"].map(|master| masters.is_avoided(master)), [true, false]);
         tokio::time::advance(AVOID_FOR).await;
         assert!(!masters.is_avoided("a"));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_master_that_is_slow_to_answer_pings_has_two_minutes_to_answer_a_write() {
+        let masters = masters();
+        masters.on_connected("a");
+        let started = Instant::now();
+        while first(&masters) == "a" {
+            masters.ping_patience.on_answer(Duration::from_secs(1));
+            cancel_ten_requests_after(&masters, Duration::from_secs(10)).await;
+        }
+        assert_eq!(started.elapsed().as_secs(), 120);
     }
 }

@@ -41,11 +41,7 @@ use trireme_transport::{
     tcp::TcpConnection,
 };
 
-use self::{
-    failover::FailoverLayer,
-    patience::Patience,
-    silence::{PING_INTERVAL, Silence},
-};
+use self::{failover::FailoverLayer, patience::Patience, silence::Silence};
 pub use self::{
     failover::Masters,
     outlines::{with_outlines, with_outlines_and_readiness},
@@ -53,7 +49,8 @@ pub use self::{
 
 /// How long a master may take to accept a connection and finish the handshake before the next one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-const PING_TIMEOUT: Duration = Duration::from_secs(3);
+const PING_INTERVAL: Duration = Duration::from_secs(3);
+const MAX_PING_INTERVAL: Duration = Duration::from_secs(5);
 /// `hyper` cannot change its ping timeout later. This one is so long that [`Silence`] ends a connection first.
 const FIXED_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -65,18 +62,28 @@ pub fn connect(masters: Vec<String>, tls: ClientConfig) -> anyhow::Result<kube::
 
 /// As [`connect`], for a list that the caller changes later.
 pub fn connect_to(masters: Arc<Masters>, tls: ClientConfig) -> anyhow::Result<kube::Client> {
+    connect_with_pings(masters, tls, PING_INTERVAL)
+}
+
+/// As [`connect_to`], for a node that renews its Lease at the interval `heartbeat`. It needs only one ping in between. More would be
+/// most of the packets of an idle cluster.
+pub fn connect_node(masters: Arc<Masters>, tls: ClientConfig, heartbeat: Duration) -> anyhow::Result<kube::Client> {
+    connect_with_pings(masters, tls, (heartbeat / 2).clamp(PING_INTERVAL, MAX_PING_INTERVAL))
+}
+
+fn connect_with_pings(masters: Arc<Masters>, tls: ClientConfig, ping_interval: Duration) -> anyhow::Result<kube::Client> {
     anyhow::ensure!(!masters.candidates().is_empty(), "the list of masters is empty");
     let connector = FailoverConnector {
         runtime: Handle::current(),
         masters: Arc::clone(&masters),
         tls: dial::speaking("h2", tls),
         for_handshake: Arc::new(Patience::new(CONNECT_TIMEOUT)),
-        for_ping: Arc::new(Patience::new(PING_TIMEOUT)),
+        ping_interval,
     };
     let http = Client::builder(SpawnOn(Handle::current()))
         .http2_only(true)
         .timer(TokioTimer::new())
-        .http2_keep_alive_interval(PING_INTERVAL)
+        .http2_keep_alive_interval(ping_interval)
         .http2_keep_alive_timeout(FIXED_PING_TIMEOUT)
         .http2_keep_alive_while_idle(true)
         .build::<_, Body>(connector);
@@ -99,7 +106,7 @@ struct FailoverConnector {
     masters: Arc<Masters>,
     tls: Arc<ClientConfig>,
     for_handshake: Arc<Patience>,
-    for_ping: Arc<Patience>,
+    ping_interval: Duration,
 }
 
 impl FailoverConnector {
@@ -124,7 +131,8 @@ impl FailoverConnector {
             match timeout(limit, dialing).await {
                 Ok(Ok(stream)) => {
                     let abandoned = self.masters.on_connected(&master);
-                    return Ok(MasterStream::new(stream, abandoned, Silence::new(self.for_ping)));
+                    let silence = Silence::new(self.masters.ping_patience.clone(), self.ping_interval);
+                    return Ok(MasterStream::new(stream, abandoned, silence));
                 }
                 Ok(Err(error)) => failures.push(format!("{master}: {error}")),
                 Err(_elapsed) => {
@@ -221,7 +229,7 @@ mod tests {
     use kube::{Api, api::PostParams};
     use rustls_pki_types::PrivateKeyDer;
 
-    use super::*;
+    use super::{silence::PING_TIMEOUT, *};
 
     /// A master that responds to every request with `status`. Returns its address and its number of requests.
     async fn master(tls: Arc<rustls::ServerConfig>, status: StatusCode) -> (String, Arc<AtomicUsize>) {

@@ -29,6 +29,10 @@ impl Patience {
         self.raised.lock().filter(|(at, _)| at.elapsed() < RESET_AFTER).map_or(self.shortest, |(_, timeout)| timeout)
     }
 
+    pub fn is_raised(&self) -> bool {
+        self.timeout() > self.shortest
+    }
+
     pub fn on_expired(&self) {
         self.raise_to(self.timeout() * 2);
     }

@@ -65,8 +65,8 @@ pub async fn run(args: FleetArgs) -> Result<()> {
     let watches = RefCell::new(JoinSet::new());
     let connect = |name: &str| {
         let credentials = authority.issue(&Subject::node(name, Vec::new()), Lifetime::days(365), SystemClock.now())?;
-        let client =
-            client::connect(args.masters.clone(), LiveCertificate::new(authority.certificate(), &credentials)?.client()?)?;
+        let tls = LiveCertificate::new(authority.certificate(), &credentials)?.client()?;
+        let client = client::connect_node(client::Masters::new(args.masters.clone()), tls, fleet.heartbeat)?;
         clients.borrow_mut().push((name.to_owned(), client.clone()));
         watches.borrow_mut().spawn(node_watches::run(name.to_owned(), client.clone()));
         Ok(client)
