@@ -24,8 +24,19 @@ pub struct Threads {
 impl Threads {
     /// Starts the threads of a member.
     pub(crate) fn start() -> io::Result<Self> {
+        Self::with_niceness(Builder::new_multi_thread().thread_name("raft").enable_all(), worker_threads(), NICENESS)
+    }
+
+    /// Starts threads with a priority between a member's and the usual one.
+    ///
+    /// # Errors
+    /// When the process cannot start threads.
+    pub fn preferred(runtime: &mut Builder, workers: usize) -> io::Result<Self> {
+        Self::with_niceness(runtime, workers, NICENESS / 2)
+    }
+
+    fn with_niceness(runtime: &mut Builder, workers: usize, niceness: i32) -> io::Result<Self> {
         let usual = rustix::process::getpriority_process(None)?;
-        let workers = worker_threads();
         let started = AtomicUsize::new(0);
         let all_raised = Arc::new(Barrier::new(workers + 1));
         let raised = all_raised.clone();
@@ -33,19 +44,14 @@ impl Threads {
         // one blocks its worker, tokio may leave the other worker asleep.
         let set_priority = move || {
             if started.fetch_add(1, Ordering::Relaxed) < workers {
-                raise_thread_priority();
+                set_niceness(niceness);
                 raised.wait();
             } else {
                 // Threads for blocking work inherit the priority of the worker that starts them, and must not keep it.
                 set_niceness(usual);
             }
         };
-        let runtime = Builder::new_multi_thread()
-            .thread_name("raft")
-            .worker_threads(workers)
-            .on_thread_start(set_priority)
-            .enable_all()
-            .build()?;
+        let runtime = runtime.worker_threads(workers).on_thread_start(set_priority).build()?;
         all_raised.wait();
         Ok(runtime.into())
     }

@@ -15,17 +15,17 @@ pub struct MasterThreads {
 impl MasterThreads {
     pub fn start() -> io::Result<Self> {
         Ok(Self {
-            watch_cache: of_master().thread_name("watch-cache").worker_threads(1).build()?.into(),
-            node_api: of_master().thread_name("node-api").build()?.into(),
+            // Every read waits for the first, and every heartbeat for the second. On a busy machine, new pods wait instead.
+            watch_cache: Threads::preferred(of_master().thread_name("watch-cache"), 1)?,
+            node_api: Threads::preferred(of_master().thread_name("node-api"), workers())?,
             control_loops: of_master().thread_name("control-loops").build()?.into(),
         })
     }
 }
 
-/// Uses half of the processors. Moving a request from one thread to another costs more than it gains.
 pub fn of_command() -> Builder {
     let mut builder = Builder::new_multi_thread();
-    builder.enable_all().worker_threads(processors().div_ceil(2));
+    builder.enable_all().worker_threads(workers());
     builder
 }
 
@@ -34,6 +34,11 @@ pub fn of_master() -> Builder {
     let mut builder = of_command();
     builder.max_blocking_threads((processors() * 2).max(8));
     builder
+}
+
+/// Half of the processors. Moving a request from one thread to another costs more than it gains.
+fn workers() -> usize {
+    processors().div_ceil(2)
 }
 
 fn processors() -> usize {
