@@ -25,6 +25,7 @@ mod impersonation;
 mod kubectl;
 mod lists_and_watches;
 mod metrics_apis;
+mod node_storms;
 mod objects;
 mod outlines;
 mod parity;

@@ -188,3 +188,40 @@ fn change<'a>(
     };
     Some((segment, (path.to_owned(), object)))
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use trireme_storage::{
+        local::LocalStore,
+        model::{Operation, Transaction},
+    };
+
+    use super::*;
+    use crate::objects::read_barrier::ReadBarrier;
+
+    #[tokio::test]
+    async fn only_caches_that_have_never_caught_up_skip_a_long_backlog() {
+        for has_caught_up in [false, true] {
+            let store: Arc<dyn Store> = Arc::new(LocalStore::in_memory().unwrap());
+            let caches = Caches::new(Vec::new(), 10, Vec::new());
+            let is_stalled = Sender::new(false);
+            let writing = async {
+                caches.wait_for(Revision(0)).await.unwrap();
+                if has_caught_up {
+                    caches.read_barrier(&ReadBarrier::new(store.clone())).await.unwrap();
+                }
+                for _ in 0..MIN_SKIPPED_REVISIONS + 2 {
+                    let put = Transaction { success: vec![Operation::put("key", "value")], ..Transaction::default() };
+                    store.transact(put).now_or_never().unwrap().unwrap();
+                }
+                caches.applied.reached(store.revision()).await;
+            };
+            let has_skipped = tokio::select! {
+                fed = caches.feed(&store, &is_stalled) => matches!(fed.unwrap(), FarBehind),
+                () = writing => false,
+            };
+            assert_eq!(has_skipped, !has_caught_up);
+        }
+    }
+}

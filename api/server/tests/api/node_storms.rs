@@ -1,0 +1,86 @@
+//! What keeps thousands of nodes that reconnect from holding up other clients, each other, and a master that has just started.
+
+use std::{
+    sync::{Arc, Barrier},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use futures::FutureExt;
+use http::{Method, Request};
+use http_body_util::Empty;
+use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
+use serde_json::json;
+use tokio::{net::TcpStream, runtime::Builder, time::timeout};
+use trireme_apiserver::RequestContext;
+
+use crate::support::{Authority, TestServer};
+
+const SERVICES: &str = "/api/v1/services";
+
+async fn codes_for_node<const N: usize>(server: &TestServer, queries: [&str; N]) -> Vec<u16> {
+    let get = async |query| {
+        let node = RequestContext::authenticated("system:node:n", ["system:nodes".to_owned()]);
+        server.send_as(node, Method::GET, &format!("{SERVICES}?timeoutSeconds=1&{query}"), &[], "").await.code
+    };
+    futures::future::join_all(queries.map(get)).await
+}
+
+#[tokio::test]
+async fn only_nodes_wait_while_their_threads_are_busy() {
+    let server = TestServer::start().await;
+    let authority = Authority::new();
+    let node_threads = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let address = server.listen_with(&authority, node_threads.handle().clone()).await;
+    let busy = Arc::new(Barrier::new(2));
+    let (api, of_thread) = (server.api.clone(), busy.clone());
+    // It also leaves a read barrier unfinished.
+    node_threads.spawn(async move { (api.newest_version().now_or_never(), of_thread.wait(), of_thread.wait()) });
+    busy.wait();
+    let list = async |user, group| {
+        let tls = tokio_rustls::TlsConnector::from(Arc::new(authority.client_config(user, Some(group))));
+        let stream = TcpStream::connect(address).await.unwrap();
+        let stream = tls.connect(ServerName::try_from("localhost").unwrap(), stream).await.unwrap();
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
+        tokio::spawn(connection);
+        let request = Request::get(SERVICES).header("host", "localhost").body(Empty::<Bytes>::new()).unwrap();
+        sender.send_request(request).await.unwrap().status().as_u16()
+    };
+    let of_node = list("system:node:n", "system:nodes").shared();
+    let early = timeout(Duration::from_millis(500), of_node.clone()).await.ok();
+    let of_user = timeout(Duration::from_secs(20), list("admin", "system:masters")).await.ok();
+    busy.wait();
+    let late = of_node.await;
+    node_threads.shutdown_background();
+    assert_eq!((early, of_user, late), (None, Some(200), 200));
+}
+
+#[tokio::test]
+async fn a_node_needs_a_seat_for_objects_but_none_to_resume_a_watch() {
+    let server = TestServer::start().await;
+    let group = "/apis/flowcontrol.apiserver.k8s.io/v1";
+    let limited = json!({ "nominalConcurrencyShares": 0, "borrowingLimitPercent": 0, "limitResponse": { "type": "Reject" } });
+    let level = json!({ "metadata": { "name": "full" }, "spec": { "type": "Limited", "limited": limited } });
+    let requests = json!({ "verbs": ["*"], "apiGroups": [""], "resources": ["services"], "clusterScope": true });
+    let rule = json!({ "subjects": [{ "kind": "User", "user": { "name": "*" } }], "resourceRules": [requests] });
+    let spec = json!({ "priorityLevelConfiguration": { "name": "full" }, "matchingPrecedence": 2, "rules": [rule] });
+    assert_eq!(server.post(&format!("{group}/prioritylevelconfigurations"), &level).await.code, 201);
+    let schema = json!({ "metadata": { "name": "full" }, "spec": spec });
+    assert_eq!(server.post(&format!("{group}/flowschemas"), &schema).await.code, 201);
+
+    let streamed = "watch=1&resourceVersion=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan";
+    let queries = ["watch=1&resourceVersion=1", "resourceVersion=1", "watch=1", "watch=1&resourceVersion=0", streamed];
+    assert_eq!(codes_for_node(&server, queries).await, [200, 429, 429, 429, 429]);
+}
+
+#[tokio::test]
+async fn the_watch_of_a_node_waits_until_a_master_has_caught_up() {
+    let server = TestServer::start().await;
+    let catching_up = server.api.clone().catch_up_first();
+    let watch = codes_for_node(&server, ["watch=1&resourceVersion=1"]).shared();
+    assert!(timeout(Duration::from_secs(2), watch.clone()).await.is_err());
+    assert_eq!(codes_for_node(&server, ["resourceVersion=0"]).await, [200]);
+    catching_up.await;
+    assert_eq!(watch.await, [200]);
+}
