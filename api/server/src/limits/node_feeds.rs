@@ -95,6 +95,13 @@ impl NodeFeeds {
     }
 }
 
+/// Each node has its own moment in the period, at which all its watches get their bookmarks in one packet.
+pub fn until_bookmarks(node: &str, period: Duration, now: Timestamp) -> Duration {
+    let offset = u128::from(BuildHasherDefault::<DefaultHasher>::default().hash_one(node));
+    let since_moment = (now.as_nanosecond().unsigned_abs() + offset).checked_rem(period.as_nanos());
+    period - Duration::from_nanos_u128(since_moment.unwrap_or(0))
+}
+
 #[cfg(test)]
 mod tests {
     use futures::{FutureExt, future::join_all};
@@ -111,18 +118,6 @@ mod tests {
         let waits = join_all(["pods", "services"].map(|plural| start(plural).map(|()| began.elapsed()))).await;
         assert_eq!(waits, [Duration::ZERO, WAIT_TIMEOUT]);
     }
-}
-
-/// Each node has its own moment in the period, at which all its watches get their bookmarks in one packet.
-pub fn until_bookmarks(node: &str, period: Duration, now: Timestamp) -> Duration {
-    let offset = u128::from(BuildHasherDefault::<DefaultHasher>::default().hash_one(node));
-    let since_moment = (now.as_nanosecond().unsigned_abs() + offset).checked_rem(period.as_nanos());
-    period - Duration::from_nanos_u128(since_moment.unwrap_or(0))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
 
     #[test]
     fn the_watches_of_one_node_get_their_bookmarks_together() {
