@@ -18,18 +18,17 @@ use crate::{
         response_options::ResponseOptions,
     },
     limits::node_feeds::SharedList,
-    objects::{cache::Filter, outline::Outline},
+    objects::cache::Filter,
     verbs::{list::collect, list_options::ListOptions},
 };
 
 /// The pause between two lists that are encoded, for each Node. While thousands register, a late list costs less than their events.
-const REST_PER_NODE: Duration = Duration::from_micros(200);
+const REST_PER_NODE: Duration = Duration::from_micros(500);
 
 /// Whether the request is the usual one of a node.
 pub fn can_answer(request: &ApiRequest, options: &ResponseOptions) -> bool {
     let narrowing = ["labelSelector", "fieldSelector", "resourceVersion", "continue"];
-    &*request.resource.plural == "nodes"
-        && options.accepted.outline == Some(Outline::WithoutReadiness)
+    options.accepted.outline.is_some_and(|outline| outline.has_shared_list(&request.resource))
         && options.accepts_gzip
         && !options.is_recorded
         && narrowing.iter().all(|name| request.query.non_empty(name).is_none())

@@ -10,9 +10,13 @@ pub mod stream_limit;
 pub mod turns;
 pub mod work_pool;
 
+use std::sync::LazyLock;
+
 pub use state::Limits;
 
 /// Half of the cores, which is also how many threads the async runtime has.
-fn threads() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2)
+pub fn threads() -> usize {
+    // Finding it out reads files.
+    static THREADS: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2));
+    *THREADS
 }

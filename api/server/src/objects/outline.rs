@@ -28,6 +28,11 @@ impl Outline {
     /// Each contains the one before it.
     pub const ALL: [Self; 2] = [Self::WithoutReadiness, Self::WithReadiness];
 
+    /// Whether all nodes get the same compressed list (`handle/shared_list.rs`).
+    pub fn has_shared_list(self, resource: &Resource) -> bool {
+        self == Self::WithoutReadiness && &*resource.plural == "nodes"
+    }
+
     pub fn requested(query: &Query) -> Option<Self> {
         match query.get(OUTLINE) {
             Some("without-readiness") => Some(Self::WithoutReadiness),

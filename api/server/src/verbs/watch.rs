@@ -1,11 +1,6 @@
 //! `GET` of a collection with `watch=true`: a stream of events without gaps, duplicates or changes of order.
 
-use std::{
-    collections::VecDeque,
-    pin::Pin,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture, stream};
@@ -15,7 +10,10 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use trireme_kinds::status::Status;
 use trireme_storage::{model::Revision, planted_bug};
 
-use super::list_options::{Bookmarks, InitialEvents, ListOptions};
+use super::{
+    list_options::{Bookmarks, InitialEvents, ListOptions},
+    outline_pace::OutlinePace,
+};
 use crate::{
     ApiServer,
     caller::context::Origin,
@@ -34,10 +32,6 @@ const DEFAULT_WATCH_TIMEOUT: Duration = Duration::from_secs(1800);
 const MAX_WATCH_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// Events that are waiting are sent together, up to about this size.
 const BATCH_BYTES: usize = 32 * 1024;
-/// A watch of outlines rests this long after each piece, for each watcher of its kind, and the events in between share a piece. So up
-/// to 2,000 watchers of a kind together get at most 4,000 pieces a second.
-const OUTLINE_REST_PER_WATCHER: Duration = Duration::from_micros(250);
-const MAX_OUTLINE_REST: Duration = Duration::from_millis(500);
 
 /// Starts a watch. If the events after the resourceVersion are no longer available, the watch has only one event, the error 410.
 /// Clients list again when they get this error in the stream, as from `k8s.io/apiserver/pkg/storage/cacher`.
@@ -102,8 +96,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         next_bookmark: Box::pin(sleep(first_bookmark)),
         end: timeout(duration, server.shutdown.clone().cancelled_owned()).map(drop).boxed(),
         is_finished: false,
-        outlined: request.accepted.outline.map(|_| Arc::downgrade(&cache)),
-        must_rest: false,
+        pace: request.accepted.outline.map(|outline| OutlinePace::new(&cache, outline)),
         _permit: permit,
     };
     let pieces = stream::unfold(session, |mut session| async move { session.next().await.map(|piece| (piece, session)) });
@@ -185,10 +178,8 @@ struct Session {
     /// The timeout, or the shutdown of the server.
     end: BoxFuture<'static, ()>,
     is_finished: bool,
-    /// The cache, if this is a watch of outlines.
-    outlined: Option<Weak<ResourceCache>>,
-    /// Whether the last piece had all events that were waiting.
-    must_rest: bool,
+    /// Only for a watch of outlines.
+    pace: Option<OutlinePace>,
     _permit: Option<Arc<StreamPermit>>,
 }
 
@@ -208,28 +199,36 @@ impl Session {
                 Box::pin(self.add_converted()).await;
                 continue;
             }
-            if let Some(rest) = self.take_rest() {
-                sleep(rest).await;
+            if let Some(rest) = self.pace.as_mut().and_then(OutlinePace::take_rest) {
+                self.is_finished = timeout(rest, &mut self.end).await.is_ok();
+                continue;
             }
             tokio::select! {
                 biased;
                 () = &mut self.end => self.is_finished = true,
                 delivery = self.subscription.next() => {
-                    self.add(delivery);
-                    if self.outlined.is_some() {
-                        Box::pin(self.server.limits.node_feeds.take_turn_for_outlines()).await;
+                    if self.pace.is_some() {
+                        Box::pin(self.add_outlines(delivery)).await;
+                    } else {
+                        self.add(delivery);
+                        self.add_waiting();
                     }
-                    self.must_rest = self.add_waiting();
                 }
                 () = &mut self.next_bookmark, if self.bookmarks == Bookmarks::Allowed => self.add_bookmark(),
             }
         }
     }
 
-    fn take_rest(&mut self) -> Option<Duration> {
-        let cache = self.outlined.as_ref().filter(|_| std::mem::take(&mut self.must_rest))?.upgrade()?;
-        let watchers = u32::try_from(cache.watcher_count()).unwrap_or(u32::MAX);
-        Some((OUTLINE_REST_PER_WATCHER * watchers).min(MAX_OUTLINE_REST))
+    async fn add_outlines(&mut self, first: Option<Delivery>) {
+        if self.pace.as_ref().is_some_and(|pace| pace.should_list_again(self.subscription.waiting_count())) {
+            return self.add(Some(Delivery::Expired));
+        }
+        self.add(first);
+        self.server.limits.node_feeds.take_turn_for_outlines().await;
+        let has_all_events = self.add_waiting();
+        if let Some(pace) = &mut self.pace {
+            pace.on_piece(self.frames.encoded.size_bytes(), has_all_events);
+        }
     }
 
     fn has_room(&self) -> bool {

@@ -204,3 +204,26 @@ async fn nodes_share_one_compressed_list_until_an_outline_changes() {
     server.delete(&format!("{NODES}/a")).await;
     assert_eq!(list(4, ListParams::default()).await.items, first.items[1..]);
 }
+
+#[tokio::test]
+async fn a_node_that_is_far_behind_is_told_to_list_the_nodes_again() {
+    let server = TestServer::start().await;
+    let create = async |number: u8| server.post(NODES, &json!({ "metadata": { "name": format!("n{number}") } })).await.json();
+    let watch = async |after: &Value, outline| {
+        server.watch(&format!("{NODES}?watch=true&resourceVersion={}&trireme.io/outline={outline}", version(after))).await
+    };
+    let mut nodes = vec![create(0).await];
+    let unread = watch(&nodes[0], "without-readiness").await;
+    for number in 1..250 {
+        nodes.push(create(number).await);
+    }
+    for mut expired in [unread, watch(&nodes[0], "without-readiness").await] {
+        assert_eq!(expired.next().await.unwrap()["object"]["code"], 410);
+        assert_eq!(expired.next().await, None);
+    }
+    server.delete(&format!("{NODES}/n0")).await;
+    for (last, outline) in [(100, "without-readiness"), (0, "true")] {
+        let expected: Vec<String> = nodes[last + 1..].iter().map(version).collect();
+        assert_eq!(versions_until_deletion(watch(&nodes[last], outline).await).await, expected);
+    }
+}

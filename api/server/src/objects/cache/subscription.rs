@@ -34,6 +34,10 @@ impl Subscription {
         Self { replay, receiver, unsubscribe: Box::new(unsubscribe) }
     }
 
+    pub fn waiting_count(&self) -> usize {
+        self.replay.len() + self.receiver.len()
+    }
+
     /// The next delivery; `None` when the watcher was too slow and was disconnected.
     pub async fn next(&mut self) -> Option<Delivery> {
         match self.replay.pop_front() {

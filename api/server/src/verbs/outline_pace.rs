@@ -1,0 +1,55 @@
+//! How fast a watch of outlines may send. Every node has one, so each event is sent thousands of times.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use crate::{
+    limits::threads,
+    objects::{cache::ResourceCache, outline::Outline},
+};
+
+/// A watch rests this long after each piece, for each watcher of its kind, and the events in between share a piece. So up to 2,000
+/// watchers of a kind together get at most 4,000 pieces a second.
+const REST_PER_WATCHER: Duration = Duration::from_micros(250);
+const MAX_REST: Duration = Duration::from_millis(500);
+/// What all nodes together get of the events of Nodes, for each thread of the async runtime. Their heartbeats need the other time.
+const NODE_BYTES_PER_SECOND: f64 = 4e6;
+const MAX_REST_FOR_BYTES: Duration = Duration::from_secs(10);
+/// This many events are about as large as the compressed list of 5,000 Nodes.
+const MAX_WAITING_NODE_EVENTS: usize = 200;
+
+pub struct OutlinePace {
+    cache: Weak<ResourceCache>,
+    /// Whether the watcher can get the list that all nodes share instead of the events.
+    has_shared_list: bool,
+    rest: Duration,
+}
+
+impl OutlinePace {
+    pub fn new(cache: &Arc<ResourceCache>, outline: Outline) -> Self {
+        let has_shared_list = outline.has_shared_list(cache.resource());
+        Self { cache: Arc::downgrade(cache), has_shared_list, rest: Duration::ZERO }
+    }
+
+    pub fn should_list_again(&self, waiting_events: usize) -> bool {
+        self.has_shared_list && waiting_events > MAX_WAITING_NODE_EVENTS
+    }
+
+    pub fn on_piece(&mut self, size_bytes: usize, has_all_events: bool) {
+        let watchers = self.cache.upgrade().map_or(0, |cache| cache.watcher_count()) as f64;
+        if has_all_events {
+            self.rest = REST_PER_WATCHER.mul_f64(watchers).min(MAX_REST);
+        }
+        if self.has_shared_list {
+            let seconds = watchers * size_bytes as f64 / (NODE_BYTES_PER_SECOND * threads() as f64);
+            self.rest = Duration::from_secs_f64(seconds).clamp(self.rest, MAX_REST_FOR_BYTES);
+        }
+    }
+
+    /// The time to wait before the next piece.
+    pub fn take_rest(&mut self) -> Option<Duration> {
+        Some(std::mem::take(&mut self.rest)).filter(|rest| !rest.is_zero())
+    }
+}
