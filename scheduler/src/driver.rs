@@ -10,7 +10,7 @@ use futures::{
 use kube::Client;
 use tokio::{
     sync::{mpsc, oneshot},
-    task::JoinSet,
+    task::{JoinSet, coop::unconstrained},
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
@@ -28,8 +28,11 @@ use crate::{
     writer::ApiWriter,
 };
 
-/// How many updates are applied before the next pod is scheduled, if updates keep arriving.
-const MAX_UPDATES_PER_POD: usize = 256;
+/// How many updates are applied before the next pods are scheduled, if updates keep arriving.
+const MAX_UPDATES_PER_TURN: usize = 1024;
+/// Between two turns, all other control loops run. With one pod in each, they would create pods faster than those are bound.
+const MAX_PODS_PER_TURN: usize = 32;
+const MAX_TURN: Duration = Duration::from_millis(20);
 
 /// The result of the writes for one pod, with the pod's uid.
 enum WriteResult {
@@ -170,7 +173,7 @@ impl Driver {
                 self.send_forecast(reply);
             }
             if self.can_schedule() {
-                self.schedule_next_pod();
+                self.schedule_pods();
                 tokio::task::yield_now().await;
                 continue;
             }
@@ -202,14 +205,26 @@ impl Driver {
 
     /// Applies updates and write results that are available without waiting, so that the next decision uses the newest state.
     fn apply_available(&mut self, updates: &mut (impl Stream<Item = ObjectUpdate> + Unpin)) {
-        for _ in 0..MAX_UPDATES_PER_POD {
-            let Some(Some(update)) = updates.next().now_or_never() else { break };
+        for _ in 0..MAX_UPDATES_PER_TURN {
+            let Some(Some(update)) = unconstrained(updates.next()).now_or_never() else { break };
             self.core.apply(update, self.now());
         }
         while let Some(result) = self.writes.try_join_next() {
             self.finish_write(result);
         }
         self.reports.clean_up(|uid| self.core.is_pending(uid));
+    }
+
+    fn schedule_pods(&mut self) {
+        self.schedule_next_pod();
+        // The first pod may have paid for a new ranking, from which the others gain.
+        let deadline = Instant::now() + MAX_TURN;
+        for _ in 1..MAX_PODS_PER_TURN {
+            if !self.can_schedule() || Instant::now() >= deadline {
+                break;
+            }
+            self.schedule_next_pod();
+        }
     }
 
     fn schedule_next_pod(&mut self) {
