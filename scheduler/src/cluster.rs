@@ -38,7 +38,7 @@ pub struct Cluster {
     order_is_stale: bool,
     /// The number of nodes that have an object.
     node_count: usize,
-    /// Increases when a node is added, changed or removed.
+    /// Increases when a node is added or removed, or more than its taints change.
     nodes_version: u64,
     pub(crate) journal: Journal,
     /// The number of assigned pods with each priority.
@@ -72,8 +72,11 @@ impl Cluster {
         if let Some(old) = &old {
             self.remove_images(old);
         }
-        if old.as_ref() != Some(&spec) {
-            self.on_nodes_changed();
+        match &old {
+            Some(old) if *old == spec => {}
+            // These change for a whole zone when it is lost or returns, just when many pods wait.
+            Some(old) if old.differs_only_in_taints(&spec) => self.journal.record(index, Change::Taints),
+            _ => self.on_nodes_changed(),
         }
         self.node_count += usize::from(old.is_none());
         self.order_is_stale |= old.as_ref().is_none_or(|old| old.zone() != spec.zone());

@@ -17,13 +17,15 @@ pub enum Change {
     Nominations,
     /// The node's own devices, or their use.
     Devices,
+    /// The node's taints, or whether it is cordoned.
+    Taints,
 }
 
 impl Change {
     fn size_bytes(&self) -> usize {
         match self {
             Self::Assigned(pod) | Self::Unassigned(pod) => pod.size_bytes,
-            Self::Nominations | Self::Devices => 0,
+            Self::Nominations | Self::Devices | Self::Taints => 0,
         }
     }
 }
@@ -35,10 +37,15 @@ pub struct Journal {
     changes: VecDeque<(NodeIndex, Change)>,
     /// The size of all `changes`.
     size_bytes: usize,
+    /// The position after the latest change of taints.
+    after_taints: u64,
 }
 
 impl Journal {
     pub fn record(&mut self, node: NodeIndex, change: Change) {
+        if matches!(change, Change::Taints) {
+            self.after_taints = self.end() + 1;
+        }
         self.size_bytes += change.size_bytes();
         self.changes.push_back((node, change));
         while (self.changes.len() > MAX_CHANGES || self.size_bytes > MAX_BYTES)
@@ -70,6 +77,10 @@ impl Journal {
         position >= self.start
     }
 
+    pub fn have_taints_changed_since(&self, position: u64) -> bool {
+        position < self.after_taints
+    }
+
     pub fn since(&self, position: u64) -> impl Iterator<Item = &(NodeIndex, Change)> {
         assert!(self.can_continue_from(position), "a reader that has missed changes must start again");
         self.changes.range((position - self.start) as usize..)
@@ -81,7 +92,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::Cluster;
+    use crate::{cluster::Cluster, node::NodeSpec};
 
     #[test]
     fn large_pods_do_not_pile_up_after_their_deletion() {
@@ -97,5 +108,19 @@ mod tests {
         assert!(Arc::strong_count(&pod) <= 10, "{} copies of 1 MiB", Arc::strong_count(&pod));
         assert!(!cluster.journal.can_continue_from(0));
         assert_eq!(cluster.journal.since(cluster.journal.end() - 2).count(), 2);
+    }
+
+    #[test]
+    fn readers_continue_after_a_cordon_but_not_after_a_new_label() {
+        let cordoned = NodeSpec { unschedulable: true, ..NodeSpec::default() };
+        let labelled = NodeSpec { labels: [("rack".to_owned(), "1".to_owned())].into(), ..cordoned.clone() };
+        let can_continue = [cordoned, labelled].map(|spec| {
+            let mut cluster = Cluster::default();
+            cluster.set_node("node", Arc::default());
+            let position = cluster.journal.end();
+            cluster.set_node("node", Arc::new(spec));
+            cluster.journal.can_continue_from(position)
+        });
+        assert_eq!(can_continue, [true, false]);
     }
 }

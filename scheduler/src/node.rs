@@ -66,6 +66,11 @@ impl NodeSpec {
         }
     }
 
+    /// A cordon counts as a taint.
+    pub fn differs_only_in_taints(&self, other: &Self) -> bool {
+        *self == Self { taints: self.taints.clone(), unschedulable: self.unschedulable, ..other.clone() }
+    }
+
     /// Region and zone.
     pub fn zone(&self) -> (&str, &str) {
         let label = |key: &str| self.labels.get(key).map_or("", String::as_str);

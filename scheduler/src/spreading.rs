@@ -40,6 +40,10 @@ impl Inclusion {
             && (self.taints == InclusionPolicy::Ignore || spec.untolerated_taint(pod).is_none())
     }
 
+    pub fn honors_taints(&self) -> bool {
+        self.taints == InclusionPolicy::Honor
+    }
+
     /// Whether nodes get no score unless they have the label of every constraint.
     pub fn requires_keys(&self) -> bool {
         !self.keys.is_empty()

@@ -64,7 +64,7 @@ impl Ranking {
     }
 
     pub(super) fn can_catch_up(&self, cluster: &Cluster) -> bool {
-        cluster.journal.can_continue_from(self.position)
+        self.tallies.can_follow(&cluster.journal, self.position)
             && (self.devices.is_none() || self.shared_pools_version == cluster.devices().inventory.shared_version)
     }
 

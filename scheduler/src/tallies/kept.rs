@@ -24,7 +24,7 @@ impl KeptTallies {
     pub fn of(&mut self, pod: &Arc<PodInfo>, cluster: &Cluster) -> &Tallies {
         let rules = filter_rules(pod, cluster);
         let usable = self.latest.take().filter(|latest| {
-            cluster.journal.can_continue_from(latest.position)
+            latest.tallies.can_follow(&cluster.journal, latest.position)
                 && latest.pod.needs() == pod.needs()
                 && latest.tallies.0.iter().map(|tally| &tally.rule).eq(&rules)
         });

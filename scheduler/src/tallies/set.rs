@@ -5,7 +5,13 @@ use super::{
     rule::{Effect, Rule},
     tally::{Cell, Tally},
 };
-use crate::{cluster::Cluster, journal::Change, node::NodeIndex, pod::PodInfo, rejection::Rejection};
+use crate::{
+    cluster::Cluster,
+    journal::{Change, Journal},
+    node::NodeIndex,
+    pod::PodInfo,
+    rejection::Rejection,
+};
 
 #[derive(Debug)]
 pub struct Tallies(pub Vec<Tally>);
@@ -32,12 +38,18 @@ impl Tallies {
         affects_filter
     }
 
+    /// Whether the journal describes all that has changed for them since a position.
+    pub(crate) fn can_follow(&self, journal: &Journal, position: u64) -> bool {
+        let honors_taints = self.0.iter().any(|tally| tally.rule.inclusion.honors_taints());
+        journal.can_continue_from(position) && !(honors_taints && journal.have_taints_changed_since(position))
+    }
+
     /// Applies an entry of the cluster's journal. Returns whether a filter counts it.
     pub(crate) fn follow(&mut self, change: &Change, node: NodeIndex, subject: &PodInfo, cluster: &Cluster) -> bool {
         match change {
             Change::Assigned(pod) => self.count(pod, node, 1, subject, cluster),
             Change::Unassigned(pod) => self.count(pod, node, -1, subject, cluster),
-            Change::Nominations | Change::Devices => false,
+            Change::Nominations | Change::Devices | Change::Taints => false,
         }
     }
 

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use proptest::{collection::vec, option, prelude::*, sample::select};
 use serde_json::{Value, json};
+use trireme_placement::nodes::{Taint, TaintEffect};
 use trireme_scheduler::{
     cluster::Cluster,
-    node::{HOSTNAME_LABEL, NodeIndex, ZONE_LABEL},
+    node::{HOSTNAME_LABEL, NodeIndex, NodeSpec, ZONE_LABEL},
     plugins::{self, Filters},
     pod::PodInfo,
     preemption::PreemptionPlan,
@@ -91,6 +92,7 @@ type PodChoice = (usize, Option<u8>, u8, bool);
 #[derive(Clone, Debug)]
 enum Step {
     SetNode(NodeCase),
+    Taint { node: usize, effect: Option<TaintEffect>, unschedulable: bool },
     RemoveNode(usize),
     LabelNamespace(u8),
     Place { pod: PodChoice, node: usize, is_terminating: bool },
@@ -100,7 +102,9 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     let pod = || (0..3_usize, option::weighted(0.7, 0..2_u8), 0..2_u8, prop::bool::weighted(0.2));
+    let effect = option::of(select(&[TaintEffect::NoSchedule, TaintEffect::PreferNoSchedule][..]));
     prop_oneof![
+        4 => (0..NODES, effect, prop::bool::weighted(0.2)).prop_map(|(node, effect, unschedulable)| Step::Taint { node, effect, unschedulable }),
         1 => (0..NODES).prop_flat_map(node).prop_map(Step::SetNode),
         1 => (0..NODES).prop_map(Step::RemoveNode),
         1 => (0..2_u8).prop_map(Step::LabelNamespace),
@@ -221,6 +225,11 @@ proptest! {
             };
             match step {
                 Step::SetNode(node) => set_node(&mut cluster, &node),
+                Step::Taint { node, effect, unschedulable } => {
+                    let Some((node, spec)) = cluster.node(node) else { continue };
+                    let taints = Vec::from_iter(effect.map(|effect| Taint { key: "t".to_owned(), value: String::new(), effect }));
+                    cluster.set_node(&node.name.clone(), Arc::new(NodeSpec { taints, unschedulable, ..spec.clone() }));
+                }
                 Step::RemoveNode(number) => cluster.remove_node(&format!("n{number}")),
                 Step::LabelNamespace(app) => cluster.set_namespace("other", [("app".to_owned(), app.to_string())].into()),
                 Step::Place { pod: choice, node, is_terminating } => cluster.assign(&pod(choice, is_terminating), &format!("n{node}")),
