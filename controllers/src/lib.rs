@@ -55,6 +55,7 @@ pub mod network_policies;
 pub mod node_ipam;
 pub mod node_lifecycle;
 mod owned;
+mod pause;
 mod pod_control;
 pub mod pod_gc;
 mod pod_status;

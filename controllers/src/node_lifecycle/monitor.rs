@@ -38,7 +38,7 @@ use super::{
     taints::{Eviction, desired, is_evicting},
     zones::{ClusterHealth, NodeCounts, ZoneKey, Zones, zone_of},
 };
-use crate::{disruption::not_ready, held_pods::LeavingPods, pod_status};
+use crate::{disruption::not_ready, held_pods::LeavingPods, pause, pod_status};
 
 /// How often to check which nodes their zone's rate allows to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
@@ -90,14 +90,17 @@ impl Monitor {
 
     async fn monitor_nodes(&self, unreachable: watch::Sender<HashSet<String>>) {
         let mut next_check = Instant::now();
+        let mut earliest_check = next_check;
         let mut last_check = Instant::now();
         loop {
             let now = Instant::now();
             self.extend_heartbeats(now.saturating_duration_since(last_check));
             last_check = now;
-            if self.must_check.swap(false, Ordering::Relaxed) || now >= next_check {
+            if now >= next_check || now >= earliest_check && self.must_check.load(Ordering::Relaxed) {
+                self.must_check.store(false, Ordering::Relaxed);
                 unreachable.send_replace(self.check_heartbeats(now).await);
                 next_check = now + self.period();
+                earliest_check = now + pause::after_nodes(self.nodes.count(), Duration::ZERO);
             }
             for node in self.next_evictions() {
                 info!(node, "evicting the pods of a node that is not ready");

@@ -20,7 +20,6 @@ mod drills;
 mod evidence;
 mod mover;
 mod one_move;
-mod pause;
 mod policy;
 mod replacement;
 mod spread;

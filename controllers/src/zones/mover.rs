@@ -8,7 +8,7 @@ use std::{
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::{Instant, interval};
 use trireme_controlloop::{
     Change, ObjectKey,
     meta::{controller_of, uid},
@@ -30,7 +30,7 @@ use super::{
 use crate::{
     moving::MoveStep,
     node_lifecycle::zone_of,
-    pod_status,
+    pause, pod_status,
     replica_set::{Spread, rank_for_deletion},
 };
 
@@ -72,12 +72,13 @@ pub async fn run(controller: &Controller, budget: &Budget) {
     controller.pods.synced().await;
     let mut moves = FuturesUnordered::new();
     let mut passes = interval(PASS_INTERVAL);
-    passes.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             Some((owner, outcome)) = moves.next() => mover.end(owner, outcome),
             _ = passes.tick() => {
-                for (owner, pod) in mover.pass(budget) {
+                let pause = pause::after_pods(controller.pods.count(), PASS_INTERVAL);
+                passes.reset_after(pause);
+                for (owner, pod) in mover.pass(budget, pause) {
                     moves.push(async move { (owner, one_move::carry_out(controller, pod).await) });
                 }
             }
@@ -108,12 +109,12 @@ impl Mover<'_> {
         }
     }
 
-    /// Returns the moves that begin now.
-    fn pass(&mut self, budget: &Budget) -> Vec<(String, Arc<PodSummary>)> {
+    /// Returns the moves that begin now. `pause` is the time until the next pass.
+    fn pass(&mut self, budget: &Budget, pause: Duration) -> Vec<(String, Arc<PodSummary>)> {
         let mut begun = self.adopt_marked();
         let controller = self.controller;
         let policy = controller.workloads.cluster_policy();
-        let per_pass = f64::from(policy.moves_per_minute) * PASS_INTERVAL.as_secs_f64() / 60.0;
+        let per_pass = f64::from(policy.moves_per_minute) * pause.as_secs_f64() / 60.0;
         self.allowance = (self.allowance + per_pass).min(per_pass.max(1.0));
         let zones = controller.zones.borrow().clone();
         let settled: Vec<&ZoneStatus> =

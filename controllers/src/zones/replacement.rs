@@ -23,7 +23,6 @@ use trireme_placement::{
 
 use super::{
     controller::{Controller, Zones},
-    pause,
     policy::{Fate, PodInDownZone, WhenFull, has_own_toleration},
     state::{age, are_most_down},
 };
@@ -31,7 +30,7 @@ use crate::{
     disruption::{delete_disrupted, disruption_target, not_ready},
     held_pods::Held,
     node_lifecycle::{UNREACHABLE, node_of},
-    pod_status,
+    pause, pod_status,
 };
 
 /// How long a zone must be lost. Its traffic has gone elsewhere by then, and a network that recovers at once costs no pod.

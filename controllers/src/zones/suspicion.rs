@@ -19,11 +19,8 @@ use trireme_placement::{
     zones::{NODE_LEASE_NAMESPACE, ProbeReport, ZoneCondition, zone_label},
 };
 
-use super::{
-    evidence::{Evidence, NodeFacts},
-    pause,
-};
-use crate::{context::ControllerContext, control_loop::weak_handler, node_lifecycle::mark_unknown};
+use super::evidence::{Evidence, NodeFacts};
+use crate::{context::ControllerContext, control_loop::weak_handler, node_lifecycle::mark_unknown, pause};
 
 const JUDGE_INTERVAL: Duration = Duration::from_millis(100);
 const CONCURRENT_REQUESTS: usize = 16;

@@ -27,13 +27,12 @@ use trireme_primitives::names::is_dns1123_subdomain;
 
 use super::{
     controller::{Controller, DEFINITIONS, Zones},
-    pause,
     state::{self, Observed},
     suspicion::Suspicion,
 };
 use crate::{
     node_lifecycle::{is_unknown, node_of},
-    pod_status,
+    pause, pod_status,
 };
 
 /// Changes of nodes within this time share one update.
