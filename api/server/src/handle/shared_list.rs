@@ -45,10 +45,10 @@ pub async fn answer(
     server.objects.catch_up().await?;
     let needed = server.objects.cache(&request.resource)?.outline_revision();
     let mut shared = server.limits.node_feeds.shared_list.lock().await;
-    match &*shared {
+    match &mut *shared {
         Some(list) if list.revision >= needed => {
             server.metrics.count_list(&everything);
-            return Ok(list.response.clone().map(body::full));
+            return Ok(list.take_copy().await.map(body::full));
         }
         Some(outdated) => sleep_until(outdated.kept_until).await,
         None => {}
@@ -58,6 +58,7 @@ pub async fn answer(
     let kept_until = Instant::now() + REST_PER_NODE.mul_f64(list.objects.len() as f64);
     let (head, pieces) = respond(server.limits.work_pool(), Answer::List(list), options).await?.into_parts();
     let bytes = pieces.collect().await.map_err(|error| Status::internal(error.to_string()))?.to_bytes();
-    let list = shared.insert(SharedList { revision, kept_until, response: Response::from_parts(head, bytes) });
-    Ok(list.response.clone().map(body::full))
+    let response = Response::from_parts(head, bytes);
+    let list = shared.insert(SharedList { revision, response, kept_until, next_turn: Instant::now() });
+    Ok(list.take_copy().await.map(body::full))
 }

@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 pub use state::Limits;
 
 /// Half of the cores, which is also how many threads the async runtime has.
-pub fn threads() -> usize {
+fn threads() -> usize {
     // Finding it out reads files.
     static THREADS: LazyLock<usize> = LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from).div_ceil(2));
     *THREADS

@@ -11,7 +11,7 @@ use http::Response;
 use jiff::Timestamp;
 use tokio::{
     sync::{Mutex, Semaphore},
-    time::{Instant, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 use trireme_kinds::{registry::Resource, status::Status};
 use trireme_storage::model::Revision;
@@ -25,10 +25,11 @@ use super::{
 /// With the wait for a seat, this is less than a node waits for an answer. It would take the master for broken, and move with all
 /// its watches to the next one.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
-/// These three are for each thread of the async runtime.
+/// These four are for each thread of the async runtime.
 const WATCH_STARTS_PER_ROUND: usize = 32;
 const OUTLINE_PIECES_PER_ROUND: usize = 8;
 const OUTLINE_LISTS: usize = 4;
+const NODE_BYTES_PER_SECOND: f64 = 4e6;
 
 pub struct NodeFeeds {
     watch_starts: Turns,
@@ -36,7 +37,7 @@ pub struct NodeFeeds {
     node_lists: Arc<Semaphore>,
     slice_lists: Arc<Semaphore>,
     lists_by_node: Arc<OpenStreams>,
-    /// Locked while the next one is made.
+    /// Locked while the next one is made, and while a node waits for its copy.
     pub shared_list: Mutex<Option<SharedList>>,
 }
 
@@ -46,6 +47,16 @@ pub struct SharedList {
     pub response: Response<Bytes>,
     /// No newer one is made before this time.
     pub kept_until: Instant,
+    /// When the next node may get it.
+    pub next_turn: Instant,
+}
+
+impl SharedList {
+    pub async fn take_copy(&mut self) -> Response<Bytes> {
+        sleep_until(self.next_turn).await;
+        self.next_turn = Instant::now() + time_to_send(self.response.body().len());
+        self.response.clone()
+    }
 }
 
 /// Keep it until the list is sent.
@@ -95,6 +106,11 @@ impl NodeFeeds {
     }
 }
 
+/// The pause that follows this much of the events of Nodes, or of their lists. Heartbeats need the same connections and threads.
+pub fn time_to_send(size_bytes: usize) -> Duration {
+    Duration::from_secs_f64(size_bytes as f64 / (NODE_BYTES_PER_SECOND * super::threads() as f64))
+}
+
 /// Each node has its own moment in the period, at which all its watches get their bookmarks in one packet.
 pub fn until_bookmarks(node: &str, period: Duration, now: Timestamp) -> Duration {
     let offset = u128::from(BuildHasherDefault::<DefaultHasher>::default().hash_one(node));
@@ -128,5 +144,16 @@ mod tests {
         };
         assert_eq!(moment("a", 1000), moment("a", 1234));
         assert_ne!(moment("a", 1000), moment("b", 1000));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_copies_of_the_shared_list_take_four_megabytes_a_second_on_each_thread() {
+        let began = Instant::now();
+        let response = Response::new(vec![0; 1_000_000 * crate::limits::threads()].into());
+        let mut list = SharedList { revision: Revision(1), response, kept_until: began, next_turn: began };
+        for expected in [0, 250, 500] {
+            list.take_copy().await;
+            assert_eq!(began.elapsed(), Duration::from_millis(expected));
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    limits::threads,
+    limits::node_feeds::time_to_send,
     objects::{cache::ResourceCache, outline::Outline},
 };
 
@@ -14,10 +14,8 @@ use crate::{
 /// watchers of a kind together get at most 4,000 pieces a second.
 const REST_PER_WATCHER: Duration = Duration::from_micros(250);
 const MAX_REST: Duration = Duration::from_millis(500);
-/// What all nodes together get of the events of Nodes, for each thread of the async runtime. Their heartbeats need the other time.
-const NODE_BYTES_PER_SECOND: f64 = 4e6;
 const MAX_REST_FOR_BYTES: Duration = Duration::from_secs(10);
-/// This many events are about as large as the compressed list of 5,000 Nodes.
+/// A watcher that is further behind is in a wave of changes, and one compressed list after it costs less.
 const MAX_WAITING_NODE_EVENTS: usize = 200;
 
 pub struct OutlinePace {
@@ -38,13 +36,12 @@ impl OutlinePace {
     }
 
     pub fn on_piece(&mut self, size_bytes: usize, has_all_events: bool) {
-        let watchers = self.cache.upgrade().map_or(0, |cache| cache.watcher_count()) as f64;
+        let watchers = self.cache.upgrade().map_or(0, |cache| cache.watcher_count());
         if has_all_events {
-            self.rest = REST_PER_WATCHER.mul_f64(watchers).min(MAX_REST);
+            self.rest = REST_PER_WATCHER.mul_f64(watchers as f64).min(MAX_REST);
         }
         if self.has_shared_list {
-            let seconds = watchers * size_bytes as f64 / (NODE_BYTES_PER_SECOND * threads() as f64);
-            self.rest = Duration::from_secs_f64(seconds).clamp(self.rest, MAX_REST_FOR_BYTES);
+            self.rest = time_to_send(watchers * size_bytes).clamp(self.rest, MAX_REST_FOR_BYTES);
         }
     }
 
