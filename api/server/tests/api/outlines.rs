@@ -217,6 +217,8 @@ async fn a_node_that_is_far_behind_is_told_to_list_the_nodes_again() {
     for number in 1..250 {
         nodes.push(create(number).await);
     }
+    // A list waits until the cache has all events.
+    assert_eq!(server.get(NODES).await.code, 200);
     for mut expired in [unread, watch(&nodes[0], "without-readiness").await] {
         assert_eq!(expired.next().await.unwrap()["object"]["code"], 410);
         assert_eq!(expired.next().await, None);
