@@ -287,8 +287,9 @@ async fn power_loss_of_all_members_during_a_write_loses_no_acknowledged_write() 
 /// A follower is down until it needs a snapshot. Then the sender or the receiver of the snapshot loses power.
 #[tokio::test(flavor = "multi_thread")]
 async fn power_loss_during_a_snapshot_leaves_the_old_state_or_the_new() {
-    let mut crashes = Crashes::start().await;
     for (point, by) in points(Trigger::Snapshot) {
+        // A new group each time: the leader would keep its log for a member that stops just after the previous snapshot.
+        let mut crashes = Crashes::start().await;
         let leader = crashes.leader().await;
         let writers = crashes.start_writers();
         writers.wait_acknowledged(ACKNOWLEDGED).await;
@@ -314,8 +315,8 @@ async fn power_loss_during_a_snapshot_leaves_the_old_state_or_the_new() {
             }
         }
         crashes.check(point, writers).await;
+        crashes.group.stop().await;
     }
-    crashes.group.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
