@@ -113,8 +113,10 @@ pub async fn answer(
         body: bytes::Bytes::new(),
     };
     drop(call.parts);
-    if place_of_list.is_some() && shared_list::can_answer(&request, &options) {
-        let answering = Box::pin(shared_list::answer(server, &request, &options));
+    if let Some(place) = &place_of_list
+        && shared_list::can_answer(&request, &options)
+    {
+        let answering = Box::pin(shared_list::answer(server, &request, &options, place.requested_at));
         return tokio::time::timeout(time_limit, answering).await.map_err(|_| timed_out())?;
     }
 

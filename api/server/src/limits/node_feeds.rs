@@ -44,6 +44,9 @@ pub struct NodeFeeds {
 /// The outlines of all Nodes at one revision, ready to be sent.
 pub struct SharedList {
     pub revision: Revision,
+    pub node_count: usize,
+    /// It has every change that was acknowledged before this time.
+    pub begun_at: Instant,
     pub response: Response<Bytes>,
     /// No newer one is made before this time.
     pub kept_until: Instant,
@@ -52,6 +55,11 @@ pub struct SharedList {
 }
 
 impl SharedList {
+    /// A request needs no change that came after it. But while Nodes are added, it waits for them, or its node would soon list again.
+    pub fn serves_despite_changes(&self, requested_at: Instant, current_node_count: usize) -> bool {
+        requested_at < self.begun_at && current_node_count <= self.node_count
+    }
+
     pub async fn take_copy(&mut self) -> Response<Bytes> {
         sleep_until(self.next_turn).await;
         self.next_turn = Instant::now() + time_to_send(self.response.body().len());
@@ -61,6 +69,7 @@ impl SharedList {
 
 /// Keep it until the list is sent.
 pub struct PlaceOfList {
+    pub requested_at: Instant,
     _among_all: Sending,
     _of_node: Arc<StreamPermit>,
 }
@@ -93,11 +102,12 @@ impl NodeFeeds {
     /// # Errors
     /// 429 if that takes too long, or the node has too many such lists.
     pub async fn start_outline_list(&self, node: &str, resource: &Resource) -> Result<PlaceOfList, Status> {
+        let requested_at = Instant::now();
         let of_node = self.lists_by_node.open(&format!("{}/{node}", resource.plural))?;
         let lists = if &*resource.plural == "nodes" { &self.node_lists } else { &self.slice_lists };
         let too_long = |_| Status::too_many_requests("Too many nodes are starting lists, please try again later.", 1);
         let place = timeout(WAIT_TIMEOUT, lists.clone().acquire_owned()).await.map_err(too_long)?;
-        Ok(PlaceOfList { _among_all: Sending::holding(place), _of_node: of_node })
+        Ok(PlaceOfList { requested_at, _among_all: Sending::holding(place), _of_node: of_node })
     }
 
     /// Waits until a watch of outlines may send its next piece.
@@ -146,11 +156,23 @@ mod tests {
         assert_ne!(moment("a", 1000), moment("b", 1000));
     }
 
+    fn list_of_ten_nodes(now: Instant) -> SharedList {
+        let response = Response::new(vec![0; 1_000_000 * crate::limits::threads()].into());
+        SharedList { revision: Revision(1), node_count: 10, begun_at: now, response, kept_until: now, next_turn: now }
+    }
+
+    #[test]
+    fn an_outdated_list_serves_only_earlier_requests_and_only_until_a_node_is_added() {
+        let earlier = Instant::now();
+        let list = list_of_ten_nodes(earlier + Duration::from_secs(1));
+        assert_eq!([9, 10, 11].map(|nodes| list.serves_despite_changes(earlier, nodes)), [true, true, false]);
+        assert!(!list.serves_despite_changes(list.begun_at, 10));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn the_copies_of_the_shared_list_take_four_megabytes_a_second_on_each_thread() {
         let began = Instant::now();
-        let response = Response::new(vec![0; 1_000_000 * crate::limits::threads()].into());
-        let mut list = SharedList { revision: Revision(1), response, kept_until: began, next_turn: began };
+        let mut list = list_of_ten_nodes(began);
         for expected in [0, 250, 500] {
             list.take_copy().await;
             assert_eq!(began.elapsed(), Duration::from_millis(expected));

@@ -1,6 +1,6 @@
 //! The outlines of Nodes and EndpointSlices, which every node lists and watches.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, future, stream::FuturesUnordered};
@@ -149,8 +149,12 @@ async fn a_list_of_outlines_has_no_pages() {
     assert_eq!((list["items"].as_array().unwrap().len(), &list["metadata"]["continue"]), (3, &Value::Null));
 }
 
+fn node_caller(number: usize) -> RequestContext {
+    RequestContext::authenticated(format!("system:node:{number}"), ["system:nodes".to_owned()])
+}
+
 async fn get_as_node(server: &TestServer, number: usize, path: String) -> Response<impl Sized + use<>> {
-    let node = RequestContext::authenticated(format!("system:node:{number}"), ["system:nodes".to_owned()]);
+    let node = node_caller(number);
     server.api.service(node).oneshot(Request::get(path).body(Empty::<Bytes>::new()).unwrap()).await.unwrap()
 }
 
@@ -188,8 +192,8 @@ async fn nodes_share_one_compressed_list_until_an_outline_changes() {
         let node = json!({ "metadata": { "name": name, "annotations": { "large": name.repeat(200_000) } } });
         assert_eq!(server.post(NODES, &node).await.code, 201);
     }
-    let list = async |number: u8, options: ListParams| {
-        let node = RequestContext::authenticated(format!("system:node:{number}"), ["system:nodes".to_owned()]);
+    let list = async |number: usize, options: ListParams| {
+        let node = node_caller(number);
         let service =
             ServiceExt::<Request<kube::client::Body>>::map_response(server.api.service(node), |response: Response<_>| {
                 assert_eq!(response.headers()["content-encoding"], "gzip");
@@ -203,6 +207,30 @@ async fn nodes_share_one_compressed_list_until_an_outline_changes() {
     assert_eq!((first.items.len(), list(3, ListParams::default().fields("metadata.name=b")).await.items.len()), (2, 1));
     server.delete(&format!("{NODES}/a")).await;
     assert_eq!(list(4, ListParams::default()).await.items, first.items[1..]);
+}
+
+#[tokio::test]
+async fn one_list_serves_all_nodes_that_wait_while_an_outline_keeps_changing() {
+    let server = TestServer::start().await;
+    assert_eq!(server.post(NODES, &json!({ "metadata": { "name": "a" } })).await.code, 201);
+    let annotate = async |number: usize| {
+        let patch = json!({ "metadata": { "annotations": { "number": number.to_string() } } });
+        version(&server.patch(&format!("{NODES}/a"), "merge", &patch).await.json())
+    };
+    let listed_version = async |number| {
+        let client = with_outlines(kube::Client::new(server.api.service(node_caller(number)), "default"));
+        let mut list = Api::<Node>::all(client).list(&ListParams::default()).await.unwrap();
+        list.items.remove(0).metadata.resource_version.unwrap()
+    };
+    let mut waiting: FuturesUnordered<_> = (0..100).map(listed_version).collect();
+    let mut versions = BTreeSet::new();
+    while let Some(version) = waiting.next().await {
+        versions.insert(version);
+        annotate(waiting.len()).await;
+    }
+    // The first list may be begun before the last node has asked.
+    assert!(versions.len() <= 2, "{versions:?}");
+    assert_eq!(annotate(100).await, listed_version(0).await, "a node that asks after a change sees it");
 }
 
 #[tokio::test]
