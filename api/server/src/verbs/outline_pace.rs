@@ -50,3 +50,32 @@ impl OutlinePace {
         Some(std::mem::take(&mut self.rest)).filter(|rest| !rest.is_zero())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use trireme_kinds::builtin;
+    use trireme_storage::model::Revision;
+
+    use super::*;
+    use crate::objects::cache::Filter;
+
+    #[test]
+    fn a_watch_rests_by_the_number_of_watchers_and_by_the_bytes_that_they_all_get() {
+        let nodes = builtin::default_registry().get("", "v1", "nodes").unwrap().clone();
+        let cache = Arc::new(ResourceCache::new(nodes, 10).unwrap());
+        let _watchers: Vec<_> = (0..1000).map(|_| cache.subscribe(Filter::default(), Revision(0)).unwrap()).collect();
+        let bytes_for_a_second = (1.0 / time_to_send(1000).as_secs_f64()).round() as usize;
+        for (outline, size_bytes, has_all_events, expected_centiseconds) in [
+            (Outline::WithoutReadiness, 1, true, Some(25)),
+            (Outline::WithoutReadiness, 2 * bytes_for_a_second, false, Some(200)),
+            (Outline::WithoutReadiness, 60 * bytes_for_a_second, true, Some(1000)),
+            (Outline::WithReadiness, 2 * bytes_for_a_second, true, Some(25)),
+            (Outline::WithReadiness, 2 * bytes_for_a_second, false, None),
+        ] {
+            let mut pace = OutlinePace::new(&cache, outline);
+            pace.on_piece(size_bytes, has_all_events);
+            let centiseconds = pace.take_rest().map(|rest| (rest.as_millis() + 5) / 10);
+            assert_eq!((centiseconds, pace.take_rest()), (expected_centiseconds, None), "{outline:?}, {size_bytes} bytes");
+        }
+    }
+}
