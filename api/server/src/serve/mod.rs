@@ -47,6 +47,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// All watches of a client share one connection.
 const MAX_STREAMS: u32 = 1000;
+/// A connection takes no new requests this long before its certificate expires. One that is on its way at the end would get 401.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// The limit for the headers of a request (`DefaultMaxHeaderBytes` in Go's `net/http`). The path with its query has a lower one: the
 /// crate `http` holds at most 65,534 bytes, and hyper answers a longer one with 414.
@@ -202,9 +204,9 @@ impl ApiServer {
         let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream), TowerToHyperService::new(service));
         tokio::pin!(connection);
         let age = self.settings.connection_age.mul_f64(1.0 + self.objects.random().random::<f64>());
-        // When its certificate expires, a client must reconnect with a new one.
+        // Before its certificate expires, a client must reconnect with a new one.
         let left = expires_at.and_then(|expires_at| Duration::try_from(expires_at.duration_since(self.objects.now())).ok());
-        let age = left.map_or(age, |left| age.min(left));
+        let age = left.map_or(age, |left| age.min(usable_part(left)));
         let stopping = async {
             tokio::join!(shutdown.cancelled(), tokio::time::sleep(FIRST_REQUEST_TIMEOUT));
         };
@@ -220,6 +222,11 @@ impl ApiServer {
             tracing::debug!(%peer, %error, "connection failed");
         }
     }
+}
+
+/// A client that connects close to the end has no newer certificate, so it gains nothing from another connection.
+fn usable_part(validity: Duration) -> Duration {
+    if validity > 2 * EXPIRY_MARGIN { validity.saturating_sub(EXPIRY_MARGIN) } else { validity }
 }
 
 /// Adds HTTP/2 and HTTP/1.1 to a configuration without protocols.

@@ -1,16 +1,17 @@
 //! Authentication and authorization through the whole server: node agents, impersonation, unknown tokens, expired certificates.
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use http::{Method, Request};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
+use tokio::{io::AsyncReadExt, net::TcpStream};
+use tokio_rustls::{TlsConnector, client::TlsStream};
 use trireme_apiserver::RequestContext;
+use trireme_primitives::clock::Clock;
 
-use crate::support::{Authority, Reply, TestServer};
+use crate::support::{Authority, Reply, TestServer, empty_store};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
@@ -248,14 +249,30 @@ async fn an_unknown_token_is_unauthorized() {
     assert_eq!(server.send(Method::GET, PODS, &[("authorization", "Bearer abc")], "").await.code, 200);
 }
 
+async fn connect_as_admin(address: SocketAddr, authority: &Authority) -> TlsStream<TcpStream> {
+    let connector = TlsConnector::from(Arc::new(authority.client_config("admin", Some("system:masters"))));
+    let stream = TcpStream::connect(address).await.expect("a connection");
+    connector.connect("localhost".try_into().expect("a name"), stream).await.expect("TLS")
+}
+
+#[tokio::test]
+async fn a_connection_ends_while_its_certificate_is_still_valid() {
+    let server = TestServer::configured(empty_store(), |config| config.connection_age = Duration::from_secs(60)).await;
+    let authority = Authority::new();
+    let address = server.listen(&authority).await;
+    let expires_at = rcgen::CertificateParams::default().not_after.unix_timestamp();
+    let seconds_left = || expires_at - server.clock.now().as_second();
+    server.clock.advance(seconds_left() - 15);
+    let _has_ended = connect_as_admin(address, &authority).await.read_to_end(&mut Vec::new()).await;
+    assert!((1..=5).contains(&seconds_left()), "{} s are left", seconds_left());
+}
+
 #[tokio::test]
 async fn a_certificate_that_has_expired_since_the_handshake_is_refused() {
     let (server, authority) = (TestServer::start().await, Authority::new());
     let address = server.listen(&authority).await;
-    let connector = TlsConnector::from(Arc::new(authority.client_config("admin", Some("system:masters"))));
     let ask = async || {
-        let stream = TcpStream::connect(address).await.expect("a connection");
-        let stream = connector.connect("localhost".try_into().expect("a name"), stream).await.expect("TLS");
+        let stream = connect_as_admin(address, &authority).await;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.expect("HTTP");
         tokio::spawn(connection);
         let request = Request::get(PODS).header("host", "localhost").body(Empty::<bytes::Bytes>::new()).expect("a request");
