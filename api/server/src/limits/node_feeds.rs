@@ -55,7 +55,8 @@ pub struct SharedList {
 }
 
 impl SharedList {
-    /// A request needs no change that came after it. But while Nodes are added, it waits for them, or its node would soon list again.
+    /// An outdated list is still right for a request that came before it was begun. But if Nodes have been added since, the request
+    /// gets a newer list, because its node would soon have to list again.
     pub fn serves_despite_changes(&self, requested_at: Instant, current_node_count: usize) -> bool {
         requested_at < self.begun_at && current_node_count <= self.node_count
     }

@@ -47,7 +47,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// All watches of a client share one connection.
 const MAX_STREAMS: u32 = 1000;
-/// A connection takes no new requests this long before its certificate expires. One that is on its way at the end would get 401.
+/// A client is told to reconnect this long before its certificate expires, so that no request on its way gets 401.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
 /// The limit for the headers of a request (`DefaultMaxHeaderBytes` in Go's `net/http`). The path with its query has a lower one: the
