@@ -8,11 +8,12 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{MicroTime, ObjectMeta, OwnerReference},
 };
 use kube::{
-    Api, Client,
+    Client, Resource,
     api::{Patch, PatchParams, PostParams},
+    core::{Request, request},
 };
 use serde_json::json;
-use trireme_controlloop::Lean;
+use trireme_controlloop::{client::Heartbeat, error::is_not_found};
 use trireme_placement::zones::NODE_LEASE_NAMESPACE;
 
 use crate::config::NodeAgentConfig;
@@ -22,7 +23,7 @@ const SLOTS_PER_INTERVAL: u32 = 100;
 
 /// Renews the node's Lease with the time `now`. Creates the Lease if it does not exist.
 pub async fn renew(client: &Client, config: &NodeAgentConfig, node_uid: Option<&str>, now: Timestamp) -> Result<(), kube::Error> {
-    let leases: Api<Lean<Lease>> = Api::namespaced(client.clone(), NODE_LEASE_NAMESPACE);
+    let leases = Request::new(Lease::url_path(&(), Some(NODE_LEASE_NAMESPACE)));
     let wanted = lease(config, node_uid, now);
     let mut patch = json!({ "spec": wanted.spec });
     if let Some(owners) = &wanted.metadata.owner_references {
@@ -30,13 +31,19 @@ pub async fn renew(client: &Client, config: &NodeAgentConfig, node_uid: Option<&
         // garbage-collected.
         patch["metadata"] = json!({ "ownerReferences": owners });
     }
-    match leases.patch(&config.name, &PatchParams::default(), &Patch::Merge(&patch)).await {
-        Ok(_) => Ok(()),
-        Err(kube::Error::Api(status)) if status.code == 404 => {
-            leases.create(&PostParams::default(), &Lean(wanted)).await.map(|_| ())
+    match send(client, leases.patch(&config.name, &PatchParams::default(), &Patch::Merge(&patch))).await {
+        Err(error) if is_not_found(&error) => {
+            let body = serde_json::to_vec(&wanted).map_err(kube::Error::SerdeError)?;
+            send(client, leases.create(&PostParams::default(), body)).await
         }
-        Err(error) => Err(error),
+        result => result,
     }
+}
+
+async fn send(client: &Client, request: Result<http::Request<Vec<u8>>, request::Error>) -> Result<(), kube::Error> {
+    let mut request = request.map_err(kube::Error::BuildRequest)?;
+    request.extensions_mut().insert(Heartbeat);
+    client.request_text(request).await.map(drop)
 }
 
 /// The time until the next renewal: the interval, rounded down to a moment that all nodes share. The masters then write the

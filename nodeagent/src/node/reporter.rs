@@ -41,8 +41,9 @@ const TRANSITION_EVENTS: [(&str, &str, &str); 4] = [
     ("Ready", "NodeReady", "NodeNotReady"),
 ];
 
-/// For requests to the API server.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// For a renewal of the Lease or a check of the status. Both may need two requests, for each of which the client waits up to 30 s. With
+/// less time, the nodes of an overloaded master would only ever repeat the first one.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Registers the node and keeps it up to date until `shutdown`.
 pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
@@ -82,7 +83,7 @@ async fn renew_lease(agent: &AgentContext, changed: &Notify) {
         // Read each time, as the Node may have been deleted and registered again.
         let node_uid = agent.node_uid.read().clone();
         let renewal = lease::renew(&agent.client, config, node_uid.as_deref(), agent.clock.now());
-        let pause = match tokio::time::timeout(REQUEST_TIMEOUT, renewal).await {
+        let pause = match tokio::time::timeout(ATTEMPT_TIMEOUT, renewal).await {
             Ok(Ok(())) => {
                 if std::mem::replace(&mut retry, MIN_RETRY_DELAY) != MIN_RETRY_DELAY {
                     changed.notify_one();
@@ -151,7 +152,7 @@ impl Reporter {
                 () = &mut power_off => {}
             }
             let name = self.agent.config.name.clone();
-            match tokio::time::timeout(REQUEST_TIMEOUT, self.check()).await {
+            match tokio::time::timeout(ATTEMPT_TIMEOUT, self.check()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(node = name, %error, "failed to update the node's status; retrying"),
                 Err(_) => {

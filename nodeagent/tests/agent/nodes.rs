@@ -9,7 +9,10 @@ use trireme_containers::runtime::{
     Runtime,
     hollow::{HollowConfig, HollowRuntime},
 };
-use trireme_controlloop::testing::{FakeApi, Stall};
+use trireme_controlloop::{
+    client::Heartbeat,
+    testing::{FakeApi, Stall},
+};
 use trireme_nodeagent::NodeAgentConfig;
 use trireme_primitives::clock::SystemClock;
 
@@ -27,6 +30,10 @@ struct Agent {
 
 impl Agent {
     fn start(api: &FakeApi) -> Agent {
+        Agent::with_client(api, api.client())
+    }
+
+    fn with_client(api: &FakeApi, client: kube::Client) -> Agent {
         let runtime = HollowRuntime::new(HollowConfig::default(), Arc::new(SystemClock));
         let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
         // So long that only events can wake a pod's worker.
@@ -34,8 +41,7 @@ impl Agent {
         config.status_check_interval = Duration::from_millis(200);
         config.lease_renew_interval = Duration::from_millis(200);
         let shutdown = CancellationToken::new();
-        let run =
-            trireme_nodeagent::run(api.client(), config, Arc::new(runtime.clone()), Arc::new(SystemClock), shutdown.clone());
+        let run = trireme_nodeagent::run(client, config, Arc::new(runtime.clone()), Arc::new(SystemClock), shutdown.clone());
         Agent { api: api.clone(), runtime, shutdown, run: tokio::spawn(async move { run.await.unwrap() }) }
     }
 
@@ -139,6 +145,43 @@ async fn a_node_is_ready_after_an_outage_without_its_watch() {
     });
     api.fail(Method::PATCH, LEASE, 500, 2);
     api.until_at(NODE, "ready again", |node| ready(node).0 == "True").await;
+    agent.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_gets_its_lease_and_becomes_ready_again_while_every_request_is_slow() {
+    for delay in [6, 25].map(Duration::from_secs) {
+        let api = api_server();
+        let client = api.client();
+        let slow = tower::service_fn(move |request| {
+            let client = client.clone();
+            async move {
+                tokio::time::sleep(delay).await;
+                client.send(request).await
+            }
+        });
+        let agent = Agent::with_client(&api, kube::Client::new(slow, "default"));
+        tokio::time::sleep(delay * 6).await;
+        api.edit("nodes", "n1", |node| {
+            node["status"]["conditions"] = json!([{ "type": "Ready", "status": "Unknown", "message": "" }])
+        });
+        tokio::time::sleep(delay * 3).await;
+        assert_eq!((api.get_at(LEASE).is_some(), ready(&api.get_at(NODE).unwrap()).0), (true, "True"), "{delay:?}");
+        agent.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_writes_of_the_lease_are_marked_as_heartbeats() {
+    let api = api_server();
+    let client = api.client();
+    let marking = tower::service_fn(move |request: http::Request<_>| {
+        assert_eq!(request.extensions().get::<Heartbeat>().is_some(), request.uri().path().contains("/leases"), "{request:?}");
+        let client = client.clone();
+        async move { client.send(request).await }
+    });
+    let agent = Agent::with_client(&api, kube::Client::new(marking, "default"));
+    api.until("the Lease is renewed", |api| api.history(LEASE).len() > 1).await;
     agent.stop().await;
 }
 

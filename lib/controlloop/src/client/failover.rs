@@ -6,7 +6,7 @@
 use std::{
     error::Error,
     future::Future,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::{Arc, Weak},
     task::{Context, Poll},
     time::Duration,
@@ -26,6 +26,8 @@ use super::{patience::Patience, silence::PING_TIMEOUT};
 const MAX_FAILURES: u32 = 3;
 /// How long a master may take until it starts to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for a [`Heartbeat`]. As long as a kubelet waits.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A request that ends without an answer counts as a failure if it has waited for this long.
 const MIN_FAILED_REQUEST_TIME: Duration = Duration::from_secs(5);
 /// A master that is slow to answer pings is overloaded, and the next one would be too, once all its clients had moved there. So it gets
@@ -37,6 +39,11 @@ const AVOID_FOR: Duration = Duration::from_secs(30);
 const RETURN_TO_FIRST_AFTER: Duration = Duration::from_secs(300);
 /// How long the kernel of a master may take to accept a connection, which it also does while the master is busy.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A request with this extension times out sooner, so that its node leaves a master that is stuck. It keeps the usual time while pings
+/// are slow: that master is only overloaded, and would have to begin the same work again.
+#[derive(Clone, Copy)]
+pub struct Heartbeat;
 
 /// The masters in order of preference, and the state of the current one.
 pub struct Masters {
@@ -224,13 +231,12 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
+        let first_limit = if request.extensions().get::<Heartbeat>().is_some() { HEARTBEAT_TIMEOUT } else { RESPONSE_TIMEOUT };
+        let ping_patience = Arc::clone(&self.masters.ping_patience);
         let pending = PendingRequest::start(&self.masters);
         let response = self.inner.call(request);
         Box::pin(async move {
-            let Ok(response) = timeout(RESPONSE_TIMEOUT, response).await else {
-                return Err(format!("the master did not respond within {RESPONSE_TIMEOUT:?}").into());
-            };
-            let response: Result<_, BoxError> = response.map_err(Into::into);
+            let response: Result<_, BoxError> = in_time(response, first_limit, &ping_patience).await?.map_err(Into::into);
             pending.finish(match &response {
                 Ok(response) if response.status().is_server_error() => RequestResult::Failed,
                 Ok(_) if is_read => RequestResult::Read,
@@ -241,6 +247,16 @@ where
             response
         })
     }
+}
+
+/// Waits for `first_limit`, and up to [`RESPONSE_TIMEOUT`] in all if pings are slow by then.
+async fn in_time<T>(response: impl Future<Output = T>, first_limit: Duration, ping_patience: &Patience) -> Result<T, BoxError> {
+    let mut response = pin!(response);
+    if let Ok(response) = timeout(first_limit, &mut response).await {
+        return Ok(response);
+    }
+    let limit = if ping_patience.is_raised() { RESPONSE_TIMEOUT } else { first_limit };
+    timeout(limit - first_limit, response).await.map_err(|_| format!("the master did not respond within {limit:?}").into())
 }
 
 /// Records the result of one request. If it is dropped before, the request had no answer.
@@ -373,6 +389,23 @@ mod tests {
         for expected in ["a", "a", "b"] {
             cancel_ten_requests_after(&masters, MIN_FAILED_REQUEST_TIME).await;
             assert_eq!(first(&masters), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_heartbeat_times_out_sooner_unless_pings_are_slow() {
+        for (is_heartbeat, ping_ms, expected) in [(true, 10, 10), (true, 1000, 30), (false, 10, 30), (false, 1000, 30)] {
+            let masters = masters();
+            masters.ping_patience.on_answer(Duration::from_millis(ping_ms));
+            let stuck = tower::service_fn(|_| std::future::pending::<Result<Response<()>, BoxError>>());
+            let mut request = Request::new(());
+            if is_heartbeat {
+                request.extensions_mut().insert(Heartbeat);
+            }
+            let started = Instant::now();
+            let error = FailoverLayer(masters).layer(stuck).call(request).await.unwrap_err();
+            assert_eq!(error.to_string(), format!("the master did not respond within {expected}s"));
+            assert_eq!(started.elapsed().as_secs(), expected);
         }
     }
 

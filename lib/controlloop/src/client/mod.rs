@@ -43,7 +43,7 @@ use trireme_transport::{
 
 use self::{failover::FailoverLayer, patience::Patience, silence::Silence};
 pub use self::{
-    failover::Masters,
+    failover::{Heartbeat, Masters},
     outlines::{with_outlines, with_outlines_and_readiness},
 };
 
