@@ -7,6 +7,7 @@
 mod controller;
 mod health;
 mod monitor;
+mod overload;
 mod pod_index;
 pub mod taint_eviction;
 mod taints;

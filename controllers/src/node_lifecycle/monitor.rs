@@ -34,6 +34,7 @@ use trireme_primitives::clock::Clock;
 
 use super::{
     health::{Heartbeat, condition, grace_period, is_unknown, unknown_conditions},
+    overload::{Overload, is_late},
     pod_index::PodIndex,
     taints::{Eviction, desired, is_evicting},
     zones::{ClusterHealth, NodeCounts, ZoneKey, Zones, zone_of},
@@ -64,6 +65,7 @@ pub struct Monitor {
 /// What the monitor remembers between checks.
 pub struct State {
     heartbeats: HashMap<String, Heartbeat>,
+    overload: Overload,
     zones: Zones,
     /// Nodes that may get the taint that evicts their pods.
     evictable: HashSet<String>,
@@ -71,7 +73,7 @@ pub struct State {
 
 impl State {
     pub fn new(zones: Zones) -> Self {
-        State { heartbeats: HashMap::new(), zones, evictable: HashSet::new() }
+        State { heartbeats: HashMap::new(), overload: Overload::default(), zones, evictable: HashSet::new() }
     }
 }
 
@@ -174,6 +176,26 @@ impl Monitor {
         }
     }
 
+    /// Returns for how long each of the nodes has been silent.
+    fn observe_heartbeats(&self, state: &mut State, nodes: &[Arc<Node>], now: Instant) -> Vec<Duration> {
+        let mut silences = Vec::with_capacity(nodes.len());
+        for node in nodes {
+            let node_name = name(&node.metadata);
+            let lease = self.leases.get(&ObjectKey::new(NODE_LEASE_NAMESPACE, node_name));
+            let current = Heartbeat::observe(node, lease.as_deref(), now);
+            let heartbeat = state.heartbeats.entry(node_name.to_owned()).or_insert_with(|| current.clone());
+            // A node that returns from an outage says nothing about the load.
+            let pause =
+                heartbeat.update(current).filter(|pause| !is_unknown(node) && *pause <= state.overload.extend(self.grace));
+            if pause.is_some_and(|pause| is_late(pause, lease.as_deref(), self.grace)) {
+                state.overload.on_late_heartbeat(node_name, now);
+            }
+            silences.push(now.saturating_duration_since(heartbeat.seen));
+        }
+        state.overload.update(self.grace, now);
+        silences
+    }
+
     /// Updates heartbeats and zones; returns the nodes that have missed their heartbeats for too long.
     fn update_heartbeats(&self, nodes: &[Arc<Node>], now: Instant) -> HashSet<String> {
         let mut state = self.state.lock();
@@ -182,16 +204,12 @@ impl Monitor {
         state.evictable.retain(|node| present.contains(node.as_str()));
         let mut unresponsive = HashSet::new();
         let mut counts: BTreeMap<ZoneKey, NodeCounts> = BTreeMap::new();
-        for node in nodes {
-            let node_name = name(&node.metadata);
-            let lease = self.leases.get(&ObjectKey::new(NODE_LEASE_NAMESPACE, node_name));
-            let current = Heartbeat::observe(node, lease.as_deref(), now);
-            let heartbeat = state.heartbeats.entry(node_name.to_owned()).or_insert_with(|| current.clone());
-            heartbeat.update(current);
-            let is_unresponsive =
-                now.saturating_duration_since(heartbeat.seen) > grace_period(node, self.grace, self.startup_grace);
+        for (node, silence) in nodes.iter().zip(self.observe_heartbeats(&mut state, nodes, now)) {
+            let grace = grace_period(node, self.grace, self.startup_grace);
+            // An overload does not delay the eviction of a node whose loss is known, such as from the probes of other nodes.
+            let is_unresponsive = silence > if is_unknown(node) { grace } else { state.overload.extend(grace) };
             if is_unresponsive {
-                unresponsive.insert(node_name.to_owned());
+                unresponsive.insert(name(&node.metadata).to_owned());
             }
             let zone = counts.entry(zone_of(node)).or_default();
             if is_ready(node) && !is_unresponsive {

@@ -159,3 +159,55 @@ async fn slow_writes_for_the_pods_of_one_node_do_not_hide_the_loss_of_another() 
     assert_eq!(["a", "b", "c"].map(|name| ready(api.get("nodes", name))), ["Unknown", "Unknown", "True"]);
     running.stop().await;
 }
+
+/// The other nodes of a cluster in which one node dies. The grace period is 8 s.
+#[derive(Clone, Copy)]
+struct Others {
+    count: usize,
+    lease_seconds: Option<u32>,
+    /// Between their heartbeats, until the death and after it.
+    pause_seconds: [u64; 2],
+}
+
+const LATE: Others = Others { count: 10, lease_seconds: Some(8), pause_seconds: [6, 6] };
+
+/// After how many whole grace periods the dead node becomes Unknown.
+async fn periods_until_unknown(others: Others) -> u64 {
+    const DEATH: u64 = 24;
+    let api = FakeApi::default();
+    let names: Vec<String> = (0..others.count).map(|number| format!("other-{number}")).collect();
+    add_node(&api, "dead", "za");
+    for name in &names {
+        add_node(&api, name, "za");
+        api.edit("leases", name, |lease| lease["spec"]["leaseDurationSeconds"] = json!(others.lease_seconds));
+    }
+    let running = start(&api);
+    let mut clock = 0;
+    while ready(api.get("nodes", "dead")) == "True" && clock < 100 {
+        let is_due = clock % others.pause_seconds[usize::from(clock > DEATH)] == 0;
+        let alive = names.iter().map(String::as_str).filter(|_| is_due).chain((clock <= DEATH).then_some("dead"));
+        clock = pass_time(&api, &alive.collect::<Vec<_>>(), clock, 1).await;
+    }
+    running.stop().await;
+    (clock - DEATH) / 8
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_node_has_three_grace_periods_while_many_heartbeats_come_late() {
+    assert_eq!(periods_until_unknown(LATE).await, 3);
+    assert_eq!(periods_until_unknown(Others { pause_seconds: [2, 6], ..LATE }).await, 3, "they begin with the silence");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_grace_period_is_kept_without_an_overload() {
+    for (why, others) in [
+        ("heartbeats come in time", Others { pause_seconds: [2, 2], ..LATE }),
+        ("the overload has ended", Others { pause_seconds: [6, 2], ..LATE }),
+        ("only a few are late", Others { count: 9, ..LATE }),
+        ("that is their usual pause", Others { lease_seconds: Some(24), ..LATE }),
+        ("their usual pause is not known", Others { lease_seconds: None, ..LATE }),
+        ("they return from being unreachable", Others { pause_seconds: [24, 6], ..LATE }),
+    ] {
+        assert_eq!(periods_until_unknown(others).await, 1, "{why}");
+    }
+}

@@ -105,7 +105,8 @@ pub struct MasterSettings {
     #[arg(long, env = "TRIREME_HISTORY_SECONDS", value_name = "SECONDS", default_value_t = 300,
           value_parser = clap::value_parser!(u64).range(..=MAX_DURATION_SECONDS))]
     pub history_seconds: u64,
-    /// How long a node may send no heartbeat before it counts as not ready, in seconds.
+    /// How long a node may send no heartbeat before it counts as not ready, in seconds. Three times as long while the heartbeats
+    /// of many nodes come late.
     #[arg(long, env = "TRIREME_NODE_GRACE_SECONDS", value_name = "SECONDS", default_value_t = 40,
           value_parser = clap::value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
     pub node_grace_seconds: u64,
