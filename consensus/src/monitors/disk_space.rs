@@ -51,7 +51,9 @@ impl DiskSpaceMonitor {
                 _ = ticks.tick() => {}
             }
             self.disks.measure().await;
-            self.snapshots.drop_stalled(SNAPSHOT_STALL_TIMEOUT);
+            let snapshots = self.snapshots.clone();
+            // Fails only while the runtime stops.
+            let _ = tokio::task::spawn_blocking(move || snapshots.drop_stalled(SNAPSHOT_STALL_TIMEOUT)).await;
             if self.disks.space() == Space::Enough {
                 checks_when_full = 0;
             } else {

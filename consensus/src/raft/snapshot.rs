@@ -133,7 +133,7 @@ impl SnapshotReceiver {
         Ok(())
     }
 
-    /// Drops a snapshot of which no chunk has arrived for `limit`: its sender has stopped, or is gone.
+    /// Drops a snapshot of which no chunk has arrived for `limit`: its sender has stopped, or is gone. Blocks.
     pub fn drop_stalled(&self, limit: Duration) {
         // While another call holds the lock, it is making progress.
         let Some(mut partial) = self.partial.try_lock() else { return };

@@ -5,6 +5,7 @@ pub mod backoff;
 pub mod channel;
 pub mod dialer;
 pub mod network;
+mod outgoing_snapshot;
 mod peer_metrics;
 pub mod protocol;
 pub mod questions;

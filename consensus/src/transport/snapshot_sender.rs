@@ -11,9 +11,9 @@ use openraft::{
 };
 use tonic::{Code, Status};
 use trireme_primitives::member::MemberId;
-use trireme_storage::{codec, engine::EngineError, fail_point, snapshot::SnapshotSource};
+use trireme_storage::{codec, engine::EngineError, fail_point};
 
-use super::{answer_deadline::Unanswered, channel::Client};
+use super::{answer_deadline::Unanswered, channel::Client, outgoing_snapshot::OutgoingSnapshot};
 use crate::raft::{
     snapshot::{self, SnapshotData},
     types::{TypeConfig, Vote},
@@ -38,7 +38,7 @@ pub async fn send(
     let SnapshotData::Own(machine) = snapshot.snapshot else {
         return Err(NetworkError::from_string("a received snapshot cannot be sent").into());
     };
-    let source = tokio::task::spawn_blocking(move || machine.begin_snapshot())
+    let source = tokio::task::spawn_blocking(move || machine.begin_snapshot().map(OutgoingSnapshot::new))
         .await
         .map_err(|error| NetworkError::new(&error))?
         .map_err(|error| NetworkError::new(&error))?;
@@ -48,7 +48,6 @@ pub async fn send(
     if !applied.is_within(&vote) {
         return Err(NetworkError::from_string("the snapshot is of a later term than its sender").into());
     }
-    let source = Arc::new(source);
     verify(source.clone()).await?;
     let manifest = codec::encode(source.manifest()).map_err(|error| NetworkError::new(&error))?;
     let id = format!("{}-{}-{}", vote.leader_id.voted_for, vote.leader_id.term, source.manifest().revision);
@@ -83,7 +82,7 @@ pub async fn wait_until_answering(client: &Client, answer_timeout: Duration) {
 }
 
 /// Keeps damage from spreading to the receiver. A storage error stops this member, and a sound one then sends its snapshot.
-async fn verify(source: Arc<SnapshotSource>) -> Result<(), StreamingError<TypeConfig>> {
+async fn verify(source: Arc<OutgoingSnapshot>) -> Result<(), StreamingError<TypeConfig>> {
     match tokio::task::spawn_blocking(move || source.verify()).await.map_err(|error| NetworkError::new(&error))? {
         Ok(()) => Ok(()),
         Err(error @ EngineError::Corruption(_)) => {
@@ -104,7 +103,7 @@ struct Progress {
 async fn attempt(
     client: &Client,
     begin: &BeginSnapshotRequest,
-    source: &Arc<SnapshotSource>,
+    source: &Arc<OutgoingSnapshot>,
     answer_timeout: Duration,
     progress: &mut Progress,
 ) -> Result<Vote, Status> {
@@ -145,7 +144,7 @@ async fn with_timeout<T>(limit: Duration, call: impl Future<Output = Result<T, S
 /// snapshot.
 fn chunks(
     id: String,
-    source: Arc<SnapshotSource>,
+    source: Arc<OutgoingSnapshot>,
     received: Vec<u64>,
 ) -> impl futures::Stream<Item = SnapshotChunk> + Send + 'static {
     let start = (0_usize, received.first().copied().unwrap_or(0));
