@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use http::{Method, Request, Response};
+use http::{Method, Request, Response, StatusCode};
 use hyper_util::client::legacy;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
@@ -31,7 +31,7 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A request that ends without an answer counts as a failure if it has waited for this long.
 const MIN_FAILED_REQUEST_TIME: Duration = Duration::from_secs(5);
 /// A master that is slow to answer pings is overloaded, and the next one would be too, once all its clients had moved there. So it gets
-/// at most one failure for missing answers in this time.
+/// at most one failure for missing answers and refused heartbeats in this time.
 const BUSY_FAILURE_INTERVAL: Duration = Duration::from_secs(40);
 /// For this time, the client rather waits for a busy master than returns to the one that it has abandoned.
 const AVOID_FOR: Duration = Duration::from_secs(30);
@@ -41,7 +41,8 @@ const RETURN_TO_FIRST_AFTER: Duration = Duration::from_secs(300);
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A request with this extension times out sooner, so that its node leaves a master that is stuck. It keeps the usual time while pings
-/// are slow: that master is only overloaded, and would have to begin the same work again.
+/// are slow: that master is only overloaded, and would have to begin the same work again. Its node also leaves a master that keeps
+/// refusing it with 429.
 #[derive(Clone, Copy)]
 pub struct Heartbeat;
 
@@ -76,6 +77,10 @@ enum RequestResult {
     Written,
     /// A successful read. The master may have served it from its cache without a quorum.
     Read,
+    /// A 429. Each master may give the same answer, as for an eviction that a budget forbids.
+    Refused,
+    /// A 429 for a [`Heartbeat`]. The master may have more than its share of the nodes.
+    HeartbeatRefused,
     /// A server error, or a broken connection.
     Failed,
     /// The request timed out, or its caller cancelled it.
@@ -162,18 +167,13 @@ impl Masters {
         if state.generation != generation {
             return;
         }
+        let interval = if self.ping_patience.is_raised() { BUSY_FAILURE_INTERVAL } else { MIN_FAILED_REQUEST_TIME };
         match result {
             RequestResult::Written => state.failures = 0,
-            RequestResult::Read | RequestResult::NotSent => {}
+            RequestResult::Read | RequestResult::Refused | RequestResult::NotSent => {}
             RequestResult::Failed => state.failures += 1,
-            RequestResult::Unanswered { started } => {
-                let interval = if self.ping_patience.is_raised() { BUSY_FAILURE_INTERVAL } else { MIN_FAILED_REQUEST_TIME };
-                if started.elapsed() >= MIN_FAILED_REQUEST_TIME && state.blame_from.is_some_and(|from| from.elapsed() >= interval)
-                {
-                    state.failures += 1;
-                    state.blame_from = Some(Instant::now());
-                }
-            }
+            RequestResult::Unanswered { started } if started.elapsed() < MIN_FAILED_REQUEST_TIME => {}
+            RequestResult::Unanswered { .. } | RequestResult::HeartbeatRefused => state.count_failure_once_in(interval),
         }
         if state.failures < MAX_FAILURES || state.names.len() < 2 {
             return;
@@ -185,6 +185,13 @@ impl Masters {
 }
 
 impl State {
+    fn count_failure_once_in(&mut self, interval: Duration) {
+        if self.blame_from.is_some_and(|from| from.elapsed() >= interval) {
+            self.failures += 1;
+            self.blame_from = Some(Instant::now());
+        }
+    }
+
     fn abandon_current(&mut self) {
         self.last_abandoned = Some((self.names[self.preferred].clone(), Instant::now()));
         self.preferred = (self.preferred + 1) % self.names.len();
@@ -231,14 +238,17 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
-        let first_limit = if request.extensions().get::<Heartbeat>().is_some() { HEARTBEAT_TIMEOUT } else { RESPONSE_TIMEOUT };
+        let is_heartbeat = request.extensions().get::<Heartbeat>().is_some();
+        let first_limit = if is_heartbeat { HEARTBEAT_TIMEOUT } else { RESPONSE_TIMEOUT };
         let ping_patience = Arc::clone(&self.masters.ping_patience);
         let pending = PendingRequest::start(&self.masters);
         let response = self.inner.call(request);
         Box::pin(async move {
             let response: Result<_, BoxError> = in_time(response, first_limit, &ping_patience).await?.map_err(Into::into);
-            pending.finish(match &response {
-                Ok(response) if response.status().is_server_error() => RequestResult::Failed,
+            pending.finish(match response.as_ref().map(Response::status) {
+                Ok(status) if status.is_server_error() => RequestResult::Failed,
+                Ok(StatusCode::TOO_MANY_REQUESTS) if is_heartbeat => RequestResult::HeartbeatRefused,
+                Ok(StatusCode::TOO_MANY_REQUESTS) => RequestResult::Refused,
                 Ok(_) if is_read => RequestResult::Read,
                 Ok(_) => RequestResult::Written,
                 Err(error) if error.downcast_ref().is_some_and(legacy::Error::is_connect) => RequestResult::NotSent,
@@ -430,14 +440,54 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_master_that_is_slow_to_answer_pings_has_two_minutes_to_answer_a_write() {
-        let masters = masters();
-        masters.on_connected("a");
-        let started = Instant::now();
-        while first(&masters) == "a" {
-            masters.ping_patience.on_answer(Duration::from_secs(1));
-            cancel_ten_requests_after(&masters, Duration::from_secs(10)).await;
+    async fn a_master_that_is_slow_to_answer_pings_has_minutes_to_answer_a_write() {
+        for (request_seconds, expected) in [(10, 120), (30, 180)] {
+            let masters = masters();
+            masters.on_connected("a");
+            let started = Instant::now();
+            while first(&masters) == "a" {
+                let _request = PendingRequest::start(&masters);
+                tokio::time::advance(Duration::from_secs(request_seconds)).await;
+                masters.ping_patience.on_answer(Duration::from_secs(1));
+            }
+            assert_eq!(started.elapsed().as_secs(), expected);
         }
-        assert_eq!(started.elapsed().as_secs(), 120);
+    }
+
+    async fn answer_a_write(masters: &Arc<Masters>, is_heartbeat: bool, status: u16) {
+        let master = tower::service_fn(|_| std::future::ready(Response::builder().status(status).body(())));
+        let mut request = Request::patch("/").body(()).unwrap();
+        if is_heartbeat {
+            request.extensions_mut().insert(Heartbeat);
+        }
+        FailoverLayer(masters.clone()).layer(master).call(request).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_refused_write_does_not_make_up_for_failures() {
+        for (status, expected) in [(200, "a"), (429, "b")] {
+            let masters = masters();
+            masters.on_connected("a");
+            for status in [503, 503, status, 503] {
+                answer_a_write(&masters, false, status).await;
+            }
+            assert_eq!(first(&masters), expected, "{status}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_master_that_keeps_refusing_heartbeats_is_left_after_a_while() {
+        for (is_heartbeat, ping_ms, expected) in [(true, 10, Some(15)), (true, 1000, Some(120)), (false, 10, None)] {
+            let masters = masters();
+            let abandoned = masters.on_connected("a");
+            let mut left_after = None;
+            for second in 1..300 {
+                tokio::time::advance(Duration::from_secs(1)).await;
+                masters.ping_patience.on_answer(Duration::from_millis(ping_ms));
+                answer_a_write(&masters, is_heartbeat, 429).await;
+                left_after = left_after.or(abandoned.is_cancelled().then_some(second));
+            }
+            assert_eq!(left_after, expected, "heartbeat: {is_heartbeat}, pings of {ping_ms} ms");
+        }
     }
 }
