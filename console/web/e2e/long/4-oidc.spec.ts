@@ -65,12 +65,20 @@ test("a login with OpenID Connect uses PKCE, returns to its page, and renews its
     const first = await token();
     await expect.poll(token).not.toBe(first);
 
-    // As a laptop that sleeps for longer than a token lasts.
+    // As a laptop that sleeps for longer than a token lasts, and then does not reach the provider at once.
+    const providerUrls = `${provider.issuer.url}/**`;
+    await page.route(providerUrls, (route) => route.abort());
     const devTools = await page.context().newCDPSession(page);
     await devTools.send("Emulation.setScriptExecutionDisabled", { value: true });
     await sleep((TOKEN_SECONDS + 1) * 1000);
+    const refusal = page.waitForResponse((response) => response.status() === 401);
     await devTools.send("Emulation.setScriptExecutionDisabled", { value: false });
     await page.getByRole("link", { name: "Overview" }).click();
+    await refusal;
+    await sleep(1000);
+    const expired = await token();
+    await page.unroute(providerUrls);
+    await expect.poll(token).not.toBe(expired);
     await expect(page.getByText("Choose a namespace")).toBeVisible();
 
     await page.reload();

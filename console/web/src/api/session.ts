@@ -38,16 +38,21 @@ export function endSession(problem: string | null): void {
   session.set(null);
 }
 
+export interface Renewal {
+  /** The time until the next check. `null` if the token cannot be renewed. */
+  waitMs: number | null;
+  /** The provider was not reached, so the login may still be valid. */
+  isUnanswered?: boolean;
+}
+
 /** Replaces a token that has expired, if the kind of login allows that. */
-export const tokenRenewal = createStore<((issuer: Issuer) => Promise<unknown>) | null>(null);
+export const tokenRenewal = createStore<((issuer: Issuer) => Promise<Renewal>) | null>(null);
 
 /** A token can expire before its renewal is due, while the tab or the machine sleeps. */
 export async function renewOrEndSession(refusedToken: string): Promise<void> {
   const issuer = session.get()?.issuer;
-  if (issuer) {
-    await tokenRenewal.get()?.(issuer);
-  }
-  if (session.get()?.token === refusedToken) {
+  const renewal = issuer && (await tokenRenewal.get()?.(issuer));
+  if (!renewal?.isUnanswered && session.get()?.token === refusedToken) {
     endSession("Your login has expired. Log in again.");
   }
 }

@@ -1,7 +1,7 @@
 // OpenID Connect: the code flow with PKCE, as a public client. The ID token is the bearer token. Loaded only when it is used.
 
-import { ErrorResponse, type User, UserManager } from "oidc-client-ts";
-import { endSession, type Issuer, session, startSession, tokenRenewal } from "../api/session";
+import { ErrorResponse, ErrorTimeout, type User, UserManager } from "oidc-client-ts";
+import { endSession, type Issuer, type Renewal, session, startSession, tokenRenewal } from "../api/session";
 import { sleep } from "../lib/sleep";
 
 const ISSUER_KEY = "trireme.issuer";
@@ -54,15 +54,15 @@ function renewalTime({ profile }: User): number {
   return profile.exp * 1000 - Math.min(RENEW_BEFORE_EXPIRY_MS, lifetimeMs / 2);
 }
 
-/** Renews the token if it expires soon. Returns how long to wait until the next check, or `null` if it cannot be renewed. */
-async function renew(issuer: Issuer): Promise<number | null> {
+/** Renews the token if it expires soon. */
+async function renew(issuer: Issuer): Promise<Renewal> {
   const manager = managerFor(issuer);
   const user = await manager.getUser();
   if (!user?.refresh_token) {
-    return null;
+    return { waitMs: null };
   }
   if (Date.now() < renewalTime(user)) {
-    return Math.min(renewalTime(user) - Date.now(), CHECK_EXPIRY_MS);
+    return { waitMs: Math.min(renewalTime(user) - Date.now(), CHECK_EXPIRY_MS) };
   }
   try {
     const token = idTokenOf(await manager.signinSilent());
@@ -75,14 +75,16 @@ async function renew(issuer: Issuer): Promise<number | null> {
     if (error instanceof ErrorResponse) {
       endSession(`The provider has ended your login: ${error.message}`);
     }
+    // `fetch` throws a TypeError without a network, and when the page is reloaded.
+    return { waitMs: RENEW_RETRY_MS, isUnanswered: error instanceof TypeError || error instanceof ErrorTimeout };
   }
-  return RENEW_RETRY_MS;
+  return { waitMs: RENEW_RETRY_MS };
 }
 
-let renewal: Promise<number | null> | undefined;
+let renewal: Promise<Renewal> | undefined;
 
 /** Callers share one renewal, because a provider may accept each refresh token only once. */
-export function renewIfDue(issuer: Issuer): Promise<number | null> {
+export function renewIfDue(issuer: Issuer): Promise<Renewal> {
   renewal ??= renew(issuer).finally(() => {
     renewal = undefined;
   });
@@ -93,7 +95,7 @@ export function renewIfDue(issuer: Issuer): Promise<number | null> {
 export async function keepRenewing(issuer: Issuer): Promise<void> {
   tokenRenewal.set(renewIfDue);
   while (session.get()?.issuer) {
-    const waitMs = await renewIfDue(issuer);
+    const { waitMs } = await renewIfDue(issuer);
     if (waitMs === null) {
       return;
     }
