@@ -174,6 +174,7 @@ test-benchmarks: packages-test build ## Run every load of `trireme bench api` an
 
 .PHONY: test-packages
 test-packages: packages-test-packages packages ## Install the packages: in a guest with systemd, for a local cluster, and arm64 under qemu
+	set -e; for processor in $(PROCESSORS); do bash tests/packages/no-rebuild.sh $$processor $(BUILD_DIST); done
 	cargo xtask demo-image
 	cargo xtask guest bash tests/packages/systemd.sh
 	$(if $(AS_ROOT),sudo) unshare --mount --net bash tests/packages/local-cluster.sh

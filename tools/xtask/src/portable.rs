@@ -133,8 +133,12 @@ pub fn run(args: &PortableArgs) -> Result<()> {
     let (toolchain, processor, triple) = (Toolchain::provide()?, args.processor, args.processor.triple());
     let mut cargo = Command::new(toolchain.program("cargo"));
     cargo.current_dir(workspace::root()).env("RUSTC", toolchain.program("rustc")).env("CARGO_BUILD_TARGET", &triple);
-    for (variable, program) in [("CC", "gcc"), ("CXX", "g++"), ("AR", "ar")] {
-        cargo.env(format!("{variable}_{triple}"), toolchain.program_for(processor, program));
+    // The builds for all processors share their macros, and some of those contain C. If this machine's compiler differed between
+    // the builds, each would make the other's results stale.
+    for &any in Processor::value_variants() {
+        for (variable, program) in [("CC", "gcc"), ("CXX", "g++"), ("AR", "ar")] {
+            cargo.env(format!("{variable}_{}", any.triple()), toolchain.program_for(any, program));
+        }
     }
     let archive = rocksdb::provide(&triple, &toolchain.program_for(processor, "g++"))?;
     cargo.env("ROCKSDB_LIB_DIR", archive).env("ROCKSDB_STATIC", "1");
