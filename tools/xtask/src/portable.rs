@@ -133,11 +133,11 @@ pub fn run(args: &PortableArgs) -> Result<()> {
     let (toolchain, processor, triple) = (Toolchain::provide()?, args.processor, args.processor.triple());
     let mut cargo = Command::new(toolchain.program("cargo"));
     cargo.current_dir(workspace::root()).env("RUSTC", toolchain.program("rustc")).env("CARGO_BUILD_TARGET", &triple);
-    // The builds for all processors share their macros, and some of those contain C. If this machine's compiler differed between
-    // the builds, each would make the other's results stale.
-    for &any in Processor::value_variants() {
+    // Name the compilers of every processor. All builds share the procedural macros, which are compiled for this machine and
+    // depend on C code. Cargo compiles those again, and all that uses them, whenever one of these variables changes.
+    for &target in Processor::value_variants() {
         for (variable, program) in [("CC", "gcc"), ("CXX", "g++"), ("AR", "ar")] {
-            cargo.env(format!("{variable}_{}", any.triple()), toolchain.program_for(any, program));
+            cargo.env(format!("{variable}_{}", target.triple()), toolchain.program_for(target, program));
         }
     }
     let archive = rocksdb::provide(&triple, &toolchain.program_for(processor, "g++"))?;
