@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use crate::{process, workspace};
 
-const COMMITS: [&str; 2] = ["0a5c4e4", "fa919cd"];
+const COMMITS: [&str; 3] = ["0a5c4e4", "fa919cd", "6e02fdda"];
 
 /// Builds each one from this clone's history into `released/COMMIT/trireme` of the cache, unless it is there.
 ///

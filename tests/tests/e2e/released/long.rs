@@ -18,7 +18,7 @@ use trireme_tests::{
 
 use crate::released::interface;
 
-const RELEASES: [&str; 2] = ["0a5c4e4", "fa919cd"];
+const RELEASES: [&str; 3] = ["0a5c4e4", "fa919cd", "6e02fdda"];
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -63,9 +63,16 @@ fn the_list_has_what_the_releases_offer() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and the binaries of the releases"]
 async fn a_cluster_is_upgraded_one_process_at_a_time_under_load() {
+    // The masters of the first release cannot run beside later ones.
+    for commit in &RELEASES[1..] {
+        upgrade_under_load(commit).await;
+    }
+}
+
+async fn upgrade_under_load(commit: &str) {
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().join("trireme");
-    let cluster = start_with_pods("fa919cd", &place).await;
+    let cluster = start_with_pods(commit, &place).await;
     let client = cluster.client("trireme").await;
     let containers = pods::containers_by_pod(&pods::list(&client).await.unwrap());
     let mut clients = Vec::new();
