@@ -145,6 +145,7 @@ impl Consensus {
             content: data.content,
             hashes: builder.hashes.clone(),
             members: initial_members,
+            delay: config.timing.bootstrap_delay,
         };
         let state = match (data.folder.is_admitted(), has_initial_members) {
             (false, true) => MemberState::Bootstrapping(bootstrap, lifecycle),

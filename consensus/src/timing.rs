@@ -23,6 +23,9 @@ pub struct Timing {
     /// How long a member may take to answer entries, or to receive a chunk of a snapshot. While the leader waits, it can purge
     /// neither its log nor the tables that the snapshot shares.
     pub answer_timeout: Duration,
+    /// How long the only member of an initial list waits before it forms a group. If it was a member before and has lost its data,
+    /// the others call it meanwhile. None by default.
+    pub bootstrap_delay: Duration,
     /// How long a request waits for a leader or a quorum before it fails with `Unavailable`.
     pub request_timeout: Duration,
     /// How long an entry may take to commit before its proposer gets the answer that the outcome is unknown.
@@ -62,6 +65,7 @@ impl Default for Timing {
             keep_alive_interval: Duration::from_millis(500),
             keep_alive_timeout: Duration::from_millis(1500),
             answer_timeout: Duration::from_secs(10),
+            bootstrap_delay: Duration::ZERO,
             request_timeout: Duration::from_secs(5),
             commit_timeout: Duration::from_secs(10),
             history_retention: Duration::from_secs(300),

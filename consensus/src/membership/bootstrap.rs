@@ -5,6 +5,9 @@
 //! on disk. So a member that comes back with another folder is recognised by each of the others, and because it must hear from
 //! all of them, it cannot miss the one that knows.
 //!
+//! The only member of its list has nobody to ask, although its group may have grown since. It listens for calls of that group
+//! first, and ends if one comes later while it is still alone ([`crate::membership::lifecycle`]).
+//!
 //! A member that joins later takes part once the group has recorded its folder ([`crate::membership::joining`]).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -44,6 +47,8 @@ pub struct Bootstrap {
     pub hashes: StateHashes,
     /// The initial list, including this member.
     pub members: BTreeMap<MemberId, Member>,
+    /// See [`crate::Timing::bootstrap_delay`].
+    pub delay: Duration,
 }
 
 impl Bootstrap {
@@ -55,6 +60,7 @@ impl Bootstrap {
         let mut cluster = ClusterState::New;
         // A member that stopped after its admission has met the others already.
         if !self.folder.is_admitted() {
+            self.check_no_group_calls().await?;
             cluster = self.wait_for_all_members().await?;
         }
         let raft = &self.hashes.context.raft;
@@ -64,6 +70,17 @@ impl Bootstrap {
             initialize(raft, self.members).await?;
         }
         Ok(())
+    }
+
+    /// Fails if this member is about to form a group alone, and a running group knows it by another folder.
+    async fn check_no_group_calls(&self) -> Result<(), ConsensusError> {
+        if self.members.len() > 1 || self.content != FolderContent::Empty {
+            return Ok(());
+        }
+        match tokio::time::timeout(self.delay, self.folder.other_folder_expected.notified()).await {
+            Ok(()) => Err(ConsensusError::LostData(self.hashes.context.id)),
+            Err(_) => Ok(()),
+        }
     }
 
     /// Waits until every other member of the initial list has answered, and records their folders.

@@ -5,11 +5,15 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use trireme_primitives::member::MemberId;
 use trireme_storage::{
     fail_point,
@@ -50,6 +54,8 @@ pub struct FolderRecord {
     pub initial_members: String,
     ids: Mutex<FolderIds>,
     admitted: AtomicBool,
+    /// Notified at each request of a member that knows this one by another folder.
+    pub other_folder_expected: Arc<Notify>,
 }
 
 impl FolderRecord {
@@ -93,7 +99,13 @@ impl FolderRecord {
         } else {
             describe(members.values())
         };
-        Ok(Self { log, initial_members, ids: Mutex::new(FolderIds { own, known }), admitted: AtomicBool::new(admitted) })
+        Ok(Self {
+            log,
+            initial_members,
+            ids: Mutex::new(FolderIds { own, known }),
+            admitted: AtomicBool::new(admitted),
+            other_folder_expected: Arc::default(),
+        })
     }
 
     /// Whether this member may vote and take entries.

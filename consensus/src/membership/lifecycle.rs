@@ -49,7 +49,14 @@ impl MemberState {
                 Some(Err(reason)) => Some(Self::Removed(reason, member.removal)),
                 None => None,
             }),
-            Self::Active(member) => Ok(member.wait_for_removal(shutdown).await),
+            Self::Active(member) => {
+                let reason = tokio::select! {
+                    reason = member.wait_for_removal() => reason,
+                    reason = member.wait_for_forgotten_group() => reason,
+                    () = shutdown.cancelled() => return Ok(None),
+                };
+                Ok(Some(Self::Removed(reason, member.removal)))
+            }
             Self::Removed(reason, removal) => {
                 removal.end_member(reason).await;
                 Ok(None)
@@ -73,20 +80,29 @@ pub struct MemberLifecycle {
 }
 
 impl MemberLifecycle {
-    async fn wait_for_removal(self, shutdown: &CancellationToken) -> Option<MemberState> {
+    async fn wait_for_removal(&self) -> RemovalReason {
         loop {
-            let registered = shutdown.run_until_cancelled(self.registration.register_with_leader()).await?;
-            let delay = match registered {
+            let delay = match self.registration.register_with_leader().await {
                 Ok(()) => REGISTRATION_INTERVAL,
-                Err(ConsensusError::Refused(Refusal::NotMember(id))) => {
-                    return Some(MemberState::Removed(RemovalReason::Removed(id), self.removal));
-                }
+                Err(ConsensusError::Refused(Refusal::NotMember(id))) => return RemovalReason::Removed(id),
                 Err(error) => match permanent_reason(&error) {
-                    Some(reason) => return Some(MemberState::Removed(reason, self.removal)),
+                    Some(reason) => return reason,
                     None => RETRY_DELAY,
                 },
             };
-            shutdown.run_until_cancelled(sleep(delay)).await?;
+            sleep(delay).await;
+        }
+    }
+
+    /// Returns when this member is alone in its group, and another group knows it by another folder. It has then lost its data,
+    /// and has formed a second cluster while the first did not run.
+    async fn wait_for_forgotten_group(&self) -> RemovalReason {
+        let Registration { context, folder, .. } = &self.registration;
+        loop {
+            folder.other_folder_expected.notified().await;
+            if context.stored_membership().membership().nodes().count() == 1 {
+                return RemovalReason::RolledBack(context.id);
+            }
         }
     }
 }

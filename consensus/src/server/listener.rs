@@ -60,6 +60,7 @@ impl PeerListener {
             cluster: self.channels.cluster().clone(),
             member: self.member_id.0.to_string(),
             folder: self.services.folder.ids().own.to_string(),
+            other_folder_expected: self.services.folder.other_folder_expected.clone(),
         });
         let server = peer_server::PeerServer::new(PeerServer { services: self.services })
             .max_decoding_message_size(MAX_MESSAGE_BYTES)

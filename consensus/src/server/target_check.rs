@@ -7,6 +7,7 @@ use std::{
 };
 
 use futures::future::Either;
+use tokio::sync::Notify;
 use tonic::{
     Status,
     metadata::{Ascii, MetadataValue},
@@ -20,6 +21,8 @@ pub struct ExpectedTarget {
     pub cluster: MetadataValue<Ascii>,
     pub member: String,
     pub folder: String,
+    /// Notified at each request for this member with another folder.
+    pub other_folder_expected: Arc<Notify>,
 }
 
 impl ExpectedTarget {
@@ -36,6 +39,7 @@ impl ExpectedTarget {
             return Err("another member has this address now");
         }
         if header(FOLDER_HEADER).is_some_and(|folder| folder != self.folder.as_bytes()) {
+            self.other_folder_expected.notify_waiters();
             return Err("the member at this address has another data folder");
         }
         Ok(())

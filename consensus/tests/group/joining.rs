@@ -3,7 +3,7 @@
 use tokio::net::TcpListener;
 use trireme_consensus::{Consensus, ConsensusError, Limits, Member, Refusal, Role};
 
-use crate::cluster::{Cluster, Disk, converge, eventually, id, read, test_timing, write};
+use crate::cluster::{Cluster, Disk, PATIENCE, converge, eventually, id, read, test_timing, write};
 
 async fn start_one() -> Cluster {
     Cluster::start_with(1, test_timing(), Limits::default(), |_| Disk::in_memory()).await
@@ -170,5 +170,46 @@ async fn a_leader_that_is_removed_hands_over_first() {
     let refused = cluster.members[&last].remove(last).await;
     assert!(matches!(refused, Err(ConsensusError::Refused(Refusal::LastVoter(one))) if one == last), "{refused:?}");
     write(&cluster.members[&last], "key", "still").await.unwrap();
+    cluster.shutdown().await;
+}
+
+/// A group of three whose first member had only itself in its initial list, and has now lost its data.
+async fn grow_and_empty_the_first_member() -> Cluster {
+    let mut cluster = start_one().await;
+    cluster.grow(id(7)).await;
+    cluster.grow(id(8)).await;
+    cluster.wait_registered().await;
+    write(&cluster.members[&id(1)], "key", "acknowledged").await.unwrap();
+    cluster.kill(id(1)).await;
+    cluster.disks.insert(id(1), Disk::in_memory());
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_first_member_forms_no_second_group_beside_the_running_one() {
+    let mut cluster = grow_and_empty_the_first_member().await;
+    cluster.timing.bootstrap_delay = PATIENCE;
+    let refused = cluster.restart(id(1)).await;
+    assert!(matches!(refused, Err(ConsensusError::LostData(lost)) if lost == id(1)), "{refused:?}");
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_first_member_ends_its_second_group_when_the_real_one_returns() {
+    let mut cluster = grow_and_empty_the_first_member().await;
+    for member in [id(7), id(8)] {
+        cluster.kill(member).await;
+    }
+    cluster.restart(id(1)).await.unwrap();
+    cluster.leader().await;
+    for member in [id(7), id(8)] {
+        cluster.restart(member).await.unwrap();
+    }
+    let removal = eventually("the second group ends", || async { cluster.members[&id(1)].removal() }).await;
+    assert!(matches!(removal, ConsensusError::RolledBack(lost) if lost == id(1)), "{removal:?}");
+    cluster.kill(id(1)).await;
+    assert!(matches!(cluster.restart(id(1)).await, Err(ConsensusError::RolledBack(_))));
+    let (leader, _) = cluster.leader().await;
+    assert_eq!(read(&cluster.members[&leader], "key").await.unwrap().as_deref(), Some("acknowledged"));
     cluster.shutdown().await;
 }
