@@ -34,6 +34,10 @@ pub enum Fault {
     FlipState,
     /// Flip a bit in the state of the leader before it sends a snapshot, and replace it later.
     FlipSnapshot,
+    /// Start a member with an empty disk under its old id, and replace it later.
+    EmptyDisk,
+    /// Start a member with an earlier copy of its disk, and replace it later.
+    OldDisk,
     /// Make the syncs of a member fail.
     FailingSync,
     /// Remove a member, and add it again with an empty disk and a new id.
@@ -106,7 +110,9 @@ impl Fault {
             }
             Self::ClockJump => Requirement::Clocks,
             Self::FullDisk => Requirement::Disks,
-            Self::TornWrite | Self::FlipLog | Self::FlipState | Self::FlipSnapshot => Requirement::DataFolders,
+            Self::TornWrite | Self::FlipLog | Self::FlipState | Self::FlipSnapshot | Self::EmptyDisk | Self::OldDisk => {
+                Requirement::DataFolders
+            }
             Self::FailingSync => Requirement::Tracing,
             Self::CutOffNodes | Self::ZonePartition | Self::OneWayZonePartition | Self::PartialZonePartition => {
                 Requirement::Nodes
@@ -138,7 +144,9 @@ impl Fault {
             Self::Partition | Self::OneWayPartition | Self::PartialPartition => &[Leader, Leader, Minority],
             Self::Delay | Self::PacketLoss | Self::ClockJump | Self::FullDisk => &[Leader, Minority, Majority, All],
             Self::TornWrite => &[Leader, Minority, Majority, All],
-            Self::ReplaceMember | Self::FlipLog | Self::FlipState | Self::FailingSync => &[Leader, Minority],
+            Self::ReplaceMember | Self::FlipLog | Self::FlipState | Self::EmptyDisk | Self::OldDisk | Self::FailingSync => {
+                &[Leader, Minority]
+            }
             Self::FlipSnapshot => &[Leader],
             Self::Snapshot => &[Minority],
             Self::AddMember | Self::MoveLeader | Self::Compact => &[All],

@@ -27,7 +27,7 @@ use crate::{
 const CORRUPT: &str = "corrupt";
 /// The state ends at a damaged record of its write-ahead log. A member says this if Raft's log cannot restore the rest.
 const STATE_ENDS_EARLY: &str = "the state in the data folder ends before its log starts";
-const REACTION_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const REACTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// With its key and its frame, such a value takes four sectors.
 const TORN_VALUE_BYTES: usize = 2000;
@@ -35,16 +35,16 @@ const TORN_SECTORS: u64 = 4;
 const SECTOR_BYTES: u64 = 512;
 
 impl ActiveFault<'_> {
-    fn victim(&self) -> Result<usize> {
+    pub(super) fn victim(&self) -> Result<usize> {
         self.victims.members.first().copied().context("there is no victim")
     }
 
-    fn report(&self, what: String) {
+    pub(super) fn report(&self, what: String) {
         self.context.findings.lock().push(Finding::new("damage", what));
     }
 
     /// A member that has exited must have named the cause.
-    fn check_last_words(&self, member: &Member, cause: &str) {
+    pub(super) fn check_last_words(&self, member: &Member, cause: &str) {
         let log = member.process.current_log();
         let last = log.lines().next_back().unwrap_or_default();
         if member.process.has_ended() && !last.contains(cause) {

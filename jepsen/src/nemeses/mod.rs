@@ -7,6 +7,7 @@ mod active_fault;
 mod clocks;
 mod damage;
 mod disks;
+mod lost_data;
 mod members;
 mod network;
 mod processes;
@@ -74,6 +75,8 @@ async fn run_step(context: &FaultContext, step: &Step, time_limit: Duration) {
             Fault::FlipLog => damage::flip_stored_bit(fault, "log").await,
             Fault::FlipState => damage::flip_stored_bit(fault, "state").await,
             Fault::FlipSnapshot => damage::flip_snapshot(fault).await,
+            Fault::EmptyDisk => lost_data::return_with_empty_disk(&fault).await,
+            Fault::OldDisk => lost_data::return_with_old_disk(&fault).await,
             Fault::FailingSync => damage::fail_syncs(&fault).await,
             Fault::ReplaceMember => members::replace(&fault).await,
             Fault::AddMember => members::add(&fault).await,
