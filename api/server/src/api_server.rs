@@ -11,7 +11,11 @@ use trireme_transport::tasks::{NamedTasks, TaskPanic};
 
 use crate::{
     access::{
-        Access, audit::Audit, authentication::oidc::AuthenticationFile, authorization::rbac::RbacIndex, config::AccessConfig,
+        Access,
+        audit::Audit,
+        authentication::{oidc::AuthenticationFile, revoked_nodes::RevokedNodes},
+        authorization::rbac::RbacIndex,
+        config::AccessConfig,
         timer::AccessTimer,
     },
     admission::{
@@ -55,6 +59,7 @@ pub struct ApiServer {
     pub(crate) metrics_api: Arc<MetricsApi>,
     pub(crate) metrics: Metrics,
     pub(crate) settings: Settings,
+    pub(crate) revoked_nodes: RevokedNodes,
     pub(crate) first_catch_up: FirstCatchUp,
     /// Ends the watches. Cancelled when the server stops.
     pub(crate) shutdown: CancellationToken,
@@ -156,6 +161,7 @@ impl ApiServer {
             audit: audit.map(Arc::new),
             conversions,
             metrics,
+            revoked_nodes: RevokedNodes::default(),
             settings: Settings {
                 service_cidrs: config.service_cidrs,
                 bookmark_period: config.bookmark_period,

@@ -35,7 +35,8 @@ pub struct ApiServerConfig {
     /// A connection accepts no new requests after one to two times this duration. Clients then reconnect, and spread over all
     /// masters again after one was away.
     pub connection_age: Duration,
-    /// More paths, which the binary adds. Their requests have the caller as the extension `Option<Identity>`.
+    /// More paths below `/trireme/`, which the binary adds. Their requests have the extension `Option<Identity>`: the user of the
+    /// connection, or `None` if a token or an impersonation names another.
     pub extra: axum::Router,
     /// Served at `/console`.
     pub console: Option<Arc<dyn Console>>,

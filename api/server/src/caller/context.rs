@@ -28,13 +28,17 @@ pub enum Origin {
     InternalLoop,
 }
 
-/// An extension of the requests on a connection whose client certificate is malformed, or has expired since the handshake.
+/// An extension of the requests on a connection whose client certificate is malformed or revoked, or has expired since the handshake.
 #[derive(Clone, Copy, Debug)]
 pub struct RefusedCertificate;
 
 /// The end of the client's certificate, as an extension of requests to the console.
 #[derive(Clone, Copy, Debug)]
 pub struct CertificateEnd(pub Timestamp);
+
+/// The user of the client's certificate, as an extension of requests to the paths that the binary adds.
+#[derive(Clone, Debug)]
+pub struct ConnectionUser(pub Arc<UserInfo>);
 
 /// The identity of a caller, and the Raft term that it works for.
 #[derive(Clone, Debug, PartialEq, Eq)]

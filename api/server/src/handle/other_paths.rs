@@ -13,6 +13,7 @@ use super::call::Call;
 use crate::{
     ApiServer,
     access::key_routes,
+    caller::context::ConnectionUser,
     discovery, health,
     http::{
         body::{self, BodyError, RequestBody, ResponseBody},
@@ -49,9 +50,15 @@ pub async fn answer(
 
 async fn added_path(server: &ApiServer, call: Call, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
     let user = &call.context.user;
-    let caller = Identity { user: user.name.clone(), groups: user.groups.clone(), expires_at: Timestamp::MAX };
+    // A token or an impersonation replaces the user of the connection.
+    let has_own_certificate = call.parts.extensions.get().is_some_and(|ConnectionUser(own)| Arc::ptr_eq(own, user));
+    let caller = has_own_certificate.then(|| Identity {
+        user: user.name.clone(),
+        groups: user.groups.clone(),
+        expires_at: Timestamp::MAX,
+    });
     let mut request = Request::from_parts(call.parts, body);
-    request.extensions_mut().insert(Some(caller));
+    request.extensions_mut().insert(caller);
     let Ok(response) = server.settings.extra.clone().oneshot(request.map(axum::body::Body::new)).await;
     if response.status() == StatusCode::NOT_FOUND {
         return Err(Status::unknown_path());

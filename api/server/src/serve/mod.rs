@@ -4,6 +4,7 @@ mod handshakes;
 mod read_ahead;
 
 use std::{
+    collections::BTreeMap,
     net::SocketAddr,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -37,10 +38,12 @@ use self::{handshakes::Handshakes, read_ahead::ReadAhead};
 use crate::{
     ApiServer,
     access::authentication::certificate,
-    caller::context::{CertificateEnd, ClientAddress, RefusedCertificate, RequestContext},
+    caller::context::{CertificateEnd, ClientAddress, ConnectionUser, RefusedCertificate, RequestContext},
     http::{body::BodyError, router::console::ConsoleRoute},
 };
 
+/// The paths that the binary adds start like this.
+const ADDED_PATHS: &str = "/trireme/";
 /// How long running requests may take to finish when the server stops.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a server that stops waits for the request of a new connection. Its client could not know whether it was carried out.
@@ -86,6 +89,11 @@ impl ApiServer {
         Box::pin(self.accept_connections(listener, tls, node_threads, shutdown))
     }
 
+    /// Refuses the certificates that these nodes got until the given times, and closes the connections that use one.
+    pub fn set_revoked_nodes(&self, nodes: BTreeMap<String, Timestamp>) {
+        self.revoked_nodes.set(nodes);
+    }
+
     async fn accept_connections(
         self: Arc<Self>,
         listener: TcpListener,
@@ -125,21 +133,34 @@ impl ApiServer {
         let client = Identity::of_client(stream.get_ref().1);
         let expires_at = client.as_ref().map(|client| client.expires_at);
         let context = certificate::caller(stream.get_ref().1, client);
-        let client = Client { peer, context, expires_at };
-        if client.context.as_ref().and_then(RequestContext::node_name).is_none() {
+        let mut client = Client { peer, context, expires_at };
+        let Some(node) = client.context.as_ref().and_then(RequestContext::node_name).map(str::to_owned) else {
             // Boxed, because this task also stays for each node.
             return Box::pin(self.serve_stream(stream, client, shutdown)).await;
+        };
+        let issued_at = certificate::issued_at(stream.get_ref().1).unwrap_or(Timestamp::MIN);
+        let is_revoked = self.revoked_nodes.contains(&node, issued_at);
+        if is_revoked {
+            client.context = None;
         }
+        let server = self.clone();
         let serving = node_threads.spawn(async move {
             match stream.get_mut().0.get_mut().move_to_current_runtime() {
-                Ok(()) => self.serve_stream(stream, client, shutdown).await,
+                Ok(()) => server.serve_stream(stream, client, shutdown).await,
                 Err(error) => tracing::warn!(%peer, %error, "failed to move the connection of a node to its threads"),
             }
         });
-        if let Err(failure) = AbortOnDropHandle::new(serving).await
-            && let Ok(panic) = failure.try_into_panic()
-        {
-            std::panic::resume_unwind(panic);
+        tokio::select! {
+            ended = AbortOnDropHandle::new(serving) => {
+                if let Err(failure) = ended
+                    && let Ok(panic) = failure.try_into_panic()
+                {
+                    std::panic::resume_unwind(panic);
+                }
+            }
+            () = self.revoked_nodes.wait_for_change(&node, issued_at, is_revoked) => {
+                tracing::info!(node, "closed the connection of a node, because the revocation of its certificate has changed");
+            }
         }
     }
 
@@ -186,6 +207,9 @@ impl ApiServer {
                         });
                         if let Some(end) = expires_at.filter(|_| ConsoleRoute::of(request.uri().path()).is_some()) {
                             request.extensions_mut().insert(CertificateEnd(end));
+                        }
+                        if request.uri().path().starts_with(ADDED_PATHS) {
+                            request.extensions_mut().insert(ConnectionUser(context.user.clone()));
                         }
                         // Boxed, because hyper and tokio move the future several times.
                         Ok::<_, std::convert::Infallible>(Box::pin(server.handle(context, request)).await)

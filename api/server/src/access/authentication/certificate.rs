@@ -1,8 +1,9 @@
 //! The user of a connection.
 
+use jiff::Timestamp;
 use rustls::ServerConnection;
 use sha2::{Digest, Sha256};
-use trireme_transport::identity::Identity;
+use trireme_transport::{certificates::Lifetime, identity::Identity};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::caller::{
@@ -25,4 +26,12 @@ pub fn caller(connection: &ServerConnection, client: Option<Identity>) -> Option
     };
     let extra = [(CREDENTIAL_ID.to_owned(), vec![format!("X509SHA256={:x}", Sha256::digest(der))])].into();
     Some(RequestContext::of(UserInfo { name: client.user, uid: uid.to_owned(), groups: client.groups, extra }.authenticated()))
+}
+
+/// When the client's certificate was issued. The cluster's CA makes a certificate valid somewhat earlier, for clocks that are behind.
+pub fn issued_at(connection: &ServerConnection) -> Option<Timestamp> {
+    let (_, certificate) = X509Certificate::from_der(connection.peer_certificates()?.first()?).ok()?;
+    let not_before = certificate.validity().not_before.timestamp();
+    let span_seconds = u64::try_from(certificate.validity().not_after.timestamp() - not_before).ok()?;
+    Timestamp::from_second(not_before).ok()?.checked_add(Lifetime::of_span(span_seconds).skew()).ok()
 }

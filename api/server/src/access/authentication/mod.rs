@@ -8,6 +8,7 @@ pub mod config;
 pub mod jwt;
 pub mod logins;
 pub mod oidc;
+pub mod revoked_nodes;
 mod service_accounts;
 mod token_error;
 pub mod token_file;
