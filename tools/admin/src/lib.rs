@@ -18,5 +18,6 @@ pub mod network;
 pub mod pki;
 pub mod settings_file;
 pub mod snapshot;
+pub mod split_brain;
 pub mod store;
 pub mod zones;

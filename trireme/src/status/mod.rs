@@ -4,13 +4,16 @@ mod collect;
 mod report;
 mod tables;
 
-use std::path::Path;
+use std::{net::SocketAddr, path::Path, sync::Arc};
 
 use anyhow::Result;
-use trireme_admin::installed;
+use trireme_admin::{installed, split_brain};
 use trireme_localcluster::{layout::Layout, spec::ClusterSpec};
 use trireme_output::{OutputFormat, say};
-use trireme_transport::certificates::{self, TlsPaths};
+use trireme_transport::{
+    certificates::{self, TlsPaths},
+    tls,
+};
 
 use crate::cli::StatusArgs;
 
@@ -33,7 +36,13 @@ pub async fn run(args: StatusArgs) -> Result<()> {
         OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&status)?),
         OutputFormat::Table => tables::print(&status),
     }
-    Ok(())
+    let answering = status.masters.iter().filter(|master| master.member.is_some());
+    let answering: Vec<SocketAddr> = answering.filter_map(|master| master.api.parse().ok()).collect();
+    if answering.is_empty() {
+        return Ok(());
+    }
+    let admin = if is_real { installed::admin_paths()? } else { certificates::admin_paths(&layout.pki()) };
+    split_brain::check(&answering, &Arc::new(tls::client(&admin)?)).await
 }
 
 fn etcd_addresses(spec: &ClusterSpec) -> impl Iterator<Item = String> {
