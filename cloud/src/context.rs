@@ -56,7 +56,7 @@ pub trait Masters: Send + Sync {
     fn answers(&self, name: &str) -> BoxFuture<'static, bool>;
 
     /// What a new machine needs to join. `None` in a cluster that `trireme init` has not made.
-    fn invitation(&self, valid_for: SignedDuration) -> anyhow::Result<Option<Join>>;
+    fn invitation(&self, valid_for: SignedDuration) -> BoxFuture<'_, anyhow::Result<Option<Join>>>;
 }
 
 #[derive(Clone, Debug)]

@@ -76,7 +76,7 @@ pub enum Command {
     Init(InitArgs),
     /// Add this machine to a cluster.
     Join(JoinArgs),
-    /// Print the line with which another machine joins.
+    /// Print the line with which another machine joins, or list and revoke join tokens.
     Token(TokenArgs),
     /// Print the administrator's kubeconfig, or add it to yours.
     Kubeconfig(KubeconfigArgs),

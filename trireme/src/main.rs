@@ -117,7 +117,7 @@ async fn dispatch(command: Command) -> Result<()> {
     match command {
         Command::Init(args) => commands::init::run(args, &cli::setting_names(), shutdown::on_signals()?).await,
         Command::Join(args) => commands::join::run(args, &cli::setting_names(), shutdown::on_signals()?).await,
-        Command::Token(args) => commands::token::run(&args),
+        Command::Token(args) => commands::token::run(&args).await,
         Command::Kubeconfig(args) => commands::kubeconfig::run(&args),
         Command::Upgrade(args) => commands::upgrade::run(&args).await,
         Command::Recover(args) => commands::recover::run(args).await,

@@ -25,8 +25,8 @@ const CONCURRENT_EVICTIONS: usize = 8;
 pub async fn carry_out(cloud: &Cloud, calls: &mut Calls, group: &Group, workloads: &Workloads) {
     for machine in &group.status.machines {
         match machine.phase {
-            Phase::Requested => call(cloud, calls, group, machine, Operation::AddMachine),
-            Phase::Removing => call(cloud, calls, group, machine, Operation::RemoveMachine),
+            Phase::Requested => call(cloud, calls, group, machine, Operation::AddMachine).await,
+            Phase::Removing => call(cloud, calls, group, machine, Operation::RemoveMachine).await,
             _ => {}
         }
         let Some(node) = cloud.node(&machine.name) else { continue };
@@ -48,7 +48,7 @@ pub async fn carry_out(cloud: &Cloud, calls: &mut Calls, group: &Group, workload
     }
 }
 
-fn call(cloud: &Cloud, calls: &mut Calls, group: &Group, machine: &GroupMachine, operation: Operation) {
+async fn call(cloud: &Cloud, calls: &mut Calls, group: &Group, machine: &GroupMachine, operation: Operation) {
     let spec = &group.object.spec;
     let Some(provider) = group.provider.as_ref().filter(|_| calls.is_due(&machine.name, operation)) else { return };
     let described = Machine {
@@ -60,7 +60,7 @@ fn call(cloud: &Cloud, calls: &mut Calls, group: &Group, machine: &GroupMachine,
     };
     let mut request = Request { settings: spec.settings.clone(), machine: Some(described), ..Request::default() };
     if operation == Operation::AddMachine {
-        match cloud.config.masters.invitation(SignedDuration::from_secs(spec.join_timeout_seconds.into())) {
+        match cloud.config.masters.invitation(SignedDuration::from_secs(spec.join_timeout_seconds.into())).await {
             Ok(join) => request.join = join,
             Err(error) => {
                 let message = format!("Cannot make a token for {}: {error:#}", machine.name);

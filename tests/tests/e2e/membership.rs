@@ -151,7 +151,7 @@ async fn a_master_that_lost_its_data_cannot_rejoin_and_is_replaced() {
     wipe(&cluster, "master-2");
     cluster.trireme(&["start", "master-2"]);
     let why = wait_until_ended(&cluster, "master-2").await;
-    assert!(why.contains("has another data folder than the one that the cluster knows"), "{why}");
+    assert!(why.contains("has no data; mount its disk") && why.contains("`trireme member replace master-2`"), "{why}");
     let before = members(&cluster);
     assert_eq!(before["master-2"]["behind"], Value::Null, "it does not answer");
     let printed = cluster.trireme(&["member", "replace", "master-2"]);
@@ -167,8 +167,9 @@ async fn a_master_that_lost_its_data_cannot_rejoin_and_is_replaced() {
         "master-3 cannot be removed: the group would lose its quorum: of 2 voters only 1 answer and are up to date, 2 are needed";
     assert!(quorum.contains(words), "{quorum}");
 
-    // A master that was added later loses its data.
+    // A master that was added later loses its data and its marker, as with a new machine. The other masters notice.
     wipe(&cluster, "master-4");
+    fs::remove_file(cluster.layout().pki().join(format!("member-{}", after["master-4"]["id"].as_str().unwrap()))).unwrap();
     cluster.trireme(&["start", "master-4"]);
     let why = wait_until_ended(&cluster, "master-4").await;
     assert!(why.contains("has another data folder than the one that the cluster knows"), "{why}");
@@ -185,4 +186,18 @@ async fn a_master_that_lost_its_data_cannot_rejoin_and_is_replaced() {
     let leader = cluster.leader().await;
     cluster.trireme(&["leader", "move"]);
     assert_ne!(cluster.leader().await, leader);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn masters_that_all_lost_their_data_start_no_empty_cluster() {
+    let cluster = Cluster::start(Pods::Hollow, 0);
+    cluster.trireme(&["down"]);
+    for master in cluster.masters() {
+        fs::remove_dir_all(cluster.layout().process(&master)).unwrap();
+    }
+    let output = cluster.try_trireme(&["up", "--detach"]);
+    assert!(!output.status.success());
+    let refusal = String::from_utf8_lossy(&output.stderr);
+    assert!(refusal.contains("was a member of its cluster, but") && refusal.contains("`trireme snapshot restore`"), "{refusal}");
+    assert!(cluster.masters().iter().all(|master| !cluster.layout().process(master).join("log").exists()));
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::Request;
 use jiff::SignedDuration;
@@ -15,6 +15,7 @@ use kube::{
     api::{DeleteParams, ListParams, PostParams},
 };
 use rustls::ClientConfig;
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 use trireme_admin::{etcd_client::EtcdClient, installed, members::MemberList};
 use trireme_controlloop::{client, error::message};
@@ -28,7 +29,10 @@ use crate::{
         messages::{Change, Status},
     },
     description::{Description, Machine},
-    joining::messages::MACHINES,
+    joining::{
+        messages::{MACHINES, TOKENS},
+        token_records::TokenRecord,
+    },
 };
 
 /// How many machines without a master are asked or changed at a time.
@@ -58,16 +62,30 @@ impl Cluster {
 
     /// Those that have joined.
     pub async fn machines(&self) -> Result<Vec<MachineClient>> {
-        let listed = self.api.request::<Vec<Machine>>(Request::get(MACHINES).body(Vec::new())?).await;
-        let listed =
-            listed.map_err(|error| anyhow::anyhow!("cannot list the machines: {}; see `trireme status`", message(&error)))?;
+        let listed: Vec<Machine> = self.call(Request::get(MACHINES).body(Vec::new())?, "list the machines").await?;
         Ok(listed.into_iter().map(|machine| MachineClient { machine, tls: self.tls.clone() }).collect())
     }
 
-    /// Deletes the Node and the record of a machine.
+    /// Deletes the Node and the record of a machine, and revokes the certificates of its node.
     pub async fn forget(&self, name: &str) -> Result<()> {
-        self.api.request::<()>(Request::delete(format!("{MACHINES}/{name}")).body(Vec::new())?).await?;
-        Ok(())
+        self.call(Request::delete(format!("{MACHINES}/{name}")).body(Vec::new())?, "remove the machine").await
+    }
+
+    /// The join tokens that are valid.
+    pub async fn tokens(&self) -> Result<Vec<TokenRecord>> {
+        self.call(Request::get(TOKENS).body(Vec::new())?, "list the tokens").await
+    }
+
+    pub async fn add_token(&self, record: &TokenRecord) -> Result<()> {
+        self.call(Request::post(TOKENS).body(serde_json::to_vec(record)?)?, "record a new token").await
+    }
+
+    pub async fn revoke_token(&self, digest: &str) -> Result<()> {
+        self.call(Request::delete(format!("{TOKENS}/{digest}")).body(Vec::new())?, "revoke the token").await
+    }
+
+    async fn call<T: DeserializeOwned>(&self, request: Request<Vec<u8>>, purpose: &str) -> Result<T> {
+        self.api.request(request).await.map_err(|error| anyhow!("cannot {purpose}: {}; see `trireme status`", message(&error)))
     }
 
     /// The names of the masters and nodes that were set up by hand.

@@ -84,12 +84,14 @@ pub async fn read_request<T: DeserializeOwned>(body: Body) -> Result<T, Refusal>
     reading.await.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, format!("cannot read the request: {error}")))
 }
 
-/// A layer for routes that give root on a machine. No role is enough for them.
+/// A layer for routes that give root on a machine. No role is enough for them, and no token: `caller` is the owner of the
+/// connection's certificate.
 pub async fn only_administrators(Extension(caller): Extension<Option<Identity>>, request: Request, next: Next) -> Response {
     if caller.is_some_and(|caller| caller.is_in(MASTERS)) {
         return next.run(request).await;
     }
-    Refusal::new(StatusCode::FORBIDDEN, format!("only members of {MASTERS} may do this")).into_response()
+    Refusal::new(StatusCode::FORBIDDEN, format!("only members of {MASTERS} may do this, with their own client certificate"))
+        .into_response()
 }
 
 /// A master or a node, as a client reaches it.

@@ -5,7 +5,8 @@
 //! `commands/join.rs`.
 //!
 //! - **Invariant**: a machine that fails to start after a change goes back to its earlier binary without the help of another one.
-//! - **Invariant**: a master's data are only deleted when it is no member, or when the user insists.
+//! - **Invariant**: a master's data are only deleted when its cluster lives on without it, when a snapshot of them is saved, or when
+//!   the user insists.
 
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -19,7 +20,8 @@ pub mod description;
 mod https;
 pub mod joining;
 pub mod known_masters;
-mod old_data;
+pub mod master_data;
+mod node_data;
 pub mod readiness;
 pub mod services;
 mod settings;

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
+use http::StatusCode;
 use jiff::Timestamp;
 use k8s_openapi::api::{coordination::v1::Lease, core::v1::Node};
 use kube::{Api, Client};
@@ -49,7 +50,12 @@ async fn check_master(machine: &Machine) -> Result<()> {
 
 async fn check_node(machine: &Machine, since: Timestamp) -> Result<()> {
     let client = node_client()?;
-    let lease = Api::<Lease>::namespaced(client.clone(), NODE_LEASE_NAMESPACE).get(&machine.name).await?;
+    let lease = match Api::<Lease>::namespaced(client.clone(), NODE_LEASE_NAMESPACE).get(&machine.name).await {
+        Err(kube::Error::Api(status)) if status.code == StatusCode::UNAUTHORIZED.as_u16() => {
+            bail!("the masters refuse its certificate; if this machine was removed, run `trireme reset`, and join it again")
+        }
+        lease => lease?,
+    };
     let renewed = lease.spec.and_then(|spec| spec.renew_time);
     ensure!(renewed.is_some_and(|time| time.0 >= since), "it sends no heartbeat");
     let node = Api::<Node>::all(client).get(&machine.name).await?;

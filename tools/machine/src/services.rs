@@ -82,11 +82,12 @@ impl Service {
         };
         format!(
             "[Unit]\nDescription=Trireme {name}\nWants=network-online.target\nAfter=network-online.target{after}\n\
-             StartLimitIntervalSec=0\n\n\
+             RequiresMountsFor={data_dir}\nStartLimitIntervalSec=0\n\n\
              [Service]\nExecStart={program} {name} --config {settings}\nRestart=always\nRestartSec=2\nKillMode=process\n\
              LimitNOFILE=1048576\nTasksMax=infinity\n\n\
              [Install]\nWantedBy=multi-user.target\n",
             name = self.name(),
+            data_dir = self.data_dir().display(),
             program = binary::INSTALLED,
             settings = self.settings_file(),
         )
@@ -201,6 +202,14 @@ pub fn tail_command(files: impl IntoIterator<Item = PathBuf>, lines: u32, follow
 /// Removes a file or a folder, if it exists.
 pub fn remove(path: impl AsRef<Path>) -> Result<()> {
     remove_tree(path.as_ref()).with_context(|| format!("cannot delete {}", path.as_ref().display()))
+}
+
+/// As [`remove`], but a folder stays if a disk is mounted there.
+pub fn remove_or_empty(path: &Path) -> Result<()> {
+    if path.is_dir() && trireme_containers::mounts::is_mount_point(path)? {
+        return fs::read_dir(path)?.try_for_each(|entry| remove(entry?.path()));
+    }
+    remove(path)
 }
 
 async fn systemctl(arguments: &[&str]) -> Result<String> {

@@ -25,10 +25,13 @@ use trireme_storage::engine::{
 use trireme_transport::certificates::create_private_folder;
 use uuid::Uuid;
 
+use super::member_marker::MemberMarker;
 use crate::settings::MasterSettings;
 
 /// How often a full disk is checked for space while the store waits to be opened.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A leader calls a silent member every 200 ms, and a member without a leader asks for votes more than once a second.
+const BOOTSTRAP_DELAY: Duration = Duration::from_secs(1);
 
 /// Starts the member and waits until it belongs to the cluster. `None` if `shutdown` came first.
 ///
@@ -40,10 +43,15 @@ pub async fn join_cluster(
     tls: PeerTls,
     shutdown: &CancellationToken,
 ) -> Result<Option<Arc<Consensus>>> {
+    let marker = MemberMarker::new(settings, own_id(settings));
+    marker.check_data_is_present()?;
     let Some(started) = shutdown.run_until_cancelled(start(settings, listener, etcd_port, tls)).await else { return Ok(None) };
     let consensus = started?;
     match shutdown.run_until_cancelled(consensus.wait_until_admitted()).await {
-        Some(Ok(())) => Ok(Some(consensus)),
+        Some(Ok(())) => {
+            marker.write();
+            Ok(Some(consensus))
+        }
         Some(Err(error)) => {
             consensus.stop().await;
             Err(error.into())
@@ -55,6 +63,10 @@ pub async fn join_cluster(
     }
 }
 
+fn own_id(settings: &MasterSettings) -> MemberId {
+    settings.member_id.unwrap_or_else(|| MemberId::of_initial_master(&settings.cluster_id, &settings.name))
+}
+
 async fn start(settings: &MasterSettings, listener: TcpListener, etcd_port: u16, tls: PeerTls) -> Result<Arc<Consensus>> {
     create_private_folder(&settings.data_dir)?;
     let initial_id = |name: &str| MemberId::of_initial_master(&settings.cluster_id, name);
@@ -62,7 +74,7 @@ async fn start(settings: &MasterSettings, listener: TcpListener, etcd_port: u16,
     let own = initial_members.clone().find(|member| member.name == settings.name);
     let own = own.with_context(|| format!("--initial-members does not name this master, {}", settings.name))?;
     let config = MasterConfig {
-        member_id: settings.member_id.unwrap_or_else(|| initial_id(&settings.name)),
+        member_id: own_id(settings),
         new_folder_id: Uuid::new_v4().as_u64_pair().0,
         name: settings.name.clone(),
         zone: settings.zone.clone(),
@@ -85,10 +97,19 @@ async fn start(settings: &MasterSettings, listener: TcpListener, etcd_port: u16,
         log_engine: open_engine(settings.data_dir.join(LOG_FOLDER), open_log).await?,
         state_engine: open_engine(settings.data_dir.join(STATE_FOLDER), open_state).await?,
         commands: Commands::default(),
-        timing: Timing { history_retention: Duration::from_secs(settings.history_seconds), ..Timing::default() },
+        timing: timing(settings),
         limits: limits(settings),
     };
     Ok(Consensus::start_on_own_threads(config).await?)
+}
+
+fn timing(settings: &MasterSettings) -> Timing {
+    Timing {
+        history_retention: Duration::from_secs(settings.history_seconds),
+        // `trireme init` chooses a new id for its cluster, so no group can know this master.
+        bootstrap_delay: if settings.managed { Duration::ZERO } else { BOOTSTRAP_DELAY },
+        ..Timing::default()
+    }
 }
 
 fn limits(settings: &MasterSettings) -> Limits {

@@ -8,6 +8,7 @@ mod leader;
 mod listeners;
 mod master_leases;
 mod member;
+mod member_marker;
 mod servers;
 mod shared_address;
 mod signer;
@@ -22,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 use trireme_consensus::{Consensus, Role};
 use trireme_controllers::ZoneMetrics;
-use trireme_machine::joining::succession;
+use trireme_machine::{joining::succession, master_data};
 use trireme_primitives::clock::SystemClock;
 use trireme_scheduler::SchedulerConfig;
 use trireme_transport::tasks::TaskPanic;
@@ -51,6 +52,7 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
     let Listeners { api, etcd, peer } = Listeners::bind(&settings)?;
     let shared_address = SharedAddressKeeper::open(&settings, &api).await?;
     if settings.managed {
+        master_data::check_no_recovery_is_pending(&settings.data_dir)?;
         succession::check(&settings.cluster_id).await?;
     }
 
@@ -59,6 +61,9 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
     let Some(consensus) = joining.await? else { return Ok(()) };
     let mut servers = Servers::start(servers_config, api, etcd, &consensus, &threads);
     servers.update_certificates(&settings, &certificates, consensus.clone());
+    if settings.managed {
+        servers.enforce_revocations(consensus.clone());
+    }
     if let Some(schedule) = snapshots {
         servers.save_snapshots(schedule, consensus.clone());
     }

@@ -17,7 +17,11 @@ use trireme_consensus::{Consensus, MemberStatus};
 use trireme_console::server::MasterConsole;
 use trireme_etcd::{EtcdServer, EtcdServerConfig};
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
-use trireme_machine::{control, joining::server::JoinServer, snapshots::Schedule};
+use trireme_machine::{
+    control,
+    joining::{revocations, server::JoinServer},
+    snapshots::Schedule,
+};
 use trireme_primitives::{clock::SystemClock, ip_cidr::IpCidr};
 use trireme_transport::{
     certificates::renew,
@@ -201,6 +205,13 @@ impl Servers {
             Ok(Err(panic)) => panic,
             Err(_) => TaskPanic("API server"),
         }
+    }
+
+    /// Makes the API server refuse the nodes of removed machines.
+    pub fn enforce_revocations(&self, consensus: Arc<Consensus>) {
+        let api_server = self.api_server.clone();
+        let following = async move { revocations::follow(consensus.as_ref(), |nodes| api_server.set_revoked_nodes(nodes)).await };
+        self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(following));
     }
 
     pub fn save_snapshots(&self, schedule: Schedule, consensus: Arc<Consensus>) {

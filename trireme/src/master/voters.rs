@@ -52,8 +52,13 @@ impl trireme_cloud::Masters for Voters {
         })
     }
 
-    fn invitation(&self, valid_for: SignedDuration) -> Result<Option<Join>> {
-        let invitation = self.is_managed.then(|| token::for_new_node(valid_for)).transpose()?;
-        Ok(invitation.map(|(master, token)| Join { master, token }))
+    fn invitation(&self, valid_for: SignedDuration) -> BoxFuture<'_, Result<Option<Join>>> {
+        Box::pin(async move {
+            if !self.is_managed {
+                return Ok(None);
+            }
+            let (master, token) = token::for_new_node(self.consensus.as_ref(), valid_for).await?;
+            Ok(Some(Join { master, token }))
+        })
     }
 }

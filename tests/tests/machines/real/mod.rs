@@ -1,8 +1,10 @@
 //! Clusters that `trireme init` and `trireme join` set up. No systemd runs in the lab.
 
+mod access;
 mod bad_input;
 mod lab;
 mod long;
+mod lost_data;
 mod user;
 
 use std::{cell::RefCell, collections::BTreeSet, fs};
@@ -56,6 +58,17 @@ fn runs_binary(host: &Host, file: &str) -> bool {
         "for service in master node; do [ ! -e /run/trireme-$service.pid ] || cmp {file} /proc/$(cut -d' ' -f1 /run/trireme-$service.pid)/exe; done"
     );
     attempt(&mut host.command(&script)).is_ok()
+}
+
+async fn until_succeeds(host: &Host<'_>, script: &str) -> String {
+    until(script, TIMEOUT, || async { attempt(&mut host.command(script)) }).await
+}
+
+/// Without systemd, nothing starts it again.
+fn stop_service(host: &Host, service: &str) {
+    host.run(&format!(
+        "kill $(cut -d' ' -f1 /run/trireme-{service}.pid); while pgrep --full '^/usr/local/bin/trireme {service}'; do sleep 0.1; done"
+    ));
 }
 
 fn has_shared_address(host: &Host) -> bool {
@@ -115,10 +128,13 @@ async fn the_guide_gives_a_cluster_that_survives_a_lost_master_an_upgrade_and_a_
     m1.power_on();
     assert!(m1.refused("trireme init --zone a").contains("the cluster was recovered without this master"));
     m1.run(&join_line(&guide.run(&m2, "trireme token"), "a"));
+    guide.run(&m2, "trireme token list");
+    guide.run(&m2, "trireme token revoke");
     guide.run(&m2, "trireme node remove");
     until_prints(&lab, READY_NODES, "True True").await;
 
-    guide.run(&m2, "trireme reset");
+    assert!(guide.run(&m2, "trireme reset").contains("Data from before a recovery"));
+    m2.run("rm -r /var/lib/trireme-master/before-recovery-*; rmdir /var/lib/trireme-master");
     assert_eq!(m2.state(), untouched);
     until_prints(&lab, "get nodes -o name", "node/m1").await;
     kubectl(&lab, "create namespace after-the-reset");

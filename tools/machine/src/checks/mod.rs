@@ -5,11 +5,17 @@ mod finding;
 mod kernel;
 mod network;
 
-use std::{net::SocketAddr, path::Path};
+use std::{net::SocketAddr, path::Path, sync::Arc};
 
-use trireme_admin::installed::{self, PKI};
+use trireme_admin::{
+    installed::{self, PKI},
+    split_brain,
+};
 use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_transport::certificates::{Certificate, KeyFolder};
+use trireme_transport::{
+    certificates::{Certificate, KeyFolder},
+    tls,
+};
 
 pub use self::{
     finding::{Finding, Level},
@@ -45,6 +51,9 @@ pub async fn of_installed(description: &Description) -> Vec<Finding> {
     } else {
         readiness::masters_of_node().unwrap_or_default().iter().filter_map(|master| master.parse().ok()).collect()
     };
+    if machine.role.has_master() {
+        findings.push(one_cluster(&masters).await);
+    }
     let others = masters.into_iter().filter(|master| master.ip() != machine.address);
     findings.extend(futures::future::join_all(others.map(|master| network::master(master, machine.role))).await);
     findings
@@ -68,6 +77,15 @@ async fn of_any(role: Role, disabled: &[String]) -> Vec<Finding> {
         )
     });
     findings
+}
+
+async fn one_cluster(masters: &[SocketAddr]) -> Finding {
+    const CHECK: &str = "cluster";
+    let checking = async { split_brain::check(masters, &Arc::new(tls::client(&installed::admin_paths()?)?)).await };
+    match checking.await {
+        Ok(()) => Finding::fine(CHECK, "the masters that answer have one history, and at most one leader"),
+        Err(error) => Finding::failure(CHECK, format!("{error:#}")),
+    }
 }
 
 fn certificates() -> Finding {

@@ -25,6 +25,7 @@ use super::{
     token,
 };
 use crate::{
+    cluster::Cluster,
     description::{Description, Machine, Role},
     joining::{
         client,
@@ -95,7 +96,7 @@ pub async fn run(args: InitArgs, names: &SettingNames, interrupt: CancellationTo
     setup::install(&description, &interrupt, steps(&description, &chosen, &common), async { Ok(()) }).await?;
     setup::say_ready(&description.machine);
     trireme_output::say!("");
-    token::say_line(Role::Both, token::DEFAULT_LIFETIME)
+    token::say_line(Role::Both, token::DEFAULT_LIFETIME).await
 }
 
 fn common_names(args: &InitArgs, chosen: &Chosen) -> Result<CommonNames> {
@@ -125,10 +126,11 @@ async fn steps(description: &Description, chosen: &Chosen, common: &CommonNames)
     }
     setup::start(Service::Master, machine).await?;
     if !description.is_finished {
-        let token = token::issue(Role::Both, OWN_TOKEN_LIFETIME)?.to_string();
-        let application = Application { token, machine: machine.clone(), secret: description.secret.clone() };
+        let token = token::issue(Role::Both, OWN_TOKEN_LIFETIME).await?;
+        let application = Application { token: token.to_string(), machine: machine.clone(), secret: description.secret.clone() };
         let master = client::master(SocketAddr::new(machine.address, API_PORT), &client::own_authorities()?)?;
         let admission = client::enter(&master, &application).await?;
+        Cluster::connect()?.revoke_token(&token.digest()).await?;
         if machine.role.has_node() && !Service::Node.has_settings() {
             setup::prepare_node(machine, &admission, chosen)?;
         }

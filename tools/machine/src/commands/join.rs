@@ -31,7 +31,7 @@ use crate::{
         succession,
         token::Token,
     },
-    old_data, readiness,
+    master_data, readiness,
     services::{self, Service},
     settings::{self, Chosen, Group, SettingNames},
 };
@@ -126,9 +126,9 @@ impl Joining {
 
     async fn steps(&self) -> Result<()> {
         let machine = self.machine();
-        if Service::Master.has_settings() && succession::replaces(&self.cluster_id, &settings::own_cluster_id()?) {
+        if Service::Master.has_settings() && self.needs_new_member()? {
             Service::Master.stop().await?;
-            old_data::put_aside()?;
+            master_data::put_aside(&Service::Master.data_dir())?;
             services::remove(Service::Master.settings_file())?;
         }
         if !machine.role.services().iter().all(|service| service.has_settings()) {
@@ -143,6 +143,13 @@ impl Joining {
             setup::start(*service, machine).await?;
         }
         Ok(())
+    }
+
+    /// Whether this machine's master has lost its data, or its cluster was recovered without it.
+    fn needs_new_member(&self) -> Result<bool> {
+        let data = Service::Master.data_dir();
+        master_data::check_no_recovery_is_pending(&data)?;
+        Ok(!master_data::exists(&data) || succession::replaces(&self.cluster_id, &settings::own_cluster_id()?))
     }
 
     /// Writes the certificates and settings that are missing.

@@ -24,7 +24,7 @@ use trireme_output::{MAX_DURATION_SECONDS, say};
 use trireme_placement::nodes::is_ready;
 
 use super::{drain::drain, token};
-use crate::{cluster::Cluster, control::messages::Change, description::Role, readiness::READY_TIMEOUT};
+use crate::{cluster::Cluster, control::messages::Change, description::Role, node_data, readiness::READY_TIMEOUT};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -72,7 +72,7 @@ pub async fn run(command: NodeCommand) -> Result<()> {
     match command {
         NodeCommand::Add(args) if installed::is_meant(&args.folder) => {
             ensure!(args.name.is_none() && args.zone.is_none(), "a real machine gets its name and zone from `trireme join`");
-            token::say_line(Role::Node, token::DEFAULT_LIFETIME)
+            token::say_line(Role::Node, token::DEFAULT_LIFETIME).await
         }
         NodeCommand::Add(args) => add_local(args).await,
         NodeCommand::Remove(args) if installed::is_meant(&args.folder) => remove_machine(&args).await,
@@ -104,13 +104,10 @@ async fn remove_local(args: &RemoveArgs) -> Result<()> {
     let layout = Layout::find(args.folder.data_dir.as_deref())?;
     ClusterSpec::load_existing(&layout)?.without_node(name)?;
     ask_supervisor(&layout, &Request::List).await?;
-    let volumes = layout.process(name).join("pods/volumes");
-    let has_volumes = std::fs::read_dir(&volumes).into_iter().flatten().flatten().any(|entry| entry.file_name() != ".claims");
-    ensure!(
-        args.force || !has_volumes,
-        "this would delete the volumes in {}; delete their claims, or add --force",
-        volumes.display()
-    );
+    let volumes = node_data::provisioned_volumes(&layout.process(name));
+    if let Some(volumes) = volumes.filter(|_| !args.force) {
+        bail!("this would delete the volumes in {}; delete their claims, or add --force", volumes.display());
+    }
     let api = ApiArgs { folder: args.folder.clone(), kubeconfig: None }.connect().await?;
     args.drain(&api).await?;
     ask_supervisor(&layout, &Request::RemoveNode { name: name.clone() }).await?;
@@ -131,10 +128,10 @@ async fn remove_machine(args: &RemoveArgs) -> Result<()> {
     ensure!(is_known, "the cluster has no machine {name}; `trireme status` lists them");
     args.drain(&cluster.api).await?;
     let list = MemberList::fetch(&cluster.etcd).await?;
+    let had_master = list.has_name(name) || machine.is_some_and(|client| client.machine.role.has_master());
     if let Ok(member) = list.find(name) {
         remove_member(&cluster.etcd, &list, member.id.0, name).await?;
     }
-    // An agent that runs would create its Node again.
     let mut is_stopped = false;
     if let Some(machine) = machine
         && machine.start_change(&Change::Leave).await.is_ok()
@@ -146,7 +143,12 @@ async fn remove_machine(args: &RemoveArgs) -> Result<()> {
         }
     }
     cluster.forget(name).await?;
-    let advice = if is_stopped { "" } else { " It does not answer: keep it off until then, or its node comes back." };
-    say!("{name} is removed. `trireme reset` on that machine deletes its keys and data.{advice}");
+    let advice = if is_stopped { "" } else { " It does not answer, so its pods may run until then." };
+    say!(
+        "{name} is removed, and its node's certificate is revoked. `trireme reset` on that machine deletes its keys and data.{advice}"
+    );
+    if had_master && machine.is_some() {
+        say!("As a master, it has the key of the cluster's CA. If you no longer trust it, run `trireme rotate-authority`.");
+    }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! `trireme reset`: takes this machine out of its cluster, and deletes everything but the volumes.
+//! `trireme reset`: takes this machine out of its cluster, and deletes everything but the volumes. A master that may have the
+//! last copy of the cluster's objects leaves a snapshot and its keys.
 
 use std::{
     fs,
@@ -6,15 +7,16 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use tokio::time::timeout;
+use tokio::{process::Command, time::timeout};
 use trireme_admin::{
-    installed::{DESCRIPTION, FOLDER, KUBECONFIG, MASTERS, PKI},
+    installed::{self, DESCRIPTION, FOLDER, KUBECONFIG, MASTERS, PKI},
     members::{MemberList, remove_member},
 };
 use trireme_output::{confirm, remark, say};
-use trireme_transport::certificates::partial;
+use trireme_primitives::clock::{Clock, SystemClock};
+use trireme_transport::certificates::{create_private_folder, partial};
 
 use crate::{
     binary,
@@ -22,22 +24,38 @@ use crate::{
     control::switch,
     description::Description,
     joining::succession::origin,
-    services::{self, Service, remove},
+    master_data, node_data,
+    services::{self, Service, remove, remove_or_empty},
     settings::{self, SNAPSHOT_FOLDER},
+    snapshots,
 };
 
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Below the node's data folder.
-const VOLUMES: &str = "pods/volumes";
 
 #[derive(Debug, Args)]
 pub struct ResetArgs {
     /// Do not ask.
     #[arg(short, long)]
     pub yes: bool,
-    /// Delete this master's data even if the other masters cannot agree to its removal.
+    /// Go on even if the other masters cannot agree to the removal of this one, or if no final snapshot can be saved.
     #[arg(long)]
     pub force: bool,
+}
+
+/// What becomes of the snapshots that this master has saved of its cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Snapshots {
+    Delete,
+    Keep,
+}
+
+/// What a master knows about its cluster after it has tried to leave.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Departure {
+    /// Other masters with a quorum have all objects.
+    ClusterLivesOn,
+    /// This machine may have the last copy of the objects.
+    MayBeLast,
 }
 
 pub async fn run(args: &ResetArgs) -> Result<()> {
@@ -46,55 +64,142 @@ pub async fn run(args: &ResetArgs) -> Result<()> {
         return Ok(());
     };
     let name = &description.machine.name;
+    master_data::check_no_recovery_is_pending(&Service::Master.data_dir())?;
     if !args.yes {
-        confirm(&format!(
-            "This stops the pods of {name}, and deletes its keys, settings and images, its copy of the cluster's objects, and its \
-             snapshots in {SNAPSHOT_FOLDER}. Volumes stay."
-        ))?;
+        confirm(&warning(name))?;
     }
-    let remove_elsewhere = format!("If the cluster lives on, run `trireme node remove {name}` on a master, unless you have.");
-    if !Service::Master.has_settings() {
-        remark!("{remove_elsewhere}");
-    } else if let Err(error) = timeout(LEAVE_TIMEOUT, leave_cluster(name)).await.context("the masters do not answer").flatten() {
-        anyhow::ensure!(args.force, "cannot leave the cluster: {error:#}; start the other masters, or add --force");
-        remark!("{remove_elsewhere}");
+    let mut snapshots = Snapshots::Delete;
+    if depart(name, args).await? == Departure::MayBeLast && description.machine.role.has_master() {
+        save_what_is_left(args).await?;
+        snapshots = Snapshots::Keep;
     }
-    remove_everything(&description).await?;
+    remove_everything(&description, snapshots).await?;
     say!("{name} is reset.");
-    let volumes = Service::Node.data_dir().join(VOLUMES);
-    if volumes.exists() {
+    for volumes in node_data::volumes(&Service::Node.data_dir()) {
         say!("Its volumes are still in {}.", volumes.display());
+    }
+    let data = Service::Master.data_dir();
+    if fs::read_dir(&data).is_ok_and(|mut entries| entries.next().is_some()) {
+        say!("Data from before a recovery, or files of yours, are still in {}.", data.display());
     }
     Ok(())
 }
 
-async fn leave_cluster(name: &str) -> Result<()> {
-    // The last master takes the cluster with it.
-    if trireme_admin::installed::masters()?.iter().all(|master| master.name == name) && !Service::Master.is_running().await {
-        return Ok(());
+fn is_last_known_master(name: &str) -> bool {
+    installed::masters().is_ok_and(|masters| masters.iter().all(|master| master.name == name))
+}
+
+fn warning(name: &str) -> String {
+    if is_last_known_master(name) {
+        return format!(
+            "{name} is the LAST MASTER: this ends the cluster, stops the pods of {name}, and deletes its settings and images. A \
+             final snapshot and a copy of the keys stay in {SNAPSHOT_FOLDER}. Volumes stay too."
+        );
+    }
+    format!(
+        "This stops the pods of {name}, and deletes its keys, settings and images, its copy of the cluster's objects, and its \
+         snapshots in {SNAPSHOT_FOLDER}. Volumes stay."
+    )
+}
+
+async fn depart(name: &str, args: &ResetArgs) -> Result<Departure> {
+    if Service::Master.has_settings() {
+        match timeout(LEAVE_TIMEOUT, leave_cluster(name)).await.context("the masters do not answer").flatten() {
+            Ok(departure) => return Ok(departure),
+            Err(error) => ensure!(args.force, "cannot leave the cluster: {error:#}; start the other masters, or add --force"),
+        }
+    }
+    remark!("If the cluster lives on, run `trireme node remove {name}` on a master, unless you have.");
+    Ok(Departure::MayBeLast)
+}
+
+async fn leave_cluster(name: &str) -> Result<Departure> {
+    if is_last_known_master(name) && !Service::Master.is_running().await {
+        return Ok(Departure::MayBeLast);
     }
     let cluster = Cluster::connect()?;
     let list = MemberList::fetch(&cluster.etcd).await?;
-    let Some(own) = list.find(name).ok().filter(|_| list.members.len() > 1) else { return Ok(()) };
+    let Ok(own) = list.find(name) else {
+        // Without a quorum, that list is what one master remembers.
+        let has_quorum = cluster.etcd.connect_to_any().await.is_ok();
+        return Ok(if has_quorum { Departure::ClusterLivesOn } else { Departure::MayBeLast });
+    };
+    if list.members.len() == 1 {
+        return Ok(Departure::MayBeLast);
+    }
     remove_member(&cluster.etcd, &list, own.id.0, name).await?;
     Service::Master.stop().await?;
     // It would create its Node again.
     Service::Node.stop().await?;
-    Cluster::connect()?.forget(name).await
+    Cluster::connect()?.forget(name).await?;
+    Ok(Departure::ClusterLivesOn)
+}
+
+/// Saves a final snapshot and the machine's settings and keys. With both, `trireme recover` brings the cluster back.
+async fn save_what_is_left(args: &ResetArgs) -> Result<()> {
+    let was_running = Service::Master.is_running().await;
+    Service::Master.stop().await?;
+    let cluster_id = settings::own_cluster_id().unwrap_or_else(|_| "unknown".to_owned());
+    let saved = async {
+        let snapshot = save_final_snapshot(&cluster_id).await?;
+        anyhow::Ok((snapshot, copy_settings(&cluster_id).await?))
+    };
+    match saved.await {
+        Ok((snapshot, Some(settings))) => say!(
+            "This may have been the last master, so its snapshots and keys stay in {SNAPSHOT_FOLDER}. To bring the cluster back:\n\n  \
+             cp -aT {} {FOLDER}\n  trireme recover --snapshot {}\n",
+            settings.display(),
+            snapshot.map_or("FILE".into(), |file| file.display().to_string())
+        ),
+        Ok((Some(snapshot), None)) => say!("This may have been the last master. Its final snapshot is {}.", snapshot.display()),
+        Ok((None, None)) => {}
+        Err(error) if args.force => remark!("trireme: cannot save a final snapshot: {error:#}"),
+        Err(error) => {
+            if was_running {
+                Service::Master.start().await?;
+            }
+            bail!("cannot save a final snapshot: {error:#}; repair that, or add --force to delete the data without one");
+        }
+    }
+    Ok(())
+}
+
+/// `None` if the master has no data.
+async fn save_final_snapshot(cluster_id: &str) -> Result<Option<PathBuf>> {
+    let data = Service::Master.data_dir();
+    if !master_data::exists(&data) {
+        return Ok(None);
+    }
+    let saved = async { snapshots::save_for("final", cluster_id, master_data::salvage(&data).await?).await }.await;
+    remove(master_data::work_folder(&data))?;
+    Ok(Some(saved?.0))
+}
+
+/// `None` if the master's settings are gone, as after an interrupted `reset`.
+async fn copy_settings(cluster_id: &str) -> Result<Option<PathBuf>> {
+    if !Service::Master.has_settings() {
+        return Ok(None);
+    }
+    create_private_folder(Path::new(SNAPSHOT_FOLDER))?;
+    let copy =
+        Path::new(SNAPSHOT_FOLDER).join(snapshots::file_name("final", cluster_id, SystemClock.now())).with_extension("etc");
+    let copied = Command::new("cp").arg("-aT").arg(FOLDER).arg(&copy).output().await.context("cannot run cp")?;
+    ensure!(copied.status.success(), "cannot copy {FOLDER}: {}", String::from_utf8_lossy(&copied.stderr).trim());
+    Ok(Some(copy))
 }
 
 /// Leaves files that the user has put into the folder of settings. The description goes last, so that this can be repeated.
-pub(super) async fn remove_everything(description: &Description) -> Result<()> {
+pub(super) async fn remove_everything(description: &Description, snapshots: Snapshots) -> Result<()> {
     for service in [Service::Node, Service::Master] {
         service.uninstall().await?;
     }
     services::stop_pods(&description.machine.name).await?;
-    remove_all_but(&Service::Node.data_dir(), Path::new(VOLUMES))?;
-    let mut paths = own_snapshots();
+    node_data::delete_all_but_volumes(&Service::Node.data_dir())?;
+    master_data::delete(&Service::Master.data_dir())?;
+    let mut paths = if snapshots == Snapshots::Delete { own_snapshots() } else { Vec::new() };
     for service in [Service::Node, Service::Master] {
         paths.extend([service.log_file(), service.settings_file().into()]);
     }
-    paths.push(Service::Master.data_dir());
     paths.extend([switch::FOLDER, binary::NEXT, binary::PREVIOUS, PKI, KUBECONFIG, MASTERS].map(PathBuf::from));
     paths.extend(description.has_copied_binary.then(|| binary::INSTALLED.into()));
     paths.push(DESCRIPTION.into());
@@ -106,52 +211,10 @@ pub(super) async fn remove_everything(description: &Description) -> Result<()> {
     Ok(())
 }
 
-/// Those of other clusters stay.
+/// Those of other clusters stay, and so do final snapshots and files that the user has saved there.
 fn own_snapshots() -> Vec<PathBuf> {
     let Ok(cluster_id) = settings::own_cluster_id() else { return Vec::new() };
-    let is_own = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().contains(&format!("-{}-", origin(&cluster_id)));
+    let prefixes = ["trireme", "before-upgrade", "recovered"].map(|occasion| format!("{occasion}-{}-", origin(&cluster_id)));
+    let is_own = |entry: &fs::DirEntry| prefixes.iter().any(|prefix| entry.file_name().to_string_lossy().starts_with(prefix));
     fs::read_dir(SNAPSHOT_FOLDER).into_iter().flatten().flatten().filter(is_own).map(|entry| entry.path()).collect()
-}
-
-/// A folder stays if a disk is mounted there.
-fn remove_or_empty(path: &Path) -> Result<()> {
-    if path.is_dir() && trireme_containers::mounts::is_mount_point(path)? {
-        return fs::read_dir(path)?.try_for_each(|entry| remove(entry?.path()));
-    }
-    remove(path)
-}
-
-/// Deletes `folder`, except for the folder `kept` below it, unless that is empty.
-fn remove_all_but(folder: &Path, kept: &Path) -> Result<()> {
-    let has_volumes = fs::read_dir(folder.join(kept)).into_iter().flatten().flatten().any(|entry| entry.file_name() != ".claims");
-    let mut parts = kept.components();
-    let Some(first) = parts.next() else { return Ok(()) };
-    if !has_volumes {
-        return remove_or_empty(folder);
-    }
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.ends_with(first) { remove_all_but(&path, parts.as_path())? } else { remove(path)? }
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_volumes_stay() {
-        let root = tempfile::tempdir().unwrap();
-        let folder = root.path().join("node");
-        for path in ["images/layers", "pods/logs", "pods/volumes/.claims", "pods/volumes/pvc-1/table"] {
-            fs::create_dir_all(folder.join(path)).unwrap();
-        }
-        remove_all_but(&folder, Path::new(VOLUMES)).unwrap();
-        assert!(folder.join("pods/volumes/pvc-1/table").exists());
-        assert!(!folder.join("images").exists() && !folder.join("pods/logs").exists());
-        remove(folder.join("pods/volumes/pvc-1")).unwrap();
-        remove_all_but(&folder, Path::new(VOLUMES)).unwrap();
-        assert!(!folder.exists());
-    }
 }

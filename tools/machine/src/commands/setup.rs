@@ -15,19 +15,20 @@ use trireme_admin::{
     installed::{API_PORT, FOLDER, KUBECONFIG, PKI},
     settings_file::Settings,
 };
+use trireme_consensus::{LOG_FOLDER, STATE_FOLDER};
 use trireme_output::{remark, say};
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_transport::certificates::{
     Authority, CertificateIssuer, KeyFolder, admin_paths, create_private_folder, write_private,
 };
 
-use super::reset;
+use super::reset::{self, Snapshots};
 use crate::{
     binary,
     checks::{self, Level},
     description::{Description, Machine, Role},
     joining::messages::{Admission, CommonNames},
-    readiness,
+    master_data, readiness,
     services::Service,
     settings::{self, Chosen},
 };
@@ -96,9 +97,8 @@ fn source_address(towards: IpAddr) -> std::io::Result<IpAddr> {
 /// Checks a machine that is in no cluster, and changes nothing.
 pub async fn check_new(machine: Machine, chosen: &Chosen, options: Vec<String>) -> Result<Description> {
     let of_services = [Service::Master, Service::Node].map(|service| Path::new(&service.settings_file()).to_owned());
-    for path in
-        of_services.into_iter().chain([PKI.into(), Service::Master.data_dir(), Service::Node.data_dir().join("node.json")])
-    {
+    let of_store = [LOG_FOLDER, STATE_FOLDER].map(|part| Service::Master.data_dir().join(part));
+    for path in of_services.into_iter().chain(of_store).chain([PKI.into(), Service::Node.data_dir().join("node.json")]) {
         ensure!(!path.exists(), "{} is from an earlier installation; move it away first", path.display());
     }
     let has_binary = Path::new(binary::INSTALLED).exists();
@@ -116,12 +116,15 @@ pub async fn check_new(machine: Machine, chosen: &Chosen, options: Vec<String>) 
 }
 
 /// Runs `steps`. If they fail or are interrupted on a machine that was never ready, calls `leave` and removes everything again.
+/// A cluster that an earlier `init` has started stays, because it may have been in use since that command was killed.
 pub async fn install(
     description: &Description,
     interrupt: &CancellationToken,
     steps: impl Future<Output = Result<()>>,
     leave: impl Future<Output = Result<()>>,
 ) -> Result<()> {
+    let may_have_been_used =
+        description.is_finished || (!description.is_joining && master_data::exists(&Service::Master.data_dir()));
     let all_steps = async {
         if !Path::new(FOLDER).exists() {
             fs::create_dir(FOLDER).with_context(|| format!("cannot create {FOLDER}"))?;
@@ -140,12 +143,12 @@ pub async fn install(
     };
     let outcome = interrupt.run_until_cancelled(all_steps).await.unwrap_or_else(|| Err(anyhow!("interrupted")));
     let Err(fault) = outcome else { return Ok(()) };
-    if description.is_finished {
+    if may_have_been_used {
         return Err(fault);
     }
     let undone = async {
         leave.await?;
-        reset::remove_everything(description).await
+        reset::remove_everything(description, Snapshots::Delete).await
     };
     match undone.await {
         Ok(()) => bail!("{fault:#}; this machine is as it was"),

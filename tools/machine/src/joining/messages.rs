@@ -16,6 +16,10 @@ pub const LEAVE: &str = "/trireme/v1/join/leave";
 pub const RENEW: &str = "/trireme/v1/join/renew";
 /// For administrators: the machines that have joined.
 pub const MACHINES: &str = "/trireme/v1/machines";
+/// For administrators: the join tokens that are valid.
+pub const TOKENS: &str = "/trireme/v1/tokens";
+/// In place of a token's digest below [`TOKENS`]: all signed tokens of the release 6e02fdda.
+pub const SIGNED_TOKENS: &str = "signed";
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Greeting {

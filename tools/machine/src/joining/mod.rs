@@ -2,12 +2,16 @@
 //!
 //! A new machine has only a token. It fetches the authority's certificate without trusting the server, and compares it with the
 //! token's pin. Then it shows the token to a server with a certificate of that authority. It also sends a secret of its own, which
-//! the masters record with its name. With that secret it gets new certificates, until an administrator removes the record.
+//! the masters record with its name. With that secret it gets new certificates, until an administrator removes the record,
+//! which also revokes the certificates that it has.
 
 pub(crate) mod client;
 pub(crate) mod messages;
 mod records;
 pub mod renewal;
+pub mod revocations;
 pub mod server;
+mod stored;
 pub mod succession;
 pub(crate) mod token;
+pub(crate) mod token_records;

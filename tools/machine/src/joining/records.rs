@@ -7,6 +7,7 @@ use trireme_storage::{
     store::{Store, StoreError},
 };
 
+use super::stored;
 use crate::description::Machine;
 
 const PREFIX: &str = "/registry/machines/";
@@ -60,12 +61,11 @@ pub async fn find(store: &dyn Store, name: &str) -> Result<Option<Record>, Store
 async fn read(store: &dyn Store, range: KeyRange) -> Result<Vec<Record>, StoreError> {
     store.read_barrier().await?;
     let found = store.range(RangeRequest::new(range)).await?.key_values;
-    let records = found.iter().map(|one| Ok(Record { revision: one.mod_revision, ..serde_json::from_slice(&one.value)? }));
-    records.collect::<serde_json::Result<_>>().map_err(|error| StoreError::Failed(format!("a machine's record: {error}")))
+    found.iter().map(|one| Ok(Record { revision: one.mod_revision, ..stored::decode(one)? })).collect()
 }
 
 pub async fn delete(store: &dyn Store, name: &str) -> Result<(), StoreError> {
-    store.transact(Transaction { success: vec![Operation::delete(key(name))], ..Transaction::default() }).await.map(drop)
+    stored::delete(store, key(name)).await
 }
 
 /// Whether a Node has this name. It may have been set up by hand.

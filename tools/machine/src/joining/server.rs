@@ -26,9 +26,14 @@ use trireme_transport::{
 };
 
 use super::{
-    messages::{Admission, Application, CommonNames, ENTER, GREETING, Greeting, LEAVE, MACHINES, MasterGrant, RENEW, Renewal},
+    messages::{
+        Admission, Application, CommonNames, ENTER, GREETING, Greeting, LEAVE, MACHINES, MasterGrant, RENEW, Renewal,
+        SIGNED_TOKENS, TOKENS,
+    },
     records::{self, Record},
+    revocations,
     token::Token,
+    token_records::{self, TokenRecord},
 };
 use crate::{
     description::Machine,
@@ -50,6 +55,8 @@ impl JoinServer {
         Router::new()
             .route(MACHINES, get(list))
             .route(&format!("{MACHINES}/{{name}}"), delete(forget))
+            .route(TOKENS, get(list_tokens).post(add_token))
+            .route(&format!("{TOKENS}/{{digest}}"), delete(revoke_token))
             .route_layer(from_fn(only_administrators))
             .route(GREETING, get(greet))
             .route(ENTER, post(enter))
@@ -145,24 +152,31 @@ async fn greet(State(server): Shared) -> Answer {
     })
 }
 
-async fn read_application(body: Body) -> Result<(Application, Credentials), Refusal> {
+async fn read_application(server: &JoinServer, body: Body) -> Result<(Application, Credentials), Refusal> {
     let application: Application = read_request(body).await?;
     let authority = files().read("ca")?;
-    let token = application.token.parse::<Token>();
-    let verified = token.and_then(|token| token.verify(&authority, application.machine.role, SystemClock.now()));
-    verified.map_err(|error| Refusal::new(StatusCode::UNAUTHORIZED, error.to_string()))?;
+    let now = SystemClock.now();
+    let unauthorized = |error: anyhow::Error| Refusal::new(StatusCode::UNAUTHORIZED, error.to_string());
+    let token: Token = application.token.parse().map_err(unauthorized)?;
+    token.check_admits(application.machine.role, now).map_err(unauthorized)?;
+    if !token_records::accepts(server.consensus.as_ref(), &token, &authority, now).await? {
+        return Err(unauthorized(anyhow!("the token is wrong or revoked; `trireme token` on a master prints a new one")));
+    }
     application.machine.validate()?;
     Ok((application, authority))
 }
 
 async fn enter(State(server): Shared, body: Body) -> Answer {
-    let (application, authority) = read_application(body).await?;
+    let (application, authority) = read_application(&server, body).await?;
     let machine = &application.machine;
     let store = server.consensus.as_ref();
     let records = records::all(store).await?;
     server.check_unused(&application, &records, records::has_node(store, &machine.name).await?)?;
-    let node = machine.role.has_node().then(|| server.issue_for_node(machine)).transpose()?;
     let known = records.iter().find(|record| record.machine.name == machine.name);
+    if known.is_none() {
+        revocations::spare(store, &machine.name, SystemClock.now()).await?;
+    }
+    let node = machine.role.has_node().then(|| server.issue_for_node(machine)).transpose()?;
     let record = Record::new(machine.clone(), &application.secret, known.map(|known| known.revision).unwrap_or_default());
     if !record.save(store).await? {
         return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "another machine joins with the same name"));
@@ -183,7 +197,7 @@ async fn enter(State(server): Shared, body: Body) -> Answer {
 
 /// Needs the token too. With its secret alone, a node could delete its Node to get rid of its taints.
 async fn leave(State(server): Shared, body: Body) -> Answer {
-    let (Application { machine, secret, .. }, _) = read_application(body).await?;
+    let (Application { machine, secret, .. }, _) = read_application(&server, body).await?;
     let record = records::find(server.consensus.as_ref(), &machine.name).await?;
     if record.is_some_and(|record| record.has_secret(&secret)) {
         remove_machine(&server, &machine.name).await?;
@@ -212,13 +226,38 @@ async fn forget(State(server): Shared, extract::Path(name): extract::Path<String
     answer(&())
 }
 
-/// Deletes its Node and its record.
+async fn list_tokens(State(server): Shared) -> Answer {
+    answer(&token_records::valid(server.consensus.as_ref(), &files().read("ca")?, SystemClock.now()).await?)
+}
+
+async fn add_token(State(server): Shared, body: Body) -> Answer {
+    let record: TokenRecord = read_request(body).await?;
+    token_records::add(server.consensus.as_ref(), &record).await?;
+    info!(id = record.id(), role = ?record.role, "issued a join token");
+    answer(&())
+}
+
+async fn revoke_token(State(server): Shared, extract::Path(digest): extract::Path<String>) -> Answer {
+    let store = server.consensus.as_ref();
+    if digest == SIGNED_TOKENS {
+        token_records::revoke_signed(store).await?;
+    } else {
+        token_records::revoke(store, &digest).await?;
+    }
+    info!(digest, "revoked a join token");
+    answer(&())
+}
+
+/// Revokes the certificates of its node, and deletes its Node and its record.
 async fn remove_machine(server: &JoinServer, name: &str) -> Result<(), Refusal> {
+    revocations::revoke(server.consensus.as_ref(), name, SystemClock.now()).await?;
     let api: Client = client::connect(vec![server.own.api().to_string()], tls::client(&installed::admin_paths()?)?)?;
     match Api::<Node>::all(api).delete(name, &DeleteParams::default()).await {
         Err(error) if !is_not_found(&error) => return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())),
         _ => records::delete(server.consensus.as_ref(), name).await?,
     }
+    // Until its record was gone, the machine could renew its certificate.
+    revocations::revoke(server.consensus.as_ref(), name, SystemClock.now()).await?;
     info!(name, "a machine has left");
     Ok(())
 }

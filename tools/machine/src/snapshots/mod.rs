@@ -6,7 +6,7 @@ mod bucket;
 mod place;
 
 use std::{
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, atomic::AtomicI64},
     time::Duration,
 };
@@ -17,17 +17,20 @@ use prometheus_client::{
     metrics::{counter::Counter, gauge::Gauge},
     registry::Registry,
 };
-use tokio::time::sleep;
+use tokio::{task::spawn_blocking, time::sleep};
 use tracing::{error, info};
 use trireme_admin::snapshot::export;
 use trireme_consensus::Consensus;
 use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_storage::store::Store;
+use trireme_storage::{portable::Description, state_machine::StateMachine, store::Store};
+use trireme_transport::certificates::create_private_folder;
 
+pub(crate) use self::place::UPLOAD_FILE;
 pub use self::{
     bucket::{Bucket, BucketSettings},
     place::Place,
 };
+use crate::settings::SNAPSHOT_FOLDER;
 
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 /// The longest pause after a failure, and between two looks at who leads.
@@ -40,6 +43,14 @@ const ELECTION_PAUSE: Duration = Duration::from_secs(1);
 /// Retention applies only to the `occasion` "trireme".
 pub(crate) fn file_name(occasion: &str, cluster_id: &str, now: Timestamp) -> String {
     format!("{occasion}-{cluster_id}-{}.snapshot", now.strftime(TIME_FORMAT))
+}
+
+/// Saves a snapshot in the default directory, where retention does not apply to it.
+pub(crate) async fn save_for(occasion: &str, cluster_id: &str, state: StateMachine) -> Result<(PathBuf, Description)> {
+    create_private_folder(Path::new(SNAPSHOT_FOLDER))?;
+    let now = SystemClock.now();
+    let file = Path::new(SNAPSHOT_FOLDER).join(file_name(occasion, cluster_id, now));
+    spawn_blocking(move || export(&state, &file, now).map(|snapshot| (file, snapshot))).await?
 }
 
 #[derive(Clone, Default)]

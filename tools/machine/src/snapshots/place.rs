@@ -9,6 +9,9 @@ use trireme_transport::certificates::create_private_folder;
 use super::bucket::Bucket;
 use crate::services::remove;
 
+/// In the master's data directory: a snapshot that waits for its upload.
+pub(crate) const UPLOAD_FILE: &str = "upload.snapshot";
+
 pub enum Place {
     Folder(PathBuf),
     Bucket(Box<Bucket>),
@@ -35,7 +38,7 @@ impl Place {
     ) -> Result<()> {
         let file = match self {
             Place::Folder(folder) => folder.join(name),
-            Place::Bucket(_) => scratch.join("upload.snapshot"),
+            Place::Bucket(_) => scratch.join(UPLOAD_FILE),
         };
         let target = file.clone();
         spawn_blocking(move || write(&target)).await??;

@@ -9,7 +9,7 @@ use trireme_tests::{cache, wait::until};
 use super::{
     READY_NODES, has_shared_address,
     lab::{Host, Lab, attempt, join_line, succeeds},
-    runs_binary,
+    runs_binary, stop_service, until_succeeds,
     user::{self, TIMEOUT, Writes, containers, kubectl, run_pod, try_kubectl, until_prints},
     write_new_binary,
 };
@@ -38,10 +38,6 @@ fn four_machines<'a>(lab: &'a Lab, flags: &str) -> [Host<'a>; 4] {
     user::build_image(lab);
     hosts[0].run("trireme image load app.tar");
     hosts
-}
-
-async fn until_succeeds(host: &Host<'_>, script: &str) -> String {
-    until(script, TIMEOUT, || async { attempt(&mut host.command(script)) }).await
 }
 
 /// The balancer that the kubeconfig's plugin starts on the user's machine ends only after minutes.
@@ -160,7 +156,7 @@ async fn nodes_and_kubectl_follow_the_masters_when_all_of_them_are_replaced() {
     until_prints(&lab, "create namespace after-the-loss -o name", "namespace/after-the-loss").await;
     m2.run("trireme node remove m1");
     until_succeeds(&m4, "! grep 192.0.2.11 /var/lib/trireme-node/masters").await;
-    m4.run("kill $(cut -d' ' -f1 /run/trireme-node.pid); while pgrep --full '^/usr/local/bin/trireme node'; do sleep 0.1; done");
+    stop_service(&m4, "node");
     m4.run(&join_line(&m2.run("trireme token"), "a"));
 
     user::build_image(&lab);
@@ -210,9 +206,7 @@ async fn a_snapshot_from_a_bucket_brings_back_a_cluster_whose_only_master_lost_i
     tokio::time::sleep(Duration::from_secs(8)).await;
     assert!(kubectl(&lab, "get --raw /metrics").contains("trireme_snapshot_failures_total 0"));
 
-    m1.run(
-        "kill $(cut -d' ' -f1 /run/trireme-master.pid); while pgrep --full '^/usr/local/bin/trireme master'; do sleep 0.1; done",
-    );
+    stop_service(&m1, "master");
     m1.run("rm -r /var/lib/trireme-master");
     let names = store.run(&s3("print(*names(), sep=chr(10)); s3.download_file('backups', names()[-1], 'newest')"));
     // The master may have stopped between an upload and the deletion that follows it.

@@ -1,0 +1,99 @@
+//! The data directory of a stopped node: which parts of it hold users' data, and deleting the others.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Result;
+
+use crate::services::{remove, remove_or_empty};
+
+/// The volumes of the built-in provisioner.
+const PROVISIONED: &str = "pods/volumes";
+/// The mount points of drivers. A pod writes to the node's own disk there if the driver's mount has not reached the node. `*` stands
+/// for any name.
+const MOUNT_POINTS: [&str; 4] = [
+    "pods/pods/*/volumes/kubernetes.io~csi/*/mount",
+    "pods/pods/*/volumes/kubernetes.io~flexvolume/*",
+    "pods/plugins/kubernetes.io/csi/*/*/globalmount",
+    "pods/plugins/kubernetes.io/flexvolume/*",
+];
+/// The provisioner's own records, beside its volumes.
+const CLAIM_RECORDS: &str = ".claims";
+
+/// The directory of the built-in provisioner, if it has volumes.
+pub fn provisioned_volumes(data: &Path) -> Option<PathBuf> {
+    let directory = data.join(PROVISIONED);
+    entries(&directory).iter().any(|entry| !entry.ends_with(CLAIM_RECORDS)).then_some(directory)
+}
+
+/// The directories below `data` that have files of volumes. The volumes must be unmounted.
+pub fn volumes(data: &Path) -> Vec<PathBuf> {
+    let mount_points = MOUNT_POINTS.iter().flat_map(|pattern| expand(data, pattern));
+    provisioned_volumes(data).into_iter().chain(mount_points.filter(|directory| !entries(directory).is_empty())).collect()
+}
+
+fn expand(root: &Path, pattern: &str) -> Vec<PathBuf> {
+    let mut paths = vec![root.to_owned()];
+    for part in pattern.split('/') {
+        paths = match part {
+            "*" => paths.iter().flat_map(|path| entries(path)).collect(),
+            name => paths.iter().map(|path| path.join(name)).collect(),
+        };
+    }
+    paths
+}
+
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
+pub fn delete_all_but_volumes(data: &Path) -> Result<()> {
+    let kept = volumes(data);
+    if kept.is_empty() { remove_or_empty(data) } else { delete_except(data, &kept) }
+}
+
+fn delete_except(path: &Path, kept: &[PathBuf]) -> Result<()> {
+    if kept.iter().any(|one| one == path) {
+        return Ok(());
+    }
+    if !kept.iter().any(|one| one.starts_with(path)) {
+        return remove(path);
+    }
+    entries(path).iter().try_for_each(|entry| delete_except(entry, kept))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_volumes_stay() {
+        let root = tempfile::tempdir().unwrap();
+        let data = root.path().join("node");
+        let kept = [
+            "pods/volumes/pvc-1",
+            "pods/pods/1/volumes/kubernetes.io~csi/pv/mount/table",
+            "pods/plugins/kubernetes.io/csi/driver/1f/globalmount/table",
+        ];
+        let deleted = [
+            "images/layers",
+            "pods/logs",
+            "pods/pods/1/volumes/kubernetes.io~secret/token/key",
+            "pods/pods/2/volumes/kubernetes.io~csi/pv/mount",
+        ];
+        for path in kept.iter().chain(&deleted).chain(&["pods/volumes/.claims"]) {
+            fs::create_dir_all(data.join(path)).unwrap();
+        }
+        delete_all_but_volumes(&data).unwrap();
+        assert_eq!(kept.map(|path| data.join(path).exists()), [true; 3]);
+        assert_eq!(deleted.map(|path| data.join(path).exists()), [false; 4]);
+
+        for path in kept {
+            remove(data.join(path)).unwrap();
+        }
+        delete_all_but_volumes(&data).unwrap();
+        assert!(!data.exists());
+    }
+}
