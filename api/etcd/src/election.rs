@@ -24,8 +24,8 @@ use crate::{
     server::EtcdServer,
 };
 
-/// How many responses wait for a slow observer.
-const OBSERVER_QUEUE_LENGTH: usize = 16;
+/// How many responses wait for a slow observer. Each can have a value of 1.5 MiB, and later ones wait in history.
+const OBSERVER_QUEUE_LENGTH: usize = 2;
 
 type Observer = mpsc::Sender<Result<LeaderResponse, Status>>;
 

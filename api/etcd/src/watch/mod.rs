@@ -2,16 +2,16 @@
 //! creates and cancels them, and keeps the order that etcd's clients rely on: "created" comes before a watcher's first event,
 //! "canceled" after its last.
 
+mod queue;
 mod stream;
 mod watcher;
 
 use std::pin::Pin;
 
 use futures::Stream;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use self::queue::ResponseQueue;
 use crate::{
     caller::Caller,
     error::{EtcdError, refuse},
@@ -19,16 +19,12 @@ use crate::{
     server::{EtcdServer, requires_leader},
 };
 
-/// How many responses of one stream wait for a slow client. When the queue is full, watchers pause and later continue from the
-/// history.
-const MAX_QUEUED_RESPONSES: usize = 128;
-
 #[tonic::async_trait]
 impl Watch for EtcdServer {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchResponse, Status>> + Send>>;
 
     async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Self::WatchStream>, Status> {
-        let (answers, outgoing) = mpsc::channel(MAX_QUEUED_RESPONSES);
+        let (answers, outgoing) = ResponseQueue::new();
         let server = self.clone();
         tokio::spawn(async move {
             let shutdown = server.inner.shutdown.clone();
@@ -36,16 +32,10 @@ impl Watch for EtcdServer {
             let wants_leader = requires_leader(&request);
             tokio::select! {
                 () = stream::serve(server.clone(), caller, request.into_inner(), answers.clone()) => {}
-                () = server.leader_lost(), if wants_leader => {
-                    // Fails if the client has disconnected or does not read.
-                    let _ = answers.try_send(Err(refuse(EtcdError::NoLeader)));
-                }
-                () = shutdown.cancelled() => {
-                    // Fails if the client has disconnected or does not read.
-                    let _ = answers.try_send(Err(Status::unavailable("etcdserver: server stopped")));
-                }
+                () = server.leader_lost(), if wants_leader => answers.fail(refuse(EtcdError::NoLeader)),
+                () = shutdown.cancelled() => answers.fail(Status::unavailable("etcdserver: server stopped")),
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
+        Ok(Response::new(Box::pin(outgoing)))
     }
 }

@@ -10,7 +10,10 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::Streaming;
 use trireme_storage::model::{KeyRange, Revision};
 
-use super::watcher::{self, Answers, WatcherSpec};
+use super::{
+    queue::{Gone, ResponseQueue},
+    watcher::{self, WatcherSpec},
+};
 use crate::{
     caller::Caller,
     convert,
@@ -35,7 +38,7 @@ struct Watcher {
 struct WatchStream {
     server: EtcdServer,
     caller: Caller,
-    answers: Answers,
+    answers: ResponseQueue,
     watchers: HashMap<i64, Watcher>,
     next_id: i64,
     /// Where watchers that end by themselves say so.
@@ -50,11 +53,8 @@ struct WatchStream {
     progress_requested: bool,
 }
 
-/// The client has gone.
-struct Gone;
-
 /// Serves a stream until its client closes it.
-pub async fn serve(server: EtcdServer, caller: Caller, mut requests: Streaming<WatchRequest>, answers: Answers) {
+pub async fn serve(server: EtcdServer, caller: Caller, mut requests: Streaming<WatchRequest>, answers: ResponseQueue) {
     let (ended, mut endings) = mpsc::unbounded_channel();
     let mut stream = WatchStream {
         server,
@@ -107,7 +107,7 @@ impl WatchStream {
     }
 
     async fn send(&self, response: WatchResponse) -> Result<(), Gone> {
-        self.answers.send(Ok(response)).await.map_err(|_| Gone)
+        self.answers.send(response).await
     }
 
     async fn create(&mut self, request: WatchCreateRequest) -> Result<(), Gone> {

@@ -5,16 +5,16 @@ use std::convert::Infallible;
 use futures::FutureExt;
 use prost::Message;
 use tokio::{
-    sync::{mpsc, watch},
+    sync::watch,
     time::{Duration, Instant, MissedTickBehavior, interval_at, sleep},
 };
-use tonic::Status;
 use trireme_storage::{
     model::{Event, EventBatch, EventKind, KeyRange, Revision},
     planted_bug,
     store::StoreError,
 };
 
+use super::queue::ResponseQueue;
 use crate::{
     check, convert,
     error::{EtcdError, refuse},
@@ -22,14 +22,11 @@ use crate::{
     server::EtcdServer,
 };
 
-/// The queue of a stream's responses.
-pub type Answers = mpsc::Sender<Result<WatchResponse, Status>>;
-
 /// How long to wait before the next attempt while this member installs a snapshot.
 const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Revisions that are available at once are combined into one response, until it has this many events.
 const FULL_RESPONSE_EVENTS: usize = 1000;
-/// The same limit for the keys and values of a response.
+/// The same limit for the size of the events, with their previous values.
 const FULL_RESPONSE_BYTES: usize = 128 << 10;
 /// The size at which responses are split for clients that accept fragments. A single larger event is not split.
 const MAX_FRAGMENT_BYTES: usize = check::MAX_REQUEST_BYTES;
@@ -77,8 +74,9 @@ impl PendingEvents {
             return;
         }
         for event in batch.events.iter().filter(|event| spec.matches(event)) {
-            self.bytes += event.key_value.key.len() + event.key_value.value.len();
-            self.events.push(convert::event(event, spec.previous));
+            let event = convert::event(event, spec.previous);
+            self.bytes += event.encoded_len();
+            self.events.push(event);
         }
     }
 
@@ -107,20 +105,20 @@ fn split_into_fragments(events: Vec<mvccpb::Event>, limit_bytes: usize) -> Vec<V
 
 /// Sends the events that `spec` selects until the client disconnects or the store fails. In the second case the last response has
 /// the error. `reached` always has the revision up to which all events are in `answers`.
-pub async fn run(server: EtcdServer, spec: WatcherSpec, answers: Answers, reached: watch::Sender<Revision>) {
+pub async fn run(server: EtcdServer, spec: WatcherSpec, answers: ResponseQueue, reached: watch::Sender<Revision>) {
     let watcher = Watcher { server: &server, spec: &spec, answers: &answers, reached };
     let Err(WatcherError::Store(error)) = watcher.run().await else { return };
     let last = match error {
-        StoreError::Compacted { compacted, .. } => Ok(WatchResponse {
+        StoreError::Compacted { compacted, .. } => WatchResponse {
             header: server.header(),
             watch_id: spec.id,
             canceled: true,
             compact_revision: convert::signed(compacted.0),
             cancel_reason: EtcdError::Compacted.to_string(),
             ..WatchResponse::default()
-        }),
+        },
         // This ends the whole stream. Clients then open a new one, here or at another member.
-        error => Err(refuse(error)),
+        error => return answers.fail(refuse(error)),
     };
     // Fails if the client has disconnected.
     let _ = answers.send(last).await;
@@ -147,7 +145,7 @@ fn is_compacted_before(error: &StoreError, next: Revision) -> bool {
 struct Watcher<'a> {
     server: &'a EtcdServer,
     spec: &'a WatcherSpec,
-    answers: &'a Answers,
+    answers: &'a ResponseQueue,
     reached: watch::Sender<Revision>,
 }
 
@@ -214,7 +212,7 @@ impl Watcher<'_> {
     }
 
     async fn send(&self, response: WatchResponse) -> Result<(), WatcherError> {
-        self.answers.send(Ok(response)).await.map_err(|_| WatcherError::ClientDisconnected)
+        self.answers.send(response).await.map_err(|_| WatcherError::ClientDisconnected)
     }
 
     async fn send_events(&self, pending: PendingEvents) -> Result<(), WatcherError> {
@@ -275,5 +273,36 @@ mod tests {
         assert_eq!(sizes(&[10, 10, 10]), [3]);
         assert_eq!(sizes(&[600, 600, 300, 600]), [1, 2, 1]);
         assert_eq!(sizes(&[5000, 10, 5000]), [1, 1, 1]);
+    }
+
+    #[test]
+    fn previous_values_count_towards_the_size_of_a_response() {
+        let previous = trireme_storage::model::KeyValue {
+            key: "k".into(),
+            value: vec![0; FULL_RESPONSE_BYTES].into(),
+            create_revision: Revision(1),
+            mod_revision: Revision(1),
+            version: 1,
+            lease: Default::default(),
+        };
+        let key_value = trireme_storage::model::KeyValue { value: "".into(), ..previous.clone() };
+        let deletion = Event { kind: EventKind::Delete, key_value, previous: Some(previous) };
+        let batch = EventBatch { revision: Revision(2), events: [deletion].into() };
+        for previous in [false, true] {
+            let range = KeyRange::all();
+            let spec = WatcherSpec {
+                id: 0,
+                range,
+                start: Revision(1),
+                puts: true,
+                deletes: true,
+                previous,
+                fragments: false,
+                notifies: false,
+            };
+            let mut pending = PendingEvents::default();
+            pending.add(&spec, &batch);
+            assert_eq!(pending.is_full(), previous);
+        }
     }
 }
