@@ -14,6 +14,7 @@ use crate::{
     health::{
         corruption::{alarm::CorruptionRecord, hashes::StateHashes},
         disk_space::DiskSpace,
+        size_limit::SizeLimit,
         unanswered_heartbeats::HeartbeatWatchdog,
     },
     leadership::{Leadership, LeadershipMonitor},
@@ -25,7 +26,10 @@ use crate::{
         transfer::LeadershipTransfer,
     },
     metrics::{MemberCounters, MemberMetrics},
-    monitors::{content::ContentMonitor, disk_space::DiskSpaceMonitor, hashes::HashMonitor, isolation::Isolation},
+    monitors::{
+        content::ContentMonitor, disk_space::DiskSpaceMonitor, hashes::HashMonitor, isolation::Isolation,
+        size_limit::SizeLimitMonitor,
+    },
     raft::{applied::Applied, log_store::LogStore, snapshot::SnapshotReceiver},
     requests::{
         admission::CommandAdmission,
@@ -53,6 +57,7 @@ pub struct Requests {
     /// Waits until this member's state is recent enough for a linearizable read.
     pub read_barrier: SharedCall<Result<(), StoreError>>,
     pub read_index: OwnReadIndex,
+    pub size_limit: Arc<SizeLimit>,
 }
 
 /// The handles from which the parts of one member are made.
@@ -66,6 +71,7 @@ pub struct MemberBuilder {
     log: LogStore,
     folder: Arc<FolderRecord>,
     disks: Arc<DiskSpace>,
+    size_limit: Arc<SizeLimit>,
     applied: watch::Receiver<Applied>,
     counters: MemberCounters,
     contact: LeaderContact,
@@ -99,6 +105,7 @@ impl MemberBuilder {
             log: data.log.clone(),
             folder: data.folder.clone(),
             disks: Arc::new(DiskSpace::new(engines, data.log.writer().state())),
+            size_limit: Arc::new(SizeLimit::new(data.state_machine.clone(), config.limits.store_bytes)),
             hashes: StateHashes { context: context.clone(), corruption: data.corruption.clone() },
             contact: LeaderContact::new(config.timing.heartbeat),
             snapshots: SnapshotReceiver::new(data.state_machine.clone()),
@@ -161,7 +168,7 @@ impl MemberBuilder {
             failures: self.counters.proposals_failed.clone(),
             shutdown: self.tasks.shutdown.clone(),
         });
-        Requests { proposals, read_barrier, read_index }
+        Requests { proposals, read_barrier, read_index, size_limit: self.size_limit.clone() }
     }
 
     /// Starts what changes the membership and the leader.
@@ -200,7 +207,7 @@ impl MemberBuilder {
         self.tasks.spawn(|shutdown| content_monitor.run(shutdown));
     }
 
-    /// Starts what keeps the disks from filling up: log purging, compaction, and the watch over the free space.
+    /// Starts what keeps the disks from filling up: log purging, compaction, and the watch over the free space and the store's size.
     pub fn start_space_management(&self, proposals: &Arc<Proposals>, transfer: &LeadershipTransfer) {
         let purger = LogPurger {
             raft: self.context.raft.clone(),
@@ -218,6 +225,8 @@ impl MemberBuilder {
             snapshots: self.snapshots.clone(),
         };
         self.tasks.spawn(|shutdown| disk_monitor.run(shutdown));
+        let size_monitor = SizeLimitMonitor { context: self.context.clone(), size_limit: self.size_limit.clone() };
+        self.tasks.spawn(|shutdown| size_monitor.run(shutdown));
         self.tasks.spawn(|shutdown| purger.run(shutdown));
         let compactor = HistoryCompactor {
             state_machine: self.context.state_machine.clone(),
@@ -290,6 +299,7 @@ impl MemberBuilder {
             folder: self.folder.clone(),
             corruption: self.corruption().clone(),
             disks: self.disks.clone(),
+            size_limit: self.size_limit.clone(),
             leadership: self.leadership.clone(),
             applied: self.applied.clone(),
         })
@@ -303,6 +313,7 @@ impl MemberBuilder {
             queues: queues.clone(),
             corruption: self.corruption().clone(),
             disks: self.disks.clone(),
+            size_limit: self.size_limit.clone(),
             counters: self.counters.clone(),
         })
     }

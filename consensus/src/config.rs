@@ -113,6 +113,8 @@ pub struct Limits {
     pub kept_entries: u64,
     /// How many bytes of such entries stay.
     pub kept_bytes: u64,
+    /// The size of the current keys and values at which writes that grow the store are refused. The lowest of all members applies.
+    pub store_bytes: Option<u64>,
 }
 
 impl Default for Limits {
@@ -128,6 +130,7 @@ impl Default for Limits {
             snapshot_bytes: 64 << 20,
             kept_entries: 10_000,
             kept_bytes: 64 << 20,
+            store_bytes: None,
         }
     }
 }

@@ -366,6 +366,11 @@ impl Drop for Consensus {
 #[async_trait]
 impl Store for Consensus {
     async fn transact(&self, transaction: Transaction) -> Result<TransactionResult, StoreError> {
+        self.requests.size_limit.check(&transaction)?;
+        self.transact_exempt_from_limit(transaction).await
+    }
+
+    async fn transact_exempt_from_limit(&self, transaction: Transaction) -> Result<TransactionResult, StoreError> {
         if transaction.is_read_only() {
             self.read_barrier().await?;
             return self.read_state(move |state_machine| state_machine.read_transaction(&transaction)).await;
@@ -434,6 +439,7 @@ fn unexpected(reply: &CommandReply) -> StoreError {
 #[async_trait]
 impl Leases for Consensus {
     async fn grant_lease(&self, id: LeaseId, ttl_seconds: u64) -> Result<Lease, StoreError> {
+        self.requests.size_limit.check_new_lease()?;
         match self.requests.proposals.propose(&Command::LeaseGrant { id, ttl_seconds, now_ms: self.now_ms() }).await? {
             CommandReply::LeaseGranted(lease) => Ok(lease),
             other => Err(unexpected(&other)),

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 
 use crate::{
     context::MemberContext,
-    health::{corruption::alarm::CorruptionRecord, disk_space::DiskSpace},
+    health::{corruption::alarm::CorruptionRecord, disk_space::DiskSpace, size_limit::SizeLimit},
     leadership::{Leadership, Role},
     raft::applied::Applied,
     requests::proposals::ProposalQueues,
@@ -43,6 +43,7 @@ pub struct MemberMetrics {
     pub queues: ProposalQueues,
     pub corruption: Arc<CorruptionRecord>,
     pub disks: Arc<DiskSpace>,
+    pub size_limit: Arc<SizeLimit>,
     pub counters: MemberCounters,
 }
 
@@ -76,7 +77,7 @@ impl Collector for GroupCollector {
         let pending = member.queues.own.waiting() + member.queues.leader.waiting();
         let size = signed(member.context.state_machine.size_bytes());
         let compacted = signed(member.context.state_machine.compacted_revision().0);
-        let gauges = [
+        let mut gauges = vec![
             ("etcd_server_has_leader", "Whether or not a leader exists.", i64::from(leadership.leader.is_some())),
             ("etcd_server_is_leader", "Whether or not this member is a leader.", i64::from(leadership.role == Role::Leader)),
             ("etcd_server_is_learner", "Whether or not this member is a learner.", i64::from(leadership.role == Role::Learner)),
@@ -105,6 +106,16 @@ impl Collector for GroupCollector {
                 i64::from(member.disks.space() as u8),
             ),
         ];
+        if let Some(bytes) = member.context.state_machine.data_bytes() {
+            gauges.push(("trireme_store_size_bytes", "The size of the current keys and values.", signed(bytes)));
+        }
+        if let Some(bytes) = member.size_limit.limit_bytes() {
+            gauges.push((
+                "trireme_store_size_limit_bytes",
+                "The size at which writes that grow the store are refused.",
+                signed(bytes),
+            ));
+        }
         for (name, help, value) in gauges {
             let gauge = ConstGauge::new(value);
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;

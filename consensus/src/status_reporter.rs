@@ -9,7 +9,7 @@ use trireme_storage::engine::Space;
 
 use crate::{
     context::MemberContext,
-    health::{corruption::alarm::CorruptionRecord, disk_space::DiskSpace},
+    health::{corruption::alarm::CorruptionRecord, disk_space::DiskSpace, size_limit::SizeLimit},
     leadership::Leadership,
     member::Member,
     membership::folder::FolderRecord,
@@ -25,6 +25,7 @@ pub struct StatusReporter {
     pub folder: Arc<FolderRecord>,
     pub corruption: Arc<CorruptionRecord>,
     pub disks: Arc<DiskSpace>,
+    pub size_limit: Arc<SizeLimit>,
     pub leadership: watch::Receiver<Leadership>,
     pub applied: watch::Receiver<Applied>,
 }
@@ -74,6 +75,8 @@ impl StatusReporter {
             diverged: self.corruption.divergence().is_some(),
             no_space: space != Space::Enough,
             space,
+            own_size_limit_bytes: self.size_limit.own_limit_bytes(),
+            is_at_size_limit: self.size_limit.refusal().is_some(),
             folders: self.folder.ids(),
             initial_members: self.folder.initial_members.clone(),
         }

@@ -48,6 +48,17 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: This master's disk is full. Free some space.
+      - alert: TriremeStoreNearlyFull
+        expr: max by (instance) (trireme_store_size_bytes / trireme_store_size_limit_bytes) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The store has reached 80% of its size limit. Delete objects, or give the masters more memory.
+      - alert: TriremeStoreFull
+        expr: max by (instance) (trireme_store_size_bytes / trireme_store_size_limit_bytes) >= 1
+        labels: { severity: critical }
+        annotations:
+          summary: The store has reached its size limit and refuses new objects. Delete objects, or give the masters more memory.
       - alert: TriremeDiskSlow
         expr: histogram_quantile(0.99, max by (instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m]))) > 0.25
         for: 10m

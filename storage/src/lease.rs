@@ -47,6 +47,10 @@ fn deadline_ms(ttl_seconds: u64, now_ms: u64) -> u64 {
 }
 
 impl Leases {
+    pub fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
     /// Reads all leases. Rows of keys come before the rows of leases, because `k` is less than `l`.
     pub fn load(view: &dyn View) -> Result<Self, EngineError> {
         let mut leases = Self::default();

@@ -58,6 +58,13 @@ pub enum StoreError {
     /// Too many bytes of writes wait on this member. Nothing was changed.
     #[error("too many writes wait on this member; try again later")]
     Busy,
+    /// The write would grow a store that has reached its size limit. Nothing was changed.
+    #[error(
+        "the store has reached its size limit ({} of {} MiB); delete objects, or give the masters more memory or a higher --store-size-limit",
+        size_bytes >> 20,
+        limit_bytes >> 20
+    )]
+    SizeLimit { size_bytes: u64, limit_bytes: u64 },
 }
 
 impl From<EngineError> for StoreError {
@@ -75,6 +82,12 @@ pub trait Store: Send + Sync + 'static {
     /// Runs a transaction. `Ok` means that it is durable on a majority and applied on this member. Transactions that only read
     /// are linearizable, too.
     async fn transact(&self, transaction: Transaction) -> Result<TransactionResult, StoreError>;
+
+    /// As [`Store::transact`], but never refused with [`StoreError::SizeLimit`]. For the writes that keep a full cluster running and
+    /// let an administrator repair it. Clients must not be able to grow the store much with them.
+    async fn transact_exempt_from_limit(&self, transaction: Transaction) -> Result<TransactionResult, StoreError> {
+        self.transact(transaction).await
+    }
 
     /// Waits until this member has applied every write that any member acknowledged before the call. Returns this member's
     /// revision. A local read after it is linearizable.

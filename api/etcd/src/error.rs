@@ -168,7 +168,8 @@ impl From<StoreError> for EtcdError {
         match error {
             StoreError::Compacted { .. } => Self::Compacted,
             StoreError::FutureRevision { .. } => Self::FutureRevision,
-            StoreError::NoSpace => Self::NoSpace,
+            // Clients recognize this error by its exact text, so the remedy is in the log of the master.
+            StoreError::NoSpace | StoreError::SizeLimit { .. } => Self::NoSpace,
             StoreError::Busy => Self::TooManyRequests,
             StoreError::LeaseNotFound(_) => Self::LeaseNotFound,
             StoreError::LeaseExists(_) => Self::LeaseExists,
@@ -242,6 +243,11 @@ mod tests {
             (StoreError::KeyNotFound, Code::InvalidArgument, "etcdserver: key not found"),
             (StoreError::DuplicateKey, Code::InvalidArgument, "etcdserver: duplicate key given in txn request"),
             (StoreError::NoSpace, Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded"),
+            (
+                StoreError::SizeLimit { size_bytes: 2, limit_bytes: 1 },
+                Code::ResourceExhausted,
+                "etcdserver: mvcc: database space exceeded",
+            ),
             (StoreError::Busy, Code::ResourceExhausted, "etcdserver: too many requests"),
             (StoreError::Diverged("x".into()), Code::DataLoss, "etcdserver: corrupt cluster"),
             (StoreError::Unavailable("x".into()), Code::Unavailable, "etcdserver: no leader"),

@@ -1,5 +1,6 @@
-//! What can go wrong with one member: corrupt data, a full disk, heartbeats without an answer.
+//! What can go wrong with one member: corrupt data, a full disk or store, heartbeats without an answer.
 
 pub mod corruption;
 pub mod disk_space;
+pub mod size_limit;
 pub mod unanswered_heartbeats;

@@ -4,3 +4,4 @@ pub mod content;
 pub mod disk_space;
 pub mod hashes;
 pub mod isolation;
+pub mod size_limit;

@@ -51,6 +51,12 @@ pub struct MemberStatus {
     /// The space on the member's disks.
     #[serde(skip)]
     pub space: Space,
+    /// The size limit that the member is configured with. Members of older releases have none.
+    #[serde(skip)]
+    pub own_size_limit_bytes: Option<u64>,
+    /// Whether the member refuses writes that grow the store.
+    #[serde(skip)]
+    pub is_at_size_limit: bool,
     /// The data folders by which the members of a new group know each other.
     #[serde(skip)]
     pub folders: FolderIds,
@@ -112,6 +118,8 @@ impl From<&MemberStatus> for proto::StatusResponse {
             corrupt: status.corrupt.clone().unwrap_or_default(),
             diverged: status.diverged,
             space: u32::from(status.space as u8),
+            own_size_limit_bytes: status.own_size_limit_bytes,
+            is_at_size_limit: status.is_at_size_limit,
             initial_members: status.initial_members.clone(),
             folder_id: status.folders.own,
             known_folders: known.map(|(id, folder)| proto::KnownFolder { node_id: id.0, folder_id: *folder }).collect(),
@@ -146,6 +154,8 @@ impl From<proto::StatusResponse> for MemberStatus {
             corrupt: Some(response.corrupt).filter(|reason| !reason.is_empty()),
             diverged: response.diverged,
             space: Space::from_level(u8::try_from(response.space).unwrap_or(u8::MAX)),
+            own_size_limit_bytes: response.own_size_limit_bytes,
+            is_at_size_limit: response.is_at_size_limit,
             initial_members: response.initial_members,
             folders: FolderIds {
                 own: response.folder_id,

@@ -18,5 +18,6 @@ mod power_cut;
 mod released;
 mod restart;
 mod restore;
+mod size_limit;
 mod stale_reads;
 mod upgrade;

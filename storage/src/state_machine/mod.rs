@@ -5,6 +5,7 @@
 
 pub mod install;
 mod read;
+pub mod size;
 pub mod watch;
 
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
+use self::size::DataSize;
 use crate::{
     command::{ApplyBatch, CommandResult},
     content::Content,
@@ -57,6 +59,7 @@ struct Published {
     applied: Option<Bytes>,
     leases: Leases,
     hashes: HashHistory,
+    size: DataSize,
 }
 
 /// The revision and the checksums of a state, all of the same moment. Members compare them.
@@ -93,7 +96,7 @@ fn load(view: &dyn View) -> Result<Published, EngineError> {
     let head = Head::load(view)?;
     let applied = view.get(Keyspace::Meta, APPLIED_KEY)?;
     let leases = Leases::load(view)?;
-    Ok(Published { head, applied, leases, hashes: HashHistory::starting_at(head.revision, head.hash) })
+    Ok(Published { head, applied, leases, hashes: HashHistory::starting_at(head.revision, head.hash), size: DataSize::default() })
 }
 
 impl StateMachine {
@@ -236,6 +239,7 @@ impl StateMachine {
             published.head = batch.head;
             published.applied = Some(batch.applied);
             published.leases = batch.leases;
+            published.size.record(&batch.events);
             batch.hashes.into_iter().for_each(|(revision, hash)| published.hashes.push(revision, hash));
             compacted
         };

@@ -36,6 +36,7 @@ mod rollout;
 mod scheduler_profiles;
 mod service_accounts;
 mod signing_requests;
+mod size_limit;
 mod snapshot;
 mod streams;
 mod traffic;

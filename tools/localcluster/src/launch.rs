@@ -15,8 +15,10 @@ use tokio::process::Child;
 use crate::{namespaces, spec::ClusterSpec};
 
 /// Settings that the processes of a local cluster inherit from `trireme up`. Their flags set everything else.
-const INHERITED_SETTINGS: [&str; 10] = [
+const INHERITED_SETTINGS: [&str; 12] = [
     "TRIREME_CONSOLE_BUNDLE",
+    "TRIREME_EVENT_TTL",
+    "TRIREME_STORE_SIZE_LIMIT",
     "TRIREME_LOG_FORMAT",
     "TRIREME_LOG_LEVEL",
     "TRIREME_TRACING_ENDPOINT",

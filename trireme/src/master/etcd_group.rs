@@ -178,7 +178,8 @@ impl Group for EtcdGroup {
         let members = self.consensus.status().members;
         let statuses = self.fetch_statuses(&members).await;
         let raised = statuses.iter().flat_map(|status| {
-            let kinds = [(status.no_space, AlarmKind::NoSpace), (status.corrupt.is_some(), AlarmKind::Corrupt)];
+            let is_full = status.no_space || status.is_at_size_limit;
+            let kinds = [(is_full, AlarmKind::NoSpace), (status.corrupt.is_some(), AlarmKind::Corrupt)];
             kinds.into_iter().filter(|(is_raised, _)| *is_raised).map(|(_, kind)| Alarm { member_id: status.member_id.0, kind })
         });
         raised.collect()

@@ -55,7 +55,7 @@ async fn renew<S: Store + Leases>(store: &S, address: SocketAddr, id: LeaseId) -
         lease: PutLease::Set(id),
         return_previous: false,
     };
-    store.transact(Transaction { success: vec![put], ..Transaction::default() }).await.map(|_| ())
+    store.transact_exempt_from_limit(Transaction { success: vec![put], ..Transaction::default() }).await.map(|_| ())
 }
 
 /// The addresses in the list, as this member knows them.

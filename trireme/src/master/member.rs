@@ -26,7 +26,7 @@ use trireme_transport::certificates::create_private_folder;
 use uuid::Uuid;
 
 use super::member_marker::MemberMarker;
-use crate::settings::MasterSettings;
+use crate::settings::{MasterSettings, store_size};
 
 /// How often a full disk is checked for space while the store waits to be opened.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -117,6 +117,7 @@ fn limits(settings: &MasterSettings) -> Limits {
     Limits {
         snapshot_entries: settings.snapshot_entries.unwrap_or(default.snapshot_entries),
         kept_entries: settings.kept_entries.unwrap_or(default.kept_entries),
+        store_bytes: store_size::limit_bytes(settings.store_size_limit),
         ..default
     }
 }

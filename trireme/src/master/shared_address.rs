@@ -171,6 +171,6 @@ async fn read(store: &Consensus) -> Result<Claim> {
 /// Does nothing if another master was faster.
 async fn replace(store: &Consensus, claim: Claim, operation: Operation) -> Result<()> {
     let compares = vec![Compare::mod_revision(KEY, claim.revision)];
-    store.transact(Transaction { compares, success: vec![operation], ..Transaction::default() }).await?;
+    store.transact_exempt_from_limit(Transaction { compares, success: vec![operation], ..Transaction::default() }).await?;
     Ok(())
 }

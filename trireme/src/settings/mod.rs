@@ -8,6 +8,7 @@ pub mod file;
 pub mod path_flag;
 pub mod security;
 pub mod snapshots;
+pub mod store_size;
 pub mod tokens;
 
 use std::{
@@ -37,7 +38,7 @@ use trireme_primitives::{
 };
 use trireme_scheduler::SchedulerConfig;
 
-use self::{eviction::EvictionSettings, security::SecuritySettings, snapshots::SnapshotSettings};
+use self::{eviction::EvictionSettings, security::SecuritySettings, snapshots::SnapshotSettings, store_size::StoreSizeLimit};
 use crate::parts::Part;
 
 /// The settings of `trireme master`.
@@ -105,6 +106,10 @@ pub struct MasterSettings {
     #[arg(long, env = "TRIREME_HISTORY_SECONDS", value_name = "SECONDS", default_value_t = 300,
           value_parser = clap::value_parser!(u64).range(..=MAX_DURATION_SECONDS))]
     pub history_seconds: u64,
+    /// The size of all objects at which writes that grow the store are refused, as in `2Gi`. The lowest limit of all masters applies
+    /// [default: a fifth of the memory that this master may use].
+    #[arg(long, env = "TRIREME_STORE_SIZE_LIMIT", value_name = "SIZE")]
+    pub store_size_limit: Option<StoreSizeLimit>,
     /// How long a node may send no heartbeat before it counts as not ready, in seconds. Three times as long while the heartbeats
     /// of many nodes come late.
     #[arg(long, env = "TRIREME_NODE_GRACE_SECONDS", value_name = "SECONDS", default_value_t = 40,

@@ -20,7 +20,7 @@ pub fn status_of(error: &StoreError) -> Status {
             Status::timeout(format!("The request did not complete in time; it may or may not have been carried out: {error}"))
         }
         StoreError::Busy => Status::too_many_requests(error.to_string(), 1),
-        StoreError::NoSpace => Status::no_space(error.to_string()),
+        StoreError::NoSpace | StoreError::SizeLimit { .. } => Status::no_space(error.to_string()),
         StoreError::InvalidTransaction(_)
         | StoreError::LeaseNotFound(_)
         | StoreError::LeaseExists(_)

@@ -9,7 +9,8 @@ pub mod phases;
 mod plan;
 mod queues;
 mod quota_turn;
-mod revisions;
+pub mod revisions;
+mod size_limit;
 mod turns;
 mod writer;
 
@@ -234,7 +235,13 @@ impl<'a> Write<'a> {
             drop(basis);
             let mut transaction = planned.transaction(&key, seen, self.context);
             transaction.success = revisions::separate(objects.caches(), transaction.success);
-            let result = objects.store().transact(transaction).await.map_err(|error| status_of(&error))?;
+            let store = objects.store();
+            let writing = if planned.is_exempt_from_limit {
+                store.transact_exempt_from_limit(transaction)
+            } else {
+                store.transact(transaction)
+            };
+            let result = writing.await.map_err(|error| status_of(&error))?;
             if result.succeeded {
                 turns.end().await;
                 return planned.into_outcome(&target.resource, result.revision);
@@ -301,6 +308,8 @@ struct EncodedPlan {
     converted: Option<Bytes>,
     /// Whether nothing needs to be written.
     is_unchanged: bool,
+    /// Whether it is written even when the store has reached its size limit.
+    is_exempt_from_limit: bool,
     extras: TransactionExtras,
     warnings: Vec<String>,
 }
@@ -313,6 +322,7 @@ impl EncodedPlan {
         kind: WriteKind,
         context: &RequestContext,
     ) -> Result<Self, Status> {
+        let exempt_growth_bytes = size_limit::exempt_growth_bytes(context, resource, kind, &change, current);
         let (effect, object) = match change {
             Change::Remove(object) => (Effect::Removed, object),
             Change::Put(object) => (if current.is_some() { Effect::Updated } else { Effect::Created }, object),
@@ -330,7 +340,8 @@ impl EncodedPlan {
             return Err(Status::too_large(format!("Request entity too large: limit of an object is {limit}")));
         }
         let is_unchanged = effect == Effect::Updated && stored == before && extras.operations.is_empty();
-        Ok(Self { effect, stored, converted: None, is_unchanged, extras, warnings })
+        let is_exempt_from_limit = exempt_growth_bytes.is_some_and(|bytes| stored.len().saturating_sub(before.len()) <= bytes);
+        Ok(Self { effect, stored, converted: None, is_unchanged, is_exempt_from_limit, extras, warnings })
     }
 
     /// Writes the object if it still has the revision `seen`, and reads it otherwise.

@@ -42,6 +42,7 @@ mod service_accounts;
 mod service_addresses;
 mod services;
 mod signing_requests;
+mod size_limit;
 mod small_writes;
 mod stolen_node;
 mod storage_protection;

@@ -45,7 +45,7 @@ impl Record {
         let key = key(&self.machine.name);
         let compares = vec![Compare::mod_revision(key.clone(), self.revision)];
         let transaction = Transaction { compares, success: vec![Operation::put(key, value)], ..Transaction::default() };
-        Ok(store.transact(transaction).await?.succeeded)
+        Ok(store.transact_exempt_from_limit(transaction).await?.succeeded)
     }
 }
 

@@ -175,7 +175,7 @@ impl Access {
     }
 
     async fn change_logins(&self, transaction: Transaction) -> Result<bool, Status> {
-        Ok(self.objects.store().transact(transaction).await.map_err(|error| status_of(&error))?.succeeded)
+        Ok(self.objects.store().transact_exempt_from_limit(transaction).await.map_err(|error| status_of(&error))?.succeeded)
     }
 }
 

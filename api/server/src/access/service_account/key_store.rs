@@ -115,7 +115,7 @@ impl Access {
             success.push(Operation::delete(obsolete.store_key()));
         }
         let transaction = Transaction { compares, success, ..Transaction::default() };
-        let result = self.objects.store().transact(transaction).await.map_err(|error| status_of(&error))?;
+        let result = self.objects.store().transact_exempt_from_limit(transaction).await.map_err(|error| status_of(&error))?;
         // The next read is from this member's own state.
         self.objects.catch_up().await?;
         Ok(result.succeeded)

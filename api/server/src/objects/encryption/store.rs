@@ -92,6 +92,13 @@ impl EncryptedStore {
             OperationResult::Transaction(nested) => self.decrypt_result(nested),
         })
     }
+
+    fn encrypted(&self, mut transaction: Transaction) -> Result<Transaction, StoreError> {
+        self.check_not_stalled()?;
+        encrypt(&self.encryption.providers.get(), &mut transaction)
+            .ok_or_else(|| StoreError::Unavailable("failed to encrypt an object".to_owned()))?;
+        Ok(transaction)
+    }
 }
 
 fn encrypt(providers: &Providers, transaction: &mut Transaction) -> Option<()> {
@@ -116,11 +123,14 @@ fn encrypt(providers: &Providers, transaction: &mut Transaction) -> Option<()> {
 
 #[async_trait]
 impl Store for EncryptedStore {
-    async fn transact(&self, mut transaction: Transaction) -> Result<TransactionResult, StoreError> {
-        self.check_not_stalled()?;
-        encrypt(&self.encryption.providers.get(), &mut transaction)
-            .ok_or_else(|| StoreError::Unavailable("failed to encrypt an object".to_owned()))?;
-        let mut result = self.inner.transact(transaction).await?;
+    async fn transact(&self, transaction: Transaction) -> Result<TransactionResult, StoreError> {
+        let mut result = self.inner.transact(self.encrypted(transaction)?).await?;
+        self.decrypt_result(&mut result)?;
+        Ok(result)
+    }
+
+    async fn transact_exempt_from_limit(&self, transaction: Transaction) -> Result<TransactionResult, StoreError> {
+        let mut result = self.inner.transact_exempt_from_limit(self.encrypted(transaction)?).await?;
         self.decrypt_result(&mut result)?;
         Ok(result)
     }

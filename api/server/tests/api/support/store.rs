@@ -35,6 +35,10 @@ pub struct MemberStore {
     pub barriers: AtomicU64,
     /// How many rows have been read.
     pub rows_read: AtomicU64,
+    /// Visits of ranges wait while this is set.
+    pub holds_visits: AtomicBool,
+    /// Whether it refuses every transaction that is not exempt from the size limit.
+    pub is_full: AtomicBool,
 }
 
 impl MemberStore {
@@ -48,6 +52,8 @@ impl MemberStore {
             transactions: AtomicU64::new(0),
             barriers: AtomicU64::new(0),
             rows_read: AtomicU64::new(0),
+            holds_visits: AtomicBool::new(false),
+            is_full: AtomicBool::new(false),
         })
     }
 }
@@ -72,6 +78,13 @@ impl Watch for DelayedWatch {
 #[async_trait]
 impl Store for MemberStore {
     async fn transact(&self, transaction: Transaction) -> Result<TransactionResult, StoreError> {
+        if self.is_full.load(Ordering::Relaxed) {
+            return Err(StoreError::SizeLimit { size_bytes: 3 << 20, limit_bytes: 2 << 20 });
+        }
+        self.transact_exempt_from_limit(transaction).await
+    }
+
+    async fn transact_exempt_from_limit(&self, transaction: Transaction) -> Result<TransactionResult, StoreError> {
         self.transactions.fetch_add(1, Ordering::Relaxed);
         if !self.write_delay.is_zero() {
             tokio::time::sleep(self.write_delay).await;
@@ -98,6 +111,10 @@ impl Store for MemberStore {
     }
 
     fn visit(&self, range: &KeyRange, revision: Option<Revision>, visitor: &mut RowVisitor<'_>) -> Result<Revision, StoreError> {
+        // The limit lets a test end that fails before it clears the flag.
+        for _ in (0..30_000).take_while(|_| self.holds_visits.load(Ordering::Relaxed)) {
+            std::thread::sleep(Duration::from_millis(1));
+        }
         let mut counting = |row: Row<'_>| -> ControlFlow<()> {
             self.rows_read.fetch_add(1, Ordering::Relaxed);
             visitor(row)
