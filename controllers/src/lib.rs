@@ -39,7 +39,6 @@ pub mod endpoint_slice;
 pub mod endpoint_slice_mirroring;
 pub mod endpoints;
 pub mod ephemeral_volume;
-pub mod event_ttl;
 pub mod external_dns;
 pub mod garbage_collector;
 pub mod gateway;
@@ -130,7 +129,6 @@ const CONTROLLERS: &[ControllerEntry] = &[
     },
     ControllerEntry { name: endpoints::NAME, account: "endpoint-controller", start: endpoints::start },
     ControllerEntry { name: ephemeral_volume::NAME, account: "ephemeral-volume-controller", start: ephemeral_volume::start },
-    ControllerEntry { name: event_ttl::NAME, account: "event-ttl", start: event_ttl::start },
     ControllerEntry { name: garbage_collector::NAME, account: "generic-garbage-collector", start: garbage_collector::start },
     ControllerEntry { name: job::NAME, account: "job-controller", start: job::start },
     ControllerEntry { name: cron_job::NAME, account: "cronjob-controller", start: cron_job::start },

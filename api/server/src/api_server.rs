@@ -69,6 +69,7 @@ pub struct ApiServer {
 /// The fields of [`ApiServerConfig`] that belong to no part.
 pub(crate) struct Settings {
     pub service_cidrs: ServiceCidrs,
+    pub event_ttl: Duration,
     pub bookmark_period: Duration,
     pub connection_age: Duration,
     pub components: Vec<&'static str>,
@@ -164,6 +165,7 @@ impl ApiServer {
             revoked_nodes: RevokedNodes::default(),
             settings: Settings {
                 service_cidrs: config.service_cidrs,
+                event_ttl: config.event_ttl,
                 bookmark_period: config.bookmark_period,
                 connection_age: config.connection_age,
                 components: config.components,

@@ -30,6 +30,8 @@ pub struct ApiServerConfig {
     pub random_seed: [u8; 32],
     /// How many events each resource keeps for watches that resume.
     pub watch_history: usize,
+    /// How long an Event is kept after it was last written.
+    pub event_ttl: Duration,
     /// How often a watcher gets a bookmark if it allows them. Kubernetes sends one every minute.
     pub bookmark_period: Duration,
     /// A connection accepts no new requests after one to two times this duration. Clients then reconnect, and spread over all

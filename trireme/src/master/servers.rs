@@ -52,18 +52,24 @@ const CONSOLE_MASTERS_INTERVAL: Duration = Duration::from_secs(1);
 pub struct ServersConfig {
     advertise_api: SocketAddr,
     cluster_id: String,
-    service_cidrs: ServiceCidrs,
-    pod_cidrs: Vec<IpCidr>,
-    served: (RuntimeConfig, FeatureGates),
-    components: Vec<&'static str>,
-    node_client: NodeClientConfig,
-    security: SecurityConfig,
+    api_settings: ApiSettings,
     api_tls: Arc<ServerConfig>,
     etcd_tls: Arc<ServerConfig>,
     /// The name of this master, unless it has no console.
     console_name: Option<String>,
     /// With `--managed`: this master, and the API of its machine.
     managed: Option<(Master, Router)>,
+}
+
+/// The part of [`ApiServerConfig`] that comes from the settings.
+struct ApiSettings {
+    service_cidrs: ServiceCidrs,
+    pod_cidrs: Vec<IpCidr>,
+    served: (RuntimeConfig, FeatureGates),
+    components: Vec<&'static str>,
+    node_client: NodeClientConfig,
+    security: SecurityConfig,
+    event_ttl: Duration,
 }
 
 impl ServersConfig {
@@ -85,12 +91,15 @@ impl ServersConfig {
             console_name: is_enabled(&settings.disable, CONSOLE).then(|| settings.name.clone()),
             advertise_api: settings.advertise_api,
             cluster_id: settings.cluster_id.clone(),
-            service_cidrs,
-            served: parse_api_switches(&settings.api_switches)?,
-            components: ["controller-manager", "etcd-0"].into_iter().chain(scheduler).collect(),
-            pod_cidrs: settings.pod_cidrs()?,
-            node_client: NodeClientConfig { tls: certificates.node_client_tls()?, reach },
-            security,
+            api_settings: ApiSettings {
+                service_cidrs,
+                served: parse_api_switches(&settings.api_switches)?,
+                components: ["controller-manager", "etcd-0"].into_iter().chain(scheduler).collect(),
+                pod_cidrs: settings.pod_cidrs()?,
+                node_client: NodeClientConfig { tls: certificates.node_client_tls()?, reach },
+                security,
+                event_ttl: settings.event_ttl.unsigned_abs(),
+            },
             api_tls: certificates.server_tls(ClientCertificates::Optional)?,
             etcd_tls: certificates.server_tls(ClientCertificates::Required)?,
         })
@@ -117,20 +126,7 @@ impl Servers {
         consensus: &Arc<Consensus>,
         threads: &MasterThreads,
     ) -> Self {
-        let ServersConfig {
-            advertise_api,
-            cluster_id,
-            service_cidrs,
-            pod_cidrs,
-            served,
-            components,
-            node_client,
-            security,
-            api_tls,
-            etcd_tls,
-            console_name,
-            managed,
-        } = config;
+        let ServersConfig { advertise_api, cluster_id, api_settings, api_tls, etcd_tls, console_name, managed } = config;
         let mut routes = status_route(consensus.clone(), advertise_api);
         if let Some((own, of_machine)) = managed {
             let joining = JoinServer { consensus: consensus.clone(), cluster_id: cluster_id.clone(), own };
@@ -138,8 +134,7 @@ impl Servers {
         }
         let console = console_name.map(|name| Arc::new(MasterConsole::new(&name, consensus.clone(), Arc::new(SystemClock))));
         let added = (routes, console.clone());
-        let api_server =
-            create_api_server(consensus, added, (service_cidrs, pod_cidrs), served, components, node_client, security);
+        let api_server = create_api_server(consensus, added, api_settings);
         let tasks = TaskTracker::new();
         let shutdown = CancellationToken::new();
         let background = tasks.spawn(api_server.clone().run(threads.watch_cache.handle().clone(), shutdown.clone()));
@@ -254,12 +249,10 @@ async fn run_console(console: Arc<MasterConsole>, api_server: Arc<ApiServer>, co
 fn create_api_server(
     consensus: &Arc<Consensus>,
     (extra, console): (Router, Option<Arc<MasterConsole>>),
-    (service_cidrs, pod_cidrs): (ServiceCidrs, Vec<IpCidr>),
-    (runtime_config, feature_gates): (RuntimeConfig, FeatureGates),
-    components: Vec<&'static str>,
-    node_client: NodeClientConfig,
-    security: SecurityConfig,
+    settings: ApiSettings,
 ) -> Arc<ApiServer> {
+    let ApiSettings { service_cidrs, pod_cidrs, served, components, node_client, security, event_ttl } = settings;
+    let (runtime_config, feature_gates) = served;
     let api_server = ApiServer::new(ApiServerConfig {
         store: consensus.clone(),
         runtime_config,
@@ -278,6 +271,7 @@ fn create_api_server(
         },
         random_seed: random_seed(),
         watch_history: WATCH_HISTORY_EVENTS,
+        event_ttl,
         bookmark_period: BOOKMARK_INTERVAL,
         connection_age: MIN_CONNECTION_AGE,
         extra,

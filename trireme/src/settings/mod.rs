@@ -110,6 +110,9 @@ pub struct MasterSettings {
     /// [default: a fifth of the memory that this master may use].
     #[arg(long, env = "TRIREME_STORE_SIZE_LIMIT", value_name = "SIZE")]
     pub store_size_limit: Option<StoreSizeLimit>,
+    /// How long an Event is kept after it was last written. The same on every master.
+    #[arg(long, env = "TRIREME_EVENT_TTL", value_name = "DURATION", default_value = "1h", value_parser = duration_flag::parse_positive)]
+    pub event_ttl: SignedDuration,
     /// How long a node may send no heartbeat before it counts as not ready, in seconds. Three times as long while the heartbeats
     /// of many nodes come late.
     #[arg(long, env = "TRIREME_NODE_GRACE_SECONDS", value_name = "SECONDS", default_value_t = 40,

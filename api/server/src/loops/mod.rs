@@ -5,6 +5,7 @@ mod api_objects;
 mod changes;
 mod definitions;
 mod edits;
+mod event_ttl;
 mod pod_group_protection;
 mod quota_status;
 pub mod signer;
@@ -24,10 +25,11 @@ use crate::{ApiServer, caller::context::RequestContext};
 type Start = for<'a> fn(&'a Arc<ApiServer>, &'a RequestContext) -> BoxFuture<'a, ()>;
 
 /// What the leader runs, under the names that `--disable` takes. They are Kubernetes' own where it has the loop as a controller.
-const LEADER_LOOPS: [(&str, Start); 8] = [
+const LEADER_LOOPS: [(&str, Start); 9] = [
     ("api-object-controller", |server, context| api_objects::run(server, context).boxed()),
     ("apiservice-status-controller", |server, context| statuses::of_api_services(server, context).boxed()),
     ("customresourcedefinition-controller", |server, context| definitions::run(server, context).boxed()),
+    ("event-ttl", |server, context| event_ttl::run(server, context).boxed()),
     ("flowschema-status-controller", |server, context| statuses::of_flow_schemas(server, context).boxed()),
     ("podgroup-protection-controller", |server, context| pod_group_protection::run(server, context).boxed()),
     ("resourcequota-controller", |server, context| quota_status::run(server, context).boxed()),

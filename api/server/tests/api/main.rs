@@ -16,6 +16,7 @@ mod discovery;
 mod drivers;
 mod dry_run;
 mod encryption;
+mod event_ttl;
 mod every_kind;
 mod evictions;
 mod fairness;

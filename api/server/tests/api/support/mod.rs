@@ -174,6 +174,7 @@ impl TestServer {
             },
             random_seed: [7; 32],
             watch_history: 1000,
+            event_ttl: Duration::from_secs(3600),
             bookmark_period: Duration::from_secs(60),
             connection_age: CONNECTION_AGE,
             extra: axum::Router::new(),
