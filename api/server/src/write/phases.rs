@@ -71,7 +71,9 @@ pub async fn plan_update_with_owners(write: &Write<'_>, mut new: Value, current:
     if completes_deletion(&write.target.resource, &draft.object) {
         write.admission().dynamic().review(&write.request(), &mut draft).await?;
         // The old object has the allocated values. Those in the update may be false.
-        let extras = write.admission().release(&write.request(), old).await?;
+        let mut extras = write.admission().release(&write.request(), old).await?;
+        // They make the write fail if it was admitted without a webhook or a policy that this master has not seen yet.
+        extras.compares.append(&mut draft.extras.compares);
         return Ok(Plan { change: Change::Remove(draft.object), extras, warnings: draft.warnings });
     }
     write.admission().finish(&write.request(), &mut draft).await?;

@@ -24,6 +24,21 @@ async fn a_master_whose_caches_are_behind_does_not_skip_a_new_webhook() {
 }
 
 #[tokio::test]
+async fn removing_the_last_finalizer_does_not_skip_a_new_webhook() {
+    let first = TestServer::start().await;
+    let webhook = Webhook::start().await;
+    let store = MemberStore::new(first.store.clone(), Duration::ZERO);
+    let late = TestServer::with_wrapper(first.store.clone(), store.clone()).await;
+    let path = format!("{MAPS}/a");
+    late.post(MAPS, &json!({ "metadata": { "name": "a", "finalizers": ["example.com/keep"] } })).await;
+    late.delete(&path).await;
+    assert!(late.get(&path).await.json().has("metadata.deletionTimestamp"));
+    *store.watch_delay.lock() = Duration::from_millis(300);
+    register(&first, "validating", "configmaps", webhook.entry("a", "deny")).await;
+    assert_eq!(late.patch(&path, "merge", &json!({ "metadata": { "finalizers": null } })).await.code, 400);
+}
+
+#[tokio::test]
 async fn a_webhook_is_asked_once_for_each_create() {
     for (phase, path, codes) in
         [("mutating", "annotate/a", [201, 201]), ("mutating", "deny", [400, 400]), ("validating", "deny", [400, 400])]
