@@ -76,6 +76,11 @@ pub fn stream(pieces: impl Stream<Item = Bytes> + Send + 'static) -> ResponseBod
     StreamBody::new(pieces.map(|piece| Ok::<_, BodyError>(Frame::data(piece)))).boxed_unsync()
 }
 
+/// The same for a body that can fail. The client then sees a broken response, not a complete one.
+pub fn try_stream(pieces: impl Stream<Item = Result<Bytes, BodyError>> + Send + 'static) -> ResponseBody {
+    StreamBody::new(pieces.map(|piece| piece.map(Frame::data))).boxed_unsync()
+}
+
 /// Reads a request body. Waits before it reads more of a large one if too many large bodies are in memory.
 ///
 /// # Errors

@@ -13,14 +13,14 @@ use trireme_schema::{protobuf, types};
 use super::{
     answer::ListAnswer,
     body,
-    body::ResponseBody,
+    body::{BodyError, ResponseBody},
     negotiate::{Encoding, Form},
     pieces::Pieces,
     response_options::ResponseOptions,
     table,
 };
 use crate::{
-    limits::{caller_class::CallerClass, turns::next_round, work_pool::WorkPool},
+    limits::{caller_class::CallerClass, turns::next_round, unsent::Unsent, work_pool::WorkPool},
     objects::form,
 };
 
@@ -80,7 +80,8 @@ impl ListBody {
 
     /// A body that encodes the pieces on threads of the caller's class.
     pub fn into_body(self, pool: Arc<WorkPool>) -> ResponseBody {
-        body::stream(stream::unfold((self, pool), move |(mut list, pool)| async move {
+        body::try_stream(stream::try_unfold((Unsent::new(self), pool), move |(unsent, pool)| async move {
+            let mut list = unsent.take().ok_or_else(|| BodyError::new("the client has stopped reading the list"))?;
             let is_copied = list.options.accepted.form == Form::Full && list.compression.is_none();
             let (piece, list) = if is_copied {
                 if list.is_one_of_few() {
@@ -92,7 +93,8 @@ impl ListBody {
             } else {
                 pool.run(list.options.class, move || (list.next_piece(), list)).await
             };
-            piece.map(|piece| (piece, (list, pool)))
+            unsent.put_back(list);
+            Ok(piece.map(|piece| (piece, (unsent, pool))))
         }))
     }
 

@@ -8,6 +8,7 @@ pub mod sending;
 mod state;
 pub mod stream_limit;
 pub mod turns;
+pub mod unsent;
 pub mod work_pool;
 
 use std::sync::LazyLock;

@@ -116,6 +116,11 @@ impl Objects {
         self.caches.get(resource).ok_or_else(Status::unknown_path)
     }
 
+    /// The cache from which clients get objects. Waits while the objects of a changed CRD are read again.
+    pub async fn refreshed_cache(&self, resource: &Resource) -> Result<Arc<ResourceCache>, Status> {
+        self.caches.get_refreshed(resource).await.ok_or_else(Status::unknown_path)
+    }
+
     /// `None` if the resource is switched off.
     pub fn cache_of(&self, name: BuiltIn) -> Option<Arc<ResourceCache>> {
         self.caches.get(self.resource(name)?)

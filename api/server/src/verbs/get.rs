@@ -27,7 +27,8 @@ pub async fn get(server: &ApiServer, request: &ApiRequest) -> Result<Answer, Sta
             .await
             .map_err(|behind| too_large_resource_version(behind.requested, behind.current))?,
     }
-    let found = server.objects.cache(&request.resource)?.object(&keys::object_path(request.namespace.as_deref(), name));
+    let cache = server.objects.refreshed_cache(&request.resource).await?;
+    let found = cache.object(&keys::object_path(request.namespace.as_deref(), name));
     let mut object = found.ok_or_else(|| Status::not_found(&request.resource, name))?;
     if let Some(converter) = Converter::of(&server.conversions, &request.resource) {
         converter.replace(vec![&mut object]).await?;

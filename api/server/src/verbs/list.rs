@@ -50,7 +50,8 @@ pub async fn collect(
         }
         let Some(revision) = token.revision else {
             server.objects.catch_up().await?;
-            let snapshot = server.objects.cache(&request.resource)?.snapshot(server.objects.caches().applied());
+            let applied = server.objects.caches().applied();
+            let snapshot = server.objects.refreshed_cache(&request.resource).await?.snapshot(applied);
             return page_of(server, request, options, filter, &snapshot).await;
         };
         return page_at(server, request, options, filter, revision).await;
@@ -73,7 +74,7 @@ pub async fn collect(
             .map_err(|behind| too_large_resource_version(behind.requested, behind.current))?,
     }
     let applied = server.objects.caches().applied();
-    let cache = server.objects.cache(&request.resource)?;
+    let cache = server.objects.refreshed_cache(&request.resource).await?;
     let mut snapshot = cache.snapshot_for(&filter.before_conversion(&request.resource), applied);
     // A list of several pages pins its snapshot, which then must be complete.
     if options.limit.is_some_and(|limit| snapshot.objects.len() > limit) {
@@ -96,12 +97,11 @@ async fn page_at(
         .wait_for(revision)
         .await
         .map_err(|behind| too_large_resource_version(behind.requested, behind.current))?;
-    let snapshot = server.objects.cache(&request.resource)?.snapshot_at(server.objects.store(), revision).await.map_err(
-        |error| match error {
-            StoreError::Compacted { .. } => compacted_error(options.continue_token.as_ref()),
-            other => status_of(&other),
-        },
-    )?;
+    let cache = server.objects.refreshed_cache(&request.resource).await?;
+    let snapshot = cache.snapshot_at(server.objects.store(), revision).await.map_err(|error| match error {
+        StoreError::Compacted { .. } => compacted_error(options.continue_token.as_ref()),
+        other => status_of(&other),
+    })?;
     page_of(server, request, options, filter, &snapshot).await
 }
 

@@ -19,7 +19,7 @@ use crate::{
     caller::context::Origin,
     conversion::UnconvertedEvents,
     http::{answer::Answer, body, request::ApiRequest, table::IncludeObject, watch_frames::WatchFrames},
-    limits::{node_feeds::until_bookmarks, seats::give_up_seat_if_slow, stream_limit::StreamPermit},
+    limits::{node_feeds::until_bookmarks, seats::give_up_seat_if_slow, stream_limit::StreamPermit, unsent::Unsent},
     objects::{
         cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
         store_error::too_large_resource_version,
@@ -50,19 +50,22 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
     let permit = is_limited.then(|| server.limits.open_watch(&request.context.user.name)).transpose()?;
     let send_state = options.initial_events == Some(InitialEvents::Sent);
     let start = choose_start(server, &options, send_state).await?;
-    let cache = server.objects.cache(&request.resource)?;
+    let cache = server.objects.refreshed_cache(&request.resource).await?;
     if !request.resource.has_definition_of(cache.resource()) {
         // The definition has changed since the request began. The client watches again, as after any such change.
         return Ok(Answer::Stream { content_type, body: body::empty() });
     }
-    let mut initial = VecDeque::new();
+    let mut initial = None;
     let cache_filter = filter.before_conversion(&request.resource);
     let (subscription, from) = match start {
         Start::State => {
             let (snapshot, subscription) = cache.snapshot_and_subscribe(cache_filter, server.objects.caches().applied());
             if options.initial_events != Some(InitialEvents::Skipped) {
                 server.metrics.count_list(&filter);
-                initial = server.conversions.select(&request.resource, &snapshot, &filter, None, usize::MAX).await?.0.into();
+                let (objects, _) = server.conversions.select(&request.resource, &snapshot, &filter, None, usize::MAX).await?;
+                if send_state || !objects.is_empty() {
+                    initial = Some(Unsent::new(objects.into()));
+                }
             }
             (subscription, snapshot.revision)
         }
@@ -165,7 +168,7 @@ struct Session {
     server: Arc<ApiServer>,
     frames: WatchFrames,
     /// The initial objects that have not been sent yet.
-    initial: VecDeque<Arc<CachedObject>>,
+    initial: Option<Unsent<VecDeque<Arc<CachedObject>>>>,
     /// Whether a bookmark must follow the initial objects.
     needs_initial_bookmark: bool,
     subscription: Subscription,
@@ -190,7 +193,7 @@ impl Session {
                 None if !self.is_finished => {}
                 piece => return piece,
             }
-            if !self.initial.is_empty() || self.needs_initial_bookmark {
+            if self.initial.is_some() {
                 self.server.limits.work_pool().take_turn().await;
                 self.add_initial();
                 continue;
@@ -254,17 +257,25 @@ impl Session {
     }
 
     fn add_initial(&mut self) {
-        while self.has_room() {
-            let Some(object) = self.initial.pop_front() else {
-                self.initial = VecDeque::new();
-                if std::mem::take(&mut self.needs_initial_bookmark) {
-                    let annotations = json!({ "k8s.io/initial-events-end": "true" });
-                    self.frames
-                        .add_bookmark(json!({ "resourceVersion": self.sent_up_to.to_string(), "annotations": annotations }));
-                }
-                return;
-            };
+        let Some(initial) = self.initial.take() else { return };
+        let Some(mut objects) = initial.take() else {
+            // The client has only some of the objects, so it must not resume from the last of them.
+            return self.fail(&Status::expired("The client has stopped reading the initial events of the watch."));
+        };
+        while self.has_room()
+            && let Some(object) = objects.pop_front()
+        {
             self.add_object(ChangeKind::Added, &object);
+        }
+        if self.is_finished {
+            return;
+        }
+        if !objects.is_empty() {
+            initial.put_back(objects);
+            self.initial = Some(initial);
+        } else if self.needs_initial_bookmark {
+            let annotations = json!({ "k8s.io/initial-events-end": "true" });
+            self.frames.add_bookmark(json!({ "resourceVersion": self.sent_up_to.to_string(), "annotations": annotations }));
         }
     }
 

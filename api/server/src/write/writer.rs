@@ -73,7 +73,7 @@ impl Writer {
         let mut value = if let Some(converter) = Converter::of(&self.conversions, resource) {
             let cache = self.objects.cache(resource)?;
             let path = keys::object_path(target.namespace.as_deref(), &target.name);
-            let cached = cache.object(&path).filter(|cached| cached.revision == revision);
+            let cached = if cache.is_stale() { None } else { cache.object(&path).filter(|cached| cached.revision == revision) };
             let object = cached.or_else(|| cache.parse(&path, &stored, revision));
             let mut object = object.ok_or_else(|| Status::internal("the stored object cannot be decoded"))?;
             Box::pin(converter.replace(vec![&mut object])).await?;

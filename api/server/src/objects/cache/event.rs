@@ -78,9 +78,9 @@ impl CacheEvent {
         Self { revision, current, previous, deleted: OnceLock::new(), smallest_changed_outline: OnceLock::new() }
     }
 
-    /// Roughly how much memory the event needs. The object before the change is counted with the event before.
+    /// Roughly how much memory the event needs. Only the larger of its objects counts, because the events of one object share them.
     pub fn size_bytes(&self) -> usize {
-        self.current.as_ref().or(self.previous.as_ref()).map_or(0, |object| object.json.len()) + OVERHEAD_BYTES
+        self.current.iter().chain(&self.previous).map(|object| object.json.len()).max().unwrap_or(0) + OVERHEAD_BYTES
     }
 
     /// The type of the event for a watcher with this filter; `None` if the watcher gets no event.

@@ -6,14 +6,17 @@ use std::{
     time::Duration,
 };
 
-use tokio::sync::watch::Sender;
+use tokio::{sync::watch::Sender, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 use trireme_storage::{
     model::{Event, EventBatch, EventKind, Revision},
     store::{Store, StoreError},
 };
 
-use super::{Caches, DEFINITIONS, ObjectMap, ResourceCache, follower, resource::PathChange};
+use super::{
+    Caches, DEFINITIONS, ObjectMap, ResourceCache, budget, follower,
+    resource::{PathChange, size_bytes},
+};
 use crate::{
     limits::work_pool::{HEAVY_BYTES, run_blocking},
     objects::keys,
@@ -25,6 +28,11 @@ const STALLED_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Reading one event from history takes about as long as finding this many objects unchanged in a new fill.
 const OBJECTS_PER_EVENT: u64 = 10;
 const MIN_SKIPPED_REVISIONS: u64 = 10_000;
+/// How long the watchers of a changed or deleted CRD can still read the events that they have not received yet.
+const RETIRED_EVENTS_LIFETIME: Duration = Duration::from_secs(5);
+
+/// The tasks that read the objects of changed CRDs again.
+type Refreshes = JoinSet<Result<(), StoreError>>;
 
 /// The caches of a master that has just started are so far behind its store that filling them again is faster.
 struct FarBehind;
@@ -73,6 +81,8 @@ impl Caches {
         let mut watch = store.watch(at.next()).await?;
         // The caches may only be used once they hold everything that the store held when the watch started.
         let target = store.revision();
+        let mut refreshes = Refreshes::new();
+        let mut unchecked_bytes = 0;
         loop {
             if !self.is_filled() && self.applied() >= target {
                 is_stalled.send_replace(false);
@@ -82,7 +92,16 @@ impl Caches {
             if !self.has_caught_up.load(Ordering::Relaxed) && store.revision().0 > self.applied().0 + lag_limit {
                 return Ok(FarBehind);
             }
-            self.apply(store, watch.next().await?).await?;
+            let batch = tokio::select! {
+                biased;
+                error = first_error(&mut refreshes) => return Err(error),
+                batch = watch.next() => batch?,
+            };
+            unchecked_bytes += self.apply(store, batch, &mut refreshes).await?;
+            if unchecked_bytes > budget::CHECK_INTERVAL_BYTES {
+                budget::enforce(&self.catalogue());
+                unchecked_bytes = 0;
+            }
         }
     }
 
@@ -90,7 +109,7 @@ impl Caches {
     fn freeze(&self) {
         self.filled.send_replace(false);
         for cache in self.catalogue().caches() {
-            cache.replace(cache.snapshot(self.applied()).objects, self.applied());
+            cache.drop_history(self.applied());
         }
     }
 
@@ -111,7 +130,7 @@ impl Caches {
         if let Some((_, definitions)) = filled.iter().find(|(cache, _)| cache.segment() == DEFINITIONS) {
             let removed = catalogue.definitions.keys().filter(|name| !definitions.contains_key(name.as_str()));
             let present = definitions.iter().map(|(name, object)| (name.to_string(), Some(object.clone())));
-            self.define(store, removed.map(|name| (name.clone(), None)).chain(present).collect(), at).await?;
+            self.define(store, removed.map(|name| (name.clone(), None)).chain(present).collect(), at, None).await?;
         }
         follower::fill_all(&self.followers, &filled).await;
         for (cache, objects) in filled {
@@ -121,11 +140,12 @@ impl Caches {
         Ok(())
     }
 
-    async fn apply(&self, store: &Arc<dyn Store>, batch: EventBatch) -> Result<(), StoreError> {
+    /// Returns the size of the new objects.
+    async fn apply(&self, store: &Arc<dyn Store>, batch: EventBatch, refreshes: &mut Refreshes) -> Result<u64, StoreError> {
         let revision = batch.revision;
         let catalogue = self.catalogue();
-        let size_bytes: usize = batch.events.iter().map(|event| event.key_value.value.len()).sum();
-        let changes = if size_bytes > HEAVY_BYTES {
+        let stored_bytes: usize = batch.events.iter().map(|event| event.key_value.value.len()).sum();
+        let changes = if stored_bytes > HEAVY_BYTES {
             let catalogue = catalogue.clone();
             run_blocking(move || changes(&catalogue.caches, &batch)).await
         } else {
@@ -133,34 +153,74 @@ impl Caches {
         };
         // First, so that a client that sees a definition become established finds its kind served.
         if let Some(definitions) = changes.get(DEFINITIONS) {
-            self.define(store, definitions.clone(), revision).await?;
+            self.define(store, definitions.clone(), revision, Some(refreshes)).await?;
         }
         follower::apply_to_all(&self.followers, &changes).await;
+        let new_bytes = changes.values().flatten().filter_map(|(_, object)| object.as_deref()).map(size_bytes).sum();
         for (segment, changes) in changes {
             if let Some(cache) = catalogue.caches.get(&segment) {
                 cache.apply(revision, changes);
             }
         }
         self.applied.set(revision);
-        Ok(())
+        Ok(new_bytes)
     }
 
-    /// Replaces the catalogue after changes of CustomResourceDefinitions at a revision.
-    async fn define(&self, store: &Arc<dyn Store>, changes: Vec<PathChange>, at: Revision) -> Result<(), StoreError> {
+    /// Replaces the catalogue after changes of CRDs at a revision. With `refreshes`, the objects of a changed kind
+    /// are read in the background. That requires caches which are complete up to the previous revision.
+    async fn define(
+        &self,
+        store: &Arc<dyn Store>,
+        changes: Vec<PathChange>,
+        at: Revision,
+        mut refreshes: Option<&mut Refreshes>,
+    ) -> Result<(), StoreError> {
         let before = self.catalogue();
         let base = self.catalogue();
         let names: BTreeSet<String> = changes.iter().map(|(name, _)| name.clone()).collect();
         let change = move || base.changed(changes.iter().map(|(name, object)| (name.as_str(), object.as_deref())));
         let after = Arc::new(run_blocking(change).await);
         for cache in names.iter().filter_map(|name| after.cache_not_in(&before, name)).collect::<Vec<_>>() {
-            cache.replace(cache.read(store, at).await?.0, at);
+            match (before.cache_of_segment(cache.segment()), &mut refreshes) {
+                (Some(previous), Some(refreshes)) => {
+                    cache.begin_refresh(previous, at);
+                    refreshes.spawn(refresh(cache.clone(), store.clone(), at));
+                }
+                _ => cache.replace(cache.read(store, at).await?.0, at),
+            }
         }
         self.catalogue.send_replace(after.clone());
         for cache in names.iter().filter_map(|name| before.cache_not_in(&after, name)) {
-            cache.retire(self.applied());
+            let events = cache.retire(self.applied());
+            tokio::spawn(async move {
+                tokio::time::sleep(RETIRED_EVENTS_LIFETIME).await;
+                drop(events);
+            });
         }
         Ok(())
     }
+}
+
+/// Reads the objects of a stale cache again.
+async fn refresh(cache: Arc<ResourceCache>, store: Arc<dyn Store>, at: Revision) -> Result<(), StoreError> {
+    let (objects, _) = cache.read(&store, at).await?;
+    // The read of a retired cache stops early.
+    if !cache.is_retired() {
+        run_blocking(move || cache.finish_refresh(objects)).await;
+    }
+    Ok(())
+}
+
+/// Waits until a refresh fails. Safe to cancel.
+async fn first_error(refreshes: &mut Refreshes) -> StoreError {
+    while let Some(ended) = refreshes.join_next().await {
+        match ended {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => return error,
+            Err(panic) => return StoreError::Failed(panic.to_string()),
+        }
+    }
+    std::future::pending().await
 }
 
 /// The paths and new objects of a batch, by resource.

@@ -4,13 +4,13 @@ use std::{collections::HashMap, sync::Arc};
 
 use tokio::sync::mpsc;
 
-use super::{CacheEvent, Delivery, Filter, bucket::Bucket};
+use super::{CacheEvent, Filter, bucket::Bucket, subscription::QueuedDelivery};
 use crate::objects::outline::Outline;
 
 /// One registered watcher.
 pub struct Watcher {
     pub filter: Filter,
-    pub sender: mpsc::Sender<Delivery>,
+    pub sender: mpsc::Sender<QueuedDelivery>,
 }
 
 /// The watchers of one resource by bucket.
@@ -26,13 +26,15 @@ impl WatcherIndex {
         self.count += 1;
     }
 
-    pub fn remove(&mut self, bucket: &Bucket, id: u64) {
-        if let Some(watchers) = self.buckets.get_mut(bucket) {
-            self.count -= usize::from(watchers.remove(&id).is_some());
-            if watchers.is_empty() {
-                self.buckets.remove(bucket);
-            }
+    /// Returns whether the watcher was still registered.
+    pub fn remove(&mut self, bucket: &Bucket, id: u64) -> bool {
+        let Some(watchers) = self.buckets.get_mut(bucket) else { return false };
+        let was_registered = watchers.remove(&id).is_some();
+        self.count -= usize::from(was_registered);
+        if watchers.is_empty() {
+            self.buckets.remove(bucket);
         }
+        was_registered
     }
 
     pub fn len(&self) -> usize {

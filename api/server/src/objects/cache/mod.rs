@@ -5,6 +5,7 @@
 
 mod applied;
 mod bucket;
+mod budget;
 mod by_node;
 mod catalogue;
 mod event;
@@ -44,6 +45,7 @@ use trireme_storage::{model::Revision, store::StoreError};
 
 use self::applied::Applied;
 use super::read_barrier::ReadBarrier;
+use crate::limits::seats::give_up_seat_if_slow;
 
 /// How long a request waits until this server has a revision that the client has seen on another one.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -90,6 +92,17 @@ impl Caches {
     /// The cache of a resource; `None` if it is not stored, or no longer defined.
     pub fn get(&self, resource: &Resource) -> Option<Arc<ResourceCache>> {
         self.catalogue.borrow().cache(resource).cloned()
+    }
+
+    /// As [`Caches::get`], but waits while the objects of a changed CRD are read again.
+    pub async fn get_refreshed(&self, resource: &Resource) -> Option<Arc<ResourceCache>> {
+        loop {
+            let cache = self.get(resource)?;
+            if !cache.is_stale() {
+                return Some(cache);
+            }
+            Box::pin(give_up_seat_if_slow(cache.wait_for_refresh())).await;
+        }
     }
 
     /// The revision up to which the caches are complete.

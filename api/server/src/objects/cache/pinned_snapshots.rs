@@ -11,8 +11,8 @@ use super::{ObjectMap, Snapshot};
 const PIN_LIFETIME: Duration = Duration::from_secs(300);
 /// How many snapshots of one resource are kept.
 const PINS_LIMIT: usize = 64;
-/// How much memory the snapshots of one resource may need for objects that have been replaced or deleted since.
-const PINNED_LIMIT_BYTES: u64 = 256 * 1024 * 1024;
+/// How much memory the snapshots of all resources, and so of each, may need for objects that have been replaced or deleted since.
+pub const PINNED_LIMIT_BYTES: u64 = 256 * 1024 * 1024;
 
 struct Pin {
     objects: ObjectMap,
@@ -60,12 +60,21 @@ impl PinnedSnapshots {
         Some(Snapshot { objects: pin.objects.clone(), since: pin.since, revision })
     }
 
+    /// The size of the objects that only the pins may keep in memory.
+    pub fn size_bytes(&self, replaced: u64) -> u64 {
+        self.pins.front().map_or(0, |oldest| replaced - oldest.replaced_before + self.own_bytes)
+    }
+
     /// Drops the oldest pins until all limits are met.
     pub fn shrink(&mut self, replaced: u64) {
+        self.shrink_to(replaced, PINNED_LIMIT_BYTES);
+    }
+
+    pub fn shrink_to(&mut self, replaced: u64, limit_bytes: u64) {
         while let Some(oldest) = self.pins.front()
             && (self.pins.len() > PINS_LIMIT
                 || oldest.pinned_at.elapsed() > PIN_LIFETIME
-                || replaced - oldest.replaced_before + self.own_bytes > PINNED_LIMIT_BYTES)
+                || self.size_bytes(replaced) > limit_bytes)
         {
             self.own_bytes -= oldest.own_bytes;
             self.pins.pop_front();
