@@ -208,6 +208,10 @@ bench-api: dist ## Measure the Kubernetes API of three masters, with the release
 bench-scale: dist ## Fill and break a cluster of 1,000 hollow nodes, with the release binary; ARGS go to `trireme bench scale`
 	bin/trireme bench scale --report bin/scale $(ARGS)
 
+.PHONY: bench-soak
+bench-soak: dist ## Check in 90 minutes of churn that the masters' memory and disks level off; ARGS go to `trireme bench soak`
+	bin/trireme bench soak --report bin/soak $(ARGS)
+
 .PHONY: bench-growth
 bench-growth: build ## Measure what ten times as many CRDs, namespaces and endpoints cost the masters
 	bin/trireme bench growth

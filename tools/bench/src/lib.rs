@@ -35,7 +35,7 @@ use futures::future::BoxFuture;
 pub use self::local::LocalBenchmark;
 use self::{
     api::args::ApiArgs,
-    scale::{args::ScaleArgs, fleet::FleetArgs},
+    scale::{args::ScaleArgs, fleet::FleetArgs, soak::args::SoakArgs},
     scheduler::SchedulerArgs,
     store::StoreArgs,
 };
@@ -64,6 +64,8 @@ enum BenchCommand {
     Fleet(FleetArgs),
     /// Measure the scheduler alone, without a cluster.
     Scheduler(SchedulerArgs),
+    /// Keep a cluster of hollow nodes under load for 90 minutes, and check that the masters' memory and disks level off.
+    Soak(Box<SoakArgs>),
     /// Drive one store, or two side by side, over the etcd API: Trireme's own or etcd's.
     Store(Box<StoreArgs>),
     #[command(flatten)]
@@ -92,6 +94,7 @@ async fn dispatch(args: BenchArgs) -> anyhow::Result<()> {
                 ended
             }
             BenchCommand::Scheduler(args) => scheduler::run(&args),
+            BenchCommand::Soak(args) => runtime.block_on(scale::soak::run(*args)),
             BenchCommand::Store(args) => runtime.block_on(store::run(*args)),
         }
     };

@@ -69,9 +69,14 @@ impl MeasuredCluster {
     /// # Errors
     /// When it does not become ready. Nothing is left behind then.
     pub fn start_with(binary: PathBuf, folder: PathBuf, flags: &[&str]) -> Result<Self> {
+        Self::start_with_variables(binary, folder, flags, &[])
+    }
+
+    /// The same with more environment variables for `trireme up`.
+    pub fn start_with_variables(binary: PathBuf, folder: PathBuf, flags: &[&str], variables: &[(&str, &str)]) -> Result<Self> {
         let cluster = Self { local: LocalCluster::new(binary, folder) };
         // The progress goes to our standard error.
-        output(cluster.local.command(&["up", "--detach"]).args(flags).stderr(Stdio::inherit()))?;
+        output(cluster.local.command(&["up", "--detach"]).args(flags).envs(variables.iter().copied()).stderr(Stdio::inherit()))?;
         Ok(cluster)
     }
 

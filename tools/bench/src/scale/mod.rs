@@ -10,6 +10,7 @@ mod phases;
 mod probe;
 mod results;
 mod sampler;
+pub mod soak;
 mod testbed;
 mod workload;
 
@@ -36,9 +37,9 @@ pub async fn run(args: ScaleArgs) -> Result<()> {
     // A path that cannot be written is better found now.
     write(&results, &args.report)?;
     let measured = until_signal(async {
-        let testbed = Testbed::start(&args, folder)?;
+        let testbed = Testbed::start(&args, folder, &[])?;
         let ended = Run::new(&args, &testbed)?.all_phases(&mut results).await;
-        ended.inspect_err(|_| save_logs(&testbed, &args.report))
+        ended.inspect_err(|_| testbed.save_logs_beside(&args.report))
     })
     .await;
     results.error = measured.as_ref().err().map(|error| format!("{error:#}"));
@@ -53,14 +54,6 @@ pub async fn run(args: ScaleArgs) -> Result<()> {
     ensure!(violations.is_empty(), "the SLO did not hold: {}", violations.join("; "));
     remark!("The SLO held.");
     Ok(())
-}
-
-fn save_logs(testbed: &Testbed, stem: &Path) {
-    let folder = format!("{}-logs", stem.display());
-    match testbed.save_logs(Path::new(&folder)) {
-        Ok(()) => remark!("The logs of the cluster are in {folder}."),
-        Err(error) => remark!("failed to copy the logs of the cluster to {folder}: {error:#}"),
-    }
 }
 
 fn read(path: &Path) -> Result<Results> {

@@ -61,11 +61,18 @@ impl<'a> Run<'a> {
             Ok(())
         };
         let probe = Probe { observed: &self.observed, epoch: self.started };
-        let observing = async { tokio::join!(follow_cluster(self.client(), &self.observed), probe.run(&self.clients)) };
         tokio::select! {
-            ended = phases => ended,
+            ended = self.while_observing(phases) => ended,
             failed = self.sample(&results) => failed,
-            _ = observing => bail!("the watches have ended"),
+            _ = probe.run(&self.clients) => bail!("the probes have ended"),
+        }
+    }
+
+    /// Follows the pods and nodes while `work` runs. All other steps need that.
+    pub async fn while_observing(&self, work: impl Future<Output = Result<()>>) -> Result<()> {
+        tokio::select! {
+            ended = work => ended,
+            _ = follow_cluster(self.client(), &self.observed) => bail!("the watches have ended"),
         }
     }
 
@@ -165,12 +172,12 @@ impl<'a> Run<'a> {
         self.wait_for("pods that are missing, starting or terminating", unsettled).await
     }
 
-    async fn register(&self) -> Result<()> {
+    pub async fn register(&self) -> Result<()> {
         self.testbed.start_fleets(self.args)?;
         self.wait_for_ready_nodes(self.args.nodes).await
     }
 
-    async fn fill(&self) -> Result<()> {
+    pub async fn fill(&self) -> Result<()> {
         let mut created: u32 = 0;
         for (number, replicas) in workload::sizes(self.args.pods).into_iter().enumerate() {
             self.wait_for_started_pods(created.saturating_sub(MAX_STARTING_PODS)).await?;
@@ -188,7 +195,7 @@ impl<'a> Run<'a> {
     }
 
     /// Deletes the oldest pods while `work` runs, and then waits until their ReplicaSets have replaced them.
-    async fn with_churn(&self, work: impl Future<Output = Result<()>>) -> Result<()> {
+    pub async fn with_churn(&self, work: impl Future<Output = Result<()>>) -> Result<()> {
         let mut ticks = interval(Duration::from_secs(1) / self.args.churn_rate);
         let ticks = stream::poll_fn(|context| ticks.poll_tick(context).map(Some));
         tokio::select! {
@@ -206,7 +213,7 @@ impl<'a> Run<'a> {
             .await;
     }
 
-    async fn kill_leader(&self) -> Result<()> {
+    pub async fn kill_leader(&self) -> Result<()> {
         sleep(CHURN_AROUND_FAULT).await;
         let leader = self.testbed.leader().await?;
         self.testbed.control("kill", &leader).await?;

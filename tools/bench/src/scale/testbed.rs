@@ -20,6 +20,7 @@ use trireme_localcluster::{
     launch::own_path,
     layout::last_line,
 };
+use trireme_output::remark;
 use trireme_placement::zones::ProbeReport;
 use trireme_transport::{certificates::admin_paths, tls};
 
@@ -50,15 +51,15 @@ pub struct Testbed {
 }
 
 impl Testbed {
-    /// Starts the masters.
-    pub fn start(args: &ScaleArgs, folder: PathBuf) -> Result<Self> {
+    /// Starts the masters. `variables` are settings that they inherit from `trireme up`.
+    pub fn start(args: &ScaleArgs, folder: PathBuf, variables: &[(&str, &str)]) -> Result<Self> {
         let zones = args.zone_names();
         let names = zones.join(",");
         let port = args.port_base;
         let grace = args.node_grace_seconds;
         let flags = format!("--masters={} --zones={names} --port-base={port} --node-grace-seconds={grace}", args.zones);
         let flags: Vec<&str> = flags.split(' ').chain(["--nodes=0", "--runtime=hollow", "--netns=none"]).collect();
-        let cluster = MeasuredCluster::start_with(own_path()?, folder, &flags)?;
+        let cluster = MeasuredCluster::start_with_variables(own_path()?, folder, &flags, variables)?;
         let masters = cluster.wait_until_healthy()?;
         let addresses = masters.iter().map(|master| master.api.to_string()).collect();
         Ok(Self { zones, addresses, masters: masters.into(), fleets: RefCell::default(), cluster })
@@ -86,8 +87,17 @@ impl Testbed {
         self.cluster.local.layout().root().join(format!("fleet-{zone}.log"))
     }
 
+    /// Keeps the logs after a failure. `report` is the path of the report without its extension.
+    pub fn save_logs_beside(&self, report: &Path) {
+        let folder = format!("{}-logs", report.display());
+        match self.save_logs(Path::new(&folder)) {
+            Ok(()) => remark!("The logs of the cluster are in {folder}."),
+            Err(error) => remark!("failed to copy the logs of the cluster to {folder}: {error:#}"),
+        }
+    }
+
     /// Copies the log of each master and fleet into a folder.
-    pub fn save_logs(&self, folder: &Path) -> Result<()> {
+    fn save_logs(&self, folder: &Path) -> Result<()> {
         let layout = self.cluster.local.layout();
         let masters = layout.process_names().into_iter().map(|name| (layout.process_log(&name), name));
         let fleets = self.zones.iter().map(|zone| (self.fleet_log(zone), format!("nodes-of-{zone}")));
@@ -116,6 +126,11 @@ impl Testbed {
 
     fn connect(&self, masters: Vec<String>) -> Result<Client> {
         client::connect(masters, tls::client(&admin_paths(&self.cluster.local.layout().pki()))?)
+    }
+
+    /// The name and the process id of each master, in the order of [`Testbed::direct_clients`].
+    pub fn master_processes(&self) -> Vec<(String, Option<i32>)> {
+        self.masters.borrow().iter().map(|master| (master.process.name.clone(), master.process.pid)).collect()
     }
 
     /// The name and the id of each process that runs, including this one.
