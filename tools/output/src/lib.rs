@@ -2,10 +2,12 @@
 //!
 //! Unlike `println!`, these never panic. If the reader has gone (`trireme status | head -1`), the command finishes its work
 //! without further output. After any other failure to print, such as a full disk, the command finishes too and then fails
-//! ([`finish`]).
+//! ([`finish`]). Processes that run for long write their logs through a [`log_queue`].
 
 #![forbid(unsafe_code)]
 #![deny(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod log_queue;
 
 use std::{
     fmt::Arguments,
