@@ -41,9 +41,13 @@ impl Query {
         self.pairs.iter().filter(move |(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
-    /// A flag. As in Kubernetes, a flag without a value is set.
+    pub fn pairs(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
+        self.pairs.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// A flag. As in Kubernetes (`Convert_Slice_string_To_bool`), every value but `0` and `false` sets it, even an empty one.
     pub fn flag(&self, name: &str) -> bool {
-        self.get(name).is_some_and(|value| !matches!(value, "false" | "0" | "False" | "FALSE" | "f" | "F"))
+        self.get(name).is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
     }
 
     /// A flag; `None` when the query does not have it.
@@ -107,6 +111,15 @@ pub fn percent_decode(text: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_zero_and_false_switch_a_flag_off() {
+        for (values, is_set) in [(["0", "false", "fAlSe", "0&watch=1"], false), (["", "f", "no", "1&watch=0"], true)] {
+            for value in values {
+                assert_eq!(Query::parse(Some(&format!("watch={value}"))).flag("watch"), is_set, "{value}");
+            }
+        }
+    }
 
     #[test]
     fn queries_are_parsed() {

@@ -9,7 +9,7 @@ use super::call::{Call, Notes};
 use crate::{
     ApiServer,
     access::authorization::request_verb,
-    aggregation::{Forwarded, Remote},
+    aggregation::{Forwarded, Remote, as_authorized},
     http::{
         body::{RequestBody, ResponseBody},
         respond,
@@ -43,7 +43,7 @@ pub fn remote_of(server: &ApiServer, route: &Route) -> Result<Option<Remote>, St
 
 pub async fn answer(
     server: &Arc<ApiServer>,
-    call: Call,
+    mut call: Call,
     route: &Route,
     remote: &Remote,
     body: RequestBody,
@@ -52,6 +52,7 @@ pub async fn answer(
     let mut is_long_running = false;
     if let Route::Resource(path) = route {
         let verb = request_verb(&call.parts.method, path, &call.query);
+        call.parts.uri = as_authorized(&call.parts.uri, path, &call.query, verb)?;
         is_long_running =
             verb == "watch" || path.subresource.as_deref().is_some_and(|name| LONG_RUNNING_SUBRESOURCES.contains(&name));
         notes.labels = RequestLabels::of_foreign(verb, path);

@@ -108,6 +108,7 @@ impl ApiServer {
         let proof = console::proof(&connection, &request);
         let (mut parts, body) = request.into_parts();
         let context = self.access.admit_caller(connection, &mut parts, &route, &query, trail).await?;
+        router::ambiguity::check_segments(parts.uri.path(), &route)?;
         notes.flow =
             self.fairness.flow_of(&context, &RequestAttributes::new(&parts.method, parts.uri.path(), &route, &query).get());
         let call = Call { context, parts, query, flow: notes.flow.clone() };

@@ -1,5 +1,6 @@
 //! Passes `exec`, `attach`, `portforward` and `proxy` through webhooks and policies. Their object is the options in the query.
 
+use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use trireme_kinds::status::Status;
 use trireme_schema::{
@@ -12,7 +13,8 @@ use crate::{
     ApiServer,
     admission::dynamic::{Operation, Options, Request},
     http::{stream_request::StreamRequest, warnings::Warnings},
-    query::{Query, percent_decode, percent_encode},
+    outbound::proxy::forward::clean_path,
+    query::{Query, percent_encode},
 };
 
 /// Changes the request as the mutations say.
@@ -59,7 +61,7 @@ fn read(kind: &str, stream: &StreamRequest) -> Result<Value, Status> {
     for name in ["stdin", "stdout", "stderr", "tty", "container", "command", "ports", "path"] {
         let value = match (name, options_type.child(name)) {
             (_, None) => continue,
-            ("path", _) => json!(percent_decode(&stream.path.rest)),
+            ("path", _) => json!(percent_decode_str(&clean_path(&stream.path.rest)).decode_utf8_lossy()),
             ("command", _) => query.all(name).collect(),
             ("ports", _) => {
                 query.all(name).flat_map(|list| list.split(',')).filter_map(|port| port.parse::<i32>().ok()).collect()

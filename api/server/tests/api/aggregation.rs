@@ -142,6 +142,47 @@ async fn requests_and_upgrades_are_passed_on_with_the_callers_identity_alone() {
 }
 
 #[tokio::test]
+async fn the_other_server_can_read_a_request_only_as_it_was_authorized() {
+    let (server, _) = available("v1.example.com").await;
+    server.grant_rules("ann", &["get,list,create example.com things", "get example.com things/proxy"]).await;
+    server.grant_rules("bob", &["get example.com proxy", "watch example.com things a"]).await;
+    let send = async |user: &str, method: Method, target: &str| {
+        let caller = RequestContext::of(UserInfo { name: user.into(), ..UserInfo::default() });
+        server.send_as(caller, method, &format!("{API}/{target}"), &[], "").await
+    };
+    let many_parameters = format!("things?{}", "a&".repeat(1001));
+    for (user, method, target, code) in [
+        ("ann", Method::GET, "things/a%2Fconsole", 400),
+        ("ann", Method::GET, "namespaces/a%2fsecrets%2fb/things/c", 400),
+        ("ann", Method::GET, "things/%2E%2e", 400),
+        ("ann", Method::GET, "things/a/proxy/../console", 400),
+        ("ann", Method::GET, "things/a/proxy/..%2Fconsole", 400),
+        ("ann", Method::GET, "things/a/proxy/..;/console", 400),
+        ("ann", Method::GET, "things//console", 400),
+        ("ann", Method::GET, "things?watch=f", 403),
+        ("ann", Method::GET, many_parameters.as_str(), 400),
+        ("ann", Method::POST, "watch/things", 404),
+        ("bob", Method::GET, "proxy/things", 404),
+    ] {
+        assert_eq!(send(user, method, target).await.code, code, "{target}");
+    }
+    for (user, target, passed_on) in [
+        ("ann", "things?watch=0&watch=1", "things"),
+        ("ann", "things?a=b;watch=1", "things?a=b%3Bwatch%3D1"),
+        ("ann", "things/a?watch=1", "things/a"),
+        ("ann", "things/a/proxy/b%2Fc//d?e;f&watch", "things/a/proxy/b%2Fc//d?e;f&watch"),
+        ("bob", "things?watch&fieldSelector=metadata.name=a&fieldSelector=", "things?fieldSelector=metadata.name%3Da&watch=true"),
+        (
+            "bob",
+            "things?watch&fieldSelector=metadata.name=a,b!=;",
+            "things?fieldSelector=metadata.name%3Da%2Cb%21%3D%3B&watch=true",
+        ),
+    ] {
+        assert_eq!(send(user, Method::GET, target).await.json()["line"], format!("GET {API}/{passed_on}"));
+    }
+}
+
+#[tokio::test]
 async fn discovery_and_openapi_include_the_other_server() {
     let (server, _) = available("v1.example.com").await;
     assert_eq!(server.get("/apis/example.com").await.json().at("preferredVersion.groupVersion"), "example.com/v1");

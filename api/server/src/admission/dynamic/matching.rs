@@ -8,7 +8,7 @@ use trireme_primitives::selector::LabelSelector;
 use trireme_schema::json::Json;
 
 use super::request::{Operation, Request};
-use crate::objects::{Objects, cache::CachedObject};
+use crate::objects::{Objects, cache::CachedObject, metadata};
 
 struct Rule {
     operations: Vec<String>,
@@ -39,7 +39,8 @@ impl Rule {
         }
     }
 
-    fn matches_in_some_version(&self, request: &Request<'_>) -> bool {
+    fn matches_in_some_version(&self, subject: &Subject<'_>) -> bool {
+        let request = subject.request;
         let scope = if request.namespace.is_some() { "Namespaced" } else { "Cluster" };
         let is_named = |(plural, subresource): &(String, String)| {
             allows(plural, &request.resource.plural) && allows(subresource, request.subresource)
@@ -47,7 +48,7 @@ impl Rule {
         allows(&self.scope, scope)
             && self.operations.iter().any(|operation| allows(operation, request.operation.name()))
             && self.resources.iter().any(is_named)
-            && (self.names.is_empty() || self.names.iter().any(|name| name == request.name))
+            && (self.names.is_empty() || self.names.iter().any(|name| name == subject.name()))
     }
 
     fn names_version(&self, resource: &Resource) -> bool {
@@ -69,6 +70,11 @@ pub struct Subject<'a> {
 impl<'a> Subject<'a> {
     pub fn new(objects: &'a Objects, request: &'a Request<'a>, old: &'a Value) -> Self {
         Self { request, old, objects, namespace: OnceLock::new(), other_versions: OnceLock::new() }
+    }
+
+    /// The request for a deleted collection has no name. Unlike in Kubernetes, `resourceNames` still applies to each of its objects.
+    fn name(&self) -> &str {
+        if self.request.operation == Operation::Delete { metadata::name(self.old) } else { self.request.name }
     }
 
     /// # Errors
@@ -153,7 +159,7 @@ impl Matcher {
 
     fn version_in<'s>(&self, rules: &[Rule], subject: &'s Subject<'_>) -> Option<&'s Arc<Resource>> {
         let request = subject.request;
-        let mut rules = rules.iter().filter(|rule| rule.matches_in_some_version(request));
+        let mut rules = rules.iter().filter(|rule| rule.matches_in_some_version(subject));
         if rules.clone().any(|rule| rule.names_version(request.resource)) {
             return Some(request.resource);
         }

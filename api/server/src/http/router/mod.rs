@@ -1,5 +1,6 @@
 //! Parses the path and the query of a request.
 
+pub mod ambiguity;
 pub mod console;
 pub mod path;
 

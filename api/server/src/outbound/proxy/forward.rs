@@ -115,7 +115,7 @@ pub fn unreachable(why: impl Display) -> Status {
 }
 
 /// Removes empty segments, `.` and `..`, but keeps a slash at the end.
-fn clean_path(path: &str) -> String {
+pub fn clean_path(path: &str) -> String {
     let mut segments: Vec<&str> = Vec::new();
     for segment in path.split('/') {
         match segment.to_ascii_lowercase().replace("%2e", ".").as_str() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 use trireme_schema::json::Json;
 
 use super::{GROUP, MAPS, named, register, rules};
@@ -63,6 +63,40 @@ async fn concurrent_patches_all_pass_the_webhook_and_none_is_lost() {
     let stored = server.get(&path).await.json();
     assert_eq!((stored["data"].entries().count(), stored.at("metadata.annotations.seen").text()), (10, "0"));
     assert!(webhook.reviews.lock().iter().any(|seen| seen.at("review.request.object.data") == &stored["data"]));
+}
+
+/// Creates a policy that refuses every matched request for which `expression` is false.
+async fn deny_unless(server: &TestServer, rules: Value, expression: &str) {
+    let spec = json!({ "matchConstraints": { "resourceRules": rules }, "validations": [{ "expression": expression }] });
+    let binding = json!({ "policyName": "a", "validationActions": ["Deny"] });
+    for (plural, spec) in [("validatingadmissionpolicies", spec), ("validatingadmissionpolicybindings", binding)] {
+        let created = server.post(&format!("{GROUP}/{plural}"), &json!({ "metadata": { "name": "a" }, "spec": spec })).await;
+        assert_eq!(created.code, 201, "{}", created.message());
+    }
+}
+
+#[tokio::test]
+async fn a_policy_for_one_name_also_stops_the_deletion_of_its_collection() {
+    let server = TestServer::start().await;
+    for name in ["kept", "other"] {
+        assert_eq!(server.post(MAPS, &named(name)).await.code, 201);
+    }
+    let mut for_one_name = rules("configmaps");
+    for_one_name[0]["resourceNames"] = json!(["kept"]);
+    deny_unless(&server, for_one_name, "false").await;
+    assert_eq!(server.delete(&format!("{MAPS}?fieldSelector=metadata.name%3Dother")).await.code, 200);
+    assert_eq!(server.delete(MAPS).await.code, 422);
+    assert_eq!(server.get(&format!("{MAPS}/kept")).await.code, 200);
+}
+
+#[tokio::test]
+async fn a_policy_sees_the_path_that_a_proxy_would_request() {
+    let server = TestServer::start().await;
+    deny_unless(&server, rules("nodes/proxy"), "!has(object.path) || !object.path.startsWith('/admin')").await;
+    for (rest, code) in [("open", 404), ("open/../admin", 422), ("admin/%ff", 422), ("open/..%2Fadmin", 400)] {
+        let reply = server.get(&format!("/api/v1/nodes/missing/proxy/{rest}")).await;
+        assert_eq!(reply.code, code, "{rest}: {}", reply.message());
+    }
 }
 
 #[tokio::test]
