@@ -25,7 +25,7 @@ use trireme_controlloop::{
 };
 
 use super::{
-    names::{self, HOSTNAME, Wanted},
+    names::{self, HOSTNAME, Holders, Wanted},
     update::{UpdateError, Updater},
     zone::{NAMESPACE, SECRET_TYPE, Zone},
 };
@@ -116,7 +116,9 @@ impl Controller {
     }
 
     async fn update(&self, secret: &Secret, zone: &Zone, state: &mut State) -> Result<Next, ControllerError> {
-        let wanted = self.wanted(zone, state).await?;
+        let holders = self.read_holders(secret).await?;
+        let wanted = self.wanted(zone, &holders, state).await?;
+        self.write_holders(secret, &holders, &wanted).await?;
         let system = self.namespaces.get(&ObjectKey::new("", NAMESPACE));
         let system = system.ok_or_else(|| ControllerError::NotReady(format!("the namespace {NAMESPACE} is not known")))?;
         let updater = Updater { zone, cluster: uid(&system.metadata), clock: &*self.context.clock };
@@ -161,8 +163,14 @@ impl Controller {
     }
 
     /// The names for which no other zone is closer.
-    async fn wanted(&self, zone: &Zone, state: &mut State) -> Result<BTreeMap<String, Wanted>, ControllerError> {
-        let mut names = names::collect(&self.ingresses.list(), &self.services.list(), &self.gateway_kinds.objects().await?);
+    async fn wanted(
+        &self,
+        zone: &Zone,
+        holders: &Holders,
+        state: &mut State,
+    ) -> Result<BTreeMap<String, Wanted>, ControllerError> {
+        let gateway_objects = self.gateway_kinds.objects().await?;
+        let mut names = names::collect(&self.ingresses.list(), &self.services.list(), &gateway_objects, holders);
         let zones: Vec<Zone> = self.zones.list().iter().filter_map(|secret| Zone::of(secret).ok()).collect();
         let is_here =
             |name: &str| zone.contains(name) && !zones.iter().any(|it| it.domain.len() > zone.domain.len() && it.contains(name));
@@ -185,23 +193,61 @@ impl Controller {
     }
 
     async fn read_list(&self, secret: &Secret) -> Result<BTreeSet<String>, ControllerError> {
-        let list = self.lists().get_opt(&list_name(secret)).await.doing(|| "reading the list of a zone's names".to_owned())?;
-        let text = list.and_then(|list| list.data?.remove("names")).unwrap_or_default();
+        let text = self.read(&list_name(secret)).await?.remove("names").unwrap_or_default();
         Ok(text.lines().map(str::to_owned).collect())
     }
 
-    /// The list outlives its Secret, so that one with a new key can take its place.
     async fn write_list(&self, secret: &Secret, old: &BTreeSet<String>, new: &BTreeSet<String>) -> Result<(), ControllerError> {
         if old == new {
             return Ok(());
         }
         let names: String = new.iter().map(|name| format!("{name}\n")).collect();
-        let list = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": list_name(secret) }, "data": { "names": names } });
-        let written = self.lists().patch(&list_name(secret), &PatchParams::apply(NAME).force(), &Patch::Apply(list)).await;
-        written.map(drop).doing(|| "writing the list of a zone's names".to_owned())
+        self.write(&list_name(secret), BTreeMap::from([("names", names)])).await
+    }
+
+    async fn read_holders(&self, secret: &Secret) -> Result<Holders, ControllerError> {
+        let mut holders = Holders::new();
+        for (namespace, names) in self.read(&holders_name(secret)).await? {
+            holders.extend(names.lines().map(|name| (name.to_owned(), namespace.clone())));
+        }
+        Ok(holders)
+    }
+
+    async fn write_holders(
+        &self,
+        secret: &Secret,
+        old: &Holders,
+        wanted: &BTreeMap<String, Wanted>,
+    ) -> Result<(), ControllerError> {
+        let new = wanted.iter().filter_map(|(name, wanted)| Some((name, wanted.owner.namespace.as_ref()?)));
+        if new.clone().eq(old) {
+            return Ok(());
+        }
+        let mut names_by_namespace: BTreeMap<&str, String> = BTreeMap::new();
+        for (name, namespace) in new {
+            *names_by_namespace.entry(namespace).or_default() += &format!("{name}\n");
+        }
+        self.write(&holders_name(secret), names_by_namespace).await
+    }
+
+    async fn read(&self, name: &str) -> Result<BTreeMap<String, String>, ControllerError> {
+        let found = self.lists().get_opt(name).await.doing(|| format!("reading the ConfigMap {NAMESPACE}/{name}"))?;
+        Ok(found.and_then(|list| list.data).unwrap_or_default())
+    }
+
+    /// The ConfigMap outlives the zone's Secret, so that one with a new key can take its place.
+    async fn write(&self, name: &str, data: BTreeMap<&str, String>) -> Result<(), ControllerError> {
+        let list = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name }, "data": data });
+        let written = self.lists().patch(name, &PatchParams::apply(NAME).force(), &Patch::Apply(list)).await;
+        written.map(drop).doing(|| format!("writing the ConfigMap {NAMESPACE}/{name}"))
     }
 }
 
 fn list_name(secret: &Secret) -> String {
     format!("external-dns-{}", name(&secret.metadata))
+}
+
+/// The list of names may already fill its ConfigMap.
+fn holders_name(secret: &Secret) -> String {
+    format!("dns-holders-{}", name(&secret.metadata))
 }

@@ -62,8 +62,16 @@ struct Claim<'a> {
     addresses: Vec<&'a str>,
 }
 
-/// If two objects want a name for different addresses, the older one gets it.
-pub fn collect(ingresses: &[Arc<Ingress>], services: &[Arc<Service>], gateway_objects: &[Arc<dyn Object>]) -> Names {
+/// The namespace that has each name.
+pub type Holders = BTreeMap<String, String>;
+
+/// A name stays in the namespace that holds it, as long as an object there wants it. Otherwise the oldest object gets it.
+pub fn collect(
+    ingresses: &[Arc<Ingress>],
+    services: &[Arc<Service>],
+    gateway_objects: &[Arc<dyn Object>],
+    holders: &Holders,
+) -> Names {
     let mut claims: Vec<Claim<'_>> = ingresses.iter().map(|ingress| of_ingress(ingress)).collect();
     claims.extend(
         services.iter().filter(|service| annotation(&service.metadata, HOSTNAME).is_some()).map(|service| of_service(service)),
@@ -73,7 +81,13 @@ pub fn collect(ingresses: &[Arc<Ingress>], services: &[Arc<Service>], gateway_ob
     );
     claims.sort_by_key(|claim| claim.created);
     let mut names = Names::default();
-    claims.into_iter().for_each(|claim| names.add(&claim));
+    // The names that are held come first, so that new ones cannot push them over the limits either.
+    for is_held in [true, false] {
+        for claim in &claims {
+            let all = claim.names.iter().copied().chain(listed(claim.metadata, HOSTNAME)).map(normalized);
+            names.add(claim, all.filter(|name| (holders.get(name) == claim.owner.namespace.as_ref()) == is_held));
+        }
+    }
     names
 }
 
@@ -90,11 +104,11 @@ fn normalized(name: &str) -> String {
 }
 
 impl Names {
-    fn add(&mut self, claim: &Claim<'_>) {
+    fn add(&mut self, claim: &Claim<'_>, names: impl Iterator<Item = String>) {
         let chosen: Vec<&str> = listed(claim.metadata, TARGET).collect();
         let target = target(if chosen.is_empty() { &claim.addresses } else { &chosen });
         let ttl = annotation(claim.metadata, TTL).map(|text| seconds(text.trim()));
-        for name in claim.names.iter().copied().chain(listed(claim.metadata, HOSTNAME)).map(normalized) {
+        for name in names {
             let mut warn =
                 |reason, message| self.warnings.push((name.clone(), Warning { subject: claim.owner.clone(), reason, message }));
             let Some(target) =
@@ -115,10 +129,10 @@ impl Names {
                 self.bytes += name.len() + 1;
             }
             match self.wanted.get(&name) {
-                Some(older) if older.target == target || target == Target::Pending => {}
+                Some(holder) if holder.target == target || target == Target::Pending => {}
                 // Within a namespace, a name can move to an object that works.
-                Some(older) if older.target != Target::Pending || older.owner.namespace != claim.owner.namespace => {
-                    warn("DNSConflict", format!("The name {name} leads to the older {} {}", older.owner.kind, older.owner.name));
+                Some(holder) if holder.target != Target::Pending || holder.owner.namespace != claim.owner.namespace => {
+                    warn("DNSConflict", format!("The name {name} belongs to the {} {}", holder.owner.kind, holder.owner.name));
                 }
                 _ => drop(self.wanted.insert(name, Wanted { target, ttl: ttl.flatten(), owner: claim.owner.clone() })),
             }
@@ -220,15 +234,36 @@ mod tests {
             Arc::new(serde_json::from_value::<Gateway>(gateway).unwrap()),
             Arc::new(serde_json::from_value::<HTTPRoute>(route).unwrap()),
         ];
-        let names = collect(&[], &[service("b", 2, "b.test")], &objects);
+        let names = collect(&[], &[service("b", 2, "b.test")], &objects, &Holders::new());
         assert_eq!(["a.test", "b.test"].map(|name| names.wanted[name].owner.kind), ["HTTPRoute", "Service"]);
         assert_eq!(names.warnings[0].1.reason, "DNSConflict");
     }
 
     #[test]
+    fn an_older_object_takes_no_name_from_its_holder() {
+        let mut older = service("a", 1, "Shop.test., free.test");
+        Arc::make_mut(&mut older).spec.as_mut().unwrap().external_ips = Some(vec!["192.0.2.66".to_owned()]);
+        let holders = Holders::from([("shop.test".to_owned(), "b".to_owned())]);
+        let names = collect(&[], &[older.clone(), service("b", 2, "shop.test, free.test")], &[], &holders);
+        assert_eq!(["shop.test", "free.test"].map(|name| names.wanted[name].owner.namespace.as_deref()), [Some("b"), Some("a")]);
+
+        let given_up = collect(&[], &[older], &[], &holders);
+        assert_eq!(given_up.wanted["shop.test"].owner.namespace.as_deref(), Some("a"));
+    }
+
+    #[test]
+    fn older_namespaces_push_no_name_over_the_limit() {
+        let many = |namespace: &str| (0..4000).map(|number| format!("{number:060}.{namespace}.test,")).collect::<String>();
+        let mut services = ["a", "b", "c"].map(|namespace| service(namespace, 1, &many(namespace))).to_vec();
+        services.push(service("shop", 2, "shop.test"));
+        let holders = Holders::from([("shop.test".to_owned(), "shop".to_owned())]);
+        assert!(collect(&[], &services, &[], &holders).wanted.contains_key("shop.test"));
+    }
+
+    #[test]
     fn one_namespace_leaves_room_for_the_names_of_others() {
         let many: String = (0..10_000).map(|number| format!("{number:060}.test,")).collect();
-        let names = collect(&[], &[service("a", 1, &many), service("b", 2, "b.test")], &[]);
+        let names = collect(&[], &[service("a", 1, &many), service("b", 2, "b.test")], &[], &Holders::new());
         assert!(names.wanted.contains_key("b.test") && names.wanted.len() < 4000);
         assert_eq!(names.warnings.iter().map(|(_, warning)| warning.reason).collect::<Vec<_>>(), ["TooManyDNSNames"]);
     }

@@ -57,6 +57,19 @@ fn start_bind(folder: &std::path::Path) -> tokio::process::Child {
         .unwrap()
 }
 
+/// The Ingress is older than the Service that has the name.
+async fn a_name_stays_in_its_namespace(cluster: &Cluster, address: &str) {
+    let held = service("held.example.test", "type: ExternalName, externalName: ns.example.test");
+    cluster.kubectl().ok_with_input(&["apply", "--namespace=kube-public", "-f", "-"], &held);
+    expect("held 60 IN CNAME ns", records).await;
+    let annotate = |change: &str| cluster.kubectl().ok(&["annotate", "ingress/shop", change]);
+    annotate("external-dns.alpha.kubernetes.io/hostname=held.example.test");
+    expect("held.example.test belongs to the Service named", || cluster.kubectl().ok(&["events", "--for=ingress/shop"])).await;
+    cluster.kubectl().ok(&["delete", "--namespace=kube-public", "service/named"]);
+    expect(&format!("held 60 IN A {address}"), records).await;
+    annotate("external-dns.alpha.kubernetes.io/hostname-");
+}
+
 pub async fn names_follow_their_objects(cluster: &Cluster, address: &str) {
     let folder = tempfile::tempdir().unwrap();
     let _bind = start_bind(folder.path());
@@ -82,12 +95,13 @@ pub async fn names_follow_their_objects(cluster: &Cluster, address: &str) {
     assert!(records().contains("shop 60 IN A"), "an alias cannot stand beside its MX record");
     annotate("target-");
 
-    // The next leader knows which names to delete.
+    // The next leader knows which names to delete, and who holds them.
     let leader = cluster.leader().await;
     cluster.trireme(&["stop", &leader]);
     cluster.trireme(&["start", &leader]);
     apply(cluster, &service("*.any.example.test", "type: ExternalName, externalName: ns.example.test"));
     expect("*.any 60 IN CNAME ns", records).await;
+    a_name_stays_in_its_namespace(cluster, address).await;
     cluster.kubectl().ok(&["delete", "service/named", "gateway/edge"]);
     expect("4 names", || {
         format!("{} names", records().lines().filter(|line| line.contains(" IN A ") || line.contains(" TXT ")).count())
