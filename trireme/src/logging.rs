@@ -1,13 +1,16 @@
 //! Starts logging: text or JSON lines, to standard error or to a file.
 
-use std::{fs::OpenOptions, path::PathBuf, sync::Mutex};
+use std::{fs::OpenOptions, path::PathBuf};
 
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
-use tracing_subscriber::{EnvFilter, Layer, fmt::writer::BoxMakeWriter, layer::SubscriberExt, util::SubscriberInitExt};
+use tracing_subscriber::{EnvFilter, Layer, layer::SubscriberExt, util::SubscriberInitExt};
 
-use crate::spans::{self, SpanArgs};
+use crate::{
+    log_writer,
+    spans::{self, SpanArgs},
+};
 
 /// The Raft library logs a line for each vote at `info`, so only its warnings are logged.
 const DEFAULT_FILTER: &str = "info,openraft=warn";
@@ -47,20 +50,14 @@ fn filter(level: &str) -> Result<EnvFilter> {
 /// Starts logging for the whole process.
 pub fn start(args: &LogArgs) -> Result<()> {
     let filter = filter(&args.log_level)?;
-    let writer = match &args.log_file {
-        None => BoxMakeWriter::new(std::io::stderr),
-        Some(path) => {
-            let file = OpenOptions::new()
-                .create(true)
-                .append(true)
-                .open(path)
-                .with_context(|| format!("cannot open the log file {}", path.display()))?;
-            BoxMakeWriter::new(Mutex::new(file))
-        }
+    let open = |path: &PathBuf| {
+        let opened = OpenOptions::new().create(true).append(true).open(path);
+        opened.with_context(|| format!("cannot open the log file {}", path.display()))
     };
-    let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(false);
-    // On a full disk, log lines are lost. Reporting that on standard error, which may be on the same disk, would end the thread.
-    let lines = lines.log_internal_errors(false);
+    let file = args.log_file.as_ref().map(open).transpose()?;
+    let writer = log_writer::start(file).context("cannot start the thread that writes the log")?;
+    // The formatter would report its own errors directly on standard error, which may hang.
+    let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(false).log_internal_errors(false);
     let lines = match args.log_format {
         LogFormat::Human => lines.boxed(),
         LogFormat::Json => lines.json().boxed(),

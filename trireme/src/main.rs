@@ -16,6 +16,7 @@ mod fail_points;
 mod federation;
 mod help_pages;
 mod image;
+mod log_writer;
 mod logging;
 mod master;
 mod network_faults;
@@ -46,7 +47,6 @@ use trireme_containers::embedded::{SHIM, shim_main};
 use trireme_localcluster::control::Action;
 use trireme_machine::{commands, control::switch};
 use trireme_network::encryption::user_space::encrypt;
-use trireme_output::remark;
 use trireme_primitives::clock::{Clock, SystemClock};
 
 use self::{
@@ -62,9 +62,7 @@ fn main() -> ExitCode {
     }
     allocators::return_large_blocks();
     let result = run(arguments).and_then(|()| trireme_output::finish());
-    if let Err(error) = &result {
-        remark!("trireme: {error:#}");
-    }
+    log_writer::finish(result.as_ref().err().map(|error| format!("trireme: {error:#}")).as_deref());
     exit_without_handlers(result.is_err().into())
 }
 

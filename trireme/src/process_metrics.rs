@@ -12,6 +12,8 @@ use prometheus_client::{
     metrics::{counter::ConstCounter, gauge::ConstGauge},
 };
 
+use crate::log_writer::{self, DROPPED_LINES_HELP, DROPPED_LINES_METRIC};
+
 /// Reads the values from the operating system whenever metrics are collected.
 #[derive(Debug)]
 pub struct ProcessCollector;
@@ -47,6 +49,8 @@ impl Collector for ProcessCollector {
             let help = "Total user and system CPU time spent in seconds.";
             counter.encode(encoder.encode_descriptor("process_cpu_seconds", help, None, counter.metric_type())?)?;
         }
+        let dropped = ConstCounter::new(log_writer::dropped_lines());
+        dropped.encode(encoder.encode_descriptor(DROPPED_LINES_METRIC, DROPPED_LINES_HELP, None, dropped.metric_type())?)?;
         let gauges = [
             ("process_resident_memory_bytes", "Resident memory size in bytes.", own_resident_bytes()),
             ("process_open_fds", "Number of open file descriptors.", open_files()),
