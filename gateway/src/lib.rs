@@ -1,7 +1,8 @@
 //! The gateway for Ingresses and the Gateway API on one node (`docs/decisions/022-policies-and-gateway.md`).
 //!
 //! [`node`] is a part of the node agent. It follows the table that the leader has stored and the endpoints of its Services, and sends
-//! both to a process of its own. That process is the [`proxy`]: it outlives the agent, has no credentials, and never sees an Ingress.
+//! both to a process of its own. That process is the [`proxy`]: it outlives the agent, runs without root and without credentials, and
+//! never sees an Ingress.
 //! Start reading at `proxy/exchange.rs`, which has the steps of a request.
 //!
 //! - **Invariant**: a request is sent to a second endpoint only if the first has not got it, or it has no body and may be repeated.

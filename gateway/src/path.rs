@@ -3,7 +3,10 @@
 //! Backends read `/a/../admin`, `//admin` and `/%61dmin` as `/admin`. The gateway must do the same, or such a request would pass
 //! the restrictions of the route for `/admin` through that for `/`.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, ops::Range};
+
+use percent_encoding::{percent_decode_str, percent_encode_byte};
+use regex::bytes::Regex;
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Path<'a> {
@@ -25,6 +28,64 @@ impl Path<'_> {
         let sent = without_dot_segments(path);
         let key = key(&sent);
         (!has_dot_segment(&key)).then(|| Path { sent: sent.into(), key: key.into() })
+    }
+
+    /// The groups of an expression that [`is_match`], each as the client has encoded it.
+    pub fn groups(&self, regex: &Regex) -> Vec<String> {
+        let Some(ranges) = decoded_ranges(regex, &self.key) else { return Vec::new() };
+        let spelling = Spelling::of(&self.sent);
+        ranges.into_iter().map(|range| spelling.of_range(range).to_owned()).collect()
+    }
+}
+
+/// nginx matches the decoded path, so `/büro` must match. An expression may also name a character by its escape, as in `/a%20b`.
+pub fn is_match(regex: &Regex, key: &str) -> bool {
+    regex.is_match(key.as_bytes()) || (key.contains('%') && regex.is_match(&Cow::from(percent_decode_str(key))))
+}
+
+/// Where the groups `$0` to `$9` are in the decoded key. A group that has not matched is empty.
+fn decoded_ranges(regex: &Regex, key: &str) -> Option<Vec<Range<usize>>> {
+    let ranges_in = |text: &[u8]| -> Option<Vec<Range<usize>>> {
+        Some(regex.captures(text)?.iter().take(10).map(|group| group.map_or(0..0, |group| group.range())).collect())
+    };
+    let Some(in_key) = ranges_in(key.as_bytes()) else { return ranges_in(&Cow::from(percent_decode_str(key))) };
+    // Each `%` of a key starts an escape.
+    let is_inside_escape = |offset: usize| key.as_bytes()[offset.saturating_sub(2)..offset].contains(&b'%');
+    let decoded_offset = |end: usize| (0..end).filter(|offset| !is_inside_escape(*offset)).count();
+    Some(in_key.into_iter().map(|range| decoded_offset(range.start)..decoded_offset(range.end)).collect())
+}
+
+/// A path with the client's escapes, and with repeated slashes as one unless they are escaped.
+struct Spelling {
+    text: String,
+    /// Where each byte of the decoded key starts in the text.
+    starts: Vec<usize>,
+}
+
+impl Spelling {
+    fn of(sent: &str) -> Spelling {
+        let mut spelling = Spelling { text: String::with_capacity(sent.len()), starts: Vec::with_capacity(sent.len()) };
+        let mut rest = sent.as_bytes();
+        let mut previous = None;
+        for byte in percent_decode_str(sent) {
+            let is_escaped = matches!(rest, [b'%', high, low, ..] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit());
+            rest = &rest[if is_escaped { 3 } else { 1 }..];
+            if byte != b'/' || previous != Some(b'/') {
+                spelling.starts.push(spelling.text.len());
+            }
+            if is_escaped || !is_plain(byte) {
+                spelling.text += percent_encode_byte(byte);
+            } else if byte != b'/' || !spelling.text.ends_with('/') {
+                spelling.text.push(char::from(byte));
+            }
+            previous = Some(byte);
+        }
+        spelling
+    }
+
+    fn of_range(&self, decoded: Range<usize>) -> &str {
+        let start_of = |index: usize| self.starts.get(index).copied().unwrap_or(self.text.len());
+        &self.text[start_of(decoded.start)..start_of(decoded.end)]
     }
 }
 
@@ -70,9 +131,9 @@ pub fn has_dot_segment(key: &str) -> bool {
 /// several slashes become one.
 pub fn key(path: &str) -> String {
     let mut key = String::with_capacity(path.len());
-    for byte in percent_encoding::percent_decode_str(path) {
+    for byte in percent_decode_str(path) {
         if !is_plain(byte) {
-            key += percent_encoding::percent_encode_byte(byte);
+            key += percent_encode_byte(byte);
         } else if byte != b'/' || !key.ends_with('/') {
             key.push(char::from(byte));
         }
@@ -96,9 +157,13 @@ pub fn after_prefix<'a>(sent: &'a str, prefix: &str) -> &'a str {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use proptest::prelude::*;
 
     use super::*;
+
+    static TWO_PARTS: LazyLock<Regex> = LazyLock::new(|| Regex::new("^(.?.?.?)(.*)").unwrap());
 
     #[test]
     fn spellings_of_one_path_have_one_key() {
@@ -134,8 +199,10 @@ mod tests {
             let Some(parsed) = Path::parse(&path) else { return Ok(()) };
             prop_assert_eq!(&Path::parse(&parsed.sent).unwrap().key, &parsed.key);
             prop_assert_eq!(&key(&parsed.sent), &parsed.key);
-            let decoded = percent_encoding::percent_decode_str(&parsed.sent).decode_utf8_lossy();
+            let decoded = percent_decode_str(&parsed.sent).decode_utf8_lossy();
             prop_assert!(!decoded.split(['/', '\\']).any(|segment| segment == ".."), "{}", decoded);
+            let groups = parsed.groups(&TWO_PARTS);
+            prop_assert_eq!(&key(&groups[1..].concat()), &parsed.key);
             let first = parsed.key.split('/').nth(1).unwrap();
             let rest = after_prefix(&parsed.sent, first);
             prop_assert_eq!(key(&format!("/{first}{rest}")), parsed.key.clone());

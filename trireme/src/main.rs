@@ -38,9 +38,9 @@ mod threads;
 mod up;
 mod version;
 
-use std::{ffi::OsString, process::ExitCode, sync::Arc};
+use std::{ffi::OsString, process::ExitCode};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::{CommandFactory, Parser, error::ErrorKind};
 use trireme_admin::{certs, members, network, pki, snapshot, store, zones};
 use trireme_containers::embedded::{SHIM, shim_main};
@@ -77,6 +77,9 @@ fn exit_without_handlers(code: i32) -> ! {
 fn run(arguments: Vec<OsString>) -> Result<()> {
     let command = parse(arguments)?;
     trireme_transport::tls::install_provider();
+    if let Command::ServeGateway { folder } = &command {
+        return node::gateway::serve(folder);
+    }
     let mut runtime = if matches!(command, Command::Master(_)) { threads::of_master() } else { threads::of_command() };
     let runtime = runtime.build().context("cannot start the async runtime")?;
     let result = runtime.block_on(dispatch(command));
@@ -170,12 +173,7 @@ async fn dispatch(command: Command) -> Result<()> {
         }
         Command::StopPods(args) => node::stop_pods(&args.settings).await,
         Command::EncryptInterface { name } => Ok(encrypt(&name).await?),
-        Command::ServeGateway { folder } => {
-            // rustls would log a line for each odd handshake, which anybody can send.
-            logging::start(&LogArgs { log_level: "info,rustls=off".to_owned(), ..LogArgs::to_stderr() })?;
-            trireme_gateway::proxy::run(&folder, &uuid::Uuid::new_v4().to_string(), Arc::new(SystemClock)).await;
-            Ok(())
-        }
+        Command::ServeGateway { .. } => bail!("the gateway's proxy must start before the async runtime"),
         Command::Config(args) => {
             let text = match args.command {
                 ConfigCommand::Master(args) => settings::file::to_yaml(&args.settings, &args.log)?,

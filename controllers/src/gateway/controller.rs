@@ -142,7 +142,7 @@ impl Controller {
         let old = stored.clone();
         // Thousands of routes take long enough to delay the other controllers.
         let planning = tokio::task::spawn_blocking(move || {
-            inputs.ports = table::stored_ports(&old);
+            inputs.claims = table::stored_claims(&old);
             let mut plan = trireme_routing::plan(&inputs);
             let encoded = table::encode(std::mem::take(&mut plan.items));
             (inputs, plan, encoded)

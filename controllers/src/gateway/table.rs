@@ -8,16 +8,16 @@ use kube::{Api, Client};
 use serde_json::json;
 use trireme_controlloop::{ControllerError, Next, meta::name};
 use trireme_routing::{
+    claims::Claims,
     shards::{self, Omitted},
-    table::{Item, Port},
+    table::Item,
 };
 
 use crate::owned;
 
-/// The ports in the Secrets that can be read. The others are written again.
-pub fn stored_ports(secrets: &[Arc<Secret>]) -> Vec<Port> {
-    let items = secrets.iter().flat_map(|secret| shards::decode(secret).unwrap_or_default());
-    items.filter_map(|item| if let Item::Listener(listener) = item { Some(listener.port) } else { None }).collect()
+/// The claims in the Secrets that can be read. The others are written again.
+pub fn stored_claims(secrets: &[Arc<Secret>]) -> Claims {
+    Claims::of(secrets.iter().flat_map(|secret| shards::decode(secret).unwrap_or_default()))
 }
 
 #[derive(Default)]

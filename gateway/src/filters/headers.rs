@@ -90,23 +90,3 @@ pub fn remove_hop_by_hop(headers: &mut HeaderMap) {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
 }
-
-/// What the gateway tells backends about a client's connection.
-pub struct Forwarded {
-    pub client: HeaderValue,
-    pub scheme: HeaderValue,
-    pub port: HeaderValue,
-}
-
-impl Forwarded {
-    /// Replaces what the client has claimed.
-    pub fn apply(&self, headers: &mut HeaderMap, host: &HeaderValue) {
-        headers.reserve(5);
-        headers.remove(header::FORWARDED);
-        headers.insert(const { HeaderName::from_static("x-forwarded-for") }, self.client.clone());
-        headers.insert(const { HeaderName::from_static("x-real-ip") }, self.client.clone());
-        headers.insert(const { HeaderName::from_static("x-forwarded-proto") }, self.scheme.clone());
-        headers.insert(const { HeaderName::from_static("x-forwarded-port") }, self.port.clone());
-        headers.insert(const { HeaderName::from_static("x-forwarded-host") }, host.clone());
-    }
-}

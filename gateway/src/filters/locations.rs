@@ -1,9 +1,13 @@
 //! The new paths of rewrites, and the locations of redirects.
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use regex::bytes::Regex;
 use trireme_routing::table::{PathChange, Redirect};
 
 use crate::path::{self, Path};
+
+/// Plain characters in a path that have a meaning in a query.
+const QUERY_SYNTAX: &AsciiSet = &CONTROLS.add(b'&').add(b'=').add(b';').add(b'+');
 
 /// What a request has matched.
 pub struct Matched<'a> {
@@ -23,7 +27,7 @@ pub fn target(change: Option<&PathChange>, matched: &Matched<'_>) -> Option<Stri
         }
         Some(PathChange::Template(template)) => {
             let expanded = expand(template, matched);
-            Some(expanded).filter(|target| !path::has_dot_segment(target.split('?').next().unwrap_or_default()))?
+            Some(expanded).filter(|target| !path::has_dot_segment(&path::key(target.split('?').next().unwrap_or_default())))?
         }
     };
     if !target.starts_with('/') {
@@ -36,16 +40,20 @@ pub fn target(change: Option<&PathChange>, matched: &Matched<'_>) -> Option<Stri
     Some(target)
 }
 
+/// What the client has encoded stays encoded, and a group in the query cannot add a parameter.
 fn expand(template: &str, matched: &Matched<'_>) -> String {
-    let key = &*matched.path.key;
-    let groups = matched.regex.and_then(|regex| regex.captures(key.as_bytes()));
+    let groups = matched.regex.map(|regex| matched.path.groups(regex)).unwrap_or_default();
     let mut parts = template.split('$');
     let mut expanded = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let mut characters = part.chars();
         let number = characters.next().and_then(|digit| digit.to_digit(10));
-        let group = number.and_then(|number| groups.as_ref()?.get(number as usize));
-        expanded += group.and_then(|group| key.get(group.range())).unwrap_or_default();
+        let group = number.and_then(|number| groups.get(number as usize)).map_or("", String::as_str);
+        if expanded.contains('?') {
+            expanded.extend(utf8_percent_encode(group, QUERY_SYNTAX));
+        } else {
+            expanded += group;
+        }
         expanded += characters.as_str();
     }
     expanded

@@ -2,6 +2,7 @@
 
 pub mod basic_auth;
 pub mod cors;
+pub mod forwarded;
 pub mod headers;
 mod htpasswd;
 pub mod locations;

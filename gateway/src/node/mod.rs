@@ -40,7 +40,7 @@ pub struct GatewayConfig {
     pub node_name: String,
     /// Only for the gateway.
     pub folder: PathBuf,
-    /// Runs [`crate::proxy::run`]. The folder is added.
+    /// Runs [`crate::proxy::Proxy`]. The folder is added.
     pub command: Vec<OsString>,
     pub writes_access_log: bool,
     pub avoided: AvoidedReceiver,

@@ -1,4 +1,4 @@
-//! One line of JSON for each request and each connection that is passed on. No request waits for the disk.
+//! One line of JSON for each request and each connection that is passed on. Only a thread of its own waits for the disk.
 
 use std::{
     fs::{self, OpenOptions},
@@ -10,16 +10,20 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use parking_lot::Mutex;
 use serde::Serialize;
+use trireme_output::log_queue::{LogQueue, LogQueueConfig, count_lines};
 use trireme_primitives::clock::Clock;
 
 use crate::routes::Metrics;
 
-/// Lines that come while this much waits for the disk are dropped.
-const BUFFER_LIMIT_BYTES: usize = 4 * 1024 * 1024;
+const QUEUE: LogQueueConfig =
+    LogQueueConfig { thread_name: "access-log", limit_bytes: 4 * 1024 * 1024, batch_interval: Duration::from_millis(100) };
+/// How long a proxy that ends waits for the disk.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A full file becomes `access.log.1`, and replaces the one before.
 const FILE_LIMIT_BYTES: u64 = 50 * 1024 * 1024;
 
@@ -47,7 +51,7 @@ pub struct Line<'a> {
 }
 
 pub struct AccessLog {
-    path: PathBuf,
+    queue: LogQueue,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     is_enabled: AtomicBool,
@@ -56,55 +60,66 @@ pub struct AccessLog {
 
 #[derive(Default)]
 struct Buffer {
-    lines: Vec<u8>,
+    line: Vec<u8>,
     /// The end of a line in this millisecond.
     ending: (i64, String),
 }
 
+pub fn path_in(folder: &Path) -> PathBuf {
+    folder.join("access.log")
+}
+
 impl AccessLog {
-    pub fn new(folder: &Path, clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> AccessLog {
-        AccessLog {
-            path: folder.join("access.log"),
-            clock,
-            metrics,
-            is_enabled: AtomicBool::new(false),
-            buffer: Mutex::default(),
-        }
+    pub fn start(folder: &Path, clock: Arc<dyn Clock>, metrics: Arc<Metrics>) -> io::Result<AccessLog> {
+        let path = path_in(folder);
+        let dropped_lines = metrics.dropped_log_lines.clone();
+        let queue = LogQueue::start(QUEUE, move |lines| {
+            if append(&path, lines).is_err() {
+                dropped_lines.inc_by(count_lines(lines));
+            }
+        })?;
+        Ok(AccessLog { queue, clock, metrics, is_enabled: AtomicBool::new(false), buffer: Mutex::default() })
     }
 
     pub fn set_enabled(&self, is_enabled: bool) {
         self.is_enabled.store(is_enabled, Ordering::Relaxed);
     }
 
-    pub fn add(&self, line: &Line<'_>) {
+    pub fn add(&self, fields: &Line<'_>) {
         if !self.is_enabled.load(Ordering::Relaxed) {
             return;
         }
         let now = self.clock.now();
-        let Buffer { lines, ending } = &mut *self.buffer.lock();
-        if lines.len() >= BUFFER_LIMIT_BYTES || serde_json::to_writer(&mut *lines, line).is_err() {
+        let Buffer { line, ending } = &mut *self.buffer.lock();
+        line.clear();
+        if serde_json::to_writer(&mut *line, fields).is_err() {
             self.metrics.dropped_log_lines.inc();
             return;
         }
         if ending.0 != now.as_millisecond() {
             *ending = (now.as_millisecond(), format!(",\"time\":\"{now:.3}\"}}\n"));
         }
-        lines.pop();
-        lines.extend_from_slice(ending.1.as_bytes());
+        line.pop();
+        line.extend_from_slice(ending.1.as_bytes());
+        self.metrics.dropped_log_lines.inc_by(self.queue.push(line));
     }
 
-    /// Blocks. The file is opened each time, as an older proxy may write and rotate it too.
+    /// Blocks, for a limited time.
     pub fn flush(&self) {
-        let lines = std::mem::take(&mut self.buffer.lock().lines);
-        if !lines.is_empty() && self.append(&lines).is_err() {
-            self.metrics.dropped_log_lines.inc_by(lines.iter().filter(|byte| **byte == b'\n').count() as u64);
-        }
+        self.queue.flush(FLUSH_TIMEOUT);
     }
+}
 
-    fn append(&self, lines: &[u8]) -> io::Result<()> {
-        if fs::metadata(&self.path).is_ok_and(|file| file.len() >= FILE_LIMIT_BYTES) {
-            fs::rename(&self.path, self.path.with_extension("log.1"))?;
+/// The file is opened each time, as an older proxy may write and rotate it too. If that one runs as root, it creates files that this one
+/// can only rotate away.
+fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
+    let open = || OpenOptions::new().create(true).append(true).mode(0o600).open(path);
+    match open() {
+        Ok(mut file) if file.metadata()?.len() < FILE_LIMIT_BYTES => file.write_all(lines),
+        Err(error) if error.kind() != io::ErrorKind::PermissionDenied => Err(error),
+        _ => {
+            fs::rename(path, path.with_extension("log.1"))?;
+            open()?.write_all(lines)
         }
-        OpenOptions::new().create(true).append(true).mode(0o600).open(&self.path)?.write_all(lines)
     }
 }

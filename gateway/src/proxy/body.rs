@@ -19,7 +19,12 @@ use tokio::{
 };
 
 use super::{access_log::Line, context::Client};
-use crate::{filters::rate_limit::Running, routes::SourceState, upstream::Lease};
+use crate::{
+    filters::forwarded::{HeaderNames, remove_claims},
+    filters::rate_limit::Running,
+    routes::SourceState,
+    upstream::Lease,
+};
 
 /// How far a request's body has got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,10 +59,13 @@ impl Body for Upload {
     type Error = io::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        let Ok(frame) = ready!(Pin::new(&mut self.body).poll_frame(context)).transpose() else {
+        let Ok(mut frame) = ready!(Pin::new(&mut self.body).poll_frame(context)).transpose() else {
             *self.progress.lock() = Progress::Broken;
             return Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())));
         };
+        if let Some(trailers) = frame.as_mut().and_then(Frame::trailers_mut) {
+            remove_claims(trailers, HeaderNames::Any);
+        }
         let data = frame.as_ref().and_then(Frame::data_ref);
         if let Some(data) = data {
             let Some(remaining) = self.remaining_bytes.checked_sub(data.len() as u64) else {

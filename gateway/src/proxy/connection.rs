@@ -34,7 +34,7 @@ use super::{
     exchange,
     streams::Passage,
 };
-use crate::{filters::headers::Forwarded, routes::Listener};
+use crate::{filters::forwarded::Forwarded, routes::Listener};
 
 /// The limit of a request's head, and of what is buffered of a body.
 const BUFFER_BYTES: usize = 64 * 1024;

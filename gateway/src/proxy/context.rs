@@ -16,7 +16,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::access_log::AccessLog;
 use crate::{
-    filters::headers::Forwarded,
+    filters::forwarded::Forwarded,
     routes::{Metrics, Router, SourceState},
 };
 

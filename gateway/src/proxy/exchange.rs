@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     filters::{
+        forwarded::{HeaderNames, Hops},
         headers,
         locations::{self, Matched, Origin},
     },
@@ -89,17 +90,23 @@ async fn route<'r>(
         return Err(invalid("the backend may read the path as that of another rule, whose filters it has not passed"));
     }
 
+    let hops = Hops::of(&head.headers);
+    if hops.is_loop() {
+        return Err(Refusal::because(StatusCode::LOOP_DETECTED, "the request has returned to the gateway too often"));
+    }
+
     let prefix = if let PathMatch::Prefix(prefix) = &rule.path { prefix.as_str() } else { "" };
     let matched = Matched { path: &path, query: uri.query(), prefix, regex: rule.regex.as_deref() };
     let upgrade =
         head.extensions.remove::<OnUpgrade>().and_then(|connection| Some((headers::upgrade(&head.headers)?, connection)));
-    prepare(&mut head, &host, &matched, &record.client).ok_or_else(|| invalid("the path is invalid"))?;
+    prepare(&mut head, &host, &matched, &record.client, rule.header_names).ok_or_else(|| invalid("the path is invalid"))?;
     let scheme = if record.client.server_name.is_some() { "https" } else { "http" };
     let origin = Origin { scheme, hostname: &hostname, port: listener.port.public };
     let mut filtered = Filtered { rule, origin, matched, head: &mut head, effects };
     filtered.run(&rule.steps, record).await?;
     let (backend, preferred) = choose(rule, filtered.head)?;
     filtered.run(&backend.steps, record).await?;
+    hops.write(&mut head.headers);
 
     let pool = backend.pool.as_ref().map_err(|status| Refusal::because(*status, "the route's backend is invalid"))?;
     if let Some((protocol, _)) = &upgrade {
@@ -181,12 +188,12 @@ fn listener<'r>(router: &'r Router, client: &Client, hostname: &str) -> Result<&
 }
 
 /// Makes the head that of a request to a backend.
-fn prepare(head: &mut Parts, host: &HeaderValue, matched: &Matched<'_>, client: &Client) -> Option<()> {
+fn prepare(head: &mut Parts, host: &HeaderValue, matched: &Matched<'_>, client: &Client, allowed: HeaderNames) -> Option<()> {
     headers::remove_hop_by_hop(&mut head.headers);
     if head.version == Version::HTTP_2 {
         headers::join_cookies(&mut head.headers);
     }
-    client.forwarded.apply(&mut head.headers, host);
+    client.forwarded.apply(&mut head.headers, host, allowed);
     if head.uri.authority().is_some() || head.version == Version::HTTP_10 {
         head.headers.insert(HOST, host.clone());
     }

@@ -3,6 +3,7 @@
 //! | file | has |
 //! | --- | --- |
 //! | `process.rs` | its life: the agent's commands, and the change to a newer process |
+//! | `privileges.rs` | how it gives up root |
 //! | `server.rs`, `sockets.rs` | the ports |
 //! | `connection.rs` | TLS, and the limits of a client's connection |
 //! | `exchange.rs`, `steps.rs`, `forward.rs` | one request: its route, its filters, and its way to an endpoint |
@@ -14,6 +15,7 @@ mod connection;
 mod context;
 mod exchange;
 mod forward;
+mod privileges;
 mod process;
 mod refusal;
 mod server;
@@ -22,5 +24,5 @@ mod steps;
 mod streams;
 
 pub use context::Limits;
-pub use process::run;
+pub use process::Proxy;
 pub use server::Server;

@@ -1,6 +1,11 @@
 //! The life of the proxy's process. It takes the place of an older one when it has its table, and goes on when its agent ends.
 
-use std::{fs, io, path::Path, sync::Arc, time::Duration};
+use std::{
+    env, fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::LocalBoxFuture;
 use tokio::{
@@ -11,55 +16,88 @@ use tokio::{
 use trireme_containers::files::write_unsynced;
 use trireme_primitives::clock::Clock;
 
-use super::{context::Limits, server::Server};
-use crate::messages::{self, Command, Reply, current_proxy_file};
+use super::{context::Limits, privileges::drop_privileges, server::Server, sockets::Reserved};
+use crate::messages::{self, Command, Reply, Update, current_proxy_file};
 
-/// How often the access log is written, and the file of the current proxy is read.
+/// How often the file of the current proxy is read.
 const TICK: Duration = Duration::from_millis(200);
+
+/// The proxy reaches its directory as the working directory, because only root may pass through those above it.
+const FOLDER: &str = ".";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
-    WaitingForTable,
     /// It takes connections, and an older proxy may still do so too.
     TakingOver,
     Current,
     Draining,
 }
 
-/// Reads the agent's commands from the standard input. Call it on a thread that serves no connections: it blocks.
-pub fn run<'a>(folder: &'a Path, id: &'a str, clock: Arc<dyn Clock>) -> LocalBoxFuture<'a, ()> {
-    Box::pin(follow_commands(folder, id, clock))
+/// A proxy that has its first table, and has given up root.
+pub struct Proxy {
+    folder: PathBuf,
+    first_update: Update,
+    reserved: Reserved,
 }
 
-async fn follow_commands(folder: &Path, id: &str, clock: Arc<dyn Clock>) {
-    let mut server = Server::new(folder, Limits::default(), clock);
+impl Proxy {
+    /// Waits for the first table on the standard input. Call it before the process has a second thread. `None` if the agent ends first.
+    ///
+    /// # Errors
+    /// If the directory is missing, or the kernel refuses the change of the user.
+    pub fn prepare(folder: &Path) -> io::Result<Option<Proxy>> {
+        let Some(line) = io::stdin().lines().next().transpose()? else { return Ok(None) };
+        let Command::Update(first_update) = serde_json::from_str(&line)? else {
+            return Err(io::Error::other("the first command is no table"));
+        };
+        env::set_current_dir(folder)?;
+        let reserved = Reserved::bind(&first_update);
+        drop_privileges(Path::new(FOLDER)).map_err(|error| io::Error::other(format!("cannot give up root: {error}")))?;
+        Ok(Some(Proxy { folder: env::current_dir()?, first_update, reserved }))
+    }
+
+    /// Follows the agent's commands. Call it on a thread that serves no connections: it blocks.
+    pub fn run(self, id: &str, clock: Arc<dyn Clock>) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let mut server = Server::new(Path::new(FOLDER), Limits::default(), clock)?;
+            server.use_reserved(self.reserved);
+            answer(&mut server, Command::Update(self.first_update)).await;
+            follow_commands(&mut server, &self.folder, id).await;
+            server.flush_log();
+            Ok(())
+        })
+    }
+}
+
+async fn follow_commands(server: &mut Server, folder: &Path, id: &str) {
     let (sender, mut commands) = mpsc::channel(1);
     tokio::spawn(read_commands(sender));
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut state = State::WaitingForTable;
+    let mut state = State::TakingOver;
     loop {
         tokio::select! {
-            Some(command) = commands.recv() => {
-                let reply = match command {
-                    Command::Metrics => Reply::Metrics(server.metrics()),
-                    Command::Update(update) => {
-                        state = if state == State::WaitingForTable { State::TakingOver } else { state };
-                        Reply::Updated(server.update(update))
-                    }
-                };
-                // The agent may have ended meanwhile.
-                drop(messages::send(&mut tokio::io::stdout(), &reply).await);
-            }
+            Some(command) = commands.recv() => answer(server, command).await,
             _ = ticks.tick() => {
-                let has_agent = !commands.is_closed();
-                let next = next_state(state, &mut server, &current_proxy_file(folder), id).filter(|next| has_agent || *next != State::WaitingForTable);
-                server.maintain();
-                let Some(next) = next else { return };
+                // A directory that was moved away counts as removed: no agent could stop this proxy through it.
+                if !env::current_dir().is_ok_and(|current| current == folder) {
+                    return;
+                }
+                let Some(next) = next_state(state, server, &current_proxy_file(Path::new(FOLDER)), id) else { return };
                 state = next;
+                server.maintain();
             }
         }
     }
+}
+
+async fn answer(server: &mut Server, command: Command) {
+    let reply = match command {
+        Command::Metrics => Reply::Metrics(server.metrics()),
+        Command::Update(update) => Reply::Updated(server.update(update)),
+    };
+    // The agent may have ended meanwhile.
+    drop(messages::send(&mut tokio::io::stdout(), &reply).await);
 }
 
 async fn read_commands(commands: mpsc::Sender<Command>) {
@@ -74,7 +112,6 @@ async fn read_commands(commands: mpsc::Sender<Command>) {
 /// `None` when the process is to end.
 fn next_state(state: State, server: &mut Server, file: &Path, id: &str) -> Option<State> {
     match (state, fs::read(file)) {
-        (State::WaitingForTable, _) => Some(state),
         (State::TakingOver, _) => match write_unsynced(file, id.as_bytes()) {
             Ok(()) => Some(State::Current),
             Err(error) => (error.kind() != io::ErrorKind::NotFound).then_some(state),

@@ -1,6 +1,7 @@
 //! A proxy with its table and its ports.
 
 use std::{
+    io,
     path::Path,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -13,7 +14,7 @@ use trireme_primitives::clock::Clock;
 use super::{
     access_log::AccessLog,
     context::{Context, Limits},
-    sockets::Sockets,
+    sockets::{Reserved, Sockets},
 };
 use crate::{messages::Update, routes::Tables};
 
@@ -30,7 +31,10 @@ pub struct Server {
 
 impl Server {
     /// The access log is in `folder`.
-    pub fn new(folder: &Path, limits: Limits, clock: Arc<dyn Clock>) -> Server {
+    ///
+    /// # Errors
+    /// If the log's thread cannot be started.
+    pub fn new(folder: &Path, limits: Limits, clock: Arc<dyn Clock>) -> io::Result<Server> {
         let mut tables = Tables::default();
         let mut tls =
             ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
@@ -43,14 +47,19 @@ impl Server {
             tls,
             metrics: tables.metrics(),
             unrouted: tables.unrouted(),
-            log: AccessLog::new(folder, clock, tables.metrics()),
+            log: AccessLog::start(folder, clock, tables.metrics())?,
             free_connections: Arc::new(Semaphore::new(limits.connections)),
             free_mirrors: Arc::new(Semaphore::new(RUNNING_MIRRORS)),
             tasks: Default::default(),
             draining: Default::default(),
             is_draining: false.into(),
         };
-        Server { context: Arc::new(context), tables, sockets: Sockets::default(), last_clean_up: Instant::now() }
+        Ok(Server { context: Arc::new(context), tables, sockets: Sockets::default(), last_clean_up: Instant::now() })
+    }
+
+    /// The next update listens on these sockets, instead of opening its own.
+    pub(super) fn use_reserved(&mut self, reserved: Reserved) {
+        self.sockets.reserved = reserved;
     }
 
     /// Returns the ports that cannot be opened, and why. Each update tries them again.
@@ -72,9 +81,13 @@ impl Server {
         self.context.metrics.encode()
     }
 
-    /// Writes the access log, and now and then forgets what is unused. Blocks.
-    pub fn maintain(&mut self) {
+    /// Waits for the access log to be written. Blocks, for a limited time.
+    pub fn flush_log(&self) {
         self.context.log.flush();
+    }
+
+    /// Now and then forgets what is unused.
+    pub fn maintain(&mut self) {
         if self.last_clean_up.elapsed() >= CLEAN_UP_INTERVAL {
             self.last_clean_up = Instant::now();
             self.tables.clean_up();

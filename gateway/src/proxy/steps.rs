@@ -58,10 +58,12 @@ impl<'r> Filtered<'_, 'r> {
             steps.iter().filter_map(|step| if let Step::ResponseHeaders(changes) = step { Some(changes) } else { None });
         self.effects.response_changes.extend(response_changes);
         for step in steps {
-            if let Step::BasicAuth(auth) = step
-                && !Box::pin(auth.accepts(&self.head.headers)).await
-            {
-                return Err(Refusal::with_header(StatusCode::UNAUTHORIZED, header::WWW_AUTHENTICATE, auth.challenge.clone()));
+            if let Step::BasicAuth(auth) = step {
+                if !Box::pin(auth.accepts(&self.head.headers)).await {
+                    return Err(Refusal::with_header(StatusCode::UNAUTHORIZED, header::WWW_AUTHENTICATE, auth.challenge.clone()));
+                }
+                // As in ingress-nginx, the backend does not learn the password.
+                self.head.headers.remove(header::AUTHORIZATION);
             }
             self.take(step, record)?;
         }

@@ -6,12 +6,14 @@ use http::request::Parts;
 use trireme_routing::table::{self, PathMatch, Wildcard};
 
 use super::rule::{Rule, Shared};
+use crate::path;
 
 /// Up to this many rules, trying each is as fast, and an index would only take memory.
 const UNINDEXED_RULES: usize = 8;
 
 pub struct Host {
     pub wildcard: Wildcard,
+    pub holder: Option<Box<str>>,
     rules: Box<[Rule]>,
     index: Option<Box<Index>>,
 }
@@ -29,7 +31,7 @@ impl Host {
     pub fn new(host: &table::Host, shared: &mut Shared) -> Host {
         let rules: Box<[Rule]> = host.rules.iter().filter_map(|rule| Rule::new(rule, shared)).collect();
         let index = (rules.len() > UNINDEXED_RULES).then(|| Box::new(Index::of(&rules)));
-        Host { wildcard: host.wildcard, rules, index }
+        Host { wildcard: host.wildcard, holder: host.holder.as_deref().map(Box::from), rules, index }
     }
 
     pub fn first_rule(&self) -> Option<&Rule> {
@@ -72,7 +74,7 @@ fn has_path(rule: &Rule, key: &str) -> bool {
         PathMatch::Exact(path) => key == path,
         PathMatch::Prefix(prefix) => key.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
         PathMatch::StartsWith(start) => key.starts_with(start),
-        PathMatch::Regex(_) => rule.regex.as_ref().is_some_and(|regex| regex.is_match(key.as_bytes())),
+        PathMatch::Regex(_) => rule.regex.as_ref().is_some_and(|regex| path::is_match(regex, key)),
     }
 }
 
@@ -93,7 +95,7 @@ mod tests {
         fn the_index_finds_the_first_rule_that_matches(paths in prop::collection::vec(path_match(), 9..20), key in PATH) {
             let rule = |path| table::Rule { matches: table::Match { path, ..Default::default() }, ..Default::default() };
             let rules = paths.into_iter().map(rule).collect();
-            let host = table::Host { routes: String::new(), hostname: String::new(), wildcard: Wildcard::Labels, rules };
+            let host = table::Host { routes: String::new(), hostname: String::new(), wildcard: Wildcard::Labels, rules, holder: None };
             let host = Host::new(&host, &mut Shared::default());
             let (request, ()) = http::Request::new(()).into_parts();
             let first = host.rules.iter().find(|rule| has_path(rule, &key));

@@ -93,8 +93,12 @@ impl Router {
         self.listeners.get(&internal_port)?.matching(hostname).next().map(|(listener, _)| listener)
     }
 
+    /// A request for the host of one namespace, with its cookies, goes to no wildcard or default of another namespace.
     pub fn rule(&self, listener: &Listener, hostname: &str, request: &Parts, path_key: &str) -> Option<&Rule> {
-        self.hosts(listener, hostname).find_map(|host| host.find(request, path_key))
+        let mut hosts = self.hosts(listener, hostname);
+        let closest = hosts.next()?;
+        let is_allowed = |rule: &&Rule| closest.holder.as_deref().is_none_or(|holder| holder == rule.source.source.namespace);
+        closest.find(request, path_key).or_else(|| hosts.find_map(|host| host.find(request, path_key).filter(is_allowed)))
     }
 
     /// The rule for a connection that is passed on as it is.

@@ -14,7 +14,7 @@ use trireme_routing::table::{
 
 use super::sources::{Metrics, SourceState};
 use crate::{
-    filters::{basic_auth::BasicAuth, headers::HeaderChanges},
+    filters::{basic_auth::BasicAuth, forwarded::HeaderNames, headers::HeaderChanges},
     path,
     sequence::Sequence,
     upstream::{Pool, Pools},
@@ -26,6 +26,7 @@ pub struct Rule {
     pub path: PathMatch,
     pub regex: Option<Box<Regex>>,
     conditions: Box<[Condition]>,
+    pub header_names: HeaderNames,
     pub steps: Box<[Step]>,
     pub backends: Box<[Backend]>,
     turns: Sequence,
@@ -120,6 +121,7 @@ impl Rule {
             path,
             regex,
             conditions: conditions.into(),
+            header_names: if rule.source.kind == "Ingress" { HeaderNames::Plain } else { HeaderNames::Any },
             steps: steps(&rule.filters, &mut shared.pools),
             turns: Sequence::default(),
             timeouts: rule.timeouts,

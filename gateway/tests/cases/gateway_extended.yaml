@@ -64,6 +64,7 @@ a client cannot choose what backends learn about it:
   objects: [&plain {HTTPRoute: r, spec: {parentRefs: *same, rules: [*to-v1]}}]
   requests:
     - ["same GET / | x-forwarded-for: 10.0.0.1 | forwarded: for=10.0.0.1 | x-forwarded-proto: https", "!10.0.0.1 | got x-real-ip: 127. | proto: http$"]
+    - ["same GET / | x_real_ip: forged | x.forwarded.for: forged | trace_id: 1", "!forged | got trace_id: 1"]
     - ["same GET h2c://a.test/ | cookie: a=1 | cookie: b=2", "HTTP/1.1 | got cookie: a=1; b=2 | got host: a.test"]
     - ["same GET / | connection: upgrade | upgrade: h2c", "code 200 | !upgrade"]
 
@@ -208,3 +209,15 @@ TLS to backends:
     - objects: [{BackendTLSPolicy: p, spec: {targetRefs: *secure, validation: {<<: *valid, caCertificateRefs: [{name: missing}]}}}]
       status: ["p same: Accepted=False NoValidCACertificate | p same: ResolvedRefs=False InvalidCACertificateRef"]
       requests: [[same GET /, code 500]]
+
+a dropped rule with a filter for access stays closed:
+  objects:
+    - HTTPRoute: r
+      spec:
+        parentRefs: *same
+        rules:
+          - *to-v1
+          - {matches: [{path: {value: /admin}}], filters: &login [{type: ExternalAuth}], retry: {attempts: 2}, <<: *to-v1}
+          - {matches: [{path: {type: RegularExpression, value: "/private(?!x).*"}}], filters: *login, <<: *to-v1}
+  status: ["r same: PartiallyInvalid=True"]
+  requests: [[same GET /admin/users, code 500], [same GET /private, code 500], [same GET /shop, backend v1]]

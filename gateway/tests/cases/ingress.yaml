@@ -39,7 +39,7 @@ the older Ingress keeps a path and a certificate:
   objects:
     - {Ingress: a, paths: [example.org/ Prefix v1], spec: {tls: [{hosts: [example.org], secretName: cert}]}}
     - {Ingress: web/b, paths: [example.org/ Prefix w1, example.org/b Prefix w1], spec: {tls: [{hosts: [example.org], secretName: cert}]}}
-  status: ["Ingress b: Conflict The path \"/\" of example.org belongs to the older Ingress infra/a | Ingress b: Conflict The host | !Ingress a: Conflict"]
+  status: ["Ingress b: Conflict The path \"/\" of example.org belongs to the Ingress infra/a | Ingress b: Conflict The host | !Ingress a: Conflict"]
   requests: [["ingress GET https://example.org/", certificate CN=example.org | backend v1], ["ingress GET h2://example.org/b", backend web/w1]]
 
 TLS and its redirect:
@@ -79,6 +79,43 @@ expressions and rewrites:
     - [ingress GET /n/12/more, backend v2]
     - [ingress GET /var, code 503]
 
+# kubernetes/ingress-nginx#5576
+a rewrite keeps encoded text encoded:
+  objects:
+    - {Ingress: path, paths: ["/p(/|$)(.*) ImplementationSpecific v1", "/büro(/|$)(.*) ImplementationSpecific v1"], annotations: {rewrite-target: /$2}}
+    - {Ingress: query, paths: ["/s/(.*) ImplementationSpecific v1"], annotations: {rewrite-target: "/s?role=user&q=$1"}}
+    - {Ingress: dots, paths: ["/files(.*) ImplementationSpecific v1"], annotations: {rewrite-target: /public/$1}}
+  requests:
+    - [ingress GET /p/a%24b%3Bc%2F%2Fd//e$f, GET /a%24b%3Bc%2F%2Fd/e]
+    - [ingress GET /b%C3%BCro/%C3%A4%2Fx, $GET /%C3%A4%2Fx HTTP]
+    - [ingress GET /s/x%26role%3Dadmin, $GET /s?role=user&q=x%26role%3Dadmin HTTP]
+    - [ingress GET /s/x&role=admin;a+b%2B, $GET /s?role=user&q=x%26role%3Dadmin%3Ba%2Bb%2B HTTP]
+    - [ingress GET /files%2E%2e/secret, code 400]
+
+a protected path that may be an expression leaves none of its requests to an open one:
+  objects:
+    - {Ingress: open, paths: [a.test/ Prefix v1, b.test/ Prefix v1, c.test/ Prefix v1]}
+    - {Ingress: regex, paths: ["b.test/api/.* ImplementationSpecific v2"], annotations: {use-regex: true}}
+    - {Ingress: variables, paths: ["a.test/admin(/|$)(.*) ImplementationSpecific v2"], annotations: {rewrite-target: /admin/$2$is_args$args}}
+    - Ingress: protected
+      paths: ["b.test/(admin|metrics) ImplementationSpecific v3", "c.test/(admin|metrics) ImplementationSpecific v3", c.test/a.txt Exact v3]
+      annotations: {allowlist-source-range: 127.0.0.0/8}
+    - {Ingress: limited, paths: [b.test/hook Exact v3], annotations: {limit-rps: 100}}
+  status: ["Ingress protected: InvalidPath The path \"/(admin|metrics)\" of c.test looks like a regular expression | !of b.test | !a.txt"]
+  requests:
+    - [ingress GET a.test/admin/users, code 503]
+    - [ingress GET b.test/Metrics, backend v3]
+    - [ingress GET b.test/hooks, backend v1]
+    - [ingress GET c.test/admin, code 503]
+    - [ingress GET c.test/shop, backend v1]
+
+# traefik/traefik#7559
+a client's claims are dropped or overwritten:
+  objects: [{Ingress: i, paths: [/ Prefix v1]}]
+  requests:
+    - ["ingress GET / | x_real_ip: forged | any.name: forged | proxy: forged | x-original-forwarded-for: forged | x-own: 1", "!forged | got x-own"]
+    - ["ingress GET / | x-forwarded-scheme: forged | x-scheme: forged | x-forwarded-prefix: /forged", "!forged | x-forwarded-scheme: http$ | x-scheme: http$"]
+
 protocols of backends:
   objects:
     - {Service: secure, certificate: [any.test]}
@@ -101,7 +138,7 @@ sizes and time-outs:
 
 ranges of sources:
   objects:
-    - {Ingress: open, paths: [/ Prefix v1, /private/l ImplementationSpecific v2]}
+    - {Ingress: open, paths: [/ Prefix v1, /private/and/longer ImplementationSpecific v2]}
     - {Ingress: a, paths: [/here Prefix v1], annotations: {whitelist-source-range: "10.0.0.1, 127.0.0.0/8"}}
     - {Ingress: b, paths: [/admin Prefix v1, "/private(?!x) ImplementationSpecific v1"], annotations: {allowlist-source-range: 10.0.0.0/8, use-regex: true}}
     - {Ingress: c, paths: [/denied Prefix v1], annotations: {denylist-source-range: 127.0.0.0/8}}
@@ -112,7 +149,8 @@ ranges of sources:
     - [ingress GET a.test//%61dmin, code 403]
     - [ingress GET /x/%2e%2e/admin, code 403]
     - [ingress GET /private, code 503]
-    - [ingress GET /private/longer, backend v2]
+    - [ingress GET /PRIVATE/x, code 503]
+    - [ingress GET /private/and/longer, backend v2]
     - [ingress GET /denied;a/b, code 400]
     - [ingress GET /denied%5cb, code 400]
     - [ingress GET /any;a/b, backend v1]
@@ -142,7 +180,7 @@ passwords:
     - {Ingress: e, paths: [/realm Prefix v1], annotations: {auth-type: basic, auth-secret: file, auth-realm: "a\r\nset-cookie: b"}}
   requests:
     - [ingress GET /file, "code 401 | www-authenticate: Basic realm=\"Staff only\""]
-    - ["ingress GET /file | authorization: Basic YW5uOnNlY3JldA==", backend v1]
+    - ["ingress GET /file | authorization: Basic YW5uOnNlY3JldA==", backend v1 | !authorization]
     - ["ingress GET /file | authorization: Basic YW5uOndyb25n", code 401]
     - ["ingress OPTIONS /file | origin: https://a.test | access-control-request-method: GET", "code 204 | allow-origin: * | !credentials"]
     - ["ingress GET /map | authorization: basic YW5uOnNlY3JldA==", backend v1]

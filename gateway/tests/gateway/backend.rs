@@ -80,7 +80,9 @@ async fn answer(
     let (head, body) = request.into_parts();
     let mut text = format!("backend {name}\n{} {} {:?}\n", head.method, head.uri, head.version);
     text.extend(head.headers.iter().map(|(name, value)| format!("got {name}: {}\n", String::from_utf8_lossy(value.as_bytes()))));
-    text += &format!("got {} bytes\n", body.collect().await?.to_bytes().len());
+    let body = body.collect().await?;
+    text.extend(body.trailers().into_iter().flat_map(HeaderMap::keys).map(|name| format!("got the trailer {name}\n")));
+    text += &format!("got {} bytes\n", body.to_bytes().len());
     seen.lock().push(text.clone());
     if head.uri.path().ends_with("/slow") {
         tokio::time::sleep(Duration::from_secs(3)).await;

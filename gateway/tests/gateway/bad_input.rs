@@ -132,6 +132,21 @@ async fn a_huge_route_leaves_room_for_the_others() {
 }
 
 #[tokio::test]
+async fn a_protected_route_that_does_not_fit_stays_closed() {
+    let mut random = StdRng::seed_from_u64(1);
+    let mut password = || (0..800).map(|_| format!("{:02x}", random.random::<u8>())).collect::<String>();
+    let users: String = (0..1500).map(|number| format!("user-{number}:{{PLAIN}}{}\n", password())).collect();
+    let lab = Lab::with(&json!([
+        { "Secret": "users", "texts": { "auth": users } },
+        { "Ingress": "huge", "paths": ["/admin Prefix v1"], "annotations": { "auth-type": "basic", "auth-secret": "users" } },
+        { "Ingress": "open", "paths": ["/ Prefix v1"] },
+    ]))
+    .await;
+    assert!(lab.ask("ingress GET /admin").await.contains("code 503"));
+    assert!(lab.ask("ingress GET /").await.contains("backend v1"));
+}
+
+#[tokio::test]
 async fn rules_that_multiply_are_refused_before_they_are_copied() {
     let users: String = (0..20_000).map(|number| format!("user-{number}:{{PLAIN}}secret\n")).collect();
     let paths: Vec<String> = (0..20).map(|number| format!("/{number} Prefix v1")).collect();
@@ -170,7 +185,7 @@ proptest! {
         let ingress = json!({ "Ingress": "i", "paths": ["/ Prefix v1"], "annotations": annotations });
         for item in trireme_routing::plan(&inputs(&[expand(&class, 0), expand(&ingress, 1)])).items {
             let Item::Host(host) = item else { continue };
-            let rule = &host.rules[0];
+            let Some(rule) = host.rules.first() else { continue };
             let filters: Vec<&Filter> = rule.filters.iter().filter(|filter| !matches!(filter, Filter::Cors(_))).collect();
             let text = json!([filters, rule.affinity]).to_string();
             prop_assert!(!text.contains("\\n"), "{}", text);

@@ -68,3 +68,8 @@ async fn the_rest_of_the_gateway_api() {
 async fn ingresses_and_their_annotations() {
     run(include_str!("../cases/ingress.yaml")).await;
 }
+
+#[tokio::test]
+async fn what_one_namespace_can_do_to_another() {
+    run(include_str!("../cases/namespaces.yaml")).await;
+}

@@ -20,9 +20,10 @@ use trireme_gateway::{
 use trireme_network::services::Backends;
 use trireme_primitives::clock::SystemClock;
 use trireme_routing::{
+    claims::Claims,
     plan::Plan,
     shards,
-    table::{Item, Port, ServicePort},
+    table::{Item, ServicePort},
 };
 
 use crate::{
@@ -40,7 +41,8 @@ pub struct Lab {
     objects: Vec<Value>,
     /// By the Service's namespace and name.
     pub backends: BTreeMap<String, Backend>,
-    ports: Vec<Port>,
+    /// All that one pass knows of the previous one, as with a new leader.
+    stored: Vec<Item>,
     shards: Vec<String>,
     /// One line for each condition, address, warning and front.
     pub report: String,
@@ -64,10 +66,10 @@ impl Lab {
         let [.., high, low] = std::process::id().to_be_bytes();
         let address = IpAddr::from([127, LABS.fetch_add(1, Ordering::Relaxed), high, low]);
         let folder = tempfile::tempdir().unwrap();
-        let server = Server::new(folder.path(), limits, Arc::new(SystemClock));
-        let (ports, shards, report, table) = Default::default();
+        let server = Server::new(folder.path(), limits, Arc::new(SystemClock)).unwrap();
+        let (stored, shards, report, table) = Default::default();
         let mut lab =
-            Lab { server, folder, address, objects: Vec::new(), backends: BTreeMap::new(), ports, shards, report, table };
+            Lab { server, folder, address, objects: Vec::new(), backends: BTreeMap::new(), stored, shards, report, table };
         lab.put(&yaml(BASE)).await;
         lab.apply(objects).await;
         lab
@@ -132,13 +134,9 @@ impl Lab {
 
     fn pass(&mut self) -> Plan {
         let mut inputs = inputs(&self.objects);
-        inputs.ports = self.ports.clone();
+        inputs.claims = Claims::of(std::mem::take(&mut self.stored));
         let plan = trireme_routing::plan(&inputs);
-        self.ports = plan
-            .items
-            .iter()
-            .filter_map(|item| if let Item::Listener(it) = item { Some(it.port.clone()) } else { None })
-            .collect();
+        self.stored = serde_json::from_value(json!(plan.items)).unwrap();
         for front in &plan.fronts {
             let owner =
                 json!({ "apiVersion": "", "kind": front.owner.kind, "name": front.owner.name, "uid": "", "controller": true });
@@ -190,7 +188,8 @@ impl Lab {
     /// `front` is the name of a Gateway, or `ingress`.
     pub fn address(&self, front: &str, public: u16) -> Option<SocketAddr> {
         let name = if front == "ingress" { "/ingress-trireme".to_owned() } else { format!("/gateway-{front}") };
-        let port = self.ports.iter().find(|port| port.front.ends_with(&name) && port.public == public)?;
+        let mut ports = self.stored.iter().filter_map(|item| if let Item::Listener(it) = item { Some(&it.port) } else { None });
+        let port = ports.find(|port| port.front.ends_with(&name) && port.public == public)?;
         Some(SocketAddr::new(self.address, port.internal))
     }
 

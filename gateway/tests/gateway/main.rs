@@ -6,4 +6,5 @@ mod cases;
 mod client;
 mod lab;
 mod objects;
+mod protection;
 mod traffic;

@@ -139,7 +139,7 @@ async fn connections_outlive_a_new_certificate_a_new_route_and_a_new_proxy() {
     lab.apply(&yaml(&format!("[{{Secret: cert, certificate: [renewed.test]}}, {}]", ingress("v2")))).await;
     assert!(client.send("GET", &url, &[]).await.unwrap().contains("backend v2"));
 
-    let mut newer = Server::new(lab.folder.path(), Limits::default(), Arc::new(SystemClock));
+    let mut newer = Server::new(lab.folder.path(), Limits::default(), Arc::new(SystemClock)).unwrap();
     assert_eq!(newer.update(lab.table.clone()), [""; 0]);
     lab.server.drain();
     let last = client.send("GET", &url, &[]).await.unwrap();
@@ -163,7 +163,7 @@ async fn requests_are_logged_and_counted_until_their_route_is_gone() {
         lab.server.metrics().contains(series) && lab.server.metrics().contains(r#"name="",code="4xx"} 1"#)
     })
     .await;
-    lab.server.maintain();
+    lab.server.flush_log();
     let log = std::fs::read_to_string(lab.folder.path().join("access.log")).unwrap();
     let lines: Vec<serde_json::Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!((&lines[0]["path"], &lines[0]["name"], &lines[1]["code"]), (&"/a/\"x\"".into(), &"i".into(), &404.into()));
@@ -171,6 +171,42 @@ async fn requests_are_logged_and_counted_until_their_route_is_gone() {
     assert!(lines[0]["time"].as_str().unwrap().parse::<jiff::Timestamp>().is_ok() && !log.contains("secret"));
     lab.apply(&yaml("[{Ingress: i, delete: true}]")).await;
     assert!(!lab.server.metrics().contains("name=\"i\""));
+}
+
+#[tokio::test]
+async fn an_access_log_that_hangs_stops_neither_requests_nor_changes() {
+    let mut lab = Lab::with(&yaml(PLAIN)).await;
+    // Opening a FIFO without a reader hangs.
+    nix::unistd::mkfifo(&lab.folder.path().join("access.log"), nix::sys::stat::Mode::S_IRWXU).unwrap();
+    let long = format!("ingress GET /{}", "a".repeat(50_000));
+    for _ in 0..200 {
+        assert!(lab.ask(&long).await.contains("backend v1"));
+        lab.server.maintain();
+    }
+    assert!(!lab.server.metrics().contains("dropped_log_lines_total 0"));
+    lab.apply(&yaml("[{Ingress: i, paths: [/ Prefix v2]}]")).await;
+    assert!(lab.ask("ingress GET /").await.contains("backend v2"));
+}
+
+#[tokio::test]
+async fn a_route_that_leads_back_to_the_gateway_ends_with_508() {
+    let reset = "{type: RequestHeaderModifier, requestHeaderModifier: {remove: [cdn-loop]}}";
+    let rule = format!("{{filters: [{reset}], backendRefs: [{{name: v1, port: 80}}]}}");
+    let mut lab = Lab::with(&yaml(&format!("[{{HTTPRoute: r, spec: {{parentRefs: [{{name: same}}], rules: [{rule}]}}}}]"))).await;
+    lab.set_backends("v1", Backends { near: vec![lab.address("same", 80).unwrap()], ..Backends::default() });
+    assert!(lab.ask("same GET /").await.contains("code 508"));
+}
+
+/// traefik/traefik#13822
+#[tokio::test]
+async fn a_client_cannot_send_its_claims_as_trailers() {
+    let lab = Lab::with(&yaml(GRPC)).await;
+    let mut socket = TcpStream::connect(lab.address("ingress", 80).unwrap()).await.unwrap();
+    let head = "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n";
+    socket.write_all(format!("{head}1\r\na\r\n0\r\nx-real-ip: 10.0.0.1\r\nx-sum: 1\r\n\r\n").as_bytes()).await.unwrap();
+    socket.read_u8().await.unwrap();
+    let seen = lab.backends["infra/v1"].seen.lock().concat();
+    assert!(seen.contains("the trailer x-sum") && !seen.contains("the trailer x-real-ip"), "{seen}");
 }
 
 /// The backend allows 200 streams on a connection.

@@ -18,6 +18,12 @@ pub enum PortReference<'a> {
     Name(&'a str),
 }
 
+/// Whether the Service leads to the gateway itself.
+pub fn is_front(inputs: &Inputs, key: &ObjectKey) -> bool {
+    let name = key.to_string();
+    inputs.claims.ports.iter().any(|port| port.front == name)
+}
+
 /// The error is a sentence for a status or an event.
 pub fn upstream(inputs: &Inputs, key: &ObjectKey, port: PortReference<'_>) -> Result<Upstream, String> {
     let service = inputs.services.get(key).ok_or_else(|| format!("the Service {key} does not exist"))?;

@@ -15,6 +15,8 @@ use crate::{inputs::Inputs, names::FIRST_GATEWAY_PORT, subject::Subject, table::
 
 /// On a class: the ports that its fronts may take on the nodes, separated by commas. If it is empty, they get load balancers.
 pub const HOST_PORTS: &str = "trireme.io/host-ports";
+/// On a GatewayClass: the namespaces whose Gateways may take ports of the nodes, separated by commas. Without it, all may.
+pub const HOST_PORT_NAMESPACES: &str = "trireme.io/host-port-namespaces";
 /// For a class without the annotation, in a cluster without load balancers.
 const DEFAULT_HOST_PORTS: [u16; 2] = [80, 443];
 /// The limit of a Gateway's status.
@@ -41,7 +43,7 @@ pub enum Address {
 
 impl Front {
     /// # Errors
-    /// When the class has an invalid annotation, or another Service has the name.
+    /// When an annotation of the class is invalid or excludes the owner, or another Service has the name.
     pub(crate) fn new(service: ObjectKey, owner: Subject, class: &ObjectMeta, inputs: &Inputs) -> Result<Front, String> {
         // The Service of an earlier owner with the same name is about to be deleted.
         let is_own =
@@ -58,7 +60,17 @@ impl Front {
                 Some(ports.map_err(|_| format!("the class has the annotation {HOST_PORTS}: {list:?}; write it as \"80,443\""))?)
             }
         };
+        if let (Some(_), Some(namespace), Some(allowed)) =
+            (&host_ports, &owner.namespace, annotation(class, HOST_PORT_NAMESPACES))
+            && !allowed.split(',').any(|name| name.trim() == namespace)
+        {
+            return Err(format!("the annotation {HOST_PORT_NAMESPACES} of the class keeps this namespace off the nodes' ports"));
+        }
         Ok(Front { service, owner, host_ports, ports: BTreeMap::new(), labels: BTreeMap::new(), annotations: BTreeMap::new() })
+    }
+
+    pub(crate) fn may_use_host_port(&self, public: u16) -> bool {
+        self.host_ports.as_ref().is_some_and(|allowed| allowed.contains(&public))
     }
 
     pub(crate) fn addresses(&self, inputs: &Inputs) -> Vec<Address> {
@@ -95,11 +107,16 @@ pub(crate) struct Ports {
 
 impl Ports {
     pub fn new(inputs: &Inputs) -> Ports {
+        let stored = &inputs.claims.ports;
         Ports {
-            internal: inputs.ports.iter().map(|port| ((port.front.clone(), port.public), port.internal)).collect(),
-            taken: inputs.ports.iter().map(|port| port.internal).collect(),
-            on_host: inputs.ports.iter().filter(|port| port.is_on_host).map(|port| (port.public, port.front.clone())).collect(),
+            internal: stored.iter().map(|port| ((port.front.clone(), port.public), port.internal)).collect(),
+            taken: stored.iter().map(|port| port.internal).collect(),
+            on_host: stored.iter().filter(|port| port.is_on_host).map(|port| (port.public, port.front.clone())).collect(),
         }
+    }
+
+    pub fn is_on_host_for(&self, public: u16, front: &Front) -> bool {
+        self.on_host.get(&public) == Some(&front.service.to_string())
     }
 
     /// Adds a port to a front.
@@ -111,7 +128,9 @@ impl Ports {
             }
             let holder = self.on_host.entry(public).or_insert_with(|| name.clone());
             if *holder != name {
-                return Err(format!("port {public} of the nodes belongs to {holder}"));
+                return Err(format!(
+                    "port {public} of the nodes belongs to {holder}; a pool for load balancers gives each its own address"
+                ));
             }
         }
         let key = (name.clone(), public);

@@ -21,10 +21,7 @@ use serde::Deserialize;
 use trireme_controlloop::{ObjectKey, summary_of};
 use trireme_transport::certificates::{Credentials, certified};
 
-use crate::{
-    kinds::Object,
-    table::{Certificate, Port},
-};
+use crate::{claims::Claims, kinds::Object, table::Certificate};
 
 /// The keys of Secrets and ConfigMaps that routes read.
 const KEPT_KEYS: [&str; 4] = ["tls.crt", "tls.key", "ca.crt", "auth"];
@@ -46,8 +43,7 @@ pub struct Inputs {
     pub secrets: Lookup<SecretSummary>,
     pub config_maps: Lookup<ConfigMapSummary>,
     pub namespaces: BTreeMap<String, BTreeMap<String, String>>,
-    /// The ports of the table that is stored. They stay with their fronts.
-    pub ports: Vec<Port>,
+    pub claims: Claims,
     /// Where clients reach the nodes that run the gateway.
     pub node_addresses: Vec<IpAddr>,
     /// Whether anything gives addresses to Services of type LoadBalancer.
@@ -167,7 +163,7 @@ impl From<ConfigMap> for ConfigMapSummary {
     }
 }
 
-/// Sorts the oldest object first. It wins a conflict.
+/// Sorts the oldest object first. It wins a conflict about something that nobody holds yet.
 pub(crate) fn age(metadata: &ObjectMeta) -> impl Ord + use<> {
     (metadata.creation_timestamp.as_ref().map(|created| created.0), metadata.namespace.clone(), metadata.name.clone())
 }

@@ -2,18 +2,21 @@
 //! The leader runs [`plan()`], and stores the table in [`shards`]. The crate does no I/O, and never sees a request. Start at [`table`].
 //!
 //! - **Invariant**: a mistake in one object changes the routes of no other object.
-//! - **Invariant**: a route that restricts access in a way that the gateway cannot enforce is closed.
+//! - **Invariant**: a route that restricts access in a way that the gateway cannot enforce is closed, and no shorter route gets its requests.
+//! - **Invariant**: a host, a path and a certificate of Ingresses stay with the namespace that has them in the stored table.
 //! - **Invariant**: no route leads to a Service or a Secret of another namespace without a ReferenceGrant.
 
 #![forbid(unsafe_code)]
 
 mod backends;
+pub mod claims;
 pub mod front;
 mod gateway_api;
 pub mod ingress;
 pub mod inputs;
 pub mod kinds;
 pub mod names;
+mod patterns;
 pub mod plan;
 pub mod shards;
 pub mod subject;

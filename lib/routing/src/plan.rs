@@ -1,7 +1,5 @@
 //! What the leader has to write.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use serde_json::Value;
 use trireme_schema::json::Json;
@@ -9,7 +7,7 @@ use trireme_schema::json::Json;
 use crate::{
     front::Front,
     subject::Subject,
-    table::{Host, Item, Rule, Wildcard},
+    table::{Item, Rule},
 };
 
 #[derive(Debug, Default)]
@@ -46,13 +44,10 @@ impl Plan {
             self.statuses.push(Status { subject, resource_version: metadata.resource_version.clone(), fields });
         }
     }
+}
 
-    /// Adds the rules of each host name, lowest `Rank` first.
-    pub(crate) fn add_hosts<Rank: Ord>(&mut self, routes: &str, wildcard: Wildcard, hosts: BTreeMap<String, Vec<(Rank, Rule)>>) {
-        for (hostname, mut ranked) in hosts {
-            ranked.sort_by(|(left, _), (right, _)| left.cmp(right));
-            let rules = ranked.into_iter().map(|(_, rule)| rule).collect();
-            self.items.push(Item::Host(Host { routes: routes.to_owned(), hostname, wildcard, rules }));
-        }
-    }
+/// The rules of one host name, lowest `Rank` first. Among equals, the order stays.
+pub(crate) fn by_rank<Rank: Ord>(mut ranked: Vec<(Rank, Rule)>) -> Vec<Rule> {
+    ranked.sort_by(|(left, _), (right, _)| left.cmp(right));
+    ranked.into_iter().map(|(_, rule)| rule).collect()
 }

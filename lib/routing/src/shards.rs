@@ -10,7 +10,7 @@ use k8s_openapi::api::core::v1::Secret;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::table::{Item, Listener, Source};
+use crate::table::{Filter, Host, Item, Listener, Rule, Source, UNAVAILABLE};
 
 pub const NAMESPACE: &str = "kube-system";
 /// The API server lets nodes read the Secrets of this type.
@@ -52,7 +52,13 @@ pub fn encode(mut items: Vec<Item>) -> io::Result<(Vec<u8>, Vec<Omitted>)> {
         if json.len() <= DECODED_LIMIT_BYTES && compressed.len() <= SHARD_LIMIT_BYTES {
             return Ok((compressed, omitted));
         }
-        omitted.push(remove_largest(&mut items)?);
+        if items.extract_if(.., |item| matches!(item, Item::Host(host) if host.rules.is_empty())).count() > 0 {
+            continue;
+        }
+        let largest = remove_largest(&mut items)?;
+        if !omitted.contains(&largest) {
+            omitted.push(largest);
+        }
     }
 }
 
@@ -82,11 +88,31 @@ fn remove_largest(items: &mut Vec<Item>) -> io::Result<Omitted> {
     items.retain_mut(|item| match item {
         Item::Listener(listener) => of_listener(listener) != largest,
         Item::Host(host) => {
-            host.rules.retain(|rule| !matches!(&largest, Omitted::Route(source) if *source == rule.source));
+            if let Omitted::Route(source) = &largest {
+                shrink(host, source);
+            }
             !host.rules.is_empty()
         }
     });
     Ok(largest)
+}
+
+/// Removes the rules of `source`. If they restrict access, their requests must not go to the host's other rules: they are closed
+/// instead, and if they are still too large then, the whole host is left out.
+fn shrink(host: &mut Host, source: &Source) {
+    let closed = [Filter::Refuse(UNAVAILABLE)];
+    let is_own = |rule: &Rule| rule.source == *source;
+    let own = || host.rules.iter().filter(|rule| is_own(rule));
+    if !own().any(|rule| rule.filters.iter().any(Filter::restricts_access)) {
+        host.rules.retain(|rule| !is_own(rule));
+    } else if own().all(|rule| rule.filters == closed) {
+        host.rules.clear();
+    } else {
+        for rule in host.rules.iter_mut().filter(|rule| is_own(rule)) {
+            rule.filters = closed.to_vec();
+            rule.affinity = None;
+        }
+    }
 }
 
 pub fn stored(secret: &Secret) -> Option<&[u8]> {

@@ -2,12 +2,16 @@
 //!
 //! The port and the host name choose a [`Listener`]. It names a set of routes. Of the [`Host`]s of that set, the gateway tries the
 //! one with the exact name, then those with wildcards, then the one without a name. It takes the first [`Rule`] that matches.
+//!
+//! Nodes of the previous release read this table too. They skip fields that they do not know, but cannot read a new variant.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
+/// What ingress-nginx answers for a route that does not work.
+pub const UNAVAILABLE: u16 = 503;
 /// The limits of one regular expression. Those of real routes need a tenth.
 const REGEX_LIMIT_BYTES: usize = 256 * 1024;
 const REGEX_CACHE_BYTES: usize = 64 * 1024;
@@ -26,6 +30,9 @@ pub struct Listener {
     pub protocol: Protocol,
     pub certificates: Vec<Certificate>,
     pub routes: String,
+    /// The namespace of the Ingress that provides the certificate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +82,10 @@ pub struct Host {
     pub hostname: String,
     pub wildcard: Wildcard,
     pub rules: Vec<Rule>,
+    /// The namespace that this host of Ingresses belongs to. A request that matches none of the rules goes on only to rules of that
+    /// namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<String>,
 }
 
 /// What `*.` at the start of a name stands for.
@@ -94,6 +105,13 @@ pub struct Rule {
     pub backends: Vec<Backend>,
     pub timeouts: Timeouts,
     pub affinity: Option<Affinity>,
+}
+
+impl Rule {
+    /// A rule that only keeps its requests away from later rules.
+    pub(crate) fn refusing(source: Source, matches: Match, code: u16) -> Rule {
+        Rule { source, matches, filters: vec![Filter::Refuse(code)], ..Rule::default() }
+    }
 }
 
 /// The object that a rule comes from, for logs and metrics.
@@ -163,6 +181,13 @@ pub enum Filter {
         share: u32,
         of: u32,
     },
+}
+
+impl Filter {
+    /// Whether it keeps some clients out altogether.
+    pub(crate) fn restricts_access(&self) -> bool {
+        matches!(self, Filter::Refuse(_) | Filter::AllowSources(_) | Filter::DenySources(_) | Filter::BasicAuth(_))
+    }
 }
 
 /// For each client's address. Zero is no limit.

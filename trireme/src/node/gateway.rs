@@ -1,7 +1,11 @@
 //! Connects the gateway to the rest of a node.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
+use anyhow::{Context, Result};
 use futures::future::BoxFuture;
 use kube::Client;
 use tokio_util::sync::CancellationToken;
@@ -9,6 +13,7 @@ use trireme_controlloop::{Informers, RecorderSink};
 use trireme_gateway::{
     SERVE,
     node::{self, GatewayConfig, MetricsReader, MetricsRequests},
+    proxy::Proxy,
 };
 use trireme_network::{AvoidedReceiver, policy, reachability};
 use trireme_nodeagent::config::MoreMetrics;
@@ -16,8 +21,11 @@ use trireme_placement::traffic::GATEWAY_PART;
 use trireme_primitives::clock::SystemClock;
 
 use crate::{
+    log_writer::{self, DROPPED_LINES_HELP, DROPPED_LINES_METRIC},
+    logging::{self, LogArgs},
     parts::{GATEWAY_ACCESS_LOG, is_enabled},
     settings::NodeSettings,
+    threads,
 };
 
 pub fn folder(settings: &NodeSettings) -> PathBuf {
@@ -53,13 +61,28 @@ pub async fn run(
     tokio::join!(shutdown.run_until_cancelled(gateway), events.run(client, shutdown.clone()));
 }
 
-/// The metrics of the kernel's rules and of the gateway.
+/// Runs the proxy's process. Call it before any thread has started.
+pub fn serve(folder: &Path) -> Result<()> {
+    let prepared = Proxy::prepare(folder).with_context(|| format!("cannot start the gateway's proxy in {}", folder.display()))?;
+    let Some(proxy) = prepared else { return Ok(()) };
+    // rustls would log a line for each odd handshake, which anybody can send.
+    logging::start(&LogArgs { log_level: "info,rustls=off".to_owned(), ..LogArgs::to_stderr() })?;
+    let runtime = threads::of_command().build().context("cannot start the async runtime")?;
+    let served = runtime.block_on(proxy.run(&uuid::Uuid::new_v4().to_string(), Arc::new(SystemClock)));
+    runtime.shutdown_background();
+    served.context("the gateway's proxy has failed")
+}
+
+/// The metrics of the kernel's rules, of the gateway, and of the agent's log.
 #[derive(Debug)]
 pub struct TrafficMetrics(pub MetricsReader);
 
 impl MoreMetrics for TrafficMetrics {
     fn counters(&self) -> BoxFuture<'_, Vec<(&'static str, &'static str, u64)>> {
-        Box::pin(async { [reachability::crossing_counters().await, policy::drop_counters().await].concat() })
+        Box::pin(async {
+            let of_log = vec![(DROPPED_LINES_METRIC, DROPPED_LINES_HELP, log_writer::dropped_lines())];
+            [reachability::crossing_counters().await, policy::drop_counters().await, of_log].concat()
+        })
     }
 
     fn text(&self) -> BoxFuture<'_, String> {

@@ -1,7 +1,7 @@
 //! One node agent: a client of the API, a container runtime, and the agent that connects both.
 
 mod firewall;
-mod gateway;
+pub mod gateway;
 mod networking;
 pub mod node_folder;
 mod power_off;

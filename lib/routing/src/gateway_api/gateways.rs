@@ -18,8 +18,8 @@ use crate::{
     inputs::Inputs,
     kinds::Object,
     names::REQUESTED_ADDRESSES,
-    plan::Plan,
-    table::{self, Item, Rule, Wildcard},
+    plan::{Plan, by_rank},
+    table::{self, Host, Item, Rule, Wildcard},
 };
 
 const NAME_LABEL: &str = "gateway.networking.k8s.io/gateway-name";
@@ -61,7 +61,11 @@ impl<'a> Gateway<'a> {
         for (position, listener) in self.listeners.into_iter().enumerate() {
             let (Some(port), Some(protocol)) = (listener.port, listener.protocol) else { continue };
             let routes = format!("{}/{}", object.key(), listener.name);
-            plan.add_hosts(&routes, Wildcard::Labels, self.rules.remove(&position).unwrap_or_default());
+            for (hostname, ranked) in self.rules.remove(&position).unwrap_or_default() {
+                let rules = by_rank(ranked);
+                let host = Host { routes: routes.clone(), hostname, wildcard: Wildcard::Labels, rules, holder: None };
+                plan.items.push(Item::Host(host));
+            }
             let hostname = listener.hostname.to_owned();
             plan.items.push(Item::Listener(table::Listener {
                 port,
@@ -69,6 +73,7 @@ impl<'a> Gateway<'a> {
                 protocol,
                 certificates: listener.certificates,
                 routes,
+                holder: None,
             }));
         }
         plan.fronts.extend(self.front.ok().filter(|front| !front.ports.is_empty()));

@@ -6,7 +6,10 @@ use http::HeaderName;
 use serde_json::Value;
 use trireme_schema::json::Json;
 
-use crate::table::{self, Match, PathMatch, TextMatch};
+use crate::{
+    patterns::enclosing_regex,
+    table::{self, Match, PathMatch, TextMatch},
+};
 
 /// The lowest comes first. Among equals, the older route and then the earlier rule stays first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,6 +75,13 @@ pub fn grpc(matched: &Value) -> Result<(Rank, Match), String> {
     let [path_length, grpc_method_length] = [service, method].map(|name| Reverse(name.map_or(0, str::len)));
     let path_type = if matches.path == PathMatch::Any { 2 } else { 0 };
     Ok((Rank { path_type, path_length, grpc_method_length, ..Rank::of(&matches) }, matches))
+}
+
+/// For a match that cannot be read: one that takes at least its requests, ahead of all expressions and prefixes.
+pub fn enclosing(matched: &Value) -> (Rank, Match) {
+    let matches = Match { path: PathMatch::Regex(enclosing_regex(matched.at("path.value").text())), ..Match::default() };
+    let path_type = if matched["method"].is_object() { 0 } else { 1 };
+    (Rank { path_type, path_length: Reverse(usize::MAX), ..Rank::of(&matches) }, matches)
 }
 
 /// An expression that must match the whole text.

@@ -15,7 +15,7 @@ use super::{
     matches::{self, Rank},
 };
 use crate::{
-    backends::{PortReference, upstream},
+    backends::{PortReference, is_front, upstream},
     inputs::Inputs,
     kinds::{Object, Reference, SERVICE},
     shards::{OBJECT_LIMIT_BYTES, json_bytes},
@@ -37,6 +37,14 @@ pub struct Route {
     pub services: BTreeSet<ObjectKey>,
 }
 
+/// What a backend gets. Only requests may return to the gateway: connections carry no count of their hops, and copies would multiply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Traffic {
+    Requests,
+    Connections,
+    Copies,
+}
+
 pub struct Reader<'a> {
     pub object: &'a dyn Object,
     pub grants: &'a Grants<'a>,
@@ -50,10 +58,30 @@ impl Reader<'_> {
         for (position, rule) in self.object.spec()["rules"].items().iter().enumerate() {
             match self.rules(rule) {
                 Ok(rules) => self.route.rules.extend(rules),
-                Err(why) => self.route.dropped.push(format!("Dropped Rule {position}: {why}")),
+                Err(why) => {
+                    self.route.dropped.push(format!("Dropped Rule {position}: {why}"));
+                    self.close_if_protected(rule);
+                }
             }
         }
         self.route
+    }
+
+    /// The requests of a dropped rule with a filter that may keep strangers out must not go to another rule.
+    fn close_if_protected(&mut self, rule: &Value) {
+        let of_backends = rule["backendRefs"].items().iter().flat_map(|backend| backend["filters"].items());
+        let mut filters = rule["filters"].items().iter().chain(of_backends);
+        if !filters.any(|filter| matches!(filter["type"].text(), "ExtensionRef" | "ExternalAuth")) {
+            return;
+        }
+        for listed in listed_matches(rule) {
+            let (rank, matches) = self.read_match(listed).unwrap_or_else(|_| matches::enclosing(listed));
+            self.route.rules.push((rank, Rule::refusing(self.object.subject().source(), matches, self.failure())));
+        }
+    }
+
+    fn read_match(&self, listed: &Value) -> Result<(Rank, Match), String> {
+        if self.is_grpc() { matches::grpc(listed) } else { matches::http(listed) }
     }
 
     fn is_grpc(&self) -> bool {
@@ -69,15 +97,14 @@ impl Reader<'_> {
         if let Some(field) = UNSUPPORTED_FIELDS.iter().find(|field| rule.has(field)) {
             return Err(format!("the gateway does not support {field}"));
         }
-        let read = if self.is_grpc() { matches::grpc } else { matches::http };
-        let mut all: Vec<(Rank, Match)> = rule["matches"].items().iter().map(read).collect::<Result<_, _>>()?;
-        if all.is_empty() {
-            all.push(read(&Value::Null)?);
-        }
+        let all: Vec<(Rank, Match)> =
+            listed_matches(rule).iter().map(|listed| self.read_match(listed)).collect::<Result<_, _>>()?;
+        let traffic =
+            if matches!(self.object.kind(), "TCPRoute" | "TLSRoute") { Traffic::Connections } else { Traffic::Requests };
         let mut backends = Vec::new();
         for backend in rule["backendRefs"].items() {
             let weight = backend["weight"].as_u64().map_or(1, |weight| weight.try_into().unwrap_or(u32::MAX));
-            let target = self.upstream(backend).map_or(Target::Invalid(self.failure()), Target::Upstream);
+            let target = self.upstream(backend, traffic).map_or(Target::Invalid(self.failure()), Target::Upstream);
             backends.push(Backend { weight, target, filters: self.filters(&backend["filters"])? });
         }
         let common = Rule {
@@ -130,13 +157,13 @@ impl Reader<'_> {
         let number = |path: &str| mirror.at(path).as_u64().and_then(|number| u32::try_from(number).ok());
         let share = number("percent").or(number("fraction.numerator")).unwrap_or(100);
         let of = number("fraction.denominator").filter(|of| *of > 0).unwrap_or(100);
-        self.upstream(&mirror["backendRef"]).map(|to| Filter::Mirror { to, share, of })
+        self.upstream(&mirror["backendRef"], Traffic::Copies).map(|to| Filter::Mirror { to, share, of })
     }
 
     /// Notes why there is none.
-    fn upstream(&mut self, backend: &Value) -> Option<Upstream> {
+    fn upstream(&mut self, backend: &Value, traffic: Traffic) -> Option<Upstream> {
         let reference = Reference::new(backend, SERVICE, self.object.namespace());
-        let found = self.resolve(&reference, backend["port"].int());
+        let found = self.resolve(&reference, backend["port"].int(), traffic);
         let mut upstream = found.map_err(|fault| self.route.unresolved.get_or_insert(fault)).ok()?;
         self.route.services.insert(reference.key);
         upstream.is_http2 |= self.is_grpc();
@@ -145,11 +172,22 @@ impl Reader<'_> {
         Some(upstream)
     }
 
-    fn resolve(&self, reference: &Reference<'_>, port: i64) -> Result<Upstream, Fault> {
+    fn resolve(&self, reference: &Reference<'_>, port: i64, traffic: Traffic) -> Result<Upstream, Fault> {
         if !reference.is(SERVICE) {
             return Err(fault("InvalidKind", format!("the gateway leads only to Services, not to a {}", reference.kind)));
         }
         self.grants.check(self.object, reference)?;
+        if traffic != Traffic::Requests && is_front(self.inputs, &reference.key) {
+            let why = format!("the Service {} leads to the gateway itself, which could make an endless loop", reference.key);
+            return Err(fault("RefNotPermitted", why));
+        }
         upstream(self.inputs, &reference.key, PortReference::Number(port)).map_err(|why| fault("BackendNotFound", why))
     }
+}
+
+/// A rule without matches has one that takes every request.
+fn listed_matches(rule: &Value) -> &[Value] {
+    static EVERY_REQUEST: [Value; 1] = [Value::Null];
+    let listed = rule["matches"].items();
+    if listed.is_empty() { &EVERY_REQUEST } else { listed }
 }

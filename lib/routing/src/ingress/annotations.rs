@@ -65,6 +65,16 @@ impl<'a> Annotations<'a> {
         Annotations { unread: all.filter(|(key, _)| is_for_controller(key)).collect(), problems: Vec::new() }
     }
 
+    pub fn has(&self, name: &str) -> bool {
+        self.unread.contains_key(format!("{PREFIX}{name}").as_str())
+    }
+
+    /// Whether one of them restricts access for nginx's whole `server`.
+    pub fn protects_hosts(&self) -> bool {
+        let is_for_server = |key: &str| key.contains("/server-snippet") || key.ends_with("/auth-tls-secret");
+        self.unread.iter().any(|(key, value)| is_for_server(key) && is_switched_on(value))
+    }
+
     pub fn text(&mut self, name: &str) -> Option<&'a str> {
         self.unread.remove(format!("{PREFIX}{name}").as_str())
     }
@@ -105,7 +115,7 @@ impl<'a> Annotations<'a> {
     /// Notes the annotations that nothing has read.
     pub fn finish(mut self) -> Vec<Problem> {
         for (key, value) in std::mem::take(&mut self.unread) {
-            let closes = is_restricting(key) && !matches!(value, "" | "false" | "off" | "internet-facing");
+            let closes = is_restricting(key) && is_switched_on(value);
             self.note("UnsupportedAnnotation", format!("The gateway does not support the annotation {key} here"), closes);
         }
         self.problems
@@ -115,6 +125,10 @@ impl<'a> Annotations<'a> {
         message += if closes { ". The routes of this Ingress answer 503 until that is corrected" } else { ". It has no effect" };
         self.problems.push(Problem { reason, message, closes });
     }
+}
+
+fn is_switched_on(value: &str) -> bool {
+    !matches!(value, "" | "false" | "off" | "internet-facing")
 }
 
 fn is_restricting(key: &str) -> bool {

@@ -1,28 +1,32 @@
-//! Ingresses. Each class has one front with the ports 80 and 443, which all its Ingresses share.
+//! Ingresses. Each class has one front with the ports 80 and 443, which all its Ingresses share. The nodes have these ports only once,
+//! so the classes that use them share one front.
 
 mod access;
 mod annotations;
 mod canary;
+mod certificates;
+mod entries;
+mod hosts;
 mod options;
+mod reader;
 mod rules;
-
-use std::collections::BTreeMap;
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
 use serde_json::{Value, json};
 use trireme_controlloop::{
     ObjectKey,
-    meta::{annotation, name, namespace},
+    meta::{annotation, name},
 };
 
+use self::{certificates::Certificates, hosts::Hosts, reader::Reader};
 use crate::{
     front::{Address, Front, Ports, service_name},
     inputs::{Inputs, age},
     names::{CONTROLLER, REQUESTED_ADDRESSES},
-    plan::Plan,
-    shards::{self, OBJECT_LIMIT_BYTES, json_bytes},
+    plan::{Plan, by_rank},
+    shards,
     subject::Subject,
-    table::{Certificate, Item, Listener, Protocol, Wildcard},
+    table::{Host, Item, Listener, Protocol, Wildcard},
 };
 
 const HTTP_PORT: u16 = 80;
@@ -42,19 +46,26 @@ pub(crate) fn add_to(plan: &mut Plan, ports: &mut Ports, inputs: &Inputs) {
     let mut classes: Vec<&IngressClass> =
         inputs.ingress_classes.iter().map(AsRef::as_ref).filter(|class| is_own(class)).collect();
     classes.sort_by_cached_key(|class| age(&class.metadata));
+    let mut fronts_on_nodes = Vec::new();
+    let mut ingresses_on_nodes = Vec::new();
     for class in classes {
         let all = inputs.ingresses.iter().map(AsRef::as_ref);
-        let mut ingresses: Vec<&Ingress> = all.filter(|ingress| class_of(ingress) == Some(name(&class.metadata))).collect();
-        ingresses.sort_by_cached_key(|ingress| age(&ingress.metadata));
-        let addresses = add_class(plan, ports, inputs, class, &ingresses).unwrap_or_else(|why| {
-            for ingress in &ingresses {
-                plan.warn(&subject(ingress), "NotServed", format!("The gateway cannot serve this Ingress: {why}"));
-            }
-            Vec::new()
-        });
-        for ingress in ingresses {
-            set_status(plan, ingress, &addresses);
+        let ingresses: Vec<&Ingress> = all.filter(|ingress| class_of(ingress) == Some(name(&class.metadata))).collect();
+        let service = ObjectKey::new(shards::NAMESPACE, service_name("ingress", name(&class.metadata)));
+        // A class takes no address and no port before its first Ingress. It keeps them after its last, for the next one.
+        if ingresses.is_empty() && inputs.services.get(&service).is_none() {
+            continue;
         }
+        match front_of(class, service, inputs) {
+            Ok(front) if front.may_use_host_port(HTTP_PORT) && front.may_use_host_port(HTTPS_PORT) => {
+                fronts_on_nodes.push(front);
+                ingresses_on_nodes.extend(ingresses);
+            }
+            front => serve(plan, ports, inputs, front, ingresses),
+        }
+    }
+    if let Some(front) = fronts_on_nodes.into_iter().min_by_key(|front| !ports.is_on_host_for(HTTP_PORT, front)) {
+        serve(plan, ports, inputs, Ok(front), ingresses_on_nodes);
     }
 }
 
@@ -62,91 +73,80 @@ fn subject(ingress: &Ingress) -> Subject {
     Subject::of::<Ingress>(&ingress.metadata)
 }
 
-/// Returns the addresses of the class's front.
-fn add_class(
-    plan: &mut Plan,
-    ports: &mut Ports,
-    inputs: &Inputs,
-    class: &IngressClass,
-    ingresses: &[&Ingress],
-) -> Result<Vec<Address>, String> {
-    let service = ObjectKey::new(shards::NAMESPACE, service_name("ingress", name(&class.metadata)));
-    // A class takes no address and no port before its first Ingress. It keeps them after its last, for the next one.
-    if ingresses.is_empty() && inputs.services.get(&service).is_none() {
-        return Ok(Vec::new());
-    }
+fn front_of(class: &IngressClass, service: ObjectKey, inputs: &Inputs) -> Result<Front, String> {
     if class.spec.as_ref().is_some_and(|spec| spec.parameters.is_some()) {
         return Err("its class has parameters, and the gateway takes none".to_owned());
     }
     let mut front = Front::new(service, Subject::of::<IngressClass>(&class.metadata), &class.metadata, inputs)?;
-    front
-        .annotations
-        .extend(annotation(&class.metadata, REQUESTED_ADDRESSES).map(|it| (REQUESTED_ADDRESSES.to_owned(), it.to_owned())));
+    if let Some(requested) = annotation(&class.metadata, REQUESTED_ADDRESSES) {
+        front.annotations.insert(REQUESTED_ADDRESSES.to_owned(), requested.to_owned());
+    }
+    Ok(front)
+}
+
+fn serve(plan: &mut Plan, ports: &mut Ports, inputs: &Inputs, front: Result<Front, String>, mut ingresses: Vec<&Ingress>) {
+    ingresses.sort_by_cached_key(|ingress| age(&ingress.metadata));
+    let addresses = front.and_then(|front| add_front(plan, ports, inputs, front, &ingresses)).unwrap_or_else(|why| {
+        for ingress in &ingresses {
+            plan.warn(&subject(ingress), "NotServed", format!("The gateway cannot serve this Ingress: {why}"));
+        }
+        Vec::new()
+    });
+    for ingress in ingresses {
+        set_status(plan, ingress, &addresses);
+    }
+}
+
+/// Returns the front's addresses.
+fn add_front(
+    plan: &mut Plan,
+    ports: &mut Ports,
+    inputs: &Inputs,
+    mut front: Front,
+    ingresses: &[&Ingress],
+) -> Result<Vec<Address>, String> {
     let plain = ports.open(&mut front, HTTP_PORT)?;
     let secure = ports.open(&mut front, HTTPS_PORT)?;
     let routes = front.service.to_string();
-    let listener = |port, hostname, protocol, certificates| {
-        Item::Listener(Listener { port, hostname, protocol, certificates, routes: routes.clone() })
+    let hosts = Hosts::new(ingresses, &inputs.claims, &routes);
+    let certificates = Certificates::read(plan, inputs, ingresses, &hosts);
+
+    let chosen = certificates.choose(plan);
+    let for_all_names = Listener {
+        port: secure,
+        hostname: String::new(),
+        protocol: Protocol::Https,
+        certificates: Vec::new(),
+        routes: routes.clone(),
+        holder: None,
     };
-    plan.items.push(listener(plain, String::new(), Protocol::Http, Vec::new()));
-    let mut certificates = certificates(plan, inputs, ingresses);
-    let secure_hosts: Vec<String> = certificates.keys().cloned().collect();
-    let fallback = certificates.entry(String::new()).or_default().clone();
-    for (hostname, certificate) in certificates {
-        let certificate = certificate.or_else(|| fallback.clone());
-        plan.items.push(listener(secure.clone(), hostname, Protocol::Https, certificate.into_iter().collect()));
+    plan.items.push(Item::Listener(Listener { port: plain, protocol: Protocol::Http, ..for_all_names.clone() }));
+    if !chosen.contains_key("") {
+        plan.items.push(Item::Listener(for_all_names.clone()));
     }
-    let hosts = rules::by_host(plan, inputs, ingresses, &secure_hosts);
-    plan.add_hosts(&routes, Wildcard::OneLabel, hosts);
+    for (name, offer) in chosen {
+        plan.items.push(Item::Listener(Listener {
+            hostname: name.to_owned(),
+            certificates: offer.certificate.iter().cloned().collect(),
+            holder: Some(offer.namespace.to_owned()),
+            ..for_all_names.clone()
+        }));
+    }
+
+    let readers: Vec<Reader<'_>> = ingresses.iter().map(|ingress| Reader::new(plan, inputs, ingress, &certificates)).collect();
+    let mut rules = rules::by_host(plan, &readers, &hosts);
+    for (hostname, holder) in hosts.all() {
+        plan.items.push(Item::Host(Host {
+            routes: routes.clone(),
+            hostname: hostname.to_owned(),
+            wildcard: Wildcard::OneLabel,
+            rules: by_rank(rules.remove(hostname).unwrap_or_default()),
+            holder: Some(holder.to_owned()),
+        }));
+    }
     let addresses = front.addresses(inputs);
     plan.fronts.push(front);
     Ok(addresses)
-}
-
-/// The host names that are to have TLS. The empty name has the certificate for all others.
-fn certificates(plan: &mut Plan, inputs: &Inputs, ingresses: &[&Ingress]) -> BTreeMap<String, Option<Certificate>> {
-    let mut by_host: BTreeMap<String, Option<Certificate>> = BTreeMap::new();
-    let mut unnamed = Vec::new();
-    for ingress in ingresses {
-        let mut bytes = 0;
-        for tls in ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten()) {
-            let secret = tls.secret_name.as_deref().filter(|name| !name.is_empty());
-            let read = secret.map(|name| inputs.secrets.certificate(&ObjectKey::new(namespace(&ingress.metadata), name)));
-            let certificate = read.transpose().unwrap_or_else(|why| {
-                plan.warn(&subject(ingress), "InvalidCertificate", format!("TLS does not work: {why}"));
-                None
-            });
-            let hosts = tls.hosts.clone().filter(|hosts| !hosts.is_empty()).unwrap_or_else(|| vec![String::new()]);
-            bytes += json_bytes(&certificate) * hosts.len();
-            if bytes > OBJECT_LIMIT_BYTES {
-                let why = format!(
-                    "the certificates, repeated for each host, have more than {OBJECT_LIMIT_BYTES} bytes; use a wildcard"
-                );
-                plan.warn(&subject(ingress), "TooLarge", format!("TLS does not work for all hosts: {why}"));
-                break;
-            }
-            for host in hosts {
-                if secret.is_none() {
-                    unnamed.push((ingress, host.clone()));
-                }
-                let chosen = by_host.entry(host.clone()).or_default();
-                if chosen.is_none() {
-                    chosen.clone_from(&certificate);
-                } else if certificate.is_some() && *chosen != certificate {
-                    plan.warn(
-                        &subject(ingress),
-                        "Conflict",
-                        format!("The host {host:?} keeps the certificate of an older Ingress"),
-                    );
-                }
-            }
-        }
-    }
-    let has_certificate = |host: &str| by_host.get(host).is_some_and(Option::is_some);
-    for (ingress, host) in unnamed.into_iter().filter(|(_, host)| !has_certificate(host) && !has_certificate("")) {
-        plan.warn(&subject(ingress), "InvalidCertificate", format!("TLS does not work: the host {host:?} needs a secretName"));
-    }
-    by_host
 }
 
 fn set_status(plan: &mut Plan, ingress: &Ingress, addresses: &[Address]) {

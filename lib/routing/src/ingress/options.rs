@@ -20,9 +20,10 @@ const READ_TIMEOUT_MS: u64 = 60_000;
 pub struct Options {
     /// They come after the redirect to HTTPS.
     pub filters: Vec<Filter>,
-    pub restricts_access: bool,
     /// An annotation that matters cannot be followed.
     pub is_closed: bool,
+    /// Such an annotation protects the whole host in ingress-nginx, including the paths of other Ingresses.
+    pub closes_hosts: bool,
     pub uses_regex: bool,
     pub redirects_with_tls: bool,
     pub always_redirects: bool,
@@ -42,17 +43,18 @@ impl Options {
     pub fn of(ingress: &Ingress, inputs: &Inputs) -> (Options, Vec<Problem>) {
         let mut annotations = Annotations::of(&ingress.metadata);
         let mut filters = access::filters(&mut annotations, namespace(&ingress.metadata), inputs);
-        let restricts_access = filters.iter().any(|filter| !matches!(filter, Filter::Cors(_)));
         let body_limit = annotations.read("proxy-body-size", "a size such as 8m", size);
         filters.extend(body_limit.filter(|bytes| *bytes > 0).map(Filter::BodyLimit));
+        // Even a target that the gateway cannot follow makes the paths expressions.
+        let has_target = annotations.has("rewrite-target");
         let target = annotations.read("rewrite-target", "a path, in which only $1 to $9 are replaced", rewrite_target);
         filters
             .extend(target.map(|target| Filter::Rewrite { hostname: None, path: Some(PathChange::Template(target.to_owned())) }));
         let mut options = Options {
             filters,
-            restricts_access,
             is_closed: false,
-            uses_regex: annotations.flag("use-regex").unwrap_or_default() || target.is_some(),
+            closes_hosts: annotations.protects_hosts(),
+            uses_regex: annotations.flag("use-regex").unwrap_or_default() || has_target,
             redirects_with_tls: annotations.flag("ssl-redirect").unwrap_or(true),
             always_redirects: annotations.flag("force-ssl-redirect").unwrap_or_default(),
             timeouts: timeouts(&mut annotations),
@@ -63,6 +65,15 @@ impl Options {
         let problems = annotations.finish();
         options.is_closed = problems.iter().any(|problem| problem.closes);
         (options, problems)
+    }
+
+    pub fn restricts_access(&self) -> bool {
+        self.is_closed || self.filters.iter().any(Filter::restricts_access)
+    }
+
+    /// Whether its requests must not go to another route.
+    pub fn is_protected(&self) -> bool {
+        self.restricts_access() || self.filters.iter().any(|filter| matches!(filter, Filter::RateLimit(_)))
     }
 
     /// As in ingress-nginx, the certificate of the backend is not checked.

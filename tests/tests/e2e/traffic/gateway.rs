@@ -69,10 +69,28 @@ pub fn metrics(cluster: &Cluster) -> String {
     NODES.map(|node| cluster.kubectl().ok(&["get", "--raw", &format!("/api/v1/nodes/{node}/proxy/metrics")])).concat()
 }
 
+fn proxy_pids(cluster: &Cluster) -> Vec<String> {
+    let pattern = format!("serve-gateway {}/", cluster.folder().display());
+    let found = Command::new("pgrep").args(["-f", &pattern]).output().unwrap();
+    String::from_utf8_lossy(&found.stdout).lines().map(str::to_owned).collect()
+}
+
 /// How many proxies of this cluster run.
 fn proxies(cluster: &Cluster) -> String {
-    let pattern = format!("serve-gateway {}/", cluster.folder().display());
-    format!("proxies: {}", String::from_utf8_lossy(&Command::new("pgrep").args(["-cf", &pattern]).output().unwrap().stdout))
+    format!("proxies: {}\n", proxy_pids(cluster).len())
+}
+
+fn every_thread_of_a_proxy_may_only_bind_ports(cluster: &Cluster) {
+    const BIND_ONLY: &str = "0000000000000400";
+    let pid = &proxy_pids(cluster)[0];
+    for thread in std::fs::read_dir(format!("/proc/{pid}/task")).unwrap() {
+        // A thread for blocking work may have ended.
+        let Ok(status) = std::fs::read_to_string(thread.unwrap().path().join("status")) else { continue };
+        let user = "61000\t61000\t61000\t61000";
+        for (field, value) in [("Uid", user), ("Gid", user), ("CapPrm", BIND_ONLY), ("CapBnd", BIND_ONLY), ("NoNewPrivs", "1")] {
+            assert!(status.contains(&format!("{field}:\t{value}\n")), "{field} in {status}");
+        }
+    }
 }
 
 pub async fn an_ingress_gets_an_address_and_serves(cluster: &Cluster) -> String {
@@ -81,6 +99,7 @@ pub async fn an_ingress_gets_an_address_and_serves(cluster: &Cluster) -> String 
     apply(cluster, INGRESS);
     let address = field(cluster, "ingress/shop", ".status.loadBalancer.ingress[0].ip").await;
     expect("\r\n\r\nweb-", || shop(&address)).await;
+    every_thread_of_a_proxy_may_only_bind_ports(cluster);
     let secure = renew_certificate(cluster, &address);
     expect("HTTP/2 200", || curl(&secure)).await;
     expect("proxy-buffering here. It has no effect", || cluster.kubectl().ok(&["events", "--for=ingress/shop"])).await;

@@ -168,7 +168,14 @@ impl Setup {
             Certificate { chain: self.credentials.certificate.as_str().into(), key: self.credentials.key.as_str().into() };
         let listener = |offset: u16, protocol, certificates| {
             let port = Port { front: String::new(), public: 80, internal: self.port_base + offset, is_on_host: false };
-            Item::Listener(Listener { port, hostname: String::new(), protocol, certificates, routes: String::new() })
+            Item::Listener(Listener {
+                port,
+                hostname: String::new(),
+                protocol,
+                certificates,
+                routes: String::new(),
+                holder: None,
+            })
         };
         let mut items = vec![listener(4, Protocol::Http, Vec::new()), listener(5, Protocol::Https, vec![certificate])];
         for route in 0..routes {
@@ -184,6 +191,7 @@ impl Setup {
                 hostname: host(route),
                 wildcard: Wildcard::OneLabel,
                 rules: vec![rule],
+                holder: None,
             }));
         }
         let settings = json!({ "addresses": [Ipv4Addr::LOCALHOST], "sources": [], "writes_access_log": true });

@@ -1,0 +1,103 @@
+//! The paths and default backends of an Ingress, and the ways in which a path can be read.
+
+use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend};
+
+use crate::table::PathMatch;
+
+/// One path of an Ingress, or its default backend for one host.
+pub struct Entry<'a> {
+    pub host: &'a str,
+    pub path: Option<&'a HTTPIngressPath>,
+    pub backend: &'a IngressBackend,
+}
+
+/// The hosts of the Ingress's rules. The empty name stands for all hosts, and is the only one of an Ingress without rules.
+pub fn hosts_of(ingress: &Ingress) -> Vec<&str> {
+    let rules = ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten());
+    let mut hosts: Vec<&str> = rules.map(|rule| rule.host.as_deref().unwrap_or_default()).collect();
+    if hosts.is_empty() {
+        hosts.push("");
+    }
+    hosts.sort_unstable();
+    hosts.dedup();
+    hosts
+}
+
+/// As in ingress-nginx, a default backend is only for the hosts of its own Ingress.
+pub fn entries_of(ingress: &Ingress) -> Vec<Entry<'_>> {
+    let Some(spec) = &ingress.spec else { return Vec::new() };
+    let mut entries = Vec::new();
+    for rule in spec.rules.iter().flatten() {
+        let host = rule.host.as_deref().unwrap_or_default();
+        let paths = rule.http.iter().flat_map(|http| &http.paths);
+        entries.extend(paths.map(|path| Entry { host, path: Some(path), backend: &path.backend }));
+    }
+    if let Some(backend) = &spec.default_backend {
+        entries.extend(hosts_of(ingress).into_iter().map(|host| Entry { host, path: None, backend }));
+    }
+    entries
+}
+
+impl<'a> Entry<'a> {
+    /// Equal for entries that are in conflict.
+    pub fn key(&self) -> (&'a str, Option<(bool, &'a str)>) {
+        (self.host, self.path.map(|_| (self.is_exact(), self.text())))
+    }
+
+    pub fn describe(&self) -> String {
+        let host = if self.host.is_empty() { "all hosts" } else { self.host };
+        match self.path {
+            Some(_) => format!("The path {:?} of {host}", self.text()),
+            None => format!("The default backend for {host}"),
+        }
+    }
+
+    pub fn is_exact(&self) -> bool {
+        self.has_type("Exact")
+    }
+
+    fn has_type(&self, name: &str) -> bool {
+        self.path.is_some_and(|path| path.path_type == name)
+    }
+
+    pub fn written(&self) -> &'a str {
+        self.path.and_then(|path| path.path.as_deref()).filter(|text| !text.is_empty()).unwrap_or("/")
+    }
+
+    /// The path without the last slash of a prefix, which means nothing.
+    pub fn text(&self) -> &'a str {
+        let text = self.written();
+        if self.has_type("Prefix") && text.len() > 1 { text.strip_suffix('/').unwrap_or(text) } else { text }
+    }
+
+    /// The match that the type of the path asks for.
+    pub fn plain_match(&self) -> PathMatch {
+        let text = self.text().to_owned();
+        match self.path.map(|path| path.path_type.as_str()) {
+            None => PathMatch::Any,
+            Some("Exact") => PathMatch::Exact(text),
+            Some("Prefix") => PathMatch::Prefix(text),
+            Some(_) => PathMatch::StartsWith(text),
+        }
+    }
+
+    /// The path as an expression that matches the start of a request's path, in any case. `None` if it cannot be one.
+    pub fn regex(&self) -> Option<String> {
+        (self.path.is_some() && !self.is_exact()).then(|| format!("(?i)^(?:{})", self.written()))
+    }
+
+    /// The expression that ingress-nginx makes of a path of any type, once one Ingress of the host uses expressions. It anchors only the
+    /// first of several alternatives.
+    pub fn nginx_regex(&self) -> String {
+        format!("(?i)^{}", self.written())
+    }
+
+    /// The matches by which a table can have served an entry with this [`key`](Self::key).
+    pub fn possible_matches(&self) -> Vec<PathMatch> {
+        let text = self.text().to_owned();
+        match self.regex() {
+            Some(regex) => vec![PathMatch::Prefix(text.clone()), PathMatch::StartsWith(text), PathMatch::Regex(regex)],
+            None => vec![self.plain_match()],
+        }
+    }
+}
