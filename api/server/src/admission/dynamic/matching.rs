@@ -39,8 +39,7 @@ impl Rule {
         }
     }
 
-    fn matches_in_some_version(&self, subject: &Subject<'_>) -> bool {
-        let request = subject.request;
+    fn matches_in_some_version(&self, request: &Request<'_>, name: &str) -> bool {
         let scope = if request.namespace.is_some() { "Namespaced" } else { "Cluster" };
         let is_named = |(plural, subresource): &(String, String)| {
             allows(plural, &request.resource.plural) && allows(subresource, request.subresource)
@@ -48,7 +47,7 @@ impl Rule {
         allows(&self.scope, scope)
             && self.operations.iter().any(|operation| allows(operation, request.operation.name()))
             && self.resources.iter().any(is_named)
-            && (self.names.is_empty() || self.names.iter().any(|name| name == subject.name()))
+            && (self.names.is_empty() || self.names.iter().any(|listed| listed == name))
     }
 
     fn names_version(&self, resource: &Resource) -> bool {
@@ -72,8 +71,9 @@ impl<'a> Subject<'a> {
         Self { request, old, objects, namespace: OnceLock::new(), other_versions: OnceLock::new() }
     }
 
-    /// The request for a deleted collection has no name. Unlike in Kubernetes, `resourceNames` still applies to each of its objects.
-    fn name(&self) -> &str {
+    /// The request for a deleted collection has no name. Unlike in Kubernetes, a rule with `resourceNames` still selects its objects.
+    /// Exclusions go by the request's name, so that no policy is laxer than there.
+    fn object_name(&self) -> &str {
         if self.request.operation == Operation::Delete { metadata::name(self.old) } else { self.request.name }
     }
 
@@ -150,16 +150,19 @@ impl Matcher {
             return Ok(None);
         }
         let is_in_namespace = self.selects_namespace(subject, object);
-        if is_in_namespace == Ok(false) || self.version_in(&self.excluded, subject).is_some() {
+        if is_in_namespace == Ok(false) || self.version_in(&self.excluded, subject, subject.request.name).is_some() {
             return Ok(None);
         }
-        let found = self.rules.as_ref().map_or(Some(subject.request.resource), |rules| self.version_in(rules, subject));
+        let found = self
+            .rules
+            .as_ref()
+            .map_or(Some(subject.request.resource), |rules| self.version_in(rules, subject, subject.object_name()));
         found.map(|resource| is_in_namespace.map(|_| resource)).transpose()
     }
 
-    fn version_in<'s>(&self, rules: &[Rule], subject: &'s Subject<'_>) -> Option<&'s Arc<Resource>> {
+    fn version_in<'s>(&self, rules: &[Rule], subject: &'s Subject<'_>, name: &str) -> Option<&'s Arc<Resource>> {
         let request = subject.request;
-        let mut rules = rules.iter().filter(|rule| rule.matches_in_some_version(subject));
+        let mut rules = rules.iter().filter(|rule| rule.matches_in_some_version(request, name));
         if rules.clone().any(|rule| rule.names_version(request.resource)) {
             return Some(request.resource);
         }

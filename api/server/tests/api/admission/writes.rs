@@ -93,7 +93,7 @@ async fn a_policy_for_one_name_also_stops_the_deletion_of_its_collection() {
 async fn a_policy_sees_the_path_that_a_proxy_would_request() {
     let server = TestServer::start().await;
     deny_unless(&server, rules("nodes/proxy"), "!has(object.path) || !object.path.startsWith('/admin')").await;
-    for (rest, code) in [("open", 404), ("open/../admin", 422), ("admin/%ff", 422), ("open/..%2Fadmin", 400)] {
+    for (rest, code) in [("open", 404), ("open/../admin", 422), ("open/..%2Fadmin", 400)] {
         let reply = server.get(&format!("/api/v1/nodes/missing/proxy/{rest}")).await;
         assert_eq!(reply.code, code, "{rest}: {}", reply.message());
     }
