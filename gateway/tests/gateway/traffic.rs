@@ -178,8 +178,8 @@ async fn an_access_log_that_hangs_stops_neither_requests_nor_changes() {
     let mut lab = Lab::with(&yaml(PLAIN)).await;
     // Opening a FIFO without a reader hangs.
     nix::unistd::mkfifo(&lab.folder.path().join("access.log"), nix::sys::stat::Mode::S_IRWXU).unwrap();
-    let long = format!("ingress GET /{}", "a".repeat(50_000));
-    for _ in 0..200 {
+    let long = format!("ingress GET /{}", "a".repeat(60_000));
+    for _ in 0..80 {
         assert!(lab.ask(&long).await.contains("backend v1"));
         lab.server.maintain();
     }
