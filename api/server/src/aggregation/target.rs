@@ -13,7 +13,7 @@ const SELECTORS: [&str; 2] = ["fieldSelector", "labelSelector"];
 /// Servers ignore what exceeds their own limit, and that may be a selector. Node.js has this one.
 const MAX_PARAMETERS: usize = 1000;
 
-/// The query is encoded anew, because servers differ in what they make of `;`, of invalid escapes, of repeated parameters, and of the
+/// The query is encoded again, because servers differ in what they make of `;`, of invalid escapes, of repeated parameters, and of the
 /// values of `watch`. That of a subresource decides nothing, and may be meant for a program behind a proxy.
 ///
 /// # Errors
