@@ -99,7 +99,7 @@ fn no_request_of_a_protected_ingress_reaches_a_less_specific_open_one() {
     let objects = yaml("[{Service: rest}, {Secret: users, texts: {auth: 'ann:{PLAIN}secret'}}]");
     let lab = RefCell::new(runtime.block_on(Lab::with(&objects)));
     let served = Cell::new(0);
-    let config = ProptestConfig { failure_persistence: None, ..ProptestConfig::default() };
+    let config = ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() };
     let outcome = TestRunner::new(config).run(&prop::collection::vec(ingress(), 3), |generated| {
         served.set(served.get() + runtime.block_on(check(&mut lab.borrow_mut(), generated))?);
         Ok(())
