@@ -25,6 +25,8 @@
 //!
 //! - **Invariant**: an agent removes only the images that it has pulled, and only the folders in `/var/log/pods` that it has
 //!   created.
+//! - **Invariant**: the agent deletes the files of a pod's volume only if the volume ends with its pod. It removes any other mount
+//!   point only if that is empty.
 //! - **Invariant**: the agent removes a provisioned folder only after it has read a released PersistentVolume that says so, never
 //!   because an object is missing.
 //!

@@ -148,7 +148,7 @@ impl NodeDrivers {
         }
         // They would keep a volume's file system mounted.
         let folder = volume::pod_directory(&self.host.data_dir, uid);
-        on_own_thread(move || volume::setup::release_sub_paths(&folder)).await.map_err(ReleaseError::SubPaths)?;
+        on_own_thread(move || volume::removal::unmount_sub_paths(&folder)).await.map_err(ReleaseError::SubPaths)?;
         self.volumes.tear_down_all(uid).await.map_err(|(name, error)| ReleaseError::Volume(name, error))
     }
 }

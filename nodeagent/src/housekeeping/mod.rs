@@ -108,7 +108,7 @@ async fn remove_volumes(agent: Arc<AgentContext>, data_dir: PathBuf, uid: String
             drivers.release(&uid).await.map_err(io::Error::other)?;
         }
         let uid = uid.clone();
-        blocking(move || volume::setup::tear_down(&data_dir, &uid)).await
+        blocking(move || volume::removal::tear_down(&data_dir, &uid)).await
     };
     if let Err(error) = remove.await {
         tracing::warn!(uid, %error, "failed to remove the volumes of a pod that is gone; retrying later");

@@ -39,7 +39,7 @@ pub trait VolumePlugin: Sync {
         false
     }
 
-    /// Undoes `set_up`, even an incomplete one. Deletes no files: what remains in the pod's folder is removed afterwards.
+    /// Undoes `set_up`, even an incomplete one. Deletes no files: `removal.rs` decides which of them may go.
     fn tear_down(&self, record: &VolumeRecord) -> io::Result<()> {
         mount::unmount(&record.location.path)
     }

@@ -1,16 +1,15 @@
-//! Creates, updates and removes the volumes of a pod.
+//! Creates and updates the volumes of a pod.
 
-use std::{collections::BTreeMap, io, path::Path};
+use std::{collections::BTreeMap, io};
 
 use k8s_openapi::api::core::v1::Volume;
 use serde_json::json;
-use trireme_containers::{files::remove_tree, mounts::unmount_under};
 
 use super::{
     plugin::{Source, VolumeContext},
     plugins::PLUGINS,
-    pod_directory,
-    record::{self, VolumeRecord},
+    record::VolumeRecord,
+    removal::unmount_volume,
 };
 use crate::pod::model::uses_volume;
 
@@ -82,7 +81,7 @@ impl VolumeContext<'_> {
         };
         if known.as_ref() != Some(&record) {
             // An attempt that failed may have mounted another PersistentVolume, or with other options.
-            known.iter().filter(|known| !known.is_ready).try_for_each(tear_down_one)?;
+            known.iter().filter(|known| !known.is_ready).try_for_each(unmount_volume)?;
             record.reserve(self.data_dir, self.uid)?;
         }
         plugin.set_up(self, source, &record)?;
@@ -112,54 +111,12 @@ fn unsupported(source: Source<'_>) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, message)
 }
 
-fn tear_down_one(record: &VolumeRecord) -> io::Result<()> {
-    PLUGINS.iter().filter(|plugin| plugin.name() == record.plugin).try_for_each(|plugin| plugin.tear_down(record))
-}
-
-/// Removes the volumes of a pod whose containers have ended. The files on what was mounted stay. Blocking.
-///
-/// # Errors
-/// If something cannot be unmounted or removed. The records stay for the next attempt.
-pub fn release(data_dir: &Path, uid: &str) -> io::Result<()> {
-    let records = VolumeRecord::of_pod(data_dir, uid)?;
-    if let Some(record) = records.iter().find(|record| record.remote.is_some()) {
-        return Err(io::Error::other(format!("the volume {:?} must first be removed by its plug-in", record.name)));
-    }
-    records.iter().try_for_each(tear_down_one)?;
-    let folder = pod_directory(data_dir, uid);
-    release_sub_paths(&folder)?;
-    remove_with_mounts(&folder.join("volumes"))?;
-    remove_tree(&record::directory(data_dir, uid))
-}
-
-/// Blocking.
-///
-/// # Errors
-/// If something cannot be unmounted or removed.
-pub fn release_sub_paths(pod_folder: &Path) -> io::Result<()> {
-    remove_with_mounts(&pod_folder.join("volume-subpaths"))
-}
-
-/// Removes the volumes of a pod, then its folder. Blocking.
-///
-/// # Errors
-/// As [`release`].
-pub fn tear_down(data_dir: &Path, uid: &str) -> io::Result<()> {
-    release(data_dir, uid)?;
-    remove_with_mounts(&pod_directory(data_dir, uid))
-}
-
-/// Sub paths, the mounts that containers propagate and those of older agents have no record. The machine's list of mounts is long,
-/// so it is read only if such a mount stops the removal.
-fn remove_with_mounts(folder: &Path) -> io::Result<()> {
-    remove_tree(folder).or_else(|_| unmount_under(folder).and_then(|()| remove_tree(folder)))
-}
-
 #[cfg(test)]
 mod tests {
     use std::{
         fs,
         os::unix::fs::{MetadataExt, PermissionsExt},
+        path::Path,
     };
 
     use jiff::Timestamp;
@@ -175,7 +132,7 @@ mod tests {
             objects::ReferencedData,
             tokens::{Token, TokenKey},
         },
-        volume::{plugin::FetchedSources, volume_directory},
+        volume::{plugin::FetchedSources, pod_directory, removal::tear_down, volume_directory},
     };
 
     const CAPACITY: Capacity = Capacity { cpu_millis: 1, memory_bytes: 1, ephemeral_storage_bytes: 1 };

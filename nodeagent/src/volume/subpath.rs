@@ -21,7 +21,7 @@ use nix::{
 };
 use trireme_containers::files::descriptor;
 
-use super::{mount::unmount, pod_directory};
+use super::{mount::unmount, mount_point, pod_directory};
 
 /// The path to which a mount with a `subPath` is bound. `number` is the mount's position in the container's spec.
 pub fn bind_path(data_dir: &Path, uid: &str, container: &str, number: usize) -> PathBuf {
@@ -91,15 +91,8 @@ fn bind_to(source: &OwnedFd, target: &Path) -> io::Result<()> {
         fs::create_dir_all(folder)?;
     }
     let is_folder = SFlag::from_bits_truncate(fstat(source.as_fd())?.st_mode & SFlag::S_IFMT.bits()) == SFlag::S_IFDIR;
-    match fs::symlink_metadata(target) {
-        Ok(found) if found.is_dir() != is_folder => {
-            if found.is_dir() {
-                fs::remove_dir(target)?
-            } else {
-                fs::remove_file(target)?
-            }
-        }
-        _ => {}
+    if fs::symlink_metadata(target).is_ok_and(|found| found.is_dir() != is_folder) {
+        mount_point::remove(target)?;
     }
     if is_folder {
         fs::create_dir_all(target)?;
@@ -165,7 +158,7 @@ mod tests {
         // A file can replace a folder.
         bind(&volume, "moved/own", &target).unwrap();
         assert_eq!(fs::read_to_string(&target).unwrap(), "mine");
-        crate::volume::setup::tear_down(&root, "u").unwrap();
+        crate::volume::removal::tear_down(&root, "u").unwrap();
         assert!(!root.join("pods/u").exists());
         assert_eq!(fs::read_to_string(volume.join("moved/own")).unwrap(), "mine", "only the mount is removed");
     }

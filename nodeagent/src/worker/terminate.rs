@@ -98,7 +98,7 @@ impl Worker {
 
     /// Removes the pod's volumes and frees its devices. Then lets the publisher delete the pod from the API.
     pub async fn allow_deletion(&mut self, pod: &Pod) {
-        if self.remove_files(pod, volume::setup::tear_down).await {
+        if self.remove_files(pod, volume::removal::tear_down).await {
             self.publications.send_if_modified(|publication| {
                 let changed = publication.deletion != Deletion::Due;
                 publication.deletion = Deletion::Due;
@@ -109,7 +109,7 @@ impl Worker {
 
     /// Frees the volumes and devices of a pod that has ended and stays in the API. Its termination messages stay.
     pub async fn release_volumes(&mut self, pod: &Pod) {
-        self.remove_files(pod, volume::setup::release).await;
+        self.remove_files(pod, volume::removal::release).await;
     }
 
     /// Whether the drivers have taken back all that the pod had. If not, an event says why.
@@ -123,6 +123,7 @@ impl Worker {
         false
     }
 
+    /// Returns whether the pod no longer holds any volume.
     async fn remove_files(&mut self, pod: &Pod, remove: fn(&Path, &str) -> io::Result<()>) -> bool {
         if !self.release_from_drivers(pod).await {
             return false;
@@ -134,7 +135,9 @@ impl Worker {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {
                 tracing::warn!(pod = model::display(&self.identity), %error, "failed to remove the pod's volumes");
-                false
+                self.agent.recorder.pod(pod, EventKind::Warning, "FailedUnmount", error.to_string());
+                // As with the kubelet, files that no volume accounts for keep the pod's directory, but not the pod.
+                error.kind() == io::ErrorKind::DirectoryNotEmpty
             }
             Err(_) => false,
         }
@@ -152,7 +155,7 @@ impl Worker {
                 self.log_failure(self.agent.runtime.remove_sandbox(&sandbox.id).await);
             }
         }
-        self.remove_files(pod, volume::setup::tear_down).await;
+        self.remove_files(pod, volume::removal::tear_down).await;
         if let Some(Err(error)) = self.agent.logs.as_ref().map(|logs| logs.remove_pod(&log::folders::folder_name(&self.identity)))
         {
             tracing::warn!(pod = model::display(&self.identity), %error, "failed to remove the pod's logs");

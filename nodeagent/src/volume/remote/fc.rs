@@ -7,7 +7,6 @@ use std::{
 
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{FCVolumeSource, Pod};
-use trireme_containers::files::remove_tree;
 use trireme_placement::volumes::attachment::exclusive_name;
 
 use super::{
@@ -16,7 +15,7 @@ use super::{
 };
 use crate::{
     drivers::{error::DriverError, host::on_own_thread},
-    volume::names_in,
+    volume::{mount_point, names_in},
 };
 
 pub struct FibreChannel;
@@ -69,7 +68,7 @@ impl RemotePlugin for FibreChannel {
     async fn unstage(&self, volume: &PodVolume) -> Result<(), DriverError> {
         let source = volume.spec().fc.as_ref().ok_or_else(wrong_plugin)?;
         scsi::unstage(&staging(volume), disks(Path::new(SYSFS), source)).await?;
-        Ok(remove_tree(&staging(volume))?)
+        Ok(mount_point::remove_with_entries(&staging(volume))?)
     }
 }
 

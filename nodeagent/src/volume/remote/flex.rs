@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::{FlexPersistentVolumeSource, Pod};
 use kube::ResourceExt;
 use serde::Deserialize;
 use serde_json::json;
-use trireme_containers::{files::remove_tree, mounts::is_mount_point};
+use trireme_containers::mounts::is_mount_point;
 
 use super::{
     plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, unmount, wrong_plugin},
@@ -25,7 +25,7 @@ use crate::{
         host::on_own_thread,
     },
     pod::model,
-    volume::{disk, mount::MountOptions, ownership::FsGroup},
+    volume::{disk, mount::MountOptions, mount_point, ownership::FsGroup},
 };
 
 pub struct Flex {
@@ -119,9 +119,9 @@ impl RemotePlugin for Flex {
 
     async fn unpublish(&self, volume: &PodVolume, path: &Path) -> Result<(), DriverError> {
         if is_mount_point(path)? || path.exists() {
-            self.call(volume, &["unmount", &path.to_string_lossy()]).await?;
+            self.unmount_with("unmount", volume, path).await?;
         }
-        Ok(unmount(path).await?)
+        Ok(mount_point::remove(path)?)
     }
 
     async fn unstage(&self, volume: &PodVolume) -> Result<(), DriverError> {
@@ -130,11 +130,11 @@ impl RemotePlugin for Flex {
         }
         let staging = staging(volume);
         if is_mount_point(&staging)? {
-            self.call(volume, &["unmountdevice", &staging.to_string_lossy()]).await?;
-            unmount(&staging).await?;
+            self.unmount_with("unmountdevice", volume, &staging).await?;
         }
+        mount_point::remove(&staging)?;
         self.call(volume, &["detach", volume.volume_name(), &volume.host.node_name]).await?;
-        Ok(remove_tree(&staging)?)
+        Ok(())
     }
 }
 
@@ -142,6 +142,14 @@ impl Flex {
     async fn capabilities(&self, volume: &PodVolume) -> Result<Capabilities, DriverError> {
         let reply = self.call(volume, &["init"]).await.map_err(|error| DriverError::Refused(error.to_string()))?;
         Ok(reply.unwrap_or_default().capabilities)
+    }
+
+    /// The agent unmounts the path itself only if the driver does not know the command.
+    async fn unmount_with(&self, command: &str, volume: &PodVolume, path: &Path) -> Result<(), DriverError> {
+        if self.call(volume, &[command, &path.to_string_lossy()]).await?.is_none() {
+            unmount(path).await?;
+        }
+        Ok(())
     }
 
     /// `None` if the driver does not know the command.

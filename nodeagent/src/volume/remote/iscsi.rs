@@ -10,7 +10,6 @@ use std::{
 
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{ISCSIPersistentVolumeSource, Pod};
-use trireme_containers::files::remove_tree;
 use trireme_placement::volumes::attachment::exclusive_name;
 
 use super::{
@@ -20,7 +19,7 @@ use super::{
 };
 use crate::{
     drivers::{error::DriverError, locks::NamedLocks},
-    volume::names_in,
+    volume::{mount_point, names_in},
 };
 
 const DEFAULT_PORT: u16 = 3260;
@@ -91,14 +90,15 @@ impl RemotePlugin for Iscsi {
         scsi::unstage(&target.staging, disks(Path::new(SYSFS), &target.source.iqn, &portals, Some(target.source.lun))).await?;
         let _lock = self.targets.lock(&target.folder.to_string_lossy()).await;
         if names_in(&target.folder)?.len() > 1 {
-            return Ok(remove_tree(&target.staging)?);
+            return Ok(mount_point::remove_with_entries(&target.staging)?);
         }
         for portal in portals {
             if !serves_other_volume(Path::new(SYSFS), &target.folder, &target.source.iqn, portal)? {
                 target.log_out(portal).await?;
             }
         }
-        Ok(remove_tree(&target.folder)?)
+        mount_point::remove_with_entries(&target.staging)?;
+        Ok(mount_point::remove(&target.folder)?)
     }
 }
 

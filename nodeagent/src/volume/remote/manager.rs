@@ -107,6 +107,7 @@ impl RemoteVolumes {
                 let user = users.add(&located.key(), &located.place.unique_name);
                 user.progress = located.volume.remote.progress;
                 user.is_ready = record.is_ready && is_mount_point(&located.place.path).unwrap_or(false);
+                user.is_staged = user.is_ready;
                 if located.volume.remote.is_attached {
                     users.mark_in_use(&located.key());
                 }
@@ -218,10 +219,12 @@ impl RemoteVolumes {
             return Ok(std::fs::create_dir_all(&place.path)?);
         }
         self.save(&mut located, before.max(Progress::Staged), false).await?;
-        let is_staged = self.users.lock().any_other(&key, |other| other.is_ready);
+        let is_staged = self.change_user(&key, |user| user.is_staged) == Some(true)
+            || self.users.lock().any_other(&key, |other| other.is_staged);
         if !is_staged && let Err(error) = plugin.stage(&volume, pod).await {
             return self.fail(&mut located, before, error).await;
         }
+        self.change_user(&key, |user| user.is_staged = true);
         self.save(&mut located, Progress::Published, false).await?;
         let ownership = match plugin.publish(&volume, &place.path, pod).await {
             Ok(ownership) => ownership,
@@ -319,7 +322,8 @@ impl RemoteVolumes {
         let _lock = self.locks.lock(&name).await;
         let record = VolumeRecord::load(&self.host.data_dir, &key.0, &key.1)?;
         if let Some(mut located) = record.and_then(|record| self.locate_record(&key.0, &record)) {
-            if located.volume.remote.progress == Progress::Published {
+            // A driver may have mounted the volume although it has reported a final error.
+            if located.volume.remote.progress == Progress::Published || is_mount_point(&located.place.path)? {
                 // A volume that is half unpublished must not count as ready, also for the next process.
                 self.save(&mut located, Progress::Published, false).await?;
                 located.plugin.unpublish(&located.volume, &located.place.path).await?;
@@ -327,6 +331,7 @@ impl RemoteVolumes {
             }
             let is_last = !self.users.lock().any_other(&key, |other| other.progress != Progress::None);
             if located.volume.remote.progress != Progress::None && is_last {
+                self.change_user(&key, |user| user.is_staged = false);
                 located.plugin.unstage(&located.volume).await?;
             }
             VolumeRecord::remove(&self.host.data_dir, &key.0, &key.1)?;

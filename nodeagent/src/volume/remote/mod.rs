@@ -3,6 +3,7 @@
 //!
 //! - **Invariant**: a volume is in the Node's `volumesInUse` before it is staged, and until it is unstaged.
 //! - **Invariant**: a record on disk announces each step before it starts, and goes only after the step is undone.
+//! - **Invariant**: a mount point or a staging directory is removed only if it is empty.
 
 pub mod csi;
 mod fc;

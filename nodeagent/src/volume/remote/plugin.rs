@@ -23,6 +23,7 @@ use crate::{
     },
     volume::{
         mount::{self, MountOptions},
+        mount_point,
         record::{ClaimedVolume, RemoteVolume},
         volume_directory,
     },
@@ -65,7 +66,8 @@ pub trait RemotePlugin: Send + Sync {
     }
 
     async fn unpublish(&self, _volume: &PodVolume, path: &Path) -> Result<(), DriverError> {
-        Ok(unmount(path).await?)
+        unmount(path).await?;
+        Ok(mount_point::remove(path)?)
     }
 
     async fn unstage(&self, _volume: &PodVolume) -> Result<(), DriverError> {

@@ -21,7 +21,7 @@ use nix::{
     sys::stat::Mode,
 };
 use tokio::time::{Instant, sleep};
-use trireme_containers::{files::remove_tree, mounts::is_mount_point};
+use trireme_containers::mounts::is_mount_point;
 
 use super::{
     plugin::{Ownership, PodVolume, unmount},
@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     drivers::{error::DriverError, host::on_own_thread},
-    volume::{disk, mount::MountOptions, names_in},
+    volume::{disk, mount::MountOptions, mount_point, names_in},
 };
 
 pub const SYSFS: &str = "/sys";
@@ -78,7 +78,7 @@ pub async fn wait_for_device(find_disks: impl Fn() -> Vec<String>) -> Option<Pat
 /// Mounts the device's file system, unless the volume is a raw one. An empty disk is formatted.
 pub async fn stage(volume: &PodVolume, staging: &Path, device: PathBuf, file_system: Option<&str>) -> Result<(), DriverError> {
     let link = staging.join("device");
-    remove_tree(&link)?;
+    mount_point::remove(&link)?;
     symlink(&device, link)?;
     let target = staging.join("mount");
     if volume.is_raw_block() || is_mount_point(&target)? {
@@ -97,7 +97,11 @@ pub async fn publish(volume: &PodVolume, staging: &Path, path: &Path) -> Result<
 }
 
 pub async fn unpublish(volume: &PodVolume, path: &Path) -> Result<(), DriverError> {
-    if volume.is_raw_block() { Ok(()) } else { Ok(unmount(path).await?) }
+    if !volume.is_raw_block() {
+        unmount(path).await?;
+        mount_point::remove(path)?;
+    }
+    Ok(())
 }
 
 /// Unmounts the file system, and removes the disks from the kernel. Fails while anything on the machine still uses them.

@@ -24,6 +24,8 @@ pub struct User {
     pub progress: Progress,
     /// Whether this process knows that the volume is set up. A restart of the machine undoes what the records say.
     pub is_ready: bool,
+    /// Whether this process knows that the volume is staged, even if it could not be published yet.
+    pub is_staged: bool,
     pub is_refreshing: bool,
     pub is_measuring: bool,
 }
@@ -38,6 +40,7 @@ impl Users {
             in_use_since: None,
             progress: Progress::None,
             is_ready: false,
+            is_staged: false,
             is_refreshing: false,
             is_measuring: false,
         })

@@ -6,7 +6,7 @@ use nix::mount::{MsFlags, mount};
 use serde_json::json;
 use trireme_containers::files::remove_tree;
 use trireme_nodeagent::volume::{
-    setup::tear_down,
+    removal::tear_down,
     usage::{self, Medium},
 };
 

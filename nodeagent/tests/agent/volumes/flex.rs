@@ -72,3 +72,21 @@ async fn a_driver_that_is_missing_or_prints_nonsense_is_named() {
     }
     node.finish().await;
 }
+
+#[tokio::test]
+async fn files_below_a_device_that_was_never_mounted_stay() {
+    let mut node = Node::new().await;
+    let link = node.path("staging").display().to_string();
+    let cases = format!(
+        r#"init|attach|detach) ;; mountdevice) ln -s "$2" {link};; mount) mount --bind {link} "$2";; unmount) umount "$2";;"#
+    );
+    install(&mut node, "disks", &cases).await;
+    let volume = json!({ "flexVolume": { "driver": "example/disks" } });
+    node.add("Pod", "writer", json!({ "spec": script(volume, "echo paid > /data/ledger") }));
+    node.api.until("the refusal", |_| node.event("writer", "FailedUnmount").is_some()).await;
+
+    fs::rename(node.path("staging/ledger"), node.path("rescued")).unwrap();
+    node.api.delete_gracefully(&pod_path("writer"), 1);
+    node.api.until_gone(&pod_path("writer")).await;
+    node.finish().await;
+}

@@ -3,6 +3,7 @@
 
 mod claims;
 mod content;
+mod csi;
 mod drivers;
 mod flex;
 mod isolation;

@@ -10,7 +10,7 @@ use k8s_openapi::api::{
 use kube::Api;
 use serde_json::json;
 use tonic::Code;
-use trireme_containers::{files::remove_tree, mounts::is_mount_point, usage::FileSystem};
+use trireme_containers::{mounts::is_mount_point, usage::FileSystem};
 use trireme_placement::volumes::attachment::{attachment_name, unique_volume_name};
 
 use super::{
@@ -28,6 +28,7 @@ use crate::{
     },
     references::tokens::{self, TokenKey},
     volume::{
+        mount_point,
         remote::plugin::{Ownership, Place, PodVolume, RemotePlugin},
         volume_directory,
     },
@@ -99,7 +100,7 @@ impl RemotePlugin for Csi {
         match driver.answer("NodeStageVolume", driver.client().node_stage_volume(request)).await {
             Ok(_) => Ok(()),
             Err(error) if error.is_final() => {
-                drop(remove_place(&path));
+                drop(remove_path_and_parent(&path));
                 Err(error)
             }
             Err(error) => Err(error),
@@ -137,7 +138,8 @@ impl RemotePlugin for Csi {
         driver.expanded_to.lock().remove(path);
         let request = NodeUnpublishVolumeRequest { volume_id, target_path: driver.view.name_of(path) };
         let answer = driver.answer("NodeUnpublishVolume", driver.client().node_unpublish_volume(request)).await;
-        check_unmounted(&driver, answer.map(drop), path)
+        check_unmounted(&driver, answer.map(drop), path)?;
+        Ok(remove_path_and_parent(path)?)
     }
 
     async fn unstage(&self, volume: &PodVolume) -> Result<(), DriverError> {
@@ -149,7 +151,12 @@ impl RemotePlugin for Csi {
         let volume_id = source(volume)?.volume_handle.clone();
         let request = NodeUnstageVolumeRequest { volume_id, staging_target_path: driver.view.name_of(&path) };
         let answer = driver.answer("NodeUnstageVolume", driver.client().node_unstage_volume(request)).await;
-        check_unmounted(&driver, answer.map(drop), &path)
+        check_unmounted(&driver, answer.map(drop), &path)?;
+        match remove_path_and_parent(&path) {
+            // The kubelet lets a driver leave files in the staging directory of a raw block volume (`csi_block.go`).
+            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty && volume.is_raw_block() => Ok(()),
+            removed => Ok(removed?),
+        }
     }
 
     async fn measure(&self, volume: &PodVolume, path: &Path) -> Option<FileSystem> {
@@ -253,12 +260,12 @@ fn check_unmounted(driver: &CsiDriver, answer: Result<(), DriverError>, path: &P
     if is_mount_point(path)? {
         return Err(DriverError::Uncertain(format!("driver {} has left the volume mounted at {}", driver.name, path.display())));
     }
-    Ok(remove_place(path)?)
+    Ok(())
 }
 
-/// Removes the path of a mount that is gone, and its folder unless that has other entries.
-fn remove_place(path: &Path) -> io::Result<()> {
-    remove_tree(path)?;
+/// Removes an empty mount point, and its parent unless that has other entries.
+fn remove_path_and_parent(path: &Path) -> io::Result<()> {
+    mount_point::remove(path)?;
     drop(path.parent().map(fs::remove_dir));
     Ok(())
 }
