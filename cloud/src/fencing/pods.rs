@@ -7,7 +7,7 @@ use trireme_controlloop::{
     Informer, ObjectKey,
     meta::{controller_of, is_deleting, namespace},
 };
-use trireme_placement::pod_summary::PodSummary;
+use trireme_placement::{pod_summary::PodSummary, single_writer::must_not_run_twice};
 
 use crate::context::{Cloud, is_workload, node_of};
 
@@ -37,25 +37,22 @@ impl Owners {
         for pod in cloud.pods.list() {
             let Some(found) = node_of(&pod).and_then(|node| by_node.get_mut(node)) else { continue };
             found.has_terminating |= is_deleting(&pod.metadata) && pod.metadata.deletion_grace_period_seconds != Some(0);
-            if found.waiting.is_none() && is_workload(&pod) && self.must_not_run_twice(&pod) && !cloud.has_local_volume(&pod) {
+            if found.waiting.is_none() && is_workload(&pod) && self.replacement_must_wait(&pod) && !cloud.has_local_volume(&pod) {
                 found.waiting = Some(ObjectKey::of(&*pod));
             }
         }
         by_node
     }
 
-    fn must_not_run_twice(&self, pod: &PodSummary) -> bool {
+    fn replacement_must_wait(&self, pod: &PodSummary) -> bool {
         // Nothing would replace a pod without an owner.
-        let Some(owner) = controller_of(&pod.metadata) else { return false };
-        let has_volumes = pod.spec.as_ref().is_some_and(|spec| !spec.claims.0.is_empty()) || !pod.inline_disks().is_empty();
-        has_volumes || owner.kind == "StatefulSet" || self.strategy(pod).is_some_and(|strategy| strategy == "Recreate")
+        controller_of(&pod.metadata).is_some() && must_not_run_twice(pod, self.deployment(pod).as_deref())
     }
 
-    fn strategy(&self, pod: &PodSummary) -> Option<String> {
+    fn deployment(&self, pod: &PodSummary) -> Option<Arc<Deployment>> {
         let key = |name: &str| ObjectKey::new(namespace(&pod.metadata), name);
         let set = controller_of(&pod.metadata).filter(|owner| owner.kind == "ReplicaSet")?;
         let set = self.replica_sets.get(&key(&set.name))?;
-        let deployment = self.deployments.get(&key(&controller_of(&set.metadata)?.name))?;
-        deployment.spec.as_ref()?.strategy.as_ref()?.type_.clone()
+        self.deployments.get(&key(&controller_of(&set.metadata)?.name))
     }
 }

@@ -164,6 +164,23 @@ async fn caches_that_are_behind_attach_no_volume_twice() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_disk_that_pods_name_themselves_has_one_writing_node() {
+    for (more, is_shared) in [(json!({}), false), (json!({"readOnly": true}), true), (json!({"fsType": "gfs2"}), true)] {
+        let (api, running) = run();
+        let disk = with(json!({"targetPortal": "portal", "iqn": "iqn", "lun": 0}), more);
+        for (pod, node) in [("first", "a"), ("second", "b")] {
+            add_pod_with(&api, pod, node, json!([{"name": "v", "iscsi": disk}]));
+            play_driver_for(&api, 100).await;
+        }
+        assert_eq!(listed(&api, "a"), [LUN]);
+        assert_eq!(listed(&api, "b") == [LUN], is_shared, "{disk}");
+        remove_pod(&api, "first");
+        api.until("the disk has moved", |api| listed(api, "b") == [LUN]).await;
+        running.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_volumes_that_need_it_get_an_attachment() {
     let (api, running) = run();
     let api = &api;

@@ -208,6 +208,18 @@ async fn policies_claims_and_own_tolerations_keep_pods_in_a_lost_zone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_pod_that_names_a_disk_is_not_replaced_early() {
+    let with_volume = |volume: Value| json!({ "spec": { "template": { "spec": { "volumes": [volume] } } } });
+    let disk = with_volume(json!({ "name": "v", "iscsi": { "targetPortal": "p", "iqn": "q", "lun": 0 } }));
+    let scratch = with_volume(json!({ "name": "v", "ephemeral": {} }));
+    let mut world = World::with(&[("disk", 3, disk), ("scratch", 3, scratch)]).await;
+    world.set_down(&["c"]);
+    world.pass(15).await;
+    assert_eq!((world.spread("disk")[2], world.spread("scratch")[2]), (1, 0));
+    world.running.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn nothing_is_evicted_while_most_zones_are_down() {
     let mut world = World::with(&[("web", 3, json!({}))]).await;
     world.set_down(&["b", "c"]);

@@ -15,7 +15,7 @@ use trireme_controlloop::{
     informer::Watched,
     meta::{controller_of, is_deleting, namespace, uid},
 };
-use trireme_placement::{pod_summary::PodSummary, zones::ZonePolicy};
+use trireme_placement::{pod_summary::PodSummary, single_writer::must_not_run_twice, zones::ZonePolicy};
 
 use super::policy::{ClusterPolicy, Policy, complaints, policy_annotations};
 use crate::{context::ControllerContext, replica_set::ReplicaOwner};
@@ -75,9 +75,7 @@ impl Workload {
 
     /// Whether the pod and its replacement may run at the same time.
     pub fn may_run_twice(&self, pod: &PodSummary) -> bool {
-        let strategy = self.deployment().and_then(|deployment| deployment.spec.as_ref()?.strategy.as_ref()?.type_.as_deref());
-        let has_claims = pod.spec.as_ref().is_some_and(|spec| !spec.claims.0.is_empty());
-        self.interchangeable_replicas().is_some() && !is_deleting(self.owner()) && !has_claims && strategy != Some("Recreate")
+        self.interchangeable_replicas().is_some() && !is_deleting(self.owner()) && !must_not_run_twice(pod, self.deployment())
     }
 
     /// Whether it may have one pod more than its replicas.

@@ -5,7 +5,8 @@ use std::{cell::RefCell, sync::Arc};
 
 use k8s_openapi::{
     api::core::v1::{
-        Container, ContainerPort, ContainerStatus, Pod, PodCondition, PodIP, PodSpec, PodStatus, ResourceRequirements, Toleration,
+        Container, ContainerPort, ContainerStatus, Pod, PodCondition, PodIP, PodSpec, PodStatus, ResourceRequirements,
+        Toleration, Volume,
     },
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
 };
@@ -30,20 +31,45 @@ pub struct PodSummary {
     pub hardware: Option<Box<HardwareSummary>>,
 }
 
-/// The disks that a pod names without a claim, and its claims of devices.
+/// The storage that a pod names without a claim, and its claims of devices.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct HardwareSummary {
     pub inline_disks: Box<[Attachable]>,
+    /// Whether it has an `nfs` or `flexVolume` volume that is not read-only.
+    pub has_writable_share: bool,
+    /// The names of the `hostPath` volumes in which its containers can store files.
+    pub writable_host_paths: Box<[Box<str>]>,
     pub resource_claims: PodResourceClaims,
 }
 
 impl HardwareSummary {
     fn of(pod: &Pod) -> Option<Box<Self>> {
-        let volumes = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        let inline_disks = volumes.filter_map(|volume| Attachable::of_inline(volume, namespace(&pod.metadata))?.ok()).collect();
-        let summary = Self { inline_disks, resource_claims: PodResourceClaims::of(pod) };
+        let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref()).unwrap_or_default();
+        let inline_disks = volumes.iter().filter_map(|volume| Attachable::of_inline(volume, namespace(&pod.metadata))?.ok());
+        let host_paths = volumes.iter().filter(|volume| is_writable_host_path(pod, volume));
+        let summary = Self {
+            inline_disks: inline_disks.collect(),
+            has_writable_share: volumes.iter().any(is_writable_share),
+            writable_host_paths: host_paths.map(|volume| volume.name.as_str().into()).collect(),
+            resource_claims: PodResourceClaims::of(pod),
+        };
         (summary != Self::default()).then(|| Box::new(summary))
     }
+}
+
+fn is_writable_share(volume: &Volume) -> bool {
+    volume.nfs.as_ref().is_some_and(|nfs| nfs.read_only != Some(true))
+        || volume.flex_volume.as_ref().is_some_and(|flex| flex.read_only != Some(true))
+}
+
+fn is_writable_host_path(pod: &Pod, volume: &Volume) -> bool {
+    let Some(host_path) = &volume.host_path else { return false };
+    if matches!(host_path.type_.as_deref(), Some("Socket" | "CharDevice")) {
+        return false;
+    }
+    let containers = pod.spec.iter().flat_map(|spec| spec.containers.iter().chain(spec.init_containers.iter().flatten()));
+    let mut mounts = containers.flat_map(|container| container.volume_mounts.iter().flatten());
+    mounts.any(|mount| mount.name == volume.name && mount.read_only != Some(true))
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -136,6 +162,10 @@ impl PodSummary {
 
     pub fn inline_disks(&self) -> &[Attachable] {
         self.hardware.as_ref().map_or(&[], |hardware| &hardware.inline_disks)
+    }
+
+    pub fn writable_host_paths(&self) -> &[Box<str>] {
+        self.hardware.as_ref().map_or(&[], |hardware| &hardware.writable_host_paths)
     }
 
     pub fn resource_claims(&self) -> Option<&PodResourceClaims> {

@@ -80,12 +80,14 @@ impl Attachable {
             Some(Ok(spec)) => spec,
             Some(Err(error)) => return Some(Err(error)),
             None => {
-                let unique_name = match &volume.iscsi {
-                    Some(disk) => iscsi_name(&disk.target_portal, &disk.iqn, disk.lun),
-                    None => fc_name(volume.fc.as_ref()?)?,
+                let (unique_name, read_only, file_system) = match (&volume.iscsi, &volume.fc) {
+                    (Some(disk), _) => (iscsi_name(&disk.target_portal, &disk.iqn, disk.lun), disk.read_only, &disk.fs_type),
+                    (None, Some(disk)) => (fc_name(disk)?, disk.read_only, &disk.fs_type),
+                    (None, None) => return None,
                 };
-                // It has no access modes that could forbid a second node.
-                return Some(Ok(Self { unique_name, name: volume.name.clone(), allows_many_nodes: true, inline_spec: None }));
+                // It has no access modes. Two nodes that write would destroy any file system that is not made for a cluster.
+                let allows_many_nodes = read_only == Some(true) || matches!(file_system.as_deref(), Some("gfs2" | "ocfs2"));
+                return Some(Ok(Self { unique_name, name: volume.name.clone(), allows_many_nodes, inline_spec: None }));
             }
         };
         let attachable = Self::of_spec(&volume.name, &spec)?;
