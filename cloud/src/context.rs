@@ -140,7 +140,8 @@ impl Cloud {
     }
 }
 
-fn is_local(volume: &Volume) -> bool {
+/// Whether the volume is on the disks of a node.
+pub fn is_local(volume: &Volume) -> bool {
     let is_provisioned = volume.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(local_volumes::NODE_LABEL));
     is_provisioned || volume.spec.as_ref().is_some_and(|spec| spec.local.is_some() || spec.host_path.is_some())
 }

@@ -57,6 +57,13 @@ impl Group {
         self.status.machines.iter().filter(|machine| !matches!(machine.phase, Phase::Draining | Phase::Removing))
     }
 
+    /// Whether the provider lists its machines, and no longer has this one.
+    pub fn is_gone_at_provider(&self, machine: &str) -> bool {
+        self.provider
+            .as_ref()
+            .is_some_and(|provider| provider.offers(Operation::ListMachines) && !provider.machines.contains_key(machine))
+    }
+
     pub fn count_in(&self, zone: &str) -> usize {
         self.staying().filter(|machine| machine.zone == zone).count()
     }

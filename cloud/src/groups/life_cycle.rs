@@ -40,11 +40,13 @@ pub struct Observed {
     pub join_timeout: Duration,
     /// False while the group is being deleted.
     pub is_wanted: bool,
+    /// Whether something would be lost with the machine, such as a volume on its disk.
+    pub must_stay: bool,
 }
 
-pub fn next_phase(Observed { phase, age, node, call, join_timeout, is_wanted }: Observed) -> Phase {
+pub fn next_phase(Observed { phase, age, node, call, join_timeout, is_wanted, must_stay }: Observed) -> Phase {
     let exists = node != NodeState::Absent;
-    match phase {
+    let next = match phase {
         Phase::Requested | Phase::Joining if node == NodeState::Ready => Phase::Running,
         Phase::Requested | Phase::Joining if !is_wanted => Phase::Removing,
         Phase::Requested if exists || call.has_succeeded => Phase::Joining,
@@ -56,6 +58,11 @@ pub fn next_phase(Observed { phase, age, node, call, join_timeout, is_wanted }: 
         Phase::Draining if node == NodeState::Drained && age >= MIN_DRAIN_TIME => Phase::Removing,
         Phase::Draining if age > DRAIN_TIMEOUT => Phase::Running,
         unchanged => unchanged,
+    };
+    match (phase, next) {
+        (Phase::Draining, Phase::Draining | Phase::Removing) if must_stay => Phase::Running,
+        (_, Phase::Removing) if must_stay => phase,
+        _ => next,
     }
 }
 
@@ -92,8 +99,24 @@ mod tests {
         ];
         for (phase, seconds, node, call, expected) in cases {
             let [age, join_timeout] = [seconds, 300].map(Duration::from_secs);
-            let observed = Observed { phase, age, node, call, join_timeout, is_wanted: true };
+            let observed = Observed { phase, age, node, call, join_timeout, is_wanted: true, must_stay: false };
             assert_eq!(next_phase(observed), expected, "{observed:?}");
+        }
+    }
+
+    #[test]
+    fn a_machine_with_data_is_removed_in_no_phase() {
+        for (phase, node, expected) in [
+            (Missing, Absent, Missing),
+            (Draining, Drained, Running),
+            (Joining, NotReady, Joining),
+            (Requested, Absent, Requested),
+        ] {
+            let [age, join_timeout] = [9999, 300].map(Duration::from_secs);
+            let observed =
+                Observed { phase, age, node, call: CallState::default(), join_timeout, is_wanted: true, must_stay: true };
+            assert_eq!(next_phase(observed), expected, "{observed:?}");
+            assert_eq!(next_phase(Observed { must_stay: false, ..observed }), Removing, "{observed:?}");
         }
     }
 }

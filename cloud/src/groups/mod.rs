@@ -6,6 +6,7 @@ mod effects;
 mod group;
 mod growth;
 mod life_cycle;
+mod obstacles;
 mod shrinking;
 mod template;
 
@@ -36,6 +37,7 @@ use self::{
     group::{Group, age},
     growth::ClosedZones,
     life_cycle::{NodeState, Observed, next_phase},
+    obstacles::Obstacles,
     shrinking::{Idleness, Workloads},
 };
 use crate::{
@@ -138,13 +140,14 @@ impl Autoscaler {
         }
         let nodes = cloud.nodes.list();
         let workloads = shrinking::workloads(&cloud, &groups);
+        let obstacles = Obstacles { voters: cloud.config.masters.voters(), volumes: cloud.volumes.list() };
         self.closed_zones.observe(&nodes);
         self.calls.collect();
         for group in &mut groups {
-            self.advance(group, &workloads).await?;
+            self.advance(group, &workloads, &obstacles).await?;
             growth::fill_to_minimum(group, &self.closed_zones, cloud.now());
         }
-        self.scale(&mut groups, &nodes, &workloads).await;
+        self.scale(&mut groups, &nodes, &workloads, &obstacles).await;
 
         let mut result = Ok(());
         for group in &mut groups {
@@ -160,7 +163,7 @@ impl Autoscaler {
         Ok(if changing.is_empty() { QUIET_INTERVAL } else { BUSY_INTERVAL })
     }
 
-    async fn advance(&mut self, group: &mut Group, workloads: &Workloads) -> Result<(), ControllerError> {
+    async fn advance(&mut self, group: &mut Group, workloads: &Workloads, obstacles: &Obstacles) -> Result<(), ControllerError> {
         let now = self.cloud.now();
         for machine in group.status.machines.clone() {
             if let Some(error) = self.calls.error(&machine.name).filter(|_| machine.phase != Phase::Running) {
@@ -173,6 +176,16 @@ impl Autoscaler {
                 group.events.push((EventKind::Normal, "RemovedMachine", format!("Removed {}", machine.name)));
                 continue;
             }
+            let obstacle = match machine.phase {
+                Phase::Running | Phase::Removing => None,
+                Phase::Missing if group.is_gone_at_provider(&machine.name) => None,
+                _ => obstacles.to_removal(&machine.name, node.as_deref()),
+            };
+            if let Some(why) = &obstacle
+                && matches!(machine.phase, Phase::Missing | Phase::Draining)
+            {
+                group.problem.get_or_insert(Finding::fails("Blocked", format!("{} stays: {why}", machine.name)));
+            }
             let phase = next_phase(Observed {
                 phase: machine.phase,
                 age: age(&machine, now),
@@ -180,6 +193,7 @@ impl Autoscaler {
                 call: self.calls.state(&machine.name, Operation::AddMachine),
                 join_timeout: Duration::from_secs(group.object.spec.join_timeout_seconds.into()),
                 is_wanted: !is_deleting(&group.object.metadata),
+                must_stay: obstacle.is_some(),
             });
             if phase != machine.phase {
                 self.enter(group, &machine, phase, node.as_deref());
@@ -203,7 +217,7 @@ impl Autoscaler {
                 group.events.push((
                     EventKind::Warning,
                     "DrainFailed",
-                    format!("{} stays, as its pods do not leave", machine.name),
+                    format!("{} stays: its pods do not leave, or it has something that would be lost", machine.name),
                 ));
             }
             _ => {}
@@ -218,14 +232,14 @@ impl Autoscaler {
         }
     }
 
-    async fn scale(&mut self, groups: &mut [Group], nodes: &[Arc<Node>], workloads: &Workloads) {
+    async fn scale(&mut self, groups: &mut [Group], nodes: &[Arc<Node>], workloads: &Workloads, obstacles: &Obstacles) {
         let cloud = self.cloud.clone();
         let Some(forecasts) = &cloud.config.forecasts else {
             let problem =
                 Finding::fails("NoScheduler", "the scheduler is disabled, so machines are only added up to the minimum");
             return groups.iter_mut().for_each(|group| _ = group.problem.get_or_insert(problem.clone()));
         };
-        let mut candidates = self.idleness.candidates(&cloud, groups, workloads, self.closed_zones.lost.is_empty());
+        let mut candidates = self.idleness.candidates(&cloud, groups, workloads, obstacles, self.closed_zones.lost.is_empty());
         // The pods of one drain need their room before the next is planned.
         if groups.iter().flat_map(|group| &group.status.machines).any(|machine| machine.phase == Phase::Draining) {
             candidates.clear();

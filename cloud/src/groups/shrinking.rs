@@ -1,35 +1,19 @@
 //! Chooses the machines to drain: those that have been idle for long enough, and those above a group's maximum.
 
-use std::{
-    collections::{BTreeSet, HashMap},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Node;
 use tokio::time::Instant;
-use trireme_controlloop::{
-    EventKind, ObjectKey,
-    conditions::Finding,
-    meta::{annotation, controller_of, name, uid},
-};
-use trireme_placement::{
-    local_volumes,
-    nodes::{NodeTerm, is_ready},
-    pod_summary::PodSummary,
-    volumes::Volume,
-};
+use trireme_controlloop::{EventKind, conditions::Finding, meta::uid};
+use trireme_placement::{nodes::is_ready, pod_summary::PodSummary};
 use trireme_scheduler::{forecast::Forecast, node::NodeSpec};
 
-use super::group::Group;
+use super::{group::Group, obstacles::Obstacles};
 use crate::{
     context::{Cloud, is_workload, node_of},
     objects::Phase,
 };
 
-/// The annotations of Kubernetes' cluster autoscaler, which many charts set.
-const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
-const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 /// Machines without pods go this many at a time. One with pods goes alone.
 const MAX_EMPTY_DRAINS: usize = 10;
 /// Each costs a search for all its pods.
@@ -66,10 +50,16 @@ pub struct Idleness {
 
 impl Idleness {
     /// `is_calm` is false while a zone is lost. Then machines only go if their group is too large.
-    pub fn candidates(&mut self, cloud: &Cloud, groups: &mut [Group], workloads: &Workloads, is_calm: bool) -> Vec<Candidate> {
+    pub fn candidates(
+        &mut self,
+        cloud: &Cloud,
+        groups: &mut [Group],
+        workloads: &Workloads,
+        obstacles: &Obstacles,
+        is_calm: bool,
+    ) -> Vec<Candidate> {
         let before = std::mem::take(&mut self.since);
         let mut candidates = Vec::new();
-        let mut kept_volumes = None;
         for (position, group) in groups.iter_mut().enumerate() {
             let (min, max) = group.bounds();
             let size = group.staying().count();
@@ -89,8 +79,7 @@ impl Idleness {
                         continue;
                     }
                 }
-                let volumes = kept_volumes.get_or_insert_with(|| cloud.volumes.list());
-                match obstacle(cloud, &node, pods, volumes) {
+                match obstacles.to_drain(&node, pods) {
                     None => {
                         candidates.push(Candidate { group: position, machine: machine.name.clone(), zone: machine.zone.clone() })
                     }
@@ -118,39 +107,6 @@ fn is_idle(node: &Node, pods: &[Arc<PodSummary>], percent: u32) -> bool {
     };
     pods.is_empty()
         || is_below("cpu", allocatable.cpu_milli.into()) && is_below("memory", i128::from(allocatable.memory_bytes) * 1000)
-}
-
-/// What would be lost with the machine.
-fn obstacle(cloud: &Cloud, node: &Node, pods: &[Arc<PodSummary>], volumes: &[Arc<Volume>]) -> Option<String> {
-    if annotation(&node.metadata, SCALE_DOWN_DISABLED) == Some("true") {
-        return Some(format!("it has the annotation {SCALE_DOWN_DISABLED}"));
-    }
-    if cloud.config.masters.voters().iter().any(|voter| voter.runs_on(node)) {
-        return Some("a master runs on it".to_owned());
-    }
-    if let Some(volume) = volumes.iter().find(|volume| is_on(volume, node)) {
-        return Some(format!("the volume {} is on its disk", name(&volume.metadata)));
-    }
-    pods.iter().find_map(|pod| match annotation(&pod.metadata, SAFE_TO_EVICT) {
-        Some("false") => Some(format!("the pod {} is not safe to evict", ObjectKey::of(&**pod))),
-        Some("true") => None,
-        _ => controller_of(&pod.metadata).is_none().then(|| format!("nothing would replace the pod {}", ObjectKey::of(&**pod))),
-    })
-}
-
-/// Whether the volume has been claimed, and only this node can reach it. It counts also while no pod uses it.
-fn is_on(volume: &Volume, node: &Node) -> bool {
-    let own_name = name(&node.metadata);
-    let Some(spec) = volume.spec.as_ref().filter(|spec| spec.claim_ref.is_some()) else { return false };
-    if let Some(owner) = volume.metadata.labels.as_ref().and_then(|labels| labels.get(local_volumes::NODE_LABEL)) {
-        return owner == own_name;
-    }
-    let mut terms = spec.node_affinity.iter().flat_map(|affinity| &affinity.required).flat_map(|all| &all.node_selector_terms);
-    terms.any(|term| {
-        let requirements = term.match_expressions.iter().chain(&term.match_fields).flatten();
-        let values: BTreeSet<&str> = requirements.flat_map(|one| one.values.iter().flatten()).map(String::as_str).collect();
-        values.contains(own_name) && NodeTerm::new(term).matches(own_name, &node.metadata.labels.clone().unwrap_or_default())
-    })
 }
 
 /// Starts to drain candidates whose pods fit elsewhere. The fullest zone of a group loses a machine first.
