@@ -100,6 +100,10 @@ pub fn for_member(template: &DynamicObject, share: Option<u32>, patches: &[&json
     let mut copy = template.clone();
     if let Some(share) = share {
         copy.data["spec"]["replicas"] = json!(share);
+        // A share shrinks when replicas move to another member, but their data does not move with them.
+        if let Some(policy) = copy.data.pointer_mut("/spec/persistentVolumeClaimRetentionPolicy/whenScaled") {
+            *policy = json!("Retain");
+        }
     }
     if patches.is_empty() {
         return Ok(copy);
@@ -161,5 +165,15 @@ mod tests {
         assert_eq!(replicas(&with(json!({"op": "remove", "path": "/spec/replicas"})).unwrap()), None);
         assert!(with(json!({"op": "replace", "path": "/metadata/name", "value": "b"})).is_err());
         assert!(with(json!({"op": "replace", "path": "/spec/nothing", "value": 1})).is_err());
+    }
+
+    #[test]
+    fn replicas_that_move_to_another_member_leave_their_claims() {
+        let spec = json!({"replicas": 9, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}});
+        let template = copied("apps", "StatefulSet", spec);
+        for (share, expected) in [(Some(3), "Retain"), (None, "Delete")] {
+            let copy = for_member(&template, share, &[]).unwrap();
+            assert_eq!(copy.data["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"], expected);
+        }
     }
 }

@@ -50,6 +50,7 @@
               status:
                 type: object
                 properties:
+                  observedGeneration: &generation {description: The generation that the conditions are about., type: integer}
                   conditions: &conditions
                     type: array
                     items:
@@ -146,6 +147,9 @@
                     type: object
                     maxProperties: 1000
                     additionalProperties: {type: integer, minimum: 0, maximum: 1000000}
+                  keepCopies:
+                    description: Marks the copies so that they are never deleted, even if their objects or this Placement are.
+                    type: boolean
                   overrides:
                     description: Changes to the copies in some members, in this order.
                     type: array
@@ -171,6 +175,7 @@
               status:
                 type: object
                 properties:
+                  observedGeneration: *generation
                   objects: &count {type: integer, minimum: 0, maximum: 4294967295}
                   clusters:
                     description: For each member, how many objects it should have, and how many of its copies are up to date.

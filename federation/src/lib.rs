@@ -4,7 +4,7 @@
 //! | loop | does | decides with |
 //! | --- | --- | --- |
 //! | `host::placements` | turns the Placements into rules, and watches the objects that they select | `rules` |
-//! | `host::planner` | plans the copies of each object, and writes their summed status into it | `copy`, `shares`, `summary` |
+//! | `host::planner` | plans the copies of each object, and writes their summed status into it | `copy`, `retention`, `shares`, `summary` |
 //! | `host::reports` | writes the status of each Placement | |
 //! | `member::contact` | probes one member, and runs a session while it answers | `health` |
 //! | `member::copies` | makes the copies in one member equal to the plans | `writer` |
@@ -12,6 +12,7 @@
 //!
 //! - **Invariant**: an object in a member is changed or deleted only if it has the marks that `writer` gave it when it was created.
 //! - **Invariant**: a copy is deleted only when a plan says so. What is unknown, unlisted or invalid has no plan.
+//! - **Invariant**: no change of Placements or members deletes a copy that has data, or that takes data with it.
 //! - **Invariant**: each member has its own connections, queues and workers, so it holds up no other.
 
 #![forbid(unsafe_code)]
@@ -25,6 +26,7 @@ pub mod joining;
 mod key;
 mod member;
 mod objects;
+mod retention;
 mod rules;
 mod service_objects;
 mod services;

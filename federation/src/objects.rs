@@ -40,8 +40,10 @@ pub struct MemberSpec {
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct MemberStatus {
+    /// The generation of the spec that the condition `Ready` is about. A leader of an earlier release writes none.
+    pub observed_generation: Option<i64>,
     pub conditions: Vec<Condition>,
     /// The kinds of which it may have copies. By this, a new leader finds those that Placements no longer name.
     pub kinds: Vec<RecordedKind>,
@@ -80,13 +82,14 @@ pub struct Placement {
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct PlacementSpec {
     pub objects: Vec<ObjectSelector>,
     pub clusters: ClusterSelector,
     pub replicas: Replicas,
     pub weights: BTreeMap<String, u32>,
     pub overrides: Vec<Override>,
+    pub keep_copies: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -125,8 +128,9 @@ pub struct Override {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct PlacementStatus {
+    pub observed_generation: Option<i64>,
     pub objects: usize,
     pub clusters: Vec<PlacedIn>,
     pub conditions: Vec<Condition>,

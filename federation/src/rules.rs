@@ -37,6 +37,8 @@ pub struct Rules {
 #[derive(Debug, PartialEq)]
 pub struct Rule {
     pub name: String,
+    pub generation: Option<i64>,
+    pub keeps_copies: bool,
     pub selected: Vec<Selected>,
     pub clusters: Clusters,
     pub replicas: Replicas,
@@ -106,6 +108,8 @@ impl Rule {
         }
         Ok(Self {
             name: name(&placement.metadata).to_owned(),
+            generation: placement.metadata.generation,
+            keeps_copies: spec.keep_copies,
             selected,
             clusters: Clusters::new(&spec.clusters)?,
             replicas: spec.replicas,

@@ -55,6 +55,10 @@ pub struct FederationConfig {
 pub struct Plan {
     /// `None` for an object that is not placed, or is gone.
     pub placement: Option<String>,
+    /// The generation of that Placement.
+    pub generation: Option<i64>,
+    /// Whether the object was deleted in the host while it was placed.
+    pub is_object_deleted: bool,
     /// For each Placement, why it does not get what it asks for.
     pub problems: BTreeMap<String, String>,
     /// `None` deletes a copy. Nothing is done in a member without an entry.

@@ -22,6 +22,7 @@ use trireme_placement::federation::short_hash;
 use crate::{
     cache::api_of,
     key::{Key, Kind},
+    retention::is_never_deleted,
 };
 
 const FIELD_MANAGER: &str = "trireme-federation";
@@ -215,7 +216,7 @@ impl Writer {
         api.patch(&name, &PatchParams::apply(FIELD_MANAGER).force(), &Patch::Apply(applied)).await
     }
 
-    /// `current` must have the marks. A Namespace or a definition stays, as other objects would go with it.
+    /// `current` must have the marks.
     pub async fn delete(&self, resource: &ApiResource, current: &ObjectMeta) -> Result<(), WriteError> {
         let object = ObjectKey::new(current.namespace.clone().unwrap_or_default(), current.name.clone().unwrap_or_default());
         let key = Key { kind: Kind::of(resource), object };
@@ -234,10 +235,6 @@ impl Writer {
     pub fn forget(&self, key: &Key) {
         self.lessons.lock().remove(key);
     }
-}
-
-pub fn is_never_deleted(kind: &Kind) -> bool {
-    matches!(kind.parts(), ("", "Namespace") | ("apiextensions.k8s.io", "CustomResourceDefinition"))
 }
 
 fn as_created(mut object: DynamicObject) -> DynamicObject {

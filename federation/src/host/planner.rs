@@ -16,6 +16,7 @@ use crate::{
     copy,
     key::Key,
     objects::Replicas,
+    retention::{Cause, KEEP_COPY, may_delete},
     rules::{Rule, Rules, Served},
     state::{Federation, Found, Member, Plan},
     summary::is_finished,
@@ -35,16 +36,26 @@ pub async fn run(federation: Arc<Federation>) {
 
 async fn reconcile(federation: Arc<Federation>, key: Key) -> Result<Next, ControllerError> {
     let rules = federation.rules.borrow().clone().unwrap_or_default();
-    let Some(source) = find_source(&federation, &rules, &key) else { return Ok(Next::After(LIST_WAIT)) };
-    let source = source.filter(|source| !is_deleting(&source.metadata) && !copy::is_made_by_each_cluster(&key.kind, source));
+    let previous = federation.plan(&key);
+    let was_placed = previous.as_ref().is_some_and(|plan| plan.placement.is_some());
+    let was_deleted = previous.as_ref().is_some_and(|plan| plan.is_object_deleted);
+    let (source, is_object_deleted) = match find_source(&federation, &rules, &key) {
+        Source::NotListed => return Ok(Next::After(LIST_WAIT)),
+        Source::NotWatched => (None, was_deleted),
+        Source::Absent => (None, was_placed || was_deleted),
+        Source::Present(source) => (Some(source), false),
+    };
+    let source = source.filter(|source| !copy::is_made_by_each_cluster(&key.kind, source));
     let selects = |rule: &&Rule| source.as_ref().is_some_and(|source| rule.selects(&key.kind, &source.metadata));
     let mut selecting = rules.rules.iter().filter(selects);
     let mut members = federation.members();
     members.retain(|member| member.health().takes_objects());
     let Some((rule, source)) = selecting.next().zip(source.as_deref()) else {
-        let has_copies = members.iter().any(|member| matches!(member.find(&key), Found::Present(_)));
-        let removal = Plan { copies: members.iter().map(|member| (member.name.clone(), None)).collect(), ..Plan::default() };
-        adopt(&federation, &key, (has_copies && !rules.uncertain.contains(&key.kind)).then_some(removal));
+        let cause = if is_object_deleted { Cause::ObjectDeleted } else { Cause::NotSelected };
+        members.retain(|member| has_copy_to_delete(member, &key, cause));
+        let copies = members.iter().map(|member| (member.name.clone(), None)).collect();
+        let removal = Plan { copies, is_object_deleted, ..Plan::default() };
+        adopt(&federation, &key, (!members.is_empty() && !rules.uncertain.contains(&key.kind)).then_some(removal));
         return Ok(Next::Done);
     };
     let served = &rules.kinds[&key.kind];
@@ -60,14 +71,33 @@ async fn reconcile(federation: Arc<Federation>, key: Key) -> Result<Next, Contro
     }
 }
 
-/// The outer `None` means that the host has not listed the object's kind yet.
-fn find_source(federation: &Federation, rules: &Rules, key: &Key) -> Option<Option<Arc<DynamicObject>>> {
+/// What is known of an object in the host.
+enum Source {
+    /// No Placement names its kind and namespace.
+    NotWatched,
+    /// The host has not listed its kind yet.
+    NotListed,
+    /// It does not exist, or is being deleted.
+    Absent,
+    Present(Arc<DynamicObject>),
+}
+
+fn find_source(federation: &Federation, rules: &Rules, key: &Key) -> Source {
     let mut entries = rules.rules.iter().flat_map(|rule| &rule.selected);
     if !entries.any(|entry| (&*entry.group, &*entry.kind) == key.kind.parts() && entry.namespace == key.object.namespace) {
-        return Some(None);
+        return Source::NotWatched;
     }
-    let source = federation.sources.read().get(&(key.kind.clone(), key.object.namespace.clone())).cloned()?;
-    source.is_listed().then(|| source.get(&key.object))
+    let cache = federation.sources.read().get(&(key.kind.clone(), key.object.namespace.clone())).cloned();
+    let Some(cache) = cache.filter(|cache| cache.is_listed()) else { return Source::NotListed };
+    match cache.get(&key.object) {
+        Some(source) if !is_deleting(&source.metadata) => Source::Present(source),
+        _ => Source::Absent,
+    }
+}
+
+/// A copy that shows up in the member's cache later has its object planned again.
+fn has_copy_to_delete(member: &Member, key: &Key, cause: Cause) -> bool {
+    matches!(member.find(key), Found::Present(copy) if may_delete(&key.kind, &copy, cause))
 }
 
 /// `members` are those that take objects. `None` while the plan needs a list that will come soon.
@@ -78,7 +108,7 @@ fn plan(
     source: &DynamicObject,
     members: &[Arc<Member>],
 ) -> Option<Plan> {
-    let mut plan = Plan { placement: Some(rule.name.clone()), ..Plan::default() };
+    let mut plan = Plan { placement: Some(rule.name.clone()), generation: rule.generation, ..Plan::default() };
     if key.kind.parts() == ("batch", "Job") {
         if !federation.config.informers.get::<PodSummary>().controlled_by(uid(&source.metadata)).is_empty() {
             let why = format!("{key} began in this cluster before it was placed; delete it and create it again");
@@ -90,7 +120,10 @@ fn plan(
             return Some(plan);
         }
     }
-    let template = copy::template(&served.resource, source);
+    let mut template = copy::template(&served.resource, source);
+    if rule.keeps_copies {
+        template.metadata.annotations.get_or_insert_default().insert(KEEP_COPY.to_owned(), "true".to_owned());
+    }
     let mut selected = members.to_vec();
     selected.retain(|member| federation.cluster(&member.name).is_some_and(|cluster| rule.clusters.includes(&cluster.metadata)));
     if let Some(total) = copy::replicas(&template).filter(|_| rule.replicas != Replicas::Copied) {
@@ -109,7 +142,9 @@ fn plan(
         let Some(cluster) = federation.cluster(&member.name) else { continue };
         let share = plan.division.as_ref().and_then(|division| division.given.get(&member.name).copied());
         if share.is_none() && !rule.clusters.includes(&cluster.metadata) {
-            plan.copies.insert(member.name.clone(), None);
+            if has_copy_to_delete(member, key, Cause::NotSelected) {
+                plan.copies.insert(member.name.clone(), None);
+            }
             continue;
         }
         let patches = rule.patches(&key.kind, &key.object.name, &cluster.metadata);

@@ -33,6 +33,8 @@ struct Tally {
     objects: usize,
     clusters: BTreeMap<String, PlacedIn>,
     problems: BTreeSet<String>,
+    /// The generations of the Placement from which the plans of its objects were made.
+    generations: BTreeSet<Option<i64>>,
 }
 
 pub async fn run(federation: Arc<Federation>) {
@@ -67,6 +69,7 @@ fn count(federation: &Federation) -> Option<HashMap<String, Tally>> {
         let Some(placement) = &plan.placement else { continue };
         let tally = tallies.entry(placement.clone()).or_default();
         tally.objects += 1;
+        tally.generations.insert(plan.generation);
         for (name, wanted) in &plan.copies {
             let Some((member, wanted)) = members.get(name).zip(wanted.as_ref()) else { continue };
             let placed =
@@ -117,7 +120,16 @@ async fn report(federation: &Federation, rules: &Rules, placement: &Placement, t
     if conditions::set(&mut conditions, READY, &ready, federation.config.clock.now()) && !is_routine {
         federation.recorder.event(placement, EventKind::Warning, ready.reason, ready.message);
     }
-    let status = PlacementStatus { objects: tally.objects, clusters: tally.clusters.into_values().collect(), conditions };
+    // `kubectl wait` trusts the condition only when this is the current generation.
+    let generation = placement.metadata.generation;
+    let is_planned = tally.generations.iter().all(|planned| *planned == generation);
+    let observed_generation = if is_planned { generation } else { placement.status.observed_generation };
+    let status = PlacementStatus {
+        observed_generation,
+        objects: tally.objects,
+        clusters: tally.clusters.into_values().collect(),
+        conditions,
+    };
     if status != placement.status {
         let placements: Api<Placement> = Api::all(federation.config.client.clone());
         placements

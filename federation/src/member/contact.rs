@@ -70,7 +70,7 @@ pub async fn run(federation: Arc<Federation>, member: Arc<Member>, cluster: Arc<
         if has_changed {
             federation.plan_all();
         }
-        report(&federation, &member, tracker.health, probed.err()).await;
+        report(&federation, &member, cluster.metadata.generation, tracker.health, probed.err()).await;
         sleep(PROBE_INTERVAL).await;
     }
 }
@@ -105,8 +105,18 @@ fn start_session(federation: &Arc<Federation>, member: &Member, client: Client) 
     Running { _loops: AbortOnDropHandle::new(loops), _informers: informers }
 }
 
-async fn report(federation: &Federation, member: &Member, health: Health, failure: Option<anyhow::Error>) {
+/// `generation` is that of the spec which was probed.
+async fn report(
+    federation: &Federation,
+    member: &Member,
+    generation: Option<i64>,
+    health: Health,
+    failure: Option<anyhow::Error>,
+) {
     let Some(cluster) = federation.cluster(&member.name) else { return };
+    // A member stays ready through its first failures, which says nothing about a new URL.
+    let is_conclusive = health != Health::Ready || failure.is_none();
+    let observed_generation = if is_conclusive { generation } else { cluster.status.observed_generation };
     let finding = match (health, failure) {
         (Health::Ready, _) => Finding::holds(health.name(), ""),
         (_, Some(failure)) => Finding::fails(health.name(), format!("{failure:#}")),
@@ -114,11 +124,12 @@ async fn report(federation: &Federation, member: &Member, health: Health, failur
     };
     let mut all = cluster.status.conditions.clone();
     let is_news = conditions::find(&all, READY).is_none_or(|old| old.reason != finding.reason);
-    if !conditions::set(&mut all, READY, &finding, federation.config.clock.now()) {
+    let has_changed = conditions::set(&mut all, READY, &finding, federation.config.clock.now());
+    if !has_changed && observed_generation == cluster.status.observed_generation {
         return;
     }
     let clusters: Api<MemberCluster> = Api::all(federation.config.client.clone());
-    let patch = Patch::Merge(json!({ "status": { "conditions": all } }));
+    let patch = Patch::Merge(json!({ "status": { "conditions": all, "observedGeneration": observed_generation } }));
     match clusters.patch_status(&member.name, &PatchParams::default(), &patch).await {
         Ok(_) if is_news && finding.holds => {
             federation.recorder.event(&*cluster, EventKind::Normal, finding.reason, "It answers")

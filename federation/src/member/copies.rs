@@ -18,8 +18,9 @@ use crate::{
     cache::{Cache, News},
     key::{Key, Kind},
     objects::{MemberCluster, RecordedKind},
+    retention::is_never_deleted,
     state::{Federation, LIST_PATIENCE, Session},
-    writer::{WriteError, is_never_deleted},
+    writer::WriteError,
 };
 
 const WORKERS: usize = 8;
