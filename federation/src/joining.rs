@@ -18,17 +18,20 @@ use tokio::time::{Instant, sleep, timeout};
 use trireme_controlloop::{
     conditions, definitions,
     error::{is_not_found, message},
+    meta::{self, annotation},
 };
 use trireme_primitives::names::is_dns1123_label;
 
 use crate::{
     cache::api_of,
     credentials::{self, AUTHORITY, TOKEN},
-    objects::{MemberCluster, READY, SYSTEM_NAMESPACE, cluster_id},
+    objects::{MemberCluster, MemberSpec, READY, SYSTEM_NAMESPACE, cluster_id},
     service_objects,
 };
 
 const FIELD_MANAGER: &str = "trireme-federation-join";
+/// An annotation of a MemberCluster: the id of the cluster that was joined.
+const CLUSTER_ID: &str = "trireme.io/cluster-id";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// For the member's first answer, its token, and the host's first probe.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -57,7 +60,10 @@ async fn apply<K: Resource<DynamicType = ()>>(client: &Client, mut object: Value
     applied.map_err(|error| anyhow::anyhow!("cannot write the {} {name}: {}", resource.kind, message(&error)))
 }
 
-/// Can be repeated, for example with a new URL.
+/// Can be repeated, for example with a new URL. Without `labels`, a member keeps those that it has.
+///
+/// # Errors
+/// Before anything is written, if the cluster is a member under another name, or the name belongs to another cluster.
 pub async fn join(host: &Client, Joining { name, member: config, server, labels }: Joining) -> Result<()> {
     if let Some(why) = is_dns1123_label(&name).first() {
         bail!("`{name}` is not a member's name: {why}");
@@ -67,19 +73,23 @@ pub async fn join(host: &Client, Joining { name, member: config, server, labels 
     let member = Client::try_from(config.clone()).context("cannot use the member's kubeconfig")?;
     let host_id = cluster_id(host).await.context("cannot reach the host cluster")?;
     let member_id = timeout(PATIENCE, cluster_id(&member)).await.map_err(anyhow::Error::from).and_then(|id| Ok(id?));
-    ensure!(
-        member_id.with_context(|| format!("cannot reach {own_url}"))? != host_id,
-        "that is the host, which cannot be a member"
-    );
-    let clusters: Api<MemberCluster> = Api::all(host.clone());
-    let known = clusters.list(&ListParams::default()).await;
-    known.context("the host has no kind MemberCluster; is its part `federation` disabled?")?;
+    let member_id = member_id.with_context(|| format!("cannot reach {own_url}"))?;
+    ensure!(member_id != host_id, "that is the host, which cannot be a member");
+    let account = account_name(&host_id);
+    let previous = find_own_registration(host, &name, (&member, &member_id), &account).await?;
 
-    let token = create_account(&member, &account_name(&host_id)).await.context("in the member")?;
+    let token = create_account(&member, &account).await.context("in the member")?;
     definitions::create_missing(host, service_objects::DEFINITIONS).await?;
     let secret_name = format!("federation-{name}");
-    let spec = json!({ "server": server.unwrap_or(own_url), "secretName": secret_name, "tlsServerName": config.tls_server_name });
-    let cluster = apply::<MemberCluster>(host, json!({ "metadata": { "name": name, "labels": labels }, "spec": spec })).await?;
+    // Placements select members by their labels, and delete the copies in those that they no longer select.
+    let labels = match &previous {
+        Some(previous) if labels.is_empty() => previous.metadata.labels.clone().unwrap_or_default(),
+        _ => labels,
+    };
+    let metadata = json!({ "name": name, "labels": labels, "annotations": { CLUSTER_ID: member_id } });
+    let server = server.unwrap_or(own_url);
+    let spec = json!({ "server": server, "secretName": secret_name, "tlsServerName": config.tls_server_name });
+    let cluster = apply::<MemberCluster>(host, json!({ "metadata": metadata, "spec": spec })).await?;
     let mut data = json!({ TOKEN: STANDARD.encode(token) });
     if let Some(authorities) = &config.root_cert {
         data[AUTHORITY] = json!(STANDARD.encode(authorities.iter().map(|der| as_pem(der)).collect::<String>()));
@@ -90,17 +100,92 @@ pub async fn join(host: &Client, Joining { name, member: config, server, labels 
     let metadata = json!({ "namespace": SYSTEM_NAMESPACE, "name": secret_name, "ownerReferences": [owner] });
     apply::<Secret>(host, json!({ "metadata": metadata, "data": data })).await?;
 
+    let working = previous.filter(|previous| is_ready(previous) && previous.spec.server != server);
+    wait_until_reached(host, &name, working.map(|previous| previous.spec)).await
+}
+
+/// Returns the MemberCluster `name` if it exists, and fails unless the name and the cluster are both new or belong together.
+async fn find_own_registration(
+    host: &Client,
+    name: &str,
+    (member, member_id): (&Client, &str),
+    account: &str,
+) -> Result<Option<MemberCluster>> {
+    let token = read_token(member, account).await.context("in the member")?;
+    let mut own = None;
+    for known in list_members(host).await? {
+        let is_same_cluster = match annotation(&known.metadata, CLUSTER_ID) {
+            Some(id) => id == member_id,
+            // Earlier releases recorded no id, but only this cluster can have issued the token.
+            None => token.is_some() && token == read_token(host, &known.spec.secret_name).await?,
+        };
+        let known_name = meta::name(&known.metadata);
+        match (known_name == name, is_same_cluster) {
+            (true, true) => own = Some(known),
+            (true, false) => bail!(
+                "the member {name} is another cluster, at {}; choose another name, or first run `trireme federation leave {name}`",
+                known.spec.server
+            ),
+            (false, true) => bail!("this cluster is already the member {known_name}; nothing was changed"),
+            (false, false) => {}
+        }
+    }
+    Ok(own)
+}
+
+/// A host that has just started defines the kind within moments.
+async fn list_members(host: &Client) -> Result<Vec<MemberCluster>> {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let status = clusters.get(&name).await?.status;
-        match conditions::find(&status.conditions, READY) {
-            Some(ready) if ready.status == "True" => return Ok(()),
-            ready if Instant::now() >= deadline => bail!(
-                "{name} is registered, but the host's leader does not reach it: {}; run this again with --server, or `trireme federation leave {name}`",
-                ready.map_or("it has not tried", |ready| &ready.message)
-            ),
-            _ => sleep(POLL_INTERVAL).await,
+        match Api::<MemberCluster>::all(host.clone()).list(&ListParams::default()).await {
+            Ok(members) => return Ok(members.items),
+            Err(error) if !is_not_found(&error) => bail!("cannot list the members of the host: {}", message(&error)),
+            Err(_) if Instant::now() >= deadline => {
+                bail!("the host has no kind MemberCluster; is its part `federation` disabled?")
+            }
+            Err(_) => sleep(POLL_INTERVAL).await,
         }
+    }
+}
+
+/// The token in a Secret of `kube-system`, if there is one.
+async fn read_token(client: &Client, secret: &str) -> Result<Option<Vec<u8>>> {
+    let found = Api::<Secret>::namespaced(client.clone(), SYSTEM_NAMESPACE).get_opt(secret).await;
+    let found =
+        found.map_err(|error| anyhow::anyhow!("cannot read the Secret {SYSTEM_NAMESPACE}/{secret}: {}", message(&error)))?;
+    Ok(found.and_then(|secret| secret.data?.remove(TOKEN)).map(|token| token.0))
+}
+
+fn is_ready(cluster: &MemberCluster) -> bool {
+    conditions::find(&cluster.status.conditions, READY).is_some_and(|ready| ready.status == "True")
+}
+
+/// `working` is the spec with which the member was ready before it got a new URL. That URL is taken back at its first failure, long
+/// before the member would count as lost.
+async fn wait_until_reached(host: &Client, name: &str, working: Option<MemberSpec>) -> Result<()> {
+    let clusters: Api<MemberCluster> = Api::all(host.clone());
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let cluster = clusters.get(name).await?;
+        let is_probed = cluster.status.observed_generation.is_none_or(|observed| Some(observed) == cluster.metadata.generation);
+        if is_probed && is_ready(&cluster) {
+            return Ok(());
+        }
+        let ready = conditions::find(&cluster.status.conditions, READY).filter(|_| is_probed);
+        let why = ready.map_or("it has not tried", |ready| &ready.message);
+        let is_late = Instant::now() >= deadline;
+        if let Some(working) = &working
+            && (is_probed || is_late)
+        {
+            let former = json!({ "spec": { "server": working.server, "tlsServerName": working.tls_server_name } });
+            clusters.patch(name, &PatchParams::default(), &Patch::Merge(former)).await?;
+            bail!("{name} keeps its former URL, because the host's leader does not reach it at {}: {why}", cluster.spec.server);
+        }
+        ensure!(
+            !is_late,
+            "{name} is registered, but the host's leader does not reach it: {why}; run this again with --server, or `trireme federation leave {name}`"
+        );
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -122,9 +207,8 @@ async fn create_account(member: &Client, account: &str) -> Result<Vec<u8>> {
     apply::<Secret>(member, json!({ "metadata": metadata, "type": "kubernetes.io/service-account-token" })).await?;
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let secret = Api::<Secret>::namespaced(member.clone(), SYSTEM_NAMESPACE).get(account).await?;
-        if let Some(token) = secret.data.and_then(|mut data| data.remove(TOKEN)) {
-            return Ok(token.0);
+        if let Some(token) = read_token(member, account).await? {
+            return Ok(token);
         }
         ensure!(Instant::now() < deadline, "the Secret {account} gets no token; is the controller manager running?");
         sleep(POLL_INTERVAL).await;
@@ -138,7 +222,11 @@ pub async fn leave(host: &Client, name: &str) -> Result<Option<String>> {
     let cluster = cluster.with_context(|| format!("there is no member {name}; `kubectl get memberclusters` lists them"))?;
     let account = account_name(&cluster_id(host).await?);
     let member = credentials::connect(host, &cluster.spec).await;
+    let is_account_shared = shares_token_with_other_member(host, &cluster).await?;
     clusters.delete(name, &DeleteParams::default()).await?;
+    if is_account_shared {
+        return Ok(None);
+    }
     let revoking = async {
         let member = member?;
         // The account needs its binding for this, and so the binding must be able to take the account with it.
@@ -155,4 +243,17 @@ pub async fn leave(host: &Client, name: &str) -> Result<Option<String>> {
     let is_revoked = matches!(timeout(PATIENCE, revoking).await, Ok(Ok(())));
     Ok((!is_revoked)
         .then(|| format!("kubectl delete --namespace {SYSTEM_NAMESPACE} clusterrolebinding,serviceaccount {account}")))
+}
+
+/// Earlier releases could register one cluster under two names, which then use the same account.
+async fn shares_token_with_other_member(host: &Client, cluster: &MemberCluster) -> Result<bool> {
+    let Some(token) = read_token(host, &cluster.spec.secret_name).await? else { return Ok(false) };
+    for other in list_members(host).await? {
+        if other.metadata.name != cluster.metadata.name
+            && read_token(host, &other.spec.secret_name).await?.as_ref() == Some(&token)
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

@@ -39,7 +39,7 @@ struct JoinArgs {
     /// The URL at which the host's masters reach the member [default: that of the kubeconfig].
     #[arg(long, value_name = "URL")]
     server: Option<String>,
-    /// Labels by which Placements select the member, `key=value`, separated by commas.
+    /// Labels by which Placements select the member, `key=value`, separated by commas [default: those that it has].
     #[arg(long, value_name = "LABELS", value_delimiter = ',', value_parser = label)]
     labels: Vec<(String, String)>,
     #[command(flatten)]

@@ -2,6 +2,7 @@
 
 mod kubernetes;
 mod long;
+mod mistakes;
 
 use std::{collections::BTreeSet, path::Path, time::Duration};
 
