@@ -101,6 +101,16 @@ test("names, values, events and logs stay text, and a Secret is hidden until ask
   await expect(page.getByText("correct-horse")).toBeVisible();
 });
 
+test("deleting a claim says what happens to its data, and needs its name", async ({ admin: page }) => {
+  await open(page, "/object/persistentvolumeclaims/shop/ledger");
+  await act(page, "Delete", async (dialog) => {
+    await expect(dialog).toContainText("Its volume ledger and the data stay, because the reclaim policy is Retain.");
+    await expect(button(dialog, "Delete")).toBeDisabled();
+    await dialog.getByLabel("Type its name to confirm").fill("ledger");
+  });
+  await expect(page.getByText("Deleting ledger.")).toBeVisible();
+});
+
 test("machine groups and member clusters are listed with their state", async ({ admin: page }) => {
   const navigation = page.getByRole("navigation", { name: "Pages" });
   await navigation.getByRole("link", { name: "MachineGroups" }).click();

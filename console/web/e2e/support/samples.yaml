@@ -100,3 +100,13 @@ apiVersion: trireme.io/v1alpha1
 kind: MemberCluster
 metadata: { name: west }
 spec: { server: "https://127.0.0.1:1", secretName: missing }
+---
+apiVersion: v1
+kind: PersistentVolume
+metadata: { name: ledger }
+spec: { accessModes: [ReadWriteOnce], capacity: { storage: 1Gi }, hostPath: { path: /ledger } }
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: { name: ledger, namespace: shop }
+spec: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 1Gi } }, storageClassName: "", volumeName: ledger }

@@ -1,14 +1,26 @@
 // The actions that are one request each.
 
-import { FormGroup, Radio, TextInput } from "@patternfly/react-core";
+import { Alert, FormGroup, Radio, TextInput } from "@patternfly/react-core";
 import { type ReactElement, useState } from "react";
 import { useNavigate } from "react-router";
+import { useCan } from "../access/rights";
 import { patch, request } from "../api/request";
-import { DEPLOYMENTS, isKind, objectPath, PODS, REPLICA_SETS, REVISIONS, type Resource } from "../api/resources";
+import {
+  CLAIMS,
+  DEPLOYMENTS,
+  isKind,
+  NODES,
+  objectPath,
+  PODS,
+  REPLICA_SETS,
+  REVISIONS,
+  type Resource,
+  VOLUMES,
+} from "../api/resources";
 import type { KubeObject } from "../api/types";
 import { counted } from "../lib/format";
-import { valueAt } from "../lib/json";
-import { useObjects } from "../live/hooks";
+import { textAt, valueAt } from "../lib/json";
+import { useObject, useObjects } from "../live/hooks";
 import { podsOf } from "../pods/podsOf";
 import { Age } from "../ui/Age";
 import { listAddress } from "../ui/addresses";
@@ -16,10 +28,8 @@ import { Dialog } from "../ui/Dialog";
 import { Toggle } from "../ui/Inputs";
 import { WhenLoaded } from "../ui/States";
 import { showToast } from "../ui/toasts";
+import { dataWarning } from "./deletion";
 import { revisionsOf } from "./revisions";
-
-/** Deleting one of these deletes much else, so the user types its name. */
-const FAR_REACHING_KINDS = ["Namespace", "CustomResourceDefinition", "Node"];
 
 export interface ActionProps {
   resource: Resource;
@@ -132,7 +142,11 @@ export function DeleteDialog({ resource, object, onClose }: ActionProps): ReactE
   const navigate = useNavigate();
   const [typed, setTyped] = useState("");
   const [isForced, setForced] = useState(false);
-  const mustType = FAR_REACHING_KINDS.includes(resource.kind);
+  const volumeName = isKind(object, CLAIMS) ? textAt(object, "spec.volumeName") : undefined;
+  const mayReadVolumes = useCan({ verb: "list", resource: VOLUMES });
+  const volume = useObject(volumeName && mayReadVolumes ? { resource: VOLUMES, name: volumeName } : null);
+  const warning = dataWarning(object, volume.data);
+  const mustType = warning !== undefined || isKind(object, NODES);
   const remove = async (): Promise<void> => {
     const body = { propagationPolicy: "Background", preconditions: { uid }, gracePeriodSeconds: isForced ? 0 : undefined };
     await request(objectPath(resource, object.metadata), { method: "DELETE", body });
@@ -152,6 +166,7 @@ export function DeleteDialog({ resource, object, onClose }: ActionProps): ReactE
         This deletes the {resource.kind} <strong>{name}</strong>
         {namespace && ` in ${namespace}`}, and all that belongs to it. It cannot be undone.
       </p>
+      {warning && <Alert variant="warning" isInline component="p" title={warning} />}
       {mustType && (
         <FormGroup label="Type its name to confirm" fieldId="confirmation">
           <TextInput id="confirmation" autoComplete="off" value={typed} onChange={(_event, value) => setTyped(value)} />
