@@ -3,7 +3,7 @@
 use std::{env, io, net::Ipv4Addr, process::Stdio};
 
 use anyhow::{Context, Result, bail};
-use clap::Args;
+use clap::{Args, Subcommand};
 use http::Request;
 use kube::Client;
 use serde::Deserialize;
@@ -13,13 +13,19 @@ use trireme_admin::api_args::ApiArgs;
 use trireme_output::{remark, say};
 use trireme_transport::serve;
 
-use crate::forwarder::Forwarder;
+use crate::{
+    forwarder::Forwarder,
+    sessions::{self, SessionsCommand},
+};
 
 /// A fixed port keeps bookmarks and the redirect address of OpenID Connect valid.
 const DEFAULT_PORT: u16 = 6480;
 
 #[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct ConsoleArgs {
+    #[command(subcommand)]
+    command: Option<ConsoleCommand>,
     #[command(flatten)]
     pub api: ApiArgs,
     /// The port on this machine's loopback interface [default: 6480, or a free one if that is taken].
@@ -33,6 +39,13 @@ pub struct ConsoleArgs {
     pub print: bool,
 }
 
+#[derive(Debug, Subcommand)]
+enum ConsoleCommand {
+    /// List and end the logins to the console.
+    #[command(subcommand)]
+    Sessions(SessionsCommand),
+}
+
 #[derive(Deserialize)]
 struct Link {
     code: String,
@@ -41,6 +54,9 @@ struct Link {
 /// # Errors
 /// When the cluster gives no link, or the port is taken.
 pub async fn run(args: ConsoleArgs, shutdown: CancellationToken) -> Result<()> {
+    if let Some(ConsoleCommand::Sessions(command)) = args.command {
+        return shutdown.run_until_cancelled(sessions::run(command)).await.context("interrupted")?;
+    }
     let Some(started) = shutdown.run_until_cancelled(start(&args)).await else { return Ok(()) };
     let Some((forwarder, listener)) = started? else { return Ok(()) };
     remark!("The console works while this command runs. Ctrl-C ends it.");

@@ -19,4 +19,5 @@ mod page;
 mod raft;
 mod recorder;
 pub mod server;
+mod sessions;
 mod shared_report;

@@ -42,6 +42,18 @@ fn a_cluster_without_the_console_says_so() {
     assert_eq!((refusal.status.code(), String::from_utf8_lossy(&refusal.stderr).as_ref()), (Some(1), line));
 }
 
+#[test]
+fn a_session_is_listed_and_revoked_by_command() {
+    let cluster = Cluster::start_with(Pods::Hollow, 1, &["--masters", "1"]);
+    let sessions = |arguments: &[&str]| cluster.try_trireme(&[&["console", "sessions"], arguments].concat());
+    cluster.trireme(&["console", "--direct", "--print"]);
+    let listed: serde_json::Value = serde_json::from_slice(&sessions(&["list", "--output", "json"]).stdout).unwrap();
+    let id = listed["items"][0]["id"].as_str().unwrap();
+    assert!(String::from_utf8_lossy(&sessions(&["list"]).stdout).contains(id));
+    assert_eq!(String::from_utf8_lossy(&sessions(&["revoke", id]).stdout), "Ended 1 session.\n");
+    assert_eq!([sessions(&["revoke", id]).status.code(), sessions(&["revoke"]).status.code()], [Some(1), Some(2)]);
+}
+
 mod long {
     #[test]
     #[ignore = "needs root"]

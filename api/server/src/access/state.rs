@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use trireme_transport::certificates::Certificate;
 
 use super::{
     authorization::rbac::RbacIndex,
@@ -22,6 +23,8 @@ pub struct Access {
     pub(super) key_ring: KeyRing,
     pub(super) verified_tokens: ExpiringCache<Arc<VerifiedToken>>,
     pub(super) timer: AccessTimer,
+    /// The cluster's CAs. A master restarts when they change.
+    pub(super) trusted_cas: Vec<Certificate>,
 }
 
 impl Access {
@@ -30,6 +33,8 @@ impl Access {
         if config.api_audiences.is_empty() {
             config.api_audiences = config.service_accounts.issuers().cloned().collect();
         }
+        let root_ca = config.service_accounts.root_ca.as_deref().unwrap_or_default();
+        let trusted_cas = Certificate::parse_all(root_ca).unwrap_or_default();
         Self {
             config,
             objects,
@@ -38,6 +43,7 @@ impl Access {
             key_ring: KeyRing::default(),
             verified_tokens: ExpiringCache::default(),
             timer,
+            trusted_cas,
         }
     }
 

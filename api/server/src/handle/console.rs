@@ -8,13 +8,20 @@ use trireme_kinds::status::Status;
 use super::call::Call;
 use crate::{
     ApiServer, Console,
-    access::authentication::{bearer, logins::Proof},
+    access::{
+        authentication::{
+            bearer,
+            logins::{Proof, Revocation},
+        },
+        authorization::Attributes,
+    },
     caller::context::{ANONYMOUS, CertificateEnd, RequestContext},
     http::{
         body::{self, RequestBody, ResponseBody},
         respond,
         router::{console::ConsoleRoute, path::not_allowed},
     },
+    query::Query,
 };
 
 #[derive(Deserialize)]
@@ -65,12 +72,37 @@ pub async fn answer(
             }
             json!({})
         }
+        (ConsoleRoute::Sessions, &Method::GET) => {
+            require_permission(server, call, "get").await?;
+            json!({ "items": server.access.list_sessions().await? })
+        }
+        (ConsoleRoute::Sessions, &Method::DELETE) => {
+            require_permission(server, call, "delete").await?;
+            json!({ "ended": server.access.revoke_logins(revocation(&call.query)?).await? })
+        }
         _ => return Err(not_allowed()),
     };
     // Not as `respond::bytes`, which the audit log would record with its secret.
     let mut response = Response::new(body::full(document.to_string()));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(not_cached(response))
+}
+
+/// Roles grant it with `nonResourceURLs`.
+async fn require_permission(server: &ApiServer, call: &Call, verb: &str) -> Result<(), Status> {
+    server
+        .access
+        .require(&call.context.user, &Attributes { verb, url: Some(call.parts.uri.path()), ..Attributes::default() })
+        .await
+}
+
+fn revocation(query: &Query) -> Result<Revocation<'_>, Status> {
+    match (query.non_empty("id"), query.non_empty("user"), query.flag("all")) {
+        (Some(id), None, false) => Ok(Revocation::Session { id }),
+        (None, Some(name), false) => Ok(Revocation::User { name }),
+        (None, None, true) => Ok(Revocation::All),
+        _ => Err(Status::bad_request("exactly one of the parameters `id`, `user` and `all` is required")),
+    }
 }
 
 fn not_cached(mut response: Response<ResponseBody>) -> Response<ResponseBody> {

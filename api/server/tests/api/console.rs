@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use trireme_apiserver::{Console, ConsoleView, RequestContext, TokenFile, UserInfo, WatchedFile};
 use trireme_kinds::status::Status;
 use trireme_storage::{
+    local::LocalStore,
     model::{KeyRange, KeyValue, RangeRequest},
     store::Store,
 };
@@ -37,7 +38,12 @@ impl Console for SmallConsole {
 }
 
 async fn start() -> TestServer {
-    TestServer::configured(empty_store(), |config| {
+    start_master(empty_store(), &[]).await
+}
+
+async fn start_master(store: Arc<LocalStore>, trusted: &[&Authority]) -> TestServer {
+    TestServer::configured(store, |config| {
+        config.security.service_accounts.root_ca = Some(trusted.iter().map(|ca| ca.certificate.as_str()).collect());
         config.console = Some(Arc::new(SmallConsole));
         config.security.authentication.refuses_anonymous = true;
         let tokens = TokenFile::parse("anns-secret,ann,1\nbobs-secret,bob,2\nroots-secret,root,3,system:masters").unwrap();
@@ -56,6 +62,13 @@ async fn link(server: &TestServer, token: &str) -> Value {
 
 async fn log_in(server: &TestServer, link: &Value) -> Reply {
     server.send_as(RequestContext::anonymous(), Method::POST, "/console/api/login", &[], link.to_string()).await
+}
+
+/// Logs in with kubectl's certificate.
+async fn new_session(kubectl: &Program) -> String {
+    kubectl.file("empty", "");
+    let link = serde_json::from_str(&kubectl.run("create --raw /console/api/links -f empty").await).unwrap();
+    log_in(&kubectl.server, &link).await.json()["token"].as_str().unwrap().to_owned()
 }
 
 async fn records(server: &TestServer) -> Vec<KeyValue> {
@@ -117,12 +130,7 @@ async fn a_user_cannot_fill_the_store_or_end_the_links_of_others() {
 async fn a_certificate_gives_a_session_that_ends_with_a_logout_or_after_twelve_hours() {
     let kubectl = Program::kubectl_for(start().await, &Authority::new()).await;
     let server = &kubectl.server;
-    kubectl.file("empty", "");
-    let session = async || {
-        let link = serde_json::from_str(&kubectl.run("create --raw /console/api/links -f empty").await).unwrap();
-        log_in(server, &link).await.json()["token"].as_str().unwrap().to_owned()
-    };
-    let [first, second] = [session().await, session().await];
+    let [first, second] = [new_session(&kubectl).await, new_session(&kubectl).await];
     let code = async |token: &str| send(server, Method::GET, "/api/v1/secrets", token).await.code;
     let (kind, rest) = first.split_once('.').unwrap();
     let longer = format!("{kind}.9{rest}");
@@ -133,6 +141,50 @@ async fn a_certificate_gives_a_session_that_ends_with_a_logout_or_after_twelve_h
     assert_eq!([code(&first).await, code(&second).await], [401, 200]);
     server.clock.advance(3600);
     assert_eq!(code(&second).await, 401);
+}
+
+#[tokio::test]
+async fn an_administrator_lists_and_ends_sessions_on_any_master() {
+    const SESSIONS: &str = "/console/api/sessions";
+    let kubectl = Program::kubectl_for(start().await, &Authority::new()).await;
+    let other = &start_master(kubectl.server.store.clone(), &[]).await;
+    let works = async |token: &str| send(&kubectl.server, Method::GET, "/api/v1/secrets", token).await.code == 200;
+    let revoke = async |query: &str| send(other, Method::DELETE, &format!("{SESSIONS}?{query}"), "roots-secret").await;
+    let first = new_session(&kubectl).await;
+    let link_of_ann = link(other, "anns-secret").await;
+
+    let listed = send(other, Method::GET, SESSIONS, "roots-secret").await.json();
+    assert_eq!((listed["items"].as_array().unwrap().len(), &listed["items"][0]["user"]), (1, &json!("admin")));
+    for method in [Method::GET, Method::DELETE] {
+        assert_eq!(send(other, method, &format!("{SESSIONS}?all=true"), "anns-secret").await.code, 403);
+    }
+    assert_eq!([revoke("").await.code, revoke("user=ann&all=true").await.code], [400, 400]);
+
+    let second = new_session(&kubectl).await;
+    assert_eq!(revoke(&format!("id={}", listed["items"][0]["id"].as_str().unwrap())).await.json()["ended"], 1);
+    assert_eq!(revoke("user=ann").await.json()["ended"], 0);
+    assert_eq!(log_in(other, &link_of_ann).await.code, 401);
+    assert_eq!([works(&first).await, works(&second).await], [false, true]);
+    assert_eq!(revoke("user=admin").await.json()["ended"], 1);
+    assert!(!works(&second).await);
+
+    let third = new_session(&kubectl).await;
+    assert_eq!(revoke("all=true").await.json()["ended"], 1);
+    assert!(!works(&third).await);
+}
+
+#[tokio::test]
+async fn no_session_survives_the_replacement_of_the_ca() {
+    let [old, new] = [Authority::new(), Authority::new()];
+    let store = empty_store();
+    let before = Program::kubectl_for(start_master(store.clone(), &[&old]).await, &old).await;
+    let between = Program::kubectl_for(start_master(store.clone(), &[&old, &new]).await, &old).await;
+    let after = start_master(store, &[&new]).await;
+    for token in [new_session(&before).await, new_session(&between).await] {
+        assert_eq!(send(&between.server, Method::GET, "/api/v1/secrets", &token).await.code, 200);
+        assert_eq!(send(&after, Method::GET, "/api/v1/secrets", &token).await.code, 401);
+    }
+    assert_eq!(send(&after, Method::GET, "/console/api/sessions", "roots-secret").await.json()["items"], json!([]));
 }
 
 #[tokio::test]

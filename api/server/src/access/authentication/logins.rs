@@ -4,23 +4,27 @@
 //! master knows them, and a link works once in the whole cluster.
 //!
 //! - **Invariant**: the store has only hashes of secrets, and tokens that are encrypted with them. A snapshot logs nobody in.
-//! - **Invariant**: a link gives no more than its creator has, and for no longer: a session ends with its certificate at the latest.
+//! - **Invariant**: a link gives no more than its creator has, and for no longer: a session ends with its certificate at the latest,
+//!   and as soon as the master stops trusting any CA that it trusted when the session began.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
-use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
 use ring::{
     aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey},
     rand::{SystemRandom, generate},
 };
+use serde::Serialize;
 use trireme_kinds::status::{Reason, Status};
 use trireme_storage::model::{Compare, KeyRange, KeyValue, Operation, RangeContent, RangeRequest, Transaction};
 use trireme_transport::identity::MASTERS;
 
-use super::authenticator::{Authenticated, Token, TokenAuthenticator, TokenError};
+use super::{
+    authenticator::{Authenticated, Token, TokenAuthenticator, TokenError},
+    session_record::{SESSION_LIFETIME, SessionRecord},
+};
 use crate::{
     access::Access,
     caller::user::UserInfo,
@@ -29,7 +33,6 @@ use crate::{
 };
 
 const LINK_LIFETIME: SignedDuration = SignedDuration::from_mins(5);
-const SESSION_LIFETIME: SignedDuration = SignedDuration::from_hours(12);
 /// A user's further links and sessions replace those that end first.
 const USER_RECORDS_LIMIT: usize = 64;
 /// With this many, only `system:masters` gets another link.
@@ -43,6 +46,28 @@ pub enum Proof {
     Certificate { expires_at: Timestamp },
 }
 
+/// A session as administrators see it.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SessionInfo {
+    id: String,
+    user: String,
+    groups: Vec<String>,
+    expires_at: String,
+}
+
+/// Which logins to end.
+pub enum Revocation<'a> {
+    Session {
+        id: &'a str,
+    },
+    /// The sessions and the unused links of one user.
+    User {
+        name: &'a str,
+    },
+    All,
+}
+
 /// The code of a link, or the token of a session: `KIND.END.OWNER.SECRET`.
 struct Ticket {
     text: String,
@@ -54,7 +79,7 @@ impl Ticket {
     fn new(kind: &str, user: &UserInfo, expires_at: Timestamp) -> Result<Self, Status> {
         let secret: [u8; 32] =
             generate(&SystemRandom::new()).map_err(|_| Status::internal("failed to get random numbers"))?.expose();
-        let owner = BASE64_URL_SAFE_NO_PAD.encode(&digest(user.name.as_bytes())[..9]);
+        let owner = owner_of(&user.name);
         let text = format!("{kind}.{}.{owner}.{}", expires_at.as_second(), BASE64_URL_SAFE_NO_PAD.encode(secret));
         Ok(Self { text, expires_at, owner })
     }
@@ -90,6 +115,24 @@ impl Ticket {
     }
 }
 
+fn owner_of(user: &str) -> String {
+    BASE64_URL_SAFE_NO_PAD.encode(&digest(user.as_bytes())[..9])
+}
+
+fn has_owner(key: &[u8], owner: &str) -> bool {
+    key.split(|byte| *byte == b'.').nth(1) == Some(owner.as_bytes())
+}
+
+/// The id says nothing about the session's token.
+fn session_id(key: &[u8]) -> String {
+    digest(key)[..6].iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+fn end_of(key: &[u8]) -> Option<Timestamp> {
+    let name = std::str::from_utf8(key).ok()?.rsplit('/').next()?;
+    Timestamp::from_second(name.split('.').next()?.parse().ok()?).ok()
+}
+
 fn first_key_at(time: Timestamp) -> String {
     format!("{ROOT}consolelogins/{:012}", time.as_second())
 }
@@ -111,8 +154,7 @@ impl Access {
             Proof::Token(token) => token,
             Proof::Certificate { expires_at } => {
                 let session = Ticket::new(SESSION, user, expires_at.min(now + SESSION_LIFETIME))?;
-                let UserInfo { name, uid, groups, extra } = user;
-                success.push(Operation::put(session.key(), serde_json::json!([name, uid, groups, extra]).to_string()));
+                success.push(Operation::put(session.key(), SessionRecord::encode(user, &self.trusted_cas)));
                 session.text
             }
         };
@@ -129,8 +171,7 @@ impl Access {
             let message = format!("the console has {RECORDS_LIMIT} links and sessions; log in with a token, or try again later");
             return Err(Status::too_many_requests(message, 60));
         }
-        let is_own = |key: &Bytes| key.split(|byte| *byte == b'.').nth(1) == Some(owner.as_bytes());
-        let own = records.into_iter().map(|record| record.key).filter(is_own);
+        let own = records.into_iter().map(|record| record.key).filter(|key| has_owner(key, owner));
         let mut deletions: Vec<Operation> = own.rev().skip(USER_RECORDS_LIMIT - 2).map(Operation::delete).collect();
         deletions.push(Operation::Delete { range: keys_between(Timestamp::UNIX_EPOCH, now), return_previous: false });
         Ok(deletions)
@@ -156,6 +197,50 @@ impl Access {
             self.change_logins(Transaction { success: vec![Operation::delete(session.key())], ..Transaction::default() }).await?;
         }
         Ok(())
+    }
+
+    /// The valid sessions of the whole cluster, in the order in which they end.
+    ///
+    /// # Errors
+    /// 503 without a quorum.
+    pub async fn list_sessions(&self) -> Result<Vec<SessionInfo>, Status> {
+        let describe = |record: &KeyValue| {
+            let UserInfo { name, groups, .. } = self.user_of_session(record)?;
+            Some(SessionInfo { id: session_id(&record.key), user: name, groups, expires_at: end_of(&record.key)?.to_string() })
+        };
+        Ok(self.current_logins().await?.iter().filter_map(describe).collect())
+    }
+
+    /// Returns how many valid sessions have ended.
+    ///
+    /// # Errors
+    /// 503 without a quorum.
+    pub async fn revoke_logins(&self, revocation: Revocation<'_>) -> Result<usize, Status> {
+        let mut records = self.current_logins().await?;
+        match revocation {
+            Revocation::Session { id } => records.retain(|record| session_id(&record.key) == id),
+            Revocation::User { name } => records.retain(|record| has_owner(&record.key, &owner_of(name))),
+            Revocation::All => {}
+        }
+        let success = match revocation {
+            Revocation::All => {
+                vec![Operation::Delete { range: keys_between(Timestamp::UNIX_EPOCH, Timestamp::MAX), return_previous: false }]
+            }
+            _ => records.iter().map(|record| Operation::delete(record.key.clone())).collect(),
+        };
+        self.change_logins(Transaction { success, ..Transaction::default() }).await?;
+        Ok(records.iter().filter_map(|record| self.user_of_session(record)).count())
+    }
+
+    async fn current_logins(&self) -> Result<Vec<KeyValue>, Status> {
+        self.objects.catch_up().await?;
+        let request = RangeRequest::new(keys_between(self.objects.now(), Timestamp::MAX));
+        Ok(self.objects.store().range(request).await.map_err(|error| status_of(&error))?.key_values)
+    }
+
+    /// `None` for the record of a link, and for a session that a replaced CA has ended.
+    fn user_of_session(&self, record: &KeyValue) -> Option<UserInfo> {
+        SessionRecord::decode(&record.value)?.into_user(end_of(&record.key)?, &self.trusted_cas)
     }
 
     /// A record that this master has needs no quorum, so the console can still show that the quorum is lost.
@@ -190,8 +275,8 @@ impl TokenAuthenticator for Sessions {
     async fn authenticate(&self, access: &Access, token: &Token<'_>) -> Result<Option<Authenticated>, TokenError> {
         let Some(session) = Ticket::parse(SESSION, token.text).filter(|_| access.config.has_console) else { return Ok(None) };
         let record = access.find_login(&session).await.map_err(|_| TokenError::Busy)?;
-        let fields = record.and_then(|record| serde_json::from_slice(&record.value).ok());
-        let (name, uid, groups, extra) = fields.ok_or_else(|| TokenError::Invalid("the session has ended".to_owned()))?;
-        Ok(Some(Authenticated { user: Arc::new(UserInfo { name, uid, groups, extra }), audiences: None }))
+        let user = record.and_then(|record| access.user_of_session(&record));
+        let user = user.ok_or_else(|| TokenError::Invalid("the session has ended".to_owned()))?;
+        Ok(Some(Authenticated { user: Arc::new(user), audiences: None }))
     }
 }

@@ -10,6 +10,7 @@ pub mod logins;
 pub mod oidc;
 pub mod revoked_nodes;
 mod service_accounts;
+mod session_record;
 mod token_error;
 pub mod token_file;
 mod user_tokens;

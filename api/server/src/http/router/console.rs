@@ -8,6 +8,7 @@ pub enum ConsoleRoute<'a> {
     Login,
     Links,
     Logout,
+    Sessions,
     /// `/console/api/NAME`
     Report(&'a str),
 }
@@ -20,6 +21,7 @@ impl<'a> ConsoleRoute<'a> {
             Some("login") => Self::Login,
             Some("links") => Self::Links,
             Some("logout") => Self::Logout,
+            Some("sessions") => Self::Sessions,
             Some(name) => Self::Report(name),
         })
     }
