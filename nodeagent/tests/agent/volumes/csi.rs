@@ -146,10 +146,11 @@ async fn files_that_a_pod_wrote_without_a_mount_stay_until_they_are_rescued() {
     let event = node.event("writer", "FailedUnmount").unwrap();
     assert!(event.contains("kubernetes.io~csi/data/mount: it is not empty"), "{event}");
 
-    fs::rename(driver.path_of("publish").join("ledger"), node.path("rescued")).unwrap();
+    let ledger = driver.path_of("publish").join("ledger");
+    assert_eq!(fs::read_to_string(&ledger).unwrap(), "paid\n");
+    fs::remove_file(ledger).unwrap();
     node.api.delete_gracefully(&pod_path("writer"), 1);
     node.api.until_gone(&pod_path("writer")).await;
-    assert_eq!(fs::read_to_string(node.path("rescued")).unwrap(), "paid\n");
     node.finish().await;
 }
 

@@ -85,7 +85,9 @@ async fn files_below_a_device_that_was_never_mounted_stay() {
     node.add("Pod", "writer", json!({ "spec": script(volume, "echo paid > /data/ledger") }));
     node.api.until("the refusal", |_| node.event("writer", "FailedUnmount").is_some()).await;
 
-    fs::rename(node.path("staging/ledger"), node.path("rescued")).unwrap();
+    let ledger = node.path("staging/ledger");
+    assert_eq!(fs::read_to_string(&ledger).unwrap(), "paid\n");
+    fs::remove_file(ledger).unwrap();
     node.api.delete_gracefully(&pod_path("writer"), 1);
     node.api.until_gone(&pod_path("writer")).await;
     node.finish().await;
