@@ -31,6 +31,7 @@
 pub mod codec;
 pub mod command;
 pub mod content;
+pub mod data_size;
 pub mod engine;
 mod event_hub;
 pub mod fail_point;

@@ -10,8 +10,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use trireme_primitives::member::MemberId;
 use trireme_storage::{
+    data_size::counted_bytes,
     model::{KeyRange, Operation, PutValue, RangeRequest, Transaction},
-    state_machine::{StateMachine, size::counted_bytes},
+    state_machine::StateMachine,
     store::StoreError,
 };
 

@@ -5,7 +5,7 @@
 
 pub mod install;
 mod read;
-pub mod size;
+mod size;
 pub mod watch;
 
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 
-use self::size::DataSize;
 use crate::{
     command::{ApplyBatch, CommandResult},
     content::Content,
+    data_size::DataSize,
     engine,
     engine::{Durability, Engine, EngineError, Keyspace, Space, View, WriteBatch},
     event_hub::EventHub,

@@ -3,48 +3,14 @@
 //! The size is not stored, and applying an entry never depends on it. A member measures it once after it has opened or installed a
 //! state, and from then on adds the difference that each change makes.
 
-use std::{
-    ops::ControlFlow,
-    sync::{Arc, OnceLock},
-};
+use std::ops::ControlFlow;
 
 use super::StateMachine;
 use crate::{
-    model::{EventBatch, EventKind, KeyRange, Revision},
-    rows::Row,
+    data_size::{counted_bytes, signed_bytes},
+    model::{KeyRange, Revision},
     store::StoreError,
 };
-
-/// Every key counts this much more, because even the smallest object needs memory in the caches and their indexes.
-const KEY_OVERHEAD_BYTES: usize = 256;
-
-/// How much a key with a value counts towards the size of the store.
-pub fn counted_bytes(key: &[u8], value: &[u8]) -> u64 {
-    (key.len() + value.len() + KEY_OVERHEAD_BYTES) as u64
-}
-
-fn signed_bytes<'r>(row: impl Into<Row<'r>>) -> i64 {
-    let row = row.into();
-    counted_bytes(row.key, row.value).cast_signed()
-}
-
-#[derive(Clone, Default)]
-pub(super) struct DataSize {
-    /// The size when the state was loaded. Shared, so that a measurement of a replaced state does not reach the new one.
-    initial_bytes: Arc<OnceLock<i64>>,
-    growth_bytes: i64,
-}
-
-impl DataSize {
-    pub fn record(&mut self, batches: &[EventBatch]) {
-        for event in batches.iter().flat_map(|batch| batch.events.iter()) {
-            self.growth_bytes -= event.previous.as_ref().map_or(0, signed_bytes);
-            if event.kind == EventKind::Put {
-                self.growth_bytes += signed_bytes(&event.key_value);
-            }
-        }
-    }
-}
 
 impl StateMachine {
     /// The sum of [`counted_bytes`] over all keys, where a lease counts as an empty key. `None` until
@@ -91,7 +57,6 @@ mod tests {
 
     use proptest::prelude::*;
 
-    use super::*;
     use crate::{
         command::Command,
         local::LocalStore,
@@ -116,7 +81,7 @@ mod tests {
                     None => Operation::delete(vec![key]),
                 };
                 store.apply(Command::Transact(Transaction { success: vec![operation], ..Transaction::default() })).unwrap();
-                sizes.insert(key, length.map_or(0, |length| (1 + length + KEY_OVERHEAD_BYTES) as u64));
+                sizes.insert(key, length.map_or(0, |length| (1 + length + 256) as u64));
                 let expected: u64 = sizes.values().sum();
                 prop_assert_eq!(store.state_machine().data_bytes(), (step >= measured_at).then_some(expected));
             }
