@@ -49,7 +49,7 @@ fn names(list: &Value) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn events_expire_after_their_last_write_whatever_their_times_say_and_whoever_leads() {
+async fn events_expire_after_their_last_write_whatever_their_times_say_and_across_leaders() {
     let store = empty_store();
     let (first, _) = start(&store).await;
     for (name, time) in [("from-the-future", "2999-01-01T00:00:00Z"), ("written-again", "2000-01-01T00:00:00Z")] {

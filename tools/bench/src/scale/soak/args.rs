@@ -44,7 +44,7 @@ pub struct SoakArgs {
 }
 
 impl SoakArgs {
-    /// The seconds of the churn in which nothing may grow any more.
+    /// The seconds of the churn in which memory and disks may no longer grow.
     ///
     /// # Errors
     /// When the run ends too soon after the first Events have expired.
