@@ -6,9 +6,11 @@ use trireme_storage::{
     store::{Store, StoreError},
 };
 
+/// Works in a full store too, so that access can always be revoked.
 pub async fn put(store: &dyn Store, key: String, value: &(impl Serialize + Sync)) -> Result<(), StoreError> {
     let value = serde_json::to_vec(value).map_err(|error| StoreError::Failed(error.to_string()))?;
-    store.transact(Transaction { success: vec![Operation::put(key, value)], ..Transaction::default() }).await.map(drop)
+    let transaction = Transaction { success: vec![Operation::put(key, value)], ..Transaction::default() };
+    store.transact_exempt_from_limit(transaction).await.map(drop)
 }
 
 pub async fn delete(store: &dyn Store, key: String) -> Result<(), StoreError> {
