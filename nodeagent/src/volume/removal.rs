@@ -16,8 +16,9 @@ use super::{
     record::{self, VolumeRecord},
 };
 
-/// In `volumes/` of a pod, the directories of `emptyDir` and of the volumes with content from the API.
-const DISPOSABLE_KINDS: [&str; 5] = [
+/// In `volumes/` of a pod, the directories of `emptyDir` and of the volumes with content from the API or from an image.
+const DISPOSABLE_KINDS: [&str; 6] = [
+    "kubernetes.io~image",
     "kubernetes.io~empty-dir",
     "kubernetes.io~configmap",
     "kubernetes.io~secret",
