@@ -5,6 +5,7 @@ use std::{
     collections::BTreeSet,
     path::Path,
     process::{Command, Output},
+    time::Duration,
 };
 
 use regex::Regex;
@@ -34,6 +35,8 @@ const NODE_PATHS: [&str; 6] = ["/healthz", "/pods", "/metrics", "/metrics/resour
 /// In the ports of a local cluster.
 const ETCD_PORT_OFFSET: u16 = 300;
 const NODE_PORT_OFFSET: u16 = 201;
+const ZONE_POLLS: u32 = 300;
+const ZONE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub fn of(binary: &Path, makefile: &str) -> Facts {
     let targets = Regex::new(r"(?m)^([a-z-]+):.*## ").unwrap();
@@ -46,9 +49,23 @@ pub fn of(binary: &Path, makefile: &str) -> Facts {
         facts.extend(names.map(|name| format!("setting {} {name}", process.split(' ').next().unwrap())));
     }
     let cluster = Cluster::start_binary(binary.to_owned(), Pods::Hollow, 1, &[]);
+    wait_for_zones(&cluster);
     add_results(binary, &cluster, &mut facts);
     add_routes(&cluster, &mut facts);
     facts
+}
+
+/// `status` shows the fields of a zone only after the leader has written them. The first releases show no zones.
+fn wait_for_zones(cluster: &Cluster) {
+    for _ in 0..ZONE_POLLS {
+        let status = cluster.status();
+        let is_complete = |zone: &Value| !zone["masters"][0].is_null() && !zone["conditions"][0].is_null();
+        if status["zones"].as_array().is_none_or(|zones| zones.iter().any(is_complete)) {
+            return;
+        }
+        std::thread::sleep(ZONE_POLL_INTERVAL);
+    }
+    panic!("the cluster shows no zone: {}", cluster.status());
 }
 
 fn run(binary: &Path, words: &str) -> Output {
