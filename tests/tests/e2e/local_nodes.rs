@@ -21,6 +21,12 @@ fn nodes_come_and_go_and_a_bundle_has_their_logs_but_no_secret() {
     kubectl.ok(&["rollout", "status", "deployment/web"]);
     assert_eq!(cluster.trireme(&["node", "add", "--zone", "zone-b"]).trim(), "node-2 is ready.");
     assert!(!cluster.try_trireme(&["node", "add", "node-2"]).status.success());
+    let mount_point = cluster.layout().process("node-1").join("pods/plugins/kubernetes.io/csi/driver/1f/globalmount");
+    std::fs::create_dir_all(&mount_point).unwrap();
+    std::fs::write(mount_point.join("table"), "the only copy").unwrap();
+    let refused = cluster.try_trireme(&["node", "remove", "node-1"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("globalmount; move them away"), "{refused:?}");
+    std::fs::remove_file(mount_point.join("table")).unwrap();
     cluster.trireme(&["node", "remove", "node-1"]);
     kubectl.ok(&["rollout", "status", "deployment/web"]);
     assert_eq!(kubectl.ok(&["get", "pods", "-o", "jsonpath={..nodeName}"]).trim(), "node-2 node-2");

@@ -104,12 +104,20 @@ async fn remove_local(args: &RemoveArgs) -> Result<()> {
     let layout = Layout::find(args.folder.data_dir.as_deref())?;
     ClusterSpec::load_existing(&layout)?.without_node(name)?;
     ask_supervisor(&layout, &Request::List).await?;
-    let volumes = node_data::provisioned_volumes(&layout.process(name));
-    if let Some(volumes) = volumes.filter(|_| !args.force) {
+    let data = layout.process(name);
+    if !args.force
+        && let Some(volumes) = node_data::provisioned_volumes(&data)
+    {
         bail!("this would delete the volumes in {}; delete their claims, or add --force", volumes.display());
     }
     let api = ApiArgs { folder: args.folder.clone(), kubeconfig: None }.connect().await?;
     args.drain(&api).await?;
+    // Only after the drain are the volumes of drivers unmounted, so that the files below them show.
+    if !args.force
+        && let Some(files) = node_data::volumes(&data).first()
+    {
+        bail!("{name} is drained, but this would delete the files in {}; move them away, or add --force", files.display());
+    }
     ask_supervisor(&layout, &Request::RemoveNode { name: name.clone() }).await?;
     match Api::<Node>::all(api).delete(name, &DeleteParams::default()).await {
         Err(error) if !is_not_found(&error) => bail!("cannot delete the Node: {error}; run `kubectl delete node {name}`"),
