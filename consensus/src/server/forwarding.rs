@@ -21,6 +21,8 @@ use crate::{
 const MAX_WAITING_PROPOSALS: usize = 8192;
 /// The server reads no more proposals while the waiting ones take this many bytes.
 const MAX_WAITING_BYTES: usize = 32 << 20;
+/// How many responses, of about [`FORWARD_MESSAGE_BYTES`] at most, may wait for a follower that does not read.
+const MAX_QUEUED_RESPONSES: usize = 32;
 
 /// Proposes what followers forward.
 pub struct ForwardingService {
@@ -30,7 +32,7 @@ pub struct ForwardingService {
 
 impl ForwardingService {
     pub fn forward(&self, requests: Streaming<proto::ForwardRequest>) -> AnswerStream<proto::ForwardResponse> {
-        let (answers, outgoing) = mpsc::channel(1024);
+        let (answers, outgoing) = mpsc::channel(MAX_QUEUED_RESPONSES);
         let proposals = self.proposals.clone();
         let shutdown = self.shutdown.clone();
         tokio::spawn(async move {
