@@ -9,14 +9,45 @@ use crate::{
     layout::Head,
     lease::Leases,
     model::{
-        Compare, CompareOrder, CompareTarget, KeyRange, KeyValue, LeaseId, Operation, OperationResult, PutLease, PutValue, Term,
-        Transaction, TransactionResult,
+        Compare, CompareOrder, CompareTarget, KeyRange, KeyValue, LeaseId, Operation, OperationResult, PutLease, PutValue,
+        RangeContent, RangeRequest, RangeResult, Term, Transaction, TransactionResult,
     },
     overlay::{Draft, Overlay},
     recent_values::RecentValues,
     store::StoreError,
     validate,
 };
+
+/// A transaction reads no further range once its earlier ranges have returned this much.
+const RANGES_LIMIT_BYTES: usize = 64 << 20;
+
+/// Limits the memory for the response to one transaction, which may ask for the whole store many times.
+///
+/// The limit never changes what a transaction writes or whether it is refused, because masters of all releases must apply the log
+/// alike. It only replaces the response with an error.
+#[derive(Default)]
+struct RangeBudget {
+    used_bytes: usize,
+    is_exceeded: bool,
+}
+
+impl RangeBudget {
+    fn read(&mut self, draft: &Draft<'_, '_>, request: &RangeRequest) -> Result<RangeResult, StoreError> {
+        if self.used_bytes > RANGES_LIMIT_BYTES && request.content != RangeContent::CountOnly {
+            self.is_exceeded = true;
+            return draft.range(&RangeRequest { content: RangeContent::CountOnly, ..request.clone() });
+        }
+        let result = draft.range(request)?;
+        for key_value in &result.key_values {
+            self.used_bytes += size_of::<KeyValue>() + key_value.key.len() + key_value.value.len();
+        }
+        Ok(result)
+    }
+
+    fn excess() -> String {
+        format!("its ranges return more than {} MiB; read them one by one", RANGES_LIMIT_BYTES >> 20)
+    }
+}
 
 /// Executes a command. An outer error means that the engine failed, and the result of the command is unknown.
 pub(crate) fn execute(overlay: &mut Overlay<'_>, term: Term, command: &Command) -> Result<CommandResult, StoreError> {
@@ -25,8 +56,9 @@ pub(crate) fn execute(overlay: &mut Overlay<'_>, term: Term, command: &Command) 
         return Ok(overlay.compact(*revision).map(|()| CommandReply::Compacted));
     }
     let mut draft = Draft::new(overlay);
+    let mut budget = RangeBudget::default();
     let result = match command {
-        Command::Transact(transaction) => transact(&mut draft, term, transaction).map(CommandReply::Transaction),
+        Command::Transact(transaction) => transact(&mut draft, &mut budget, term, transaction).map(CommandReply::Transaction),
         Command::Compact(_) => unreachable!("handled above"),
         Command::LeaseGrant { id, ttl_seconds, now_ms } => {
             let (leases, rows) = draft.leases_mut();
@@ -46,7 +78,10 @@ pub(crate) fn execute(overlay: &mut Overlay<'_>, term: Term, command: &Command) 
             let changes = draft.into_changes();
             overlay.accept(changes);
             if let (Command::Transact(transaction), CommandReply::Transaction(result)) = (command, &mut reply) {
-                result.responses.extend(run_later_revisions(overlay, branch(transaction, result.succeeded))?);
+                result.responses.extend(run_later_revisions(overlay, &mut budget, branch(transaction, result.succeeded))?);
+            }
+            if budget.is_exceeded {
+                return Ok(Err(StoreError::Unknown(format!("the transaction was applied, but {}", RangeBudget::excess()))));
             }
             Ok(Ok(reply))
         }
@@ -61,8 +96,12 @@ pub(crate) fn read(view: &dyn View, head: Head, transaction: &Transaction) -> Re
     let recent = RecentValues::default();
     let overlay = Overlay::new(view, &recent, head, Leases::default());
     let mut draft = Draft::new(&overlay);
-    let result = transact(&mut draft, Term::default(), transaction)?;
+    let mut budget = RangeBudget::default();
+    let result = transact(&mut draft, &mut budget, Term::default(), transaction)?;
     assert!(draft.into_changes().is_empty(), "a read-only transaction changes nothing");
+    if budget.is_exceeded {
+        return Err(StoreError::InvalidTransaction(RangeBudget::excess()));
+    }
     Ok(result)
 }
 
@@ -88,12 +127,17 @@ fn expire_leases(draft: &mut Draft<'_, '_>, ids: &[LeaseId], deadline_ms: u64) -
     Ok(CommandReply::LeasesExpired { ids: expired, revision: draft.revision() })
 }
 
-fn transact(draft: &mut Draft<'_, '_>, term: Term, transaction: &Transaction) -> Result<TransactionResult, StoreError> {
+fn transact(
+    draft: &mut Draft<'_, '_>,
+    budget: &mut RangeBudget,
+    term: Term,
+    transaction: &Transaction,
+) -> Result<TransactionResult, StoreError> {
     validate::check_fence(transaction, term)?;
     validate::validate(transaction)?;
     let mut branches = Vec::new();
     choose_branches(draft, transaction, &mut branches)?;
-    run(draft, transaction, &mut branches.into_iter())
+    run(draft, budget, transaction, &mut branches.into_iter())
 }
 
 /// Evaluates the compares of a transaction and of all nested ones before anything is changed, as etcd does. Appends the results
@@ -121,21 +165,26 @@ fn branch(transaction: &Transaction, succeeded: bool) -> &[Operation] {
 
 fn run(
     draft: &mut Draft<'_, '_>,
+    budget: &mut RangeBudget,
     transaction: &Transaction,
     branches: &mut impl Iterator<Item = bool>,
 ) -> Result<TransactionResult, StoreError> {
     let succeeded = branches.next().unwrap_or_else(|| unreachable!("every transaction that runs has a chosen branch"));
-    let responses = run_operations(draft, branch(transaction, succeeded), branches)?;
+    let responses = run_operations(draft, budget, branch(transaction, succeeded), branches)?;
     Ok(TransactionResult { succeeded, revision: draft.revision(), responses })
 }
 
 /// Runs the operations after each [`Operation::NextRevision`]. Validation allows only those that cannot be refused, so an error
 /// means that the engine failed.
-fn run_later_revisions(overlay: &mut Overlay<'_>, operations: &[Operation]) -> Result<Vec<OperationResult>, StoreError> {
+fn run_later_revisions(
+    overlay: &mut Overlay<'_>,
+    budget: &mut RangeBudget,
+    operations: &[Operation],
+) -> Result<Vec<OperationResult>, StoreError> {
     let mut responses = Vec::new();
     for operations in operations.split(|operation| *operation == Operation::NextRevision).skip(1) {
         let mut draft = Draft::new(overlay);
-        responses.extend(run_operations(&mut draft, operations, &mut std::iter::empty())?);
+        responses.extend(run_operations(&mut draft, budget, operations, &mut std::iter::empty())?);
         let changes = draft.into_changes();
         overlay.accept(changes);
     }
@@ -145,6 +194,7 @@ fn run_later_revisions(overlay: &mut Overlay<'_>, operations: &[Operation]) -> R
 /// Runs the operations of one revision.
 fn run_operations(
     draft: &mut Draft<'_, '_>,
+    budget: &mut RangeBudget,
     operations: &[Operation],
     branches: &mut impl Iterator<Item = bool>,
 ) -> Result<Vec<OperationResult>, StoreError> {
@@ -163,8 +213,8 @@ fn run_operations(
                 let deleted = key_values.len() as u64;
                 OperationResult::Delete { deleted, previous: if *return_previous { key_values } else { Vec::new() } }
             }
-            Operation::Range(request) => OperationResult::Range(draft.range(request)?),
-            Operation::Transaction(nested) => OperationResult::Transaction(run(draft, nested, branches)?),
+            Operation::Range(request) => OperationResult::Range(budget.read(draft, request)?),
+            Operation::Transaction(nested) => OperationResult::Transaction(run(draft, budget, nested, branches)?),
             Operation::NextRevision => break,
         });
     }

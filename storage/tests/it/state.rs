@@ -487,3 +487,19 @@ fn a_transaction_with_several_revisions_runs_completely_or_not_at_all() {
         assert_eq!(all_events(store.state_machine()).iter().map(|batch| batch.events.len()).collect::<Vec<_>>(), [2, 1]);
     }
 }
+
+#[test]
+fn the_ranges_of_one_transaction_are_limited_in_bytes_and_its_writes_still_apply() {
+    let store = LocalStore::in_memory().unwrap();
+    store.apply(put("large", &"x".repeat(1 << 20))).unwrap();
+    let reads = |count| Transaction { success: vec![Operation::get("large"); count], ..Transaction::default() };
+    assert_eq!(store.state_machine().read_transaction(&reads(64)).unwrap().responses.len(), 64);
+    let refused = store.state_machine().read_transaction(&reads(65)).map(drop);
+    assert!(matches!(&refused, Err(StoreError::InvalidTransaction(reason)) if reason.contains("64 MiB")), "{refused:?}");
+
+    let mut writing = reads(65);
+    writing.success.push(Operation::put("small", "written"));
+    let applied = store.apply(Command::Transact(writing)).map(drop);
+    assert!(matches!(&applied, Err(StoreError::Unknown(reason)) if reason.contains("was applied")), "{applied:?}");
+    assert_eq!(store.state_machine().range(&RangeRequest::new(KeyRange::One("small".into()))).unwrap().count, 1);
+}
