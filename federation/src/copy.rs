@@ -100,10 +100,10 @@ pub fn for_member(template: &DynamicObject, share: Option<u32>, patches: &[&json
     let mut copy = template.clone();
     if let Some(share) = share {
         copy.data["spec"]["replicas"] = json!(share);
-        // A share shrinks when replicas move to another member, but their data does not move with them.
-        if let Some(policy) = copy.data.pointer_mut("/spec/persistentVolumeClaimRetentionPolicy/whenScaled") {
-            *policy = json!("Retain");
-        }
+    }
+    // A copy also shrinks when its share moves to another member, or an override stops matching. Neither is meant to delete data.
+    if let Some(policy) = copy.data.pointer_mut("/spec/persistentVolumeClaimRetentionPolicy/whenScaled") {
+        *policy = json!("Retain");
     }
     if patches.is_empty() {
         return Ok(copy);
@@ -168,12 +168,12 @@ mod tests {
     }
 
     #[test]
-    fn replicas_that_move_to_another_member_leave_their_claims() {
+    fn a_copy_that_shrinks_keeps_its_claims() {
         let spec = json!({"replicas": 9, "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete"}});
         let template = copied("apps", "StatefulSet", spec);
-        for (share, expected) in [(Some(3), "Retain"), (None, "Delete")] {
+        for share in [Some(3), None] {
             let copy = for_member(&template, share, &[]).unwrap();
-            assert_eq!(copy.data["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"], expected);
+            assert_eq!(copy.data["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"], "Retain");
         }
     }
 }
