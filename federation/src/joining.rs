@@ -5,9 +5,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use k8s_openapi::api::{
-    core::v1::{Secret, ServiceAccount},
-    rbac::v1::ClusterRoleBinding,
+use k8s_openapi::{
+    ByteString,
+    api::{
+        core::v1::{Secret, ServiceAccount},
+        rbac::v1::ClusterRoleBinding,
+    },
 };
 use kube::{
     Api, Client, Config, Resource,
@@ -80,28 +83,67 @@ pub async fn join(host: &Client, Joining { name, member: config, server, labels 
 
     let token = create_account(&member, &account).await.context("in the member")?;
     definitions::create_missing(host, service_objects::DEFINITIONS).await?;
-    let secret_name = format!("federation-{name}");
     // Placements select members by their labels, and delete the copies in those that they no longer select.
     let labels = match &previous {
         Some(previous) if labels.is_empty() => previous.metadata.labels.clone().unwrap_or_default(),
         _ => labels,
     };
-    let metadata = json!({ "name": name, "labels": labels, "annotations": { CLUSTER_ID: member_id } });
     let server = server.unwrap_or(own_url);
-    let spec = json!({ "server": server, "secretName": secret_name, "tlsServerName": config.tls_server_name });
-    let cluster = apply::<MemberCluster>(host, json!({ "metadata": metadata, "spec": spec })).await?;
-    let mut data = json!({ TOKEN: STANDARD.encode(token) });
+    let working = match previous {
+        Some(previous) if is_ready(&previous) && previous.spec.server != server => {
+            Some(Registration::read(host, previous, &member_id).await?)
+        }
+        _ => None,
+    };
+    let spec = json!({ "server": server, "secretName": secret_name_of(&name), "tlsServerName": config.tls_server_name });
+    let mut credentials = json!({ TOKEN: STANDARD.encode(token) });
     if let Some(authorities) = &config.root_cert {
-        data[AUTHORITY] = json!(STANDARD.encode(authorities.iter().map(|der| as_pem(der)).collect::<String>()));
+        credentials[AUTHORITY] = json!(STANDARD.encode(authorities.iter().map(|der| as_pem(der)).collect::<String>()));
     }
-    // The Secret goes with its MemberCluster.
-    let owner =
-        json!({ "apiVersion": "trireme.io/v1alpha1", "kind": "MemberCluster", "name": name, "uid": cluster.metadata.uid });
-    let metadata = json!({ "namespace": SYSTEM_NAMESPACE, "name": secret_name, "ownerReferences": [owner] });
-    apply::<Secret>(host, json!({ "metadata": metadata, "data": data })).await?;
+    let registration = Registration { name: name.clone(), member_id, labels, spec, credentials: Some(credentials) };
+    registration.write(host).await?;
+    wait_until_reached(host, &name, working).await
+}
 
-    let working = previous.filter(|previous| is_ready(previous) && previous.spec.server != server);
-    wait_until_reached(host, &name, working.map(|previous| previous.spec)).await
+/// All that `join` writes in the host.
+struct Registration {
+    name: String,
+    member_id: String,
+    labels: BTreeMap<String, String>,
+    spec: Value,
+    /// The data of the Secret that `join` maintains. `None` if the spec names a Secret of the user.
+    credentials: Option<Value>,
+}
+
+impl Registration {
+    async fn read(host: &Client, cluster: MemberCluster, member_id: &str) -> Result<Self> {
+        let name = meta::name(&cluster.metadata).to_owned();
+        let MemberSpec { server, secret_name, tls_server_name, .. } = cluster.spec;
+        let mut credentials = None;
+        if secret_name == secret_name_of(&name) {
+            credentials = read_secret(host, &secret_name).await?.map(|data| json!(data));
+        }
+        let spec = json!({ "server": server, "secretName": secret_name, "tlsServerName": tls_server_name });
+        let labels = cluster.metadata.labels.unwrap_or_default();
+        Ok(Self { name, member_id: member_id.to_owned(), labels, spec, credentials })
+    }
+
+    async fn write(&self, host: &Client) -> Result<()> {
+        let name = &self.name;
+        let metadata = json!({ "name": name, "labels": self.labels, "annotations": { CLUSTER_ID: self.member_id } });
+        let cluster = apply::<MemberCluster>(host, json!({ "metadata": metadata, "spec": self.spec })).await?;
+        let Some(data) = &self.credentials else { return Ok(()) };
+        // The Secret goes with its MemberCluster.
+        let owner =
+            json!({ "apiVersion": "trireme.io/v1alpha1", "kind": "MemberCluster", "name": name, "uid": cluster.metadata.uid });
+        let metadata = json!({ "namespace": SYSTEM_NAMESPACE, "name": secret_name_of(name), "ownerReferences": [owner] });
+        apply::<Secret>(host, json!({ "metadata": metadata, "data": data })).await?;
+        Ok(())
+    }
+}
+
+fn secret_name_of(member: &str) -> String {
+    format!("federation-{member}")
 }
 
 /// Returns the MemberCluster `name` if it exists, and fails unless the name and the cluster are both new or belong together.
@@ -148,21 +190,25 @@ async fn list_members(host: &Client) -> Result<Vec<MemberCluster>> {
     }
 }
 
-/// The token in a Secret of `kube-system`, if there is one.
-async fn read_token(client: &Client, secret: &str) -> Result<Option<Vec<u8>>> {
+/// The data of a Secret of `kube-system`, if there is one.
+async fn read_secret(client: &Client, secret: &str) -> Result<Option<BTreeMap<String, ByteString>>> {
     let found = Api::<Secret>::namespaced(client.clone(), SYSTEM_NAMESPACE).get_opt(secret).await;
     let found =
         found.map_err(|error| anyhow::anyhow!("cannot read the Secret {SYSTEM_NAMESPACE}/{secret}: {}", message(&error)))?;
-    Ok(found.and_then(|secret| secret.data?.remove(TOKEN)).map(|token| token.0))
+    Ok(found.and_then(|secret| secret.data))
+}
+
+async fn read_token(client: &Client, secret: &str) -> Result<Option<Vec<u8>>> {
+    Ok(read_secret(client, secret).await?.and_then(|mut data| data.remove(TOKEN)).map(|token| token.0))
 }
 
 fn is_ready(cluster: &MemberCluster) -> bool {
     conditions::find(&cluster.status.conditions, READY).is_some_and(|ready| ready.status == "True")
 }
 
-/// `working` is the spec with which the member was ready before it got a new URL. That URL is taken back at its first failure, long
+/// `working` is the registration with which the member was ready before it got a new URL. It is restored at the first failure, long
 /// before the member would count as lost.
-async fn wait_until_reached(host: &Client, name: &str, working: Option<MemberSpec>) -> Result<()> {
+async fn wait_until_reached(host: &Client, name: &str, working: Option<Registration>) -> Result<()> {
     let clusters: Api<MemberCluster> = Api::all(host.clone());
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -177,8 +223,7 @@ async fn wait_until_reached(host: &Client, name: &str, working: Option<MemberSpe
         if let Some(working) = &working
             && (is_probed || is_late)
         {
-            let former = json!({ "spec": { "server": working.server, "tlsServerName": working.tls_server_name } });
-            clusters.patch(name, &PatchParams::default(), &Patch::Merge(former)).await?;
+            working.write(host).await?;
             bail!("{name} keeps its former URL, because the host's leader does not reach it at {}: {why}", cluster.spec.server);
         }
         ensure!(

@@ -59,7 +59,14 @@ async fn mistaken_joins_change_nothing(host: &Cluster, west: &Cluster, east: &Cl
 
     assert!(refusal("west-2", west, &[]).contains("is already the member west"));
     assert!(refusal("west", east, &[]).contains("the member west is another cluster"));
-    assert!(refusal("west", west, &["--server", &east_server]).contains("keeps its former URL"));
+    // The stored CA differs from that of the kubeconfig, as if the new URL led through a proxy.
+    let show_ca = r#"--output=go-template={{index .data "ca.crt" | base64decode}}"#;
+    let stored_ca = || kubectl.ok(&["get", "secret/federation-west", "--namespace=kube-system", show_ca]);
+    let former_ca = stored_ca().repeat(2);
+    let patch = serde_json::json!({ "stringData": { "ca.crt": former_ca } }).to_string();
+    kubectl.ok(&["patch", "secret/federation-west", "--namespace=kube-system", "--patch", &patch]);
+    assert!(refusal("west", west, &["--server", &east_server, "--labels", "coast=east"]).contains("keeps its former URL"));
+    assert_eq!((stored_ca(), members()), (former_ca, before.clone()));
     assert!(!east.kubectl().line("get clusterrolebindings --output name").contains("trireme-federation-"));
 
     // A member that an earlier release has joined has no recorded id.
