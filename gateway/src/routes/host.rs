@@ -38,9 +38,10 @@ impl Host {
         self.rules.first()
     }
 
-    /// `key` is that of the request's path.
-    pub fn find(&self, request: &Parts, key: &str) -> Option<&Rule> {
-        let matches = |rule: &Rule| has_path(rule, key) && rule.has_conditions_of(request);
+    /// `key` is that of the request's path. With a `namespace`, only its rules count.
+    pub fn find(&self, request: &Parts, key: &str, namespace: Option<&str>) -> Option<&Rule> {
+        let is_allowed = |rule: &Rule| namespace.is_none_or(|namespace| namespace == rule.source.source.namespace);
+        let matches = |rule: &Rule| has_path(rule, key) && is_allowed(rule) && rule.has_conditions_of(request);
         let Some(index) = &self.index else { return self.rules.iter().find(|rule| matches(rule)) };
         let ends = key.match_indices('/').map(|(end, _)| end).chain([key.len()]).take_while(|end| *end <= index.longest_path);
         let lists = ends.filter_map(|end| index.by_path.get(&key[..end])).chain([&index.others]);
@@ -99,7 +100,7 @@ mod tests {
             let host = Host::new(&host, &mut Shared::default());
             let (request, ()) = http::Request::new(()).into_parts();
             let first = host.rules.iter().find(|rule| has_path(rule, &key));
-            prop_assert_eq!(host.find(&request, &key).map(std::ptr::from_ref), first.map(std::ptr::from_ref));
+            prop_assert_eq!(host.find(&request, &key, None).map(std::ptr::from_ref), first.map(std::ptr::from_ref));
         }
     }
 }

@@ -97,8 +97,8 @@ impl Router {
     pub fn rule(&self, listener: &Listener, hostname: &str, request: &Parts, path_key: &str) -> Option<&Rule> {
         let mut hosts = self.hosts(listener, hostname);
         let closest = hosts.next()?;
-        let is_allowed = |rule: &&Rule| closest.holder.as_deref().is_none_or(|holder| holder == rule.source.source.namespace);
-        closest.find(request, path_key).or_else(|| hosts.find_map(|host| host.find(request, path_key).filter(is_allowed)))
+        let holder = closest.holder.as_deref();
+        closest.find(request, path_key, None).or_else(|| hosts.find_map(|host| host.find(request, path_key, holder)))
     }
 
     /// The rule for a connection that is passed on as it is.

@@ -81,6 +81,41 @@ the classes of Ingresses share the ports of the nodes:
     - objects: [{Ingress: web/second, paths: [a.test/ Prefix w1]}]
       status: ["Ingress second: address 192.0.2.7 | Ingress second: Conflict | front kube-system/ingress-nginx | !ingress-trireme | !NotServed"]
 
+the other classes keep their hosts when the class that has the ports of the nodes is deleted:
+  objects:
+    - {IngressClass: nginx, annotations: *on-nodes, spec: *ours}
+    - {IngressClass: trireme, annotations: *on-nodes, spec: *ours}
+    - {Ingress: first, paths: [first.test/ Prefix v1], spec: {ingressClassName: nginx}}
+  status: ["front kube-system/ingress-nginx"]
+  then:
+    - objects: [{Ingress: web/older, paths: [web.test/ Prefix w1]}, {Ingress: shop, paths: [a.test/ Prefix v1]}]
+      status: ["front kube-system/ingress-nginx | !: Conflict The"]
+    - objects: [{Ingress: web/older, paths: [a.test/ Prefix w1]}]
+      status: ["Ingress older: Conflict | !Ingress shop: Conflict"]
+    - objects: [{IngressClass: nginx, delete: true}]
+      status: ["front kube-system/ingress-trireme | Ingress older: Conflict | !Ingress shop: Conflict"]
+
+the requests of a closed host reach no wildcard of its own namespace:
+  objects:
+    - {Ingress: mutual, paths: [admin.w.test/api Prefix v1], annotations: {auth-tls-secret: infra/ca}}
+    - {Ingress: wildcard, paths: ["*.w.test/ Prefix v1"]}
+  requests: [[ingress GET admin.w.test/users, code 503], [ingress GET other.w.test/users, backend v1]]
+
+a longer path of another namespace hides no protected path from the holder's hosts:
+  objects:
+    - {Ingress: shop, paths: [shop.w.test/api Prefix v1]}
+    - {Ingress: admin, paths: ["*.w.test/admin Prefix v1"], annotations: {allowlist-source-range: 10.0.0.0/8}}
+    - {Ingress: default, spec: {defaultBackend: {service: {name: v1, port: {number: 80}}}}}
+    - {Ingress: web/guest, paths: ["*.w.test/admin/users Prefix w1", /login Prefix w1]}
+  requests: [[ingress GET shop.w.test/admin/users, code 403], [ingress GET shop.w.test/login, backend v1]]
+
+a protected prefix that loses a conflict closes a less specific path of its own namespace only:
+  objects:
+    - {Ingress: open, paths: [a.test/api ImplementationSpecific v1, b.test/api ImplementationSpecific v1]}
+    - {Ingress: protected, paths: [a.test/api/ Prefix v1], annotations: &internal {allowlist-source-range: 10.0.0.0/8}}
+    - {Ingress: web/guest, paths: [b.test/api/ Prefix w1], annotations: *internal}
+  requests: [[ingress GET a.test/api/users, code 503], [ingress GET a.test/apis, backend v1], [ingress GET b.test/api/users, backend v1]]
+
 a class can keep the Gateways of other namespaces off the ports of the nodes:
   objects:
     - GatewayClass: hosts

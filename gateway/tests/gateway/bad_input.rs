@@ -147,6 +147,22 @@ async fn a_protected_route_that_does_not_fit_stays_closed() {
 }
 
 #[tokio::test]
+async fn a_closed_route_that_does_not_fit_neither_removes_nor_opens_a_host() {
+    let mut random = StdRng::seed_from_u64(1);
+    let mut path = || (0..800).map(|_| format!("{:02x}", random.random::<u8>())).collect::<String>();
+    let paths: Vec<String> = (0..1500).map(|_| format!("shop.test/{} Prefix w1", path())).collect();
+    let huge = json!({ "Ingress": "web/huge", "paths": paths, "annotations": { "auth-url": "http://login" } });
+    let wildcard = json!({ "Ingress": "web/wildcard", "paths": ["*.test/ Prefix w1"] });
+    let shop = json!({ "Ingress": "shop", "paths": ["shop.test/ Prefix v1"] });
+    for (objects, expected) in [(json!([shop, huge, wildcard]), "backend v1"), (json!([huge, wildcard]), "code 503")] {
+        let lab = Lab::with(&objects).await;
+        assert!(lab.report.contains("omitted [Route("), "the route fits");
+        let answer = lab.ask("ingress GET shop.test/cart").await;
+        assert!(answer.contains(expected), "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn rules_that_multiply_are_refused_before_they_are_copied() {
     let users: String = (0..20_000).map(|number| format!("user-{number}:{{PLAIN}}secret\n")).collect();
     let paths: Vec<String> = (0..20).map(|number| format!("/{number} Prefix v1")).collect();

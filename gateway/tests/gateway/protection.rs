@@ -66,7 +66,10 @@ impl Ingress {
 
     /// Whether its author has asked to serve a request that both match.
     fn may_precede(&self, protected: &Ingress) -> bool {
-        let wins_tie = self.text() == protected.text() || protected.type_ == "Exact";
+        // ingress-nginx reads a prefix as if it ended in a slash.
+        let specificity = |ingress: &Ingress| (ingress.type_ == "Prefix", ingress.path.len());
+        let wins_conflict = self.text() == protected.text() && specificity(self) >= specificity(protected);
+        let wins_tie = wins_conflict || protected.type_ == "Exact";
         let length = self.text().len();
         self.type_ == "Exact" || length > protected.text().len() || (length == protected.text().len() && wins_tie)
     }

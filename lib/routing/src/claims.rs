@@ -55,3 +55,18 @@ impl Claims {
         self.certificate_holders.get(&(routes.to_owned(), hostname.to_owned())).map(String::as_str)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_without_holders_keeps_its_ports_and_paths() {
+        let stored: Vec<Item> = serde_json::from_str(include_str!("../tests/table-without-holders.json")).unwrap();
+        let claims = Claims::of(stored);
+        assert_eq!(claims.ports.iter().map(|port| port.public).collect::<HashSet<_>>(), HashSet::from([80, 443]));
+        let host = claims.on_host("kube-system/ingress-trireme", "shop.test").unwrap();
+        assert_eq!(host.holder, None);
+        assert_eq!(host.paths_by_namespace["default"], HashSet::from([PathMatch::Prefix("/api".to_owned())]));
+    }
+}

@@ -32,6 +32,8 @@ pub struct Front {
     pub ports: BTreeMap<u16, u16>,
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,
+    /// The front whose ports on the nodes, and whose hosts, this one takes over.
+    pub(crate) predecessor: Option<String>,
 }
 
 /// An IP address or the name of a cloud's load balancer.
@@ -66,7 +68,15 @@ impl Front {
         {
             return Err(format!("the annotation {HOST_PORT_NAMESPACES} of the class keeps this namespace off the nodes' ports"));
         }
-        Ok(Front { service, owner, host_ports, ports: BTreeMap::new(), labels: BTreeMap::new(), annotations: BTreeMap::new() })
+        Ok(Front {
+            service,
+            owner,
+            host_ports,
+            ports: BTreeMap::new(),
+            labels: BTreeMap::new(),
+            annotations: BTreeMap::new(),
+            predecessor: None,
+        })
     }
 
     pub(crate) fn may_use_host_port(&self, public: u16) -> bool {
@@ -117,6 +127,13 @@ impl Ports {
 
     pub fn is_on_host_for(&self, public: u16, front: &Front) -> bool {
         self.on_host.get(&public) == Some(&front.service.to_string())
+    }
+
+    /// Frees the nodes' ports of the front that has `public`, if its name starts with `prefix`. Returns that name.
+    pub fn release_host_ports(&mut self, public: u16, prefix: &str) -> Option<String> {
+        let holder = self.on_host.get(&public).filter(|holder| holder.starts_with(prefix))?.clone();
+        self.on_host.retain(|_, front| *front != holder);
+        Some(holder)
     }
 
     /// Adds a port to a front.

@@ -10,12 +10,12 @@ use k8s_openapi::api::core::v1::Secret;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::table::{Filter, Host, Item, Listener, Rule, Source, UNAVAILABLE};
+use crate::table::{Filter, Host, Item, Listener, Match, Rule, Source, UNAVAILABLE};
 
 pub const NAMESPACE: &str = "kube-system";
 /// The API server lets nodes read the Secrets of this type.
 pub const SECRET_TYPE: &str = "trireme.io/gateway-table";
-/// Another format gets another key.
+/// A format that earlier releases cannot read gets another key. An optional field does not need one.
 pub const KEY: &str = "v1";
 /// A Secret holds 1 MiB. All together have room for 7,000 certificates with RSA keys.
 pub const SHARD_LIMIT_BYTES: usize = 1000 * 1000;
@@ -98,7 +98,7 @@ fn remove_largest(items: &mut Vec<Item>) -> io::Result<Omitted> {
 }
 
 /// Removes the rules of `source`. If they restrict access, their requests must not go to the host's other rules: they are closed
-/// instead, and if they are still too large then, the whole host is left out.
+/// instead, and if they are still too large then, their namespace gives up the host.
 fn shrink(host: &mut Host, source: &Source) {
     let closed = [Filter::Refuse(UNAVAILABLE)];
     let is_own = |rule: &Rule| rule.source == *source;
@@ -106,12 +106,23 @@ fn shrink(host: &mut Host, source: &Source) {
     if !own().any(|rule| rule.filters.iter().any(Filter::restricts_access)) {
         host.rules.retain(|rule| !is_own(rule));
     } else if own().all(|rule| rule.filters == closed) {
-        host.rules.clear();
+        give_up(host, source);
     } else {
         for rule in host.rules.iter_mut().filter(|rule| is_own(rule)) {
             rule.filters = closed.to_vec();
             rule.affinity = None;
         }
+    }
+}
+
+/// Another namespace keeps its rules if it holds the host, or if the host has no holder. Otherwise the host answers 503, so that its
+/// requests reach no wildcard. Only if even that is too large, the host is left out.
+fn give_up(host: &mut Host, source: &Source) {
+    let closed_host = [Rule::refusing(source.clone(), Match::default(), UNAVAILABLE)];
+    let was_closed = host.rules == closed_host;
+    host.rules.retain(|rule| rule.source.namespace != source.namespace);
+    if !was_closed && (host.rules.is_empty() || host.holder.as_ref() == Some(&source.namespace)) {
+        host.rules = closed_host.into();
     }
 }
 

@@ -44,6 +44,11 @@ impl<'a> Entry<'a> {
         (self.host, self.path.map(|_| (self.is_exact(), self.text())))
     }
 
+    /// Of entries in conflict, ingress-nginx prefers the greater: it reads a prefix as if it ended in a slash.
+    pub fn specificity(&self) -> (bool, usize) {
+        (self.has_type("Prefix"), self.written().len())
+    }
+
     pub fn describe(&self) -> String {
         let host = if self.host.is_empty() { "all hosts" } else { self.host };
         match self.path {

@@ -29,6 +29,7 @@ use crate::{
     table::{Host, Item, Listener, Protocol, Wildcard},
 };
 
+const SERVICE_PREFIX: &str = "ingress";
 const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 
@@ -51,7 +52,7 @@ pub(crate) fn add_to(plan: &mut Plan, ports: &mut Ports, inputs: &Inputs) {
     for class in classes {
         let all = inputs.ingresses.iter().map(AsRef::as_ref);
         let ingresses: Vec<&Ingress> = all.filter(|ingress| class_of(ingress) == Some(name(&class.metadata))).collect();
-        let service = ObjectKey::new(shards::NAMESPACE, service_name("ingress", name(&class.metadata)));
+        let service = ObjectKey::new(shards::NAMESPACE, service_name(SERVICE_PREFIX, name(&class.metadata)));
         // A class takes no address and no port before its first Ingress. It keeps them after its last, for the next one.
         if ingresses.is_empty() && inputs.services.get(&service).is_none() {
             continue;
@@ -64,7 +65,11 @@ pub(crate) fn add_to(plan: &mut Plan, ports: &mut Ports, inputs: &Inputs) {
             front => serve(plan, ports, inputs, front, ingresses),
         }
     }
-    if let Some(front) = fronts_on_nodes.into_iter().min_by_key(|front| !ports.is_on_host_for(HTTP_PORT, front)) {
+    if let Some(mut front) = fronts_on_nodes.into_iter().min_by_key(|front| !ports.is_on_host_for(HTTP_PORT, front)) {
+        if !ports.is_on_host_for(HTTP_PORT, &front) {
+            // The class that had the ports may be gone. The Ingresses of the others keep what they have.
+            front.predecessor = ports.release_host_ports(HTTP_PORT, &format!("{}/{SERVICE_PREFIX}-", shards::NAMESPACE));
+        }
         serve(plan, ports, inputs, Ok(front), ingresses_on_nodes);
     }
 }
@@ -108,7 +113,8 @@ fn add_front(
     let plain = ports.open(&mut front, HTTP_PORT)?;
     let secure = ports.open(&mut front, HTTPS_PORT)?;
     let routes = front.service.to_string();
-    let hosts = Hosts::new(ingresses, &inputs.claims, &routes);
+    let stored_routes = front.predecessor.take().unwrap_or_else(|| routes.clone());
+    let hosts = Hosts::new(ingresses, &inputs.claims, &stored_routes);
     let certificates = Certificates::read(plan, inputs, ingresses, &hosts);
 
     let chosen = certificates.choose(plan);

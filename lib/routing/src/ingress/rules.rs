@@ -41,6 +41,7 @@ pub enum Tier {
 struct Route<'a> {
     host: &'a str,
     owner: &'a Reader<'a>,
+    specificity: (bool, usize),
     paths: Vec<(Rank, PathMatch)>,
     /// For each of the paths: one rule, or more with a canary.
     rules: Vec<Rule>,
@@ -130,23 +131,33 @@ impl<'a> Builder<'a> {
             plan.warn(&reader.subject, "UnsupportedAnnotation", format!("{} answers {UNAVAILABLE}: {why}", entry.describe()));
             rule.filters = vec![Filter::Refuse(UNAVAILABLE)];
         }
-        Some(Route { host: entry.host, owner: reader, paths, rules: vec![rule], has_canary: false })
+        Some(Route {
+            host: entry.host,
+            owner: reader,
+            specificity: entry.specificity(),
+            paths,
+            rules: vec![rule],
+            has_canary: false,
+        })
     }
 
-    /// Entries in conflict can differ in their type or in `use-regex`, so the winner may leave some of the loser's requests over.
+    /// Entries in conflict can differ in their type or in `use-regex`, so the winner may leave some of the loser's requests over. It
+    /// gets none of them if the loser is more specific, unless that would let one namespace close the path of another.
     fn add_loser(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'a>, winner: usize) {
-        let message = format!("{} belongs to the Ingress {}", entry.describe(), name(self.routes[winner].owner));
-        plan.warn(&reader.subject, "Conflict", message);
+        let winner = &self.routes[winner];
+        plan.warn(&reader.subject, "Conflict", format!("{} belongs to the Ingress {}", entry.describe(), name(winner.owner)));
         if !reader.options.is_protected() || entry.path.is_none() {
             return;
         }
+        let precedes_winner = winner.owner.namespace() == reader.namespace() && entry.specificity() > winner.specificity;
+        let tier = if precedes_winner { Tier::Protected } else { Tier::Last };
         let declared = reader.declared_match(entry);
         if let Some(why) = regex_error(&declared) {
-            return self.reject_regex(plan, reader, entry, Tier::Last, &why);
+            return self.reject_regex(plan, reader, entry, tier, &why);
         }
-        self.add_barrier(reader, entry, Tier::Last, declared);
-        if let Some(wider) = self.wider_match(plan, reader, entry, Tier::Last) {
-            self.add_barrier(reader, entry, Tier::Last, wider);
+        self.add_barrier(reader, entry, tier, declared);
+        if let Some(wider) = self.wider_match(plan, reader, entry, tier) {
+            self.add_barrier(reader, entry, tier, wider);
         }
     }
 
@@ -209,6 +220,13 @@ impl<'a> Builder<'a> {
         }
         for (host, rank, rule) in self.barriers {
             hosts.entry(host).or_default().push((rank, rule));
+        }
+        // The remaining requests of a closed host must not reach a wildcard or a default backend.
+        for ((host, namespace), closer) in self.host_closers {
+            if !host.is_empty() && self.hosts.holder(host) == Some(namespace) {
+                let rule = Rule::refusing(closer.subject.source(), Match::default(), UNAVAILABLE);
+                hosts.entry(host).or_default().push((Rank::DefaultBackend, rule));
+            }
         }
         hosts
     }
