@@ -98,7 +98,8 @@ impl Reserve {
         let size_bytes = found.or(disk.map(|(total, free)| new_reserve_bytes(total, free))).unwrap_or(MIN_BYTES);
         let before = if found.is_some() { Space::Enough } else { Space::Exhausted };
         let reserve = Self { root: root.to_owned(), size_bytes, space: AtomicU8::new(before as u8), changing: Mutex::new(()) };
-        reserve.check();
+        // A new directory has no reserve yet, but its disk was never full.
+        reserve.check_after(Some(Space::Enough));
         reserve
     }
 
@@ -119,6 +120,11 @@ impl Reserve {
 
     /// Checks the free space, and creates the reserve again if there is enough.
     pub fn check(&self) -> Space {
+        self.check_after(None)
+    }
+
+    /// Logs how the space differs from `reported`, which is by default the result of the last check.
+    fn check_after(&self, reported: Option<Space>) -> Space {
         let _changing = self.changing.lock();
         let before = self.space();
         let (total, free) = match disk_space(&self.root) {
@@ -140,7 +146,7 @@ impl Reserve {
             },
         };
         self.set_space(now);
-        match (before, now) {
+        match (reported.unwrap_or(before), now) {
             (Space::Enough, Space::Low) => {
                 tracing::error!(path = %self.root.display(), free_bytes = free, "the disk is nearly full");
             }
