@@ -1,19 +1,26 @@
 //! Hands the leadership over to another member.
+//!
+//! openraft gives the successor one election timeout, about 300 ms, to sync its log and win. After that, the old leader stands for
+//! election again, so that writes resume. One slow sync is enough for that, so a transfer is repeated.
 
 use std::time::Duration;
 
-use openraft::type_config::async_runtime::watch::WatchReceiver;
+use tokio::time::timeout;
 use trireme_primitives::member::MemberId;
 use trireme_storage::fail_point;
 
 use crate::{
-    error::ConsensusError, group_rules::Group, health::corruption::hashes::StateHashes, membership::group::GroupObserver,
+    error::ConsensusError,
+    group_rules::Group,
+    health::corruption::hashes::StateHashes,
+    leadership::{Leadership, Role},
+    membership::group::GroupObserver,
 };
 
-/// How long a transfer may take.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
-/// How many members a leaving leader asks to take over, one after the other.
-const MAX_SUCCESSORS: usize = 2;
+/// How long one attempt waits for the next leader.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Writes pause during each attempt, so there are only a few.
+const MAX_ATTEMPTS: usize = 3;
 
 /// Transfers the leadership of this member.
 #[derive(Clone)]
@@ -25,33 +32,48 @@ pub struct LeadershipTransfer {
 impl LeadershipTransfer {
     /// Makes the voter `to` the leader, if it can take over now.
     pub async fn transfer_to(&self, to: MemberId) -> Result<(), ConsensusError> {
-        let group = self.group.observe().await?;
-        if to == self.group.context.id {
-            return Ok(());
+        for _ in 0..MAX_ATTEMPTS {
+            let group = self.group.observe().await?;
+            if to == self.group.context.id {
+                return Ok(());
+            }
+            // A member that cannot take over would leave the group without a leader until the next election.
+            group.check_transfer(to, self.group.entries_behind(to))?;
+            self.hashes.check_not_corrupt(to).await?;
+            match self.attempt(to).await? {
+                Some(leader) if leader == to => return Ok(()),
+                // After this error, the caller asks the new leader.
+                Some(leader) => return Err(ConsensusError::NoLeader(format!("{} was elected instead", self.name_of(leader)))),
+                None => {}
+            }
         }
-        // A member that cannot take over would leave the group without a leader until the next election.
-        group.check_transfer(to, self.group.entries_behind(to))?;
-        self.hashes.check_not_corrupt(to).await?;
-        self.transfer(to).await
+        Err(self.not_taken_over(to))
     }
 
-    async fn transfer(&self, to: MemberId) -> Result<(), ConsensusError> {
+    /// Asks `to` once to take over. Returns the next leader, which may be a third member, or `None` if no other member leads.
+    async fn attempt(&self, to: MemberId) -> Result<Option<MemberId>, ConsensusError> {
         tracing::info!(peer = %to, "transferring leadership");
-        let raft = &self.group.context.raft;
-        let mut server = raft.server_metrics();
+        let mut leadership = self.group.leadership.clone();
+        let term = leadership.borrow().term;
         fail_point!("leadership/transfer/before");
-        raft.trigger().transfer_leader(to).await.map_err(|error| ConsensusError::Stopped(error.to_string()))?;
+        let triggered = self.group.context.raft.trigger().transfer_leader(to).await;
+        triggered.map_err(|error| ConsensusError::Stopped(error.to_string()))?;
         fail_point!("leadership/transfer/after");
-        let moved = async {
-            while server.borrow_and_update().current_leader.is_none_or(|leader| leader == self.group.context.id) {
-                if server.changed().await.is_err() {
-                    break;
-                }
-            }
+        let is_decided = |now: &Leadership| now.role == Role::Stopped || (now.term > term && now.leader.is_some());
+        let leader = match timeout(ATTEMPT_TIMEOUT, leadership.wait_for(is_decided)).await {
+            Ok(Ok(decided)) => decided.leader,
+            Ok(Err(_)) | Err(_) => None,
         };
-        tokio::time::timeout(TRANSFER_TIMEOUT, moved)
-            .await
-            .map_err(|_| ConsensusError::RefusedByLeader(format!("{to} did not take over within {TRANSFER_TIMEOUT:?}")))
+        Ok(leader.filter(|leader| *leader != self.group.context.id))
+    }
+
+    fn name_of(&self, id: MemberId) -> String {
+        self.group.context.membership().get_node(&id).map_or_else(|| id.to_string(), |member| member.name.clone())
+    }
+
+    fn not_taken_over(&self, to: MemberId) -> ConsensusError {
+        let name = self.name_of(to);
+        ConsensusError::RefusedByLeader(format!("{name} did not take over in time; check its disk and its network"))
     }
 
     /// If this member leads, hands over to the living voter with the longest log, or to the next one that takes over.
@@ -74,13 +96,13 @@ impl LeadershipTransfer {
         let mut others: Vec<MemberId> = group.voters.intersection(&group.alive).copied().filter(|id| *id != own).collect();
         others.sort_by_key(|id| self.group.entries_behind(*id).unwrap_or(u64::MAX));
         let mut result = Ok(());
-        for to in others.into_iter().take(MAX_SUCCESSORS) {
-            result = match self.hashes.check_not_corrupt(to).await {
-                Ok(()) => self.transfer(to).await,
-                refused => refused,
-            };
-            if result.is_ok() {
-                break;
+        for to in others.into_iter().cycle().take(MAX_ATTEMPTS) {
+            if let Err(refusal) = self.hashes.check_not_corrupt(to).await {
+                result = Err(refusal);
+            } else if self.attempt(to).await?.is_some() {
+                return Ok(());
+            } else {
+                result = Err(self.not_taken_over(to));
             }
         }
         result

@@ -5,7 +5,7 @@ use std::sync::mpsc::channel;
 use tokio::{runtime::Builder, time::timeout};
 use trireme_consensus::{Consensus, Limits};
 
-use crate::cluster::{Cluster, Disk, PATIENCE, eventually, read, test_timing, write};
+use crate::cluster::{Cluster, Disk, PATIENCE, read, test_timing, write};
 
 /// A group works, and can change its leader, which opens new connections, while other tasks and blocking work fill the process.
 #[test]
@@ -40,11 +40,8 @@ fn a_group_works_while_everything_else_in_the_process_is_blocked() {
     client.block_on(async {
         let (leader, _) = cluster.leader().await;
         let successor = cluster.followers(leader)[0];
-        eventually("the leadership moves", || async {
-            let _ = cluster.members[&leader].transfer_leadership(successor).await;
-            (cluster.members[&successor].leadership_now().leader == Some(successor)).then_some(())
-        })
-        .await;
+        cluster.members[&leader].transfer_leadership(successor).await.unwrap();
+        assert_eq!(cluster.leader().await.0, successor);
         for (member_id, member) in &cluster.members {
             let value = member_id.to_string();
             timeout(PATIENCE, write(member, "key", &value)).await.expect("writes continue").unwrap();

@@ -210,12 +210,8 @@ async fn a_paused_leader_serves_no_stale_reads_when_it_resumes() {
     cluster.leader().await;
     write(&cluster.members[&leader], "key", "old").await.unwrap();
     converge(&cluster).await;
-    eventually("the pausable member leads", || async {
-        // A transfer needs a target that has caught up, so it may fail at first.
-        let _ = cluster.members[&leader].transfer_leadership(leader).await;
-        (member.leadership().borrow().role == Role::Leader).then_some(())
-    })
-    .await;
+    member.transfer_leadership(leader).await.unwrap();
+    assert_eq!(cluster.leader().await.0, leader);
     let term = member.leadership().borrow().term;
 
     pausable.stop.send(()).unwrap();

@@ -18,7 +18,7 @@ async fn an_emptied_member_that_joined_later_forms_no_majority_with_a_lagging_on
     let (lagging, wiped) = (id(7), id(8));
     cluster.grow(lagging).await;
     cluster.grow(wiped).await;
-    eventually("the first member leads", || async { cluster.members[&first].transfer_leadership(first).await.ok() }).await;
+    cluster.members[&first].transfer_leadership(first).await.unwrap();
     assert_eq!(cluster.leader().await.0, first);
     write(&cluster.members[&first], "before", "yes").await.unwrap();
     converge(&cluster).await;

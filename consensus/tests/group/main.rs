@@ -20,4 +20,5 @@ mod restart;
 mod restore;
 mod size_limit;
 mod stale_reads;
+mod transfer;
 mod upgrade;

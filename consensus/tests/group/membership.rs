@@ -236,7 +236,7 @@ async fn writes_through_a_follower_continue_while_the_leadership_moves() {
         .collect();
     for _ in 0..4 {
         let to = cluster.followers(leader).into_iter().find(|one| *one != writer).unwrap();
-        eventually("the leadership moves", || async { member.transfer_leadership(to).await.ok() }).await;
+        member.transfer_leadership(to).await.unwrap();
         leader = to;
         cluster.leader().await;
     }

@@ -40,8 +40,7 @@ async fn a_new_command_waits_until_every_member_knows_it() {
         cluster.leader().await;
         write(&cluster.members[&upgraded], "key", "value").await.unwrap();
     }
-    eventually("a member of the next version leads", || async { cluster.members[&first].transfer_leadership(first).await.ok() })
-        .await;
+    cluster.members[&first].transfer_leadership(first).await.unwrap();
     for member in cluster.members.values() {
         let refused = member.compact(Revision(1)).await;
         assert!(matches!(&refused, Err(StoreError::Unavailable(why)) if why.contains("upgrade")), "{refused:?}");

@@ -84,11 +84,7 @@ async fn masters_are_added_and_removed_while_clients_write() {
     writers.wait_for_writes(WRITES, TIMEOUT).await;
 
     // Remove the first master first, while it leads. It is the only one that the node knew at its start.
-    until("the first master takes over", TIMEOUT, || async {
-        let moved = cluster.try_trireme(&["leader", "move", "master-1"]);
-        if moved.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&moved.stderr).into_owned()) }
-    })
-    .await;
+    cluster.trireme(&["leader", "move", "master-1"]);
     assert_eq!(cluster.leader().await, "master-1");
     let endpoint = Endpoint::parse(grown["master-3"]["client_url"].as_str().unwrap()).unwrap();
     let client = EtcdClient::new(vec![endpoint], &admin_paths(&cluster.layout().pki())).unwrap();
