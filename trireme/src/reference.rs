@@ -1,6 +1,6 @@
 //! Writes the reference of commands and settings from the definition of the command line, and checks that `docs/` has it.
 
-use std::{fmt::Write, fs, path::Path};
+use std::{fmt::Write, fs};
 
 use clap::{Arg, Command};
 
@@ -82,7 +82,7 @@ fn describe_subcommands(path: &str, parent: &Command, page: &mut String) {
 }
 
 fn check(name: &str, wanted: &str) {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference").join(name);
+    let file = std::env::current_dir().unwrap().join("../docs/reference").join(name);
     if std::env::var_os("TRIREME_RECORD").is_some() {
         fs::write(&file, wanted).unwrap();
     }

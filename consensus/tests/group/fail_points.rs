@@ -32,7 +32,7 @@ fn planted_bugs(text: &str) -> impl Iterator<Item = &str> {
 
 #[test]
 fn every_planted_bug_is_listed_and_every_listed_one_is_in_the_code() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let root = std::env::current_dir().unwrap().join("..");
     let mut files = Vec::new();
     for name in ["storage", "consensus", "api/etcd", "api/server", "trireme"] {
         sources(&root.join(name).join("src"), &mut files);
@@ -44,7 +44,7 @@ fn every_planted_bug_is_listed_and_every_listed_one_is_in_the_code() {
 
 #[test]
 fn every_fail_point_in_the_code_is_listed_and_every_listed_one_is_in_the_code() {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let own = std::env::current_dir().unwrap();
     let mut files = Vec::new();
     sources(&own.join("src"), &mut files);
     sources(&own.join("../storage/src"), &mut files);

@@ -1,6 +1,6 @@
 //! Data folders and snapshots that released binaries wrote. `tests/released/record.sh` made them, and says what they contain.
 
-use std::{fs, path::Path, process::Command, sync::Arc};
+use std::{fs, process::Command, sync::Arc};
 
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -26,7 +26,7 @@ struct Fixture(TempDir);
 impl Fixture {
     fn unpack(release: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{release}.tar.gz"));
+        let archive = std::env::current_dir().unwrap().join(format!("tests/released/{release}.tar.gz"));
         assert!(Command::new("tar").arg("-xzf").arg(archive).current_dir(&folder).status().unwrap().success());
         Self(folder)
     }

@@ -193,7 +193,7 @@ mod tests {
     /// The fixtures are the files of a pod that the released binary has started.
     #[test]
     fn the_records_of_format_1_are_read() {
-        let folder = SandboxFolder(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/format-1"));
+        let folder = SandboxFolder(std::env::current_dir().unwrap().join("tests/format-1"));
         let sandbox: SandboxRecord = load(&folder.record()).unwrap().unwrap();
         assert!(sandbox.complete && sandbox.handler_program.is_none() && sandbox.config.user_namespace.is_none());
         assert!(load::<ShimRecord>(&folder.shim_record()).unwrap().unwrap().user_namespace.is_none());

@@ -121,7 +121,7 @@ fn run_case(case: &Case, seed: u64) {
 
 #[test]
 fn all_cases() {
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
+    let folder = std::env::current_dir().unwrap().join("tests/cases");
     let mut count = 0;
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();

@@ -1,6 +1,6 @@
 //! The console in Chromium. The steps are in `console/web/e2e/`; this gives them a cluster.
 
-use std::{env, path::Path, process::Command};
+use std::{env, process::Command};
 
 use trireme_localcluster::demo;
 use trireme_tests::{
@@ -19,7 +19,7 @@ fn run_in_browser(script: &str) {
     let path = env::join_paths([cache::folder().join("node/bin")].into_iter().chain(env::split_paths(&own_path)));
     let status = Command::new("npm")
         .args(["run", "--silent", script])
-        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../console/web"))
+        .current_dir(std::env::current_dir().unwrap().join("../console/web"))
         .env("PATH", path.expect("the folders have no colon"))
         .env("TRIREME_BIN", cluster::binary())
         .env("TRIREME_DATA_DIR", cluster.folder())

@@ -2,7 +2,7 @@
 
 use std::{
     convert::Infallible,
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Command, Stdio},
     sync::{Arc, Mutex},
     time::Duration,
@@ -43,7 +43,7 @@ const OF_NODES: [&str; 7] = [
 ];
 
 fn example(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/monitoring").join(name)
+    std::env::current_dir().unwrap().join("../examples/monitoring").join(name)
 }
 
 fn program(name: &str) -> PathBuf {

@@ -94,8 +94,7 @@ pub struct Upstream {
 
 /// The folder of this harness. Its files are read at run time, so a changed case needs no compiler.
 pub fn folder() -> PathBuf {
-    let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-    Path::new(&package).join("tests/kubelet")
+    std::path::absolute("tests/kubelet").unwrap()
 }
 
 pub fn read_yaml<T: DeserializeOwned>(path: &Path) -> T {

@@ -17,10 +17,19 @@ use crate::layout::{Layout, last_lines};
 /// # Errors
 /// When there is no such file.
 pub fn binary() -> Result<PathBuf> {
-    let built = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../bin/trireme");
-    let binary = std::env::var_os("TRIREME_BIN").map_or(built, PathBuf::from);
+    let binary = match std::env::var_os("TRIREME_BIN") {
+        Some(path) => PathBuf::from(path),
+        None => workspace_root().unwrap_or_default().join("bin/trireme"),
+    };
     ensure!(binary.is_file(), "{} does not exist: build it with `make build`, or set TRIREME_BIN", binary.display());
     Ok(binary)
+}
+
+/// The checkout that contains this program, or else the current directory.
+fn workspace_root() -> Option<PathBuf> {
+    let starts = [std::env::current_exe().ok()?, std::env::current_dir().ok()?];
+    let mut directories = starts.iter().flat_map(|start| start.ancestors());
+    directories.find(|directory| directory.join("tools/localcluster").is_dir()).map(Path::to_owned)
 }
 
 /// Runs a command to its end and returns its standard output.

@@ -111,7 +111,7 @@ fn script(command: &[String]) -> Result<String> {
     }
     writeln!(script, "export XDG_CACHE_HOME={}", quote(&cache.parent().unwrap_or(&cache).to_string_lossy()))?;
     let defaults = GUEST_SETTINGS.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let inherited = env::vars().filter(|(name, _)| name.starts_with("TRIREME_") || name == "CARGO_MANIFEST_DIR");
+    let inherited = env::vars().filter(|(name, _)| name.starts_with("TRIREME_"));
     for (name, value) in defaults.into_iter().chain(inherited) {
         writeln!(script, "export {}", quote(&format!("{name}={value}")))?;
     }

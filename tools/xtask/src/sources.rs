@@ -73,6 +73,15 @@ mod tests {
         assert_eq!(found, Vec::<String>::new());
     }
 
+    /// Cargo does not compile again after a move. It starts each test in the directory of its package.
+    #[test]
+    fn no_program_remembers_where_it_was_compiled() {
+        let remembered = concat!("env!(\"CARGO_", "MANIFEST_DIR\")");
+        let found: Vec<String> =
+            texts().into_iter().filter(|(_, text)| text.contains(remembered)).map(|(name, _)| name).collect();
+        assert_eq!(found, Vec::<String>::new());
+    }
+
     #[test]
     fn only_absolute_paths_are_found() {
         let home = MACHINE_PATHS[1];

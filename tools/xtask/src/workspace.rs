@@ -11,10 +11,10 @@ use serde_json::Value;
 
 use crate::process;
 
-/// The root of the workspace.
+/// The root of the workspace that contains the current directory. A path from compile time would be wrong after the checkout has moved.
 pub fn root() -> PathBuf {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    own.ancestors().nth(2).unwrap_or(own).to_owned()
+    let current = std::env::current_dir().unwrap_or_default();
+    current.ancestors().find(|directory| directory.join("tools/xtask/Cargo.toml").is_file()).unwrap_or(&current).to_owned()
 }
 
 /// A command of the cargo that runs this program, in the workspace's root.

@@ -93,7 +93,7 @@ async fn pass(seconds: u64) {
 
 #[tokio::test(start_paused = true)]
 async fn all_cases() {
-    let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scheduler/devices/devices.yaml")).unwrap();
+    let text = std::fs::read_to_string("tests/scheduler/devices/devices.yaml").unwrap();
     let cases: BTreeMap<String, Vec<Step>> = trireme_text::yaml::from_str(&text).unwrap();
     // The results must not depend on the tie-breaking.
     for ((name, steps), seed) in cases.iter().flat_map(|case| [(case, 0), (case, 1), (case, 2)]) {

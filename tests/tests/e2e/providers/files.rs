@@ -1,10 +1,6 @@
 //! The example provider, whose machines are files, behind a script that makes it misbehave.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-};
+use std::{fs, os::unix::fs::PermissionsExt, path::PathBuf};
 
 use serde_json::json;
 use trireme_tests::{cache, cluster::Cluster};
@@ -22,7 +18,7 @@ answer "$1"
 "#;
 
 pub fn example(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/providers").join(file)
+    std::env::current_dir().unwrap().join("../examples/providers").join(file)
 }
 
 pub fn python() -> PathBuf {

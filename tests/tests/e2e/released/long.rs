@@ -53,7 +53,7 @@ fn the_list_has_what_the_releases_offer() {
         let makefile = harness::output(Command::new("git").args(["show", &format!("{commit}:Makefile")])).unwrap();
         facts.extend(interface::of(&released(commit), &makefile));
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/e2e/released/interface.txt");
+    let path = "tests/e2e/released/interface.txt";
     if std::env::var_os("TRIREME_RECORD").is_some() {
         fs::write(path, facts.iter().map(|fact| format!("{fact}\n")).collect::<String>()).unwrap();
     }

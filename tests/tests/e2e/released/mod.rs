@@ -17,7 +17,7 @@ const CHANGED_DEFAULTS: [&str; 2] = [
 
 #[test]
 fn all_that_a_release_offers_to_scripts_is_still_there() {
-    let makefile = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../Makefile")).unwrap();
+    let makefile = fs::read_to_string("../Makefile").unwrap();
     let today = interface::of(&binary(), &makefile);
     let released: BTreeSet<String> = include_str!("interface.txt").lines().map(str::to_owned).collect();
     assert!(released.len() > 500, "the list has {} lines", released.len());

@@ -62,7 +62,7 @@ impl Audited {
 }
 
 fn file(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/api/audit").join(name)
+    std::env::current_dir().unwrap().join("tests/api/audit").join(name)
 }
 
 fn read_events(log: &Path) -> Vec<Value> {

@@ -1,7 +1,7 @@
 //! The same requests pass through each of many sets of webhooks and policies. The answers, their warnings and the reviews that the
 //! webhooks get must be those of kube-apiserver. Only digests are kept; record again to see a difference in full.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, time::Duration};
 
 use serde_json::{Value, json};
 use trireme_schema::{json::Json, parse::parse_yaml, patch::merge_patch};
@@ -81,7 +81,7 @@ async fn run(peer: Peer, cases: &Value, delay: Duration) -> Vec<Vec<Value>> {
 
 #[tokio::test]
 async fn webhooks_and_policies() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/api/parity");
+    let folder = std::env::current_dir().unwrap().join("tests/api/parity");
     let cases = parse_yaml(&fs::read(folder.join("cases/admission.yaml")).expect("cases")).expect("YAML").value;
     let (path, mut in_full) = (folder.join("answers/admission.txt"), Vec::new());
     if let Some(reference) = Peer::reference().await {

@@ -8,7 +8,7 @@ mod role_sets;
 mod sequences;
 pub mod steps;
 
-use std::{fs, path::Path};
+use std::fs;
 
 use serde_json::Value;
 use trireme_apiserver::{AdmissionSettings, PluginSwitches, WatchedFiles};
@@ -38,19 +38,19 @@ const OPTIONAL_PLUGINS: &str = "AlwaysPullImages,DenyServiceExternalIPs,EventRat
 async fn with_optional_plugins() -> TestServer {
     let switches =
         PluginSwitches::new(&Vec::from_iter(OPTIONAL_PLUGINS.split(',').map(str::to_owned)), &[]).expect("known plug-ins");
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/api/parity/cases/optional_plugins.config.yaml");
+    let path = std::env::current_dir().unwrap().join("tests/api/parity/cases/optional_plugins.config.yaml");
     let settings = AdmissionSettings::load(switches, &WatchedFiles::default(), Some(&path)).expect("settings");
     TestServer::configured(empty_store(), |config| config.security.admission = settings).await
 }
 
 async fn check_file(name: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/api/parity/cases/{name}.yaml"));
+    let path = std::env::current_dir().unwrap().join(format!("tests/api/parity/cases/{name}.yaml"));
     check(name, parse_yaml(&fs::read(path).expect("a file of cases")).expect("YAML").value.items()).await;
 }
 
 /// Runs steps, and compares the answers with those that were recorded under this name.
 pub async fn check(name: &str, steps: &[Value]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/api/parity/answers/{name}.jsonl"));
+    let path = std::env::current_dir().unwrap().join(format!("tests/api/parity/answers/{name}.jsonl"));
     if let Some(reference) = Peer::reference().await {
         let lines: String = Session::run(reference, steps).await.iter().map(|answer| format!("{answer}\n")).collect();
         fs::write(&path, lines).expect("the answers are written");

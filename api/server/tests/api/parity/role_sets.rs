@@ -1,6 +1,6 @@
 //! Generated sets of roles and bindings allow the same requests as in kube-apiserver, and let users grant the same permissions.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use serde_json::{Value, json};
 use trireme_schema::{json::Json, parse::parse_yaml};
@@ -69,7 +69,7 @@ async fn decide(peer: Peer, sets: &[RoleSet]) -> Vec<Vec<String>> {
 
 #[tokio::test]
 async fn decisions() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/api/parity");
+    let folder = std::env::current_dir().unwrap().join("tests/api/parity");
     let templates = parse_yaml(&fs::read(folder.join("cases/role_sets.yaml")).expect("templates")).expect("YAML").value;
     let (mut dice, path) = (Dice(1), folder.join("answers/role_sets.txt"));
     let sets: Vec<RoleSet> = (0..SETS).map(|number| generate(&mut dice, &templates, number)).collect();

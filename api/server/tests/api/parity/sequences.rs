@@ -1,7 +1,7 @@
 //! Three managers apply, force, update and patch in generated sequences. Objects, owners and conflicts must be those of
 //! kube-apiserver. Only the code and a digest of each answer are kept; record again to see a difference in full.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -106,7 +106,7 @@ async fn run(peer: Peer, sequences: &[Vec<Value>]) -> Vec<Vec<Value>> {
 
 #[tokio::test]
 async fn three_managers() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/api/parity");
+    let folder = std::env::current_dir().unwrap().join("tests/api/parity");
     let cases = parse_yaml(&fs::read(folder.join("cases/sequences.yaml")).expect("templates")).expect("YAML").value;
     let (mut dice, mut sequences) = (Dice(1), vec![cases["setup"].items().to_vec()]);
     let kinds = cases["kinds"].items().iter().cycle().take(SEQUENCES);

@@ -1,11 +1,6 @@
 //! Client programs with a kubeconfig for a server of their own.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Output,
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::PathBuf, process::Output, sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use rcgen::ExtendedKeyUsagePurpose;
@@ -53,8 +48,7 @@ impl Program {
         );
         let home = tempfile::tempdir().expect("a folder");
         for (name, folder) in [("examples", "../../examples"), ("clients", "tests/api/clients")] {
-            std::os::unix::fs::symlink(Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), home.path().join(name))
-                .expect("a link");
+            std::os::unix::fs::symlink(std::env::current_dir().unwrap().join(folder), home.path().join(name)).expect("a link");
         }
         let kubectl = Self { path: "kubectl".into(), home: Arc::new(home), server: Arc::new(server) };
         kubectl.file("kubeconfig", &kubeconfig);

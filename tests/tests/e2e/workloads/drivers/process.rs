@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Child, Command},
 };
 
@@ -15,7 +15,7 @@ use crate::workloads::namespace::{eventually, require};
 pub const CSI_DRIVER: &str = "zonal.csi.trireme.io";
 
 pub fn example(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples").join(file)
+    std::env::current_dir().unwrap().join("../examples").join(file)
 }
 
 /// What a node has instead of `/var/lib/kubelet`.
