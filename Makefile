@@ -86,7 +86,7 @@ console: ## Build the console's page into console/bundle, which is committed; ne
 	cargo xtask console build
 
 .PHONY: check
-check: packages-build ## Check formatting, lints, licences, documentation and who imports whom; changes nothing
+check: packages-check ## Check formatting, lints, licences, documentation and who imports whom; changes nothing
 	cargo fmt --all --check
 	cargo xtask console check
 	$(WITH_ROCKSDB) cargo clippy --locked --workspace --all-targets -- --deny warnings
@@ -97,7 +97,7 @@ check: packages-build ## Check formatting, lints, licences, documentation and wh
 	else echo "Skipped: cargo-deny is not installed, so licences and sources of dependencies were not checked (cargo install cargo-deny)."; fi
 
 .PHONY: fix
-fix: packages-build ## Format, and apply what clippy suggests
+fix: packages-check ## Format, and apply what clippy suggests
 	$(WITH_ROCKSDB) cargo clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
 	cargo fmt --all
 
@@ -255,6 +255,6 @@ bench-zones: build packages-bench ## Measure what clients see when a zone or a m
 bench-dns: dist packages-bench ## Measure the DNS server side by side with dnsmasq, with the release binary
 	bin/trireme bench dns
 
-.PHONY: packages-build packages-up packages-bench packages-test packages-bench-store packages-bench-gateway packages-test-packages
-packages-build packages-up packages-bench packages-test packages-bench-store packages-bench-gateway packages-test-packages: packages-%:
+.PHONY: packages-build packages-up packages-bench packages-check packages-test packages-bench-store packages-bench-gateway packages-test-packages
+packages-build packages-up packages-bench packages-check packages-test packages-bench-store packages-bench-gateway packages-test-packages: packages-%:
 	@cargo xtask packages $*

@@ -26,6 +26,8 @@ pub enum Purpose {
     Up,
     /// To measure a cluster.
     Bench,
+    /// To compile and lint the tests.
+    Check,
     /// To run every test.
     Test,
     /// To measure the store beside etcd.
@@ -73,7 +75,14 @@ const PACKAGES: &[Package] = &[
     package("nginx-light", Content::Program("nginx"), Purpose::BenchGateway, "the gateway is compared with it"),
     package("wrk", Content::Program("wrk"), Purpose::BenchGateway, "sends the requests for that"),
     package("etcd-server", Content::Program("etcd"), Purpose::BenchStore, "the store is compared with it"),
-    package("git", Content::Program("git"), Purpose::Test, "lists the project's files"),
+    package("protobuf-compiler", Content::Program("protoc"), Purpose::Check, "compiles the client of etcd that tests use"),
+    package(
+        "libprotobuf-dev",
+        Content::File("/usr/include/google/protobuf/descriptor.proto"),
+        Purpose::Check,
+        "has a file that the protocol of that client imports",
+    ),
+    package("git", Content::Program("git"), Purpose::Check, "lists the project's files"),
     package("etcd-client", Content::Program("etcdctl"), Purpose::Test, "etcdctl, to use the store"),
     package("e2fsprogs", Content::Program("mkfs.ext4"), Purpose::Test, "masters get small disks, which are filled"),
     package("strace", Content::Program("strace"), Purpose::Test, "the syncs of masters are made to fail"),
