@@ -165,7 +165,7 @@ fn rules<'a>(ports: impl Iterator<Item = &'a ForwardedPort>) -> String {
             format!("\t\t{host} {} dport {host_port} dnat {family} to {pod}\n", protocol.name())
         })
         .collect();
-    // A table from release 0a5c4e4 is only for IPv4.
+    // A table from release 0.1.0 is only for IPv4.
     let remove = format!(
         "add table ip {TABLE}\n\
          delete table ip {TABLE}\n\

@@ -45,7 +45,7 @@ use super::{
     uplink::Uplink,
 };
 
-/// The bridge that connects the pods on a node that comes from release 0a5c4e4.
+/// The bridge that connects the pods on a node that comes from release 0.1.0.
 const FORMER_BRIDGE: &str = "trireme0";
 
 /// What other programs' iptables rules must not drop: packets from pods, to pods, and from outside to pods of other nodes.

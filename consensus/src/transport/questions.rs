@@ -116,7 +116,7 @@ async fn ask_all<Q: Question>(mut client: Client, mut waiting: mpsc::Receiver<(Q
     let (outgoing, questions) = mpsc::unbounded_channel();
     match Q::open_stream(&mut client, UnboundedReceiverStream::new(questions)).await {
         Ok(answers) => ask_on_stream(outgoing, answers.into_inner(), waiting).await,
-        // Masters of 0a5c4e4 and fa919cd have no such streams.
+        // Masters of 0.1.0 and 0.2.0 have no such streams.
         Err(status) if status.code() == Code::Unimplemented => ask_by_calls(client, waiting).await,
         Err(status) => {
             waiting.close();

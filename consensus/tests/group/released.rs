@@ -18,7 +18,7 @@ use trireme_transport::certificates::peer_dns_name;
 
 use crate::cluster::{Cluster, Disk, eventually, id, test_timing, write};
 
-const RELEASES: [&str; 3] = ["0a5c4e4", "fa919cd", "6e02fdda"];
+const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
 const NAME: &str = "master-1";
 
 struct Fixture(TempDir);

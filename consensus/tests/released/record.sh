@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Records what a released binary stores: `record.sh BINARY COMMIT` writes COMMIT.tar.gz beside this script. Needs etcdctl and jq.
+# Records what a released binary stores: `record.sh BINARY VERSION` writes VERSION.tar.gz beside this script. Needs etcdctl and jq.
 #
 #   log/, state/  of the only master. The state is from before the last start, so the log has entries that are not applied.
 #   snapshot      of the same master

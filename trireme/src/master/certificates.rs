@@ -35,7 +35,7 @@ impl MasterCertificates {
         Ok(Self { ca_pem, api_paths, api, node_client_paths, node_client, peer_paths })
     }
 
-    /// A certificate from release 0a5c4e4, or for another range of Services, lacks the address of the `kubernetes` Service.
+    /// A certificate from release 0.1.0, or for another range of Services, lacks the address of the `kubernetes` Service.
     pub fn warn_unless_valid_for_pods(&self, address: IpAddr) {
         let pem = trireme_text::read_file(&self.api_paths.certificate).unwrap_or_default();
         if Certificate::parse(&pem).is_ok_and(|certificate| !certificate.subject.addresses.contains(&address)) {

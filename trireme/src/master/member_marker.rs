@@ -52,7 +52,7 @@ impl<'a> MemberMarker<'a> {
         if self.path.exists() {
             return Ok(true);
         }
-        // The release 6e02fdda wrote no marker. With a `member-id`, a master never forms a cluster.
+        // Release 0.3.0 wrote no marker. With a `member-id`, a master never forms a cluster.
         let may_form_cluster = self.settings.managed && self.settings.member_id.is_none();
         Ok(may_form_cluster && Description::load_existing()?.is_finished)
     }

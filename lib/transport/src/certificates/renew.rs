@@ -85,7 +85,7 @@ impl Renewal<'_> {
         let text = trireme_text::read_file(&path).context("it cannot be read")?;
         let certificate = Certificate::parse(&text)?;
         ensure!(certificate.is_signed_by(&own), "another authority issued it");
-        // This certificate must not have the group `system:masters`, which release 0a5c4e4 gives it.
+        // This certificate must not have the group `system:masters`, which release 0.1.0 gives it.
         let subject = if name == NODE_CLIENT { Subject::node_client() } else { certificate.subject.clone() };
         // A certificate that expires with its authority cannot be extended.
         let is_due = certificate.is_due(self.now) && certificate.not_after < own.not_after || subject != certificate.subject;

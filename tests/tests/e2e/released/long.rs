@@ -4,11 +4,9 @@ use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
-    process::Command,
     time::Duration,
 };
 
-use trireme_localcluster::harness;
 use trireme_tests::{
     cache,
     cluster::{Cluster, Pods, binary},
@@ -18,12 +16,12 @@ use trireme_tests::{
 
 use crate::released::interface;
 
-const RELEASES: [&str; 3] = ["0a5c4e4", "fa919cd", "6e02fdda"];
+const RELEASES: [&str; 3] = ["0.1.0", "0.2.0", "0.3.0"];
 const NODES: [&str; 3] = ["node-1", "node-2", "node-3"];
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn released(commit: &str) -> PathBuf {
-    let path = cache::folder().join("released").join(commit).join("trireme");
+fn released(version: &str) -> PathBuf {
+    let path = cache::folder().join("released").join(version).join("trireme");
     assert!(path.is_file(), "{} is missing; run `cargo xtask released`", path.display());
     path
 }
@@ -35,8 +33,8 @@ fn install(binary: &Path, place: &Path) {
     fs::rename(partial, place).unwrap();
 }
 
-async fn start_with_pods(commit: &str, place: &Path) -> Cluster {
-    install(&released(commit), place);
+async fn start_with_pods(version: &str, place: &Path) -> Cluster {
+    install(&released(version), place);
     let cluster = Cluster::start_binary(place.to_owned(), Pods::Real, NODES.len(), &[]);
     image::load(&cluster);
     cluster.kubectl().ok_with_input(&["create", "-f", "-"], &pods::web(3, "first").to_string());
@@ -49,9 +47,9 @@ async fn start_with_pods(commit: &str, place: &Path) -> Cluster {
 #[ignore = "needs the binaries of the releases"]
 fn the_list_has_what_the_releases_offer() {
     let mut facts = BTreeSet::new();
-    for commit in RELEASES {
-        let makefile = harness::output(Command::new("git").args(["show", &format!("{commit}:Makefile")])).unwrap();
-        facts.extend(interface::of(&released(commit), &makefile));
+    for version in RELEASES {
+        let makefile = fs::read_to_string(released(version).with_file_name("Makefile")).unwrap();
+        facts.extend(interface::of(&released(version), &makefile));
     }
     let path = "tests/e2e/released/interface.txt";
     if std::env::var_os("TRIREME_RECORD").is_some() {
@@ -64,15 +62,15 @@ fn the_list_has_what_the_releases_offer() {
 #[ignore = "needs root and the binaries of the releases"]
 async fn a_cluster_is_upgraded_one_process_at_a_time_under_load() {
     // The masters of the first release cannot run beside later ones.
-    for commit in &RELEASES[1..] {
-        upgrade_under_load(commit).await;
+    for version in &RELEASES[1..] {
+        upgrade_under_load(version).await;
     }
 }
 
-async fn upgrade_under_load(commit: &str) {
+async fn upgrade_under_load(version: &str) {
     let folder = tempfile::tempdir().unwrap();
     let place = folder.path().join("trireme");
-    let cluster = start_with_pods(commit, &place).await;
+    let cluster = start_with_pods(version, &place).await;
     let client = cluster.client("trireme").await;
     let containers = pods::containers_by_pod(&pods::list(&client).await.unwrap());
     let mut clients = Vec::new();
@@ -111,10 +109,10 @@ async fn upgrade_under_load(commit: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs root and the binaries of the releases"]
 async fn a_local_cluster_of_each_release_opens_with_its_objects_and_images() {
-    for commit in RELEASES {
+    for version in RELEASES {
         let folder = tempfile::tempdir().unwrap();
         let place = folder.path().join("trireme");
-        let cluster = start_with_pods(commit, &place).await;
+        let cluster = start_with_pods(version, &place).await;
         let kubectl = cluster.kubectl();
         kubectl.ok(&["create", "secret", "generic", "kept", "--from-literal=key=value"]);
         let identities = "jsonpath={.items[*].metadata.uid}";
@@ -124,7 +122,7 @@ async fn a_local_cluster_of_each_release_opens_with_its_objects_and_images() {
 
         install(&binary(), &place);
         cluster.up();
-        assert_eq!(stored(), before, "{commit}");
+        assert_eq!(stored(), before, "{version}");
         kubectl.ok_with_input(&["replace", "-f", "-"], &pods::web(3, "second").to_string());
         kubectl.ok(&["rollout", "status", "deployment/web", "--timeout=120s"]);
     }

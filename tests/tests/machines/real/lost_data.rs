@@ -25,7 +25,7 @@ async fn the_first_master_without_its_data_refuses_to_start_and_joins_again() {
     stop_service(&m1, "master");
     m1.run("rm -r /var/lib/trireme-master");
 
-    // The second time as on a machine of the release 6e02fdda, which wrote no marker.
+    // The second time as on a machine of release 0.3.0, which wrote no marker.
     for preparation in ["true", "rm /etc/trireme/pki/member-*"] {
         m1.run(preparation);
         let refusal = m1.refused(INIT);

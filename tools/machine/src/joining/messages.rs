@@ -18,7 +18,7 @@ pub const RENEW: &str = "/trireme/v1/join/renew";
 pub const MACHINES: &str = "/trireme/v1/machines";
 /// For administrators: the join tokens that are valid.
 pub const TOKENS: &str = "/trireme/v1/tokens";
-/// In place of a token's digest below [`TOKENS`]: all signed tokens of the release 6e02fdda.
+/// In place of a token's digest below [`TOKENS`]: all signed tokens of release 0.3.0.
 pub const SIGNED_TOKENS: &str = "signed";
 
 #[derive(Debug, Serialize, Deserialize)]

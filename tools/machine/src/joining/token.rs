@@ -1,6 +1,6 @@
 //! Join tokens: `<role>.<expiry>.<secret>.<pin>`. The masters know a token by its digest ([`super::token_records`]).
 //!
-//! In a token of the release 6e02fdda, the secret is a signature by the CA's key, and the masters have no record of it.
+//! In a token of release 0.3.0, the secret is a signature by the CA's key, and the masters have no record of it.
 
 use std::{fmt, str::FromStr};
 
@@ -51,7 +51,7 @@ impl Token {
         &self.pin
     }
 
-    /// Whether the release 6e02fdda has issued this token with the key of `authority`.
+    /// Whether release 0.3.0 has issued this token with the key of `authority`.
     pub fn is_signed_by(&self, authority: &Credentials) -> bool {
         let key = hmac::Key::new(hmac::HMAC_SHA256, authority.key.as_bytes());
         let tag = hmac::sign(&key, format!("trireme join {} {}", self.role.has_master(), self.expires_at.as_second()).as_bytes());

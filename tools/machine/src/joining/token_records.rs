@@ -9,7 +9,7 @@ use super::{stored, token::Token};
 use crate::description::Role;
 
 const PREFIX: &str = "/registry/jointokens/";
-/// Exists once the signed tokens of the release 6e02fdda are revoked. They have no records, so they can only be revoked together.
+/// Exists once the signed tokens of release 0.3.0 are revoked. They have no records, so they can only be revoked together.
 const SIGNED_REVOKED_KEY: &str = "/registry/jointokens-signed-revoked";
 /// How much of the digest users see as the token's id.
 const ID_DIGITS: usize = 12;
