@@ -1,7 +1,7 @@
 //! A cluster of real processes on this machine, and the faults that tests inject.
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::File,
     net::TcpListener,
     path::{Path, PathBuf},
     process::{Command, Output},
@@ -33,8 +33,8 @@ pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(20);
 /// The search for free ports starts here. Every cluster uses ports up to [`PORTS_PER_CLUSTER`] above its base.
 const FIRST_PORT: u16 = 21_000;
 const PORTS_PER_CLUSTER: u16 = 310;
-/// A test that runs a cluster holds a lock on this file, so that there is only one cluster at a time on this machine.
-const LOCK_FILE: &str = "trireme-tests.lock";
+/// A test that runs a cluster holds a lock on this file, so that there is only one cluster at a time in each network namespace.
+const LOCK_FILE: &str = "/proc/thread-self/ns/net";
 /// How many lines of each log a failed test prints.
 const LOG_LINES: usize = 15;
 /// A test fails if a master has logged this.
@@ -51,7 +51,7 @@ pub enum Pods {
     Containerd,
 }
 
-/// A cluster of the only test that has any on this machine. Dropping it stops it and deletes its folder.
+/// A cluster of the only test that has any in this network namespace. Dropping it stops it and deletes its folder.
 pub struct Cluster {
     local: LocalCluster,
     port_base: u16,
@@ -80,7 +80,7 @@ impl Cluster {
     pub fn start_binary(binary: PathBuf, pods: Pods, nodes: usize, more_flags: &[&str]) -> Self {
         install_provider();
         failure::remember_panics();
-        Self::start_under(Arc::new(lock_machine()), binary, pods, nodes, more_flags)
+        Self::start_under(Arc::new(lock_network()), binary, pods, nodes, more_flags)
     }
 
     /// Another cluster for the same test.
@@ -268,15 +268,13 @@ pub fn binary() -> PathBuf {
     harness::binary().unwrap_or_else(|error| panic!("{error:#}"))
 }
 
-/// Waits until no other test on this machine runs a cluster.
+/// Waits until no other test in this network namespace runs a cluster.
 ///
 /// # Panics
 /// When the lock file cannot be used.
-pub fn lock_machine() -> Flock<File> {
-    let path = std::env::temp_dir().join(LOCK_FILE);
-    let file = OpenOptions::new().create(true).truncate(false).write(true).open(&path);
-    let file = file.unwrap_or_else(|error| panic!("cannot open {}: {error}", path.display()));
-    Flock::lock(file, FlockArg::LockExclusive).unwrap_or_else(|(_, error)| panic!("cannot lock {}: {error}", path.display()))
+pub fn lock_network() -> Flock<File> {
+    let file = File::open(LOCK_FILE).unwrap_or_else(|error| panic!("cannot open {LOCK_FILE}: {error}"));
+    Flock::lock(file, FlockArg::LockExclusive).unwrap_or_else(|(_, error)| panic!("cannot lock {LOCK_FILE}: {error}"))
 }
 
 /// A base port above which all ports that a cluster uses are free.

@@ -4,30 +4,14 @@ use std::process::Command;
 
 use nix::sched::{CloneFlags, unshare};
 
-/// Makes `/sys` show the new network, but keeps the machine's cgroups there.
-///
-/// The gateway has a MAC address, so that packets to it are sent.
-const SETUP_SCRIPT: &str = "mount --make-rprivate /
-cgroups=$(mktemp -d)
-mount --rbind /sys/fs/cgroup $cgroups
-mount -t sysfs sysfs /sys
-mount --rbind $cgroups /sys/fs/cgroup
-umount -l $cgroups
-rmdir $cgroups
-ip link set lo up
-ip link add lan type bridge
-ip addr add 192.0.2.2/24 dev lan
-ip link set lan up
-ip neigh add 192.0.2.1 lladdr 02:00:00:00:00:01 dev lan
-ip route add default via 192.0.2.1";
-
-/// Moves this thread to a new network, together with all threads and processes that it starts later.
+/// Moves this thread to a new network, together with all threads and processes that it starts later. Nextest already gives each
+/// test its own network. A test that must have one calls this, so that it is safe with `cargo test` too.
 ///
 /// # Panics
 /// When the caller is not root, or iproute2 is missing.
 pub fn enter() {
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).expect("a new network needs root");
-    configure(SETUP_SCRIPT);
+    configure("./isolated-network.sh");
 }
 
 /// Runs a script that changes the network or the mounts of this test, after [`enter`].

@@ -10,7 +10,7 @@ use std::{
 use http::Method;
 use serde_json::{Value, json};
 use trireme_tests::{
-    cluster::{Cluster, Pods, binary, free_ports, lock_machine},
+    cluster::{Cluster, Pods, binary, free_ports, lock_network},
     connection::Connection,
 };
 
@@ -138,7 +138,7 @@ fn all_commands_check_endpoints_alike() {
 
 #[test]
 fn a_port_in_use_is_reported_and_nothing_is_started() {
-    let _lock = lock_machine();
+    let _lock = lock_network();
     let parent = tempfile::tempdir().expect("a folder");
     let folder = parent.path().join("cluster");
     let base = free_ports();

@@ -6,7 +6,7 @@ use std::{
 };
 
 use serde_json::Value;
-use trireme_tests::cluster::{binary, free_ports, lock_machine};
+use trireme_tests::cluster::{binary, free_ports, lock_network};
 
 fn bench(folder: &Path, flags: &str) -> Output {
     Command::new(binary()).args(["bench", "scale"]).args(flags.split(' ')).current_dir(folder).output().unwrap()
@@ -29,7 +29,7 @@ mod long {
 
     #[test]
     fn bench_scale_runs_every_phase_and_reports_it() {
-        let (_machine, folder) = (lock_machine(), tempfile::tempdir().unwrap());
+        let (_lock, folder) = (lock_network(), tempfile::tempdir().unwrap());
         let sizes = "--nodes=12 --pods=60 --churn-rate=5 --churn-seconds=5 --node-grace-seconds=12 --node-events";
         let run = bench(folder.path(), &format!("{sizes} --cluster-dir=cluster --report=run --port-base={}", free_ports()));
         let report: Value = serde_json::from_slice(&std::fs::read(folder.path().join("run.json")).unwrap()).unwrap();

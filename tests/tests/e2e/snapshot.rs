@@ -20,7 +20,7 @@ use trireme_localcluster::{
     harness::TestAuthority,
 };
 use trireme_tests::{
-    cluster::{Cluster, Pods, binary, free_ports, lock_machine},
+    cluster::{Cluster, Pods, binary, free_ports, lock_network},
     config_maps::config_map,
     etcdctl::Etcdctl,
     pods::web,
@@ -263,7 +263,7 @@ async fn three_masters_on_separate_machines_are_restored_one_by_one() {
         Etcdctl::new(&cluster).ok(&["put", "mine", "one"]);
         cluster.trireme(&["snapshot", "save", text(&file)]);
     }
-    let _lock = lock_machine();
+    let _lock = lock_network();
     let base = free_ports();
     let loopback = IpAddr::V4(Ipv4Addr::LOCALHOST);
     let address = |offset: u16| SocketAddr::new(loopback, base + offset);

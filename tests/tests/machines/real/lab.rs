@@ -10,7 +10,7 @@ use std::{
 use nix::fcntl::Flock;
 use trireme_containers::embedded::{cgroup_root, remove_node_cgroup};
 use trireme_tests::{
-    cluster::{binary, lock_machine},
+    cluster::{binary, lock_network},
     isolated_network::{self, configure},
 };
 
@@ -36,7 +36,7 @@ pub struct Lab {
 impl Lab {
     /// This thread is then at 192.0.2.2.
     pub fn enter() -> Lab {
-        let lock = lock_machine();
+        let lock = lock_network();
         isolated_network::enter();
         let lab = Lab { folder: tempfile::tempdir().unwrap(), _lock: lock };
         // A disk of their own, so that the nodes evict nothing because this machine's is full.
