@@ -5,7 +5,7 @@ use std::process::Command;
 use hyper::Method;
 use serde_json::Value;
 use trireme_tests::{
-    cluster::{self, Cluster, Pods},
+    cluster::{self, Cluster},
     connection::Connection,
     etcdctl::Etcdctl,
 };
@@ -19,10 +19,8 @@ fn bench(etcdctl: &Etcdctl, arguments: &[&str]) -> std::process::Output {
     command.args(arguments).output().expect("the binary runs")
 }
 
-#[test]
-fn bench_store_prints_figures_and_deletes_its_keys() {
-    let cluster = Cluster::start(Pods::Hollow, 1);
-    let etcdctl = Etcdctl::new(&cluster);
+pub fn bench_store_prints_figures_and_deletes_its_keys(cluster: &Cluster) {
+    let etcdctl = Etcdctl::new(cluster);
     let shape = ["--rounds", "1", "--seconds", "1", "--value-bytes", "100", "-o", "json"];
     let done = bench(&etcdctl, &[&["--only", "puts-16,gets-followers-64,watchers-100"], &shape[..]].concat());
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
@@ -49,10 +47,8 @@ fn bench_store_prints_figures_and_deletes_its_keys() {
     assert!(!nobody.status.success() && text.contains("cannot connect to https://127.0.0.1:1"), "{text}");
 }
 
-#[tokio::test]
-async fn masters_serve_the_http_pages_of_etcd() {
-    let cluster = Cluster::start(Pods::Hollow, 1);
-    let etcdctl = Etcdctl::new(&cluster);
+pub async fn masters_serve_the_http_pages_of_etcd(cluster: &Cluster) {
+    let etcdctl = Etcdctl::new(cluster);
     let endpoint = etcdctl.endpoints().remove(0);
     let port = endpoint.rsplit(':').next().and_then(|port| port.parse().ok()).expect("a port");
     let mut connection = Connection::open(port, &cluster.layout().pki()).await;

@@ -8,11 +8,7 @@ use etcd_client::{
     TlsOptions, Txn, TxnOp, TxnOpResponse, WatchFilterType, WatchOptions, WatchStream,
 };
 use tonic::Code;
-use trireme_tests::{
-    cluster::{Cluster, Pods},
-    etcdctl::Etcdctl,
-    wait::until,
-};
+use trireme_tests::{cluster::Cluster, etcdctl::Etcdctl, wait::until};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -247,10 +243,8 @@ async fn history(client: &mut Client) {
     assert_eq!(auth, (Code::FailedPrecondition, "etcdserver: authentication is not enabled".into()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_service_works_with_the_client_crate() {
-    let cluster = Cluster::start(Pods::Hollow, 0);
-    let etcdctl = Etcdctl::new(&cluster);
+pub async fn every_service_works_with_the_client_crate(cluster: &Cluster) {
+    let etcdctl = Etcdctl::new(cluster);
     let endpoints = etcdctl.endpoints();
     let mut client = connect(&etcdctl, &endpoints).await;
     let mut each = Vec::new();

@@ -14,7 +14,7 @@ use kube::{
 };
 use serde_json::json;
 use trireme_tests::{
-    cluster::{Cluster, Pods},
+    cluster::Cluster,
     config_maps::{config_map, revision},
 };
 
@@ -27,9 +27,7 @@ fn code(error: &kube::Error) -> u16 {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_kube_rs_client_works() {
-    let cluster = Cluster::start(Pods::Hollow, 1);
+pub async fn the_kube_rs_client_works(cluster: &Cluster) {
     let client = cluster.client("trireme").await;
 
     let version = client.apiserver_version().await.expect("the version is served");

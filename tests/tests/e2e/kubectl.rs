@@ -229,9 +229,7 @@ fn an_old_kubectl_works_as_with_kubernetes() {
     all_commands(&cluster, &kubectl);
 }
 
-#[test]
-fn a_watch_prints_each_change_immediately() {
-    let cluster = Cluster::start(Pods::Hollow, 0);
+pub fn a_watch_prints_each_change_immediately(cluster: &Cluster) {
     let kubectl = cluster.kubectl();
     let output = cluster.folder().join("watched");
     let file = fs::File::create(&output).expect("the folder can be written");

@@ -35,6 +35,7 @@ mod restart;
 mod rollout;
 mod scheduler_profiles;
 mod service_accounts;
+mod shared_cluster;
 mod signing_requests;
 mod size_limit;
 mod snapshot;

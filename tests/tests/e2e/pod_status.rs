@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, ResourceExt, api::PostParams, runtime::wait};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
-use trireme_tests::cluster::{Cluster, Pods};
+use trireme_tests::cluster::Cluster;
 
 const PODS: u64 = 10;
 
@@ -24,9 +24,7 @@ async fn status_requests(cluster: &Cluster) -> u64 {
     total
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_status_is_not_sent_again_when_it_comes_back() {
-    let cluster = Cluster::start(Pods::Hollow, 1);
+pub async fn a_status_is_not_sent_again_when_it_comes_back(cluster: &Cluster) {
     let pods: Api<Pod> = Api::default_namespaced(cluster.client("trireme").await);
     for _ in 0..PODS {
         let pod = json!({ "metadata": { "generateName": "p-" }, "spec": { "containers": [{ "name": "c", "image": "i:1" }] } });
@@ -36,6 +34,6 @@ async fn a_status_is_not_sent_again_when_it_comes_back() {
     }
     sleep(Duration::from_secs(1)).await;
     // On a busy machine, a few pods may be slow enough for a status before their start.
-    let requests = status_requests(&cluster).await;
+    let requests = status_requests(cluster).await;
     assert!((PODS..PODS * 3 / 2).contains(&requests), "{requests} requests for {PODS} pods");
 }
