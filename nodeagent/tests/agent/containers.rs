@@ -437,7 +437,7 @@ async fn a_pod_only_starts_with_the_default_runtime_handler() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_agent_that_stops_during_its_housekeeping_leaves_its_pods_alone() {
     let folder = tempfile::tempdir().unwrap();
     let node = Node::start_in(Some(folder.path().to_owned()), api_server(), runtime(), pod(json!({})));

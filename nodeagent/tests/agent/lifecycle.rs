@@ -409,7 +409,7 @@ async fn a_missing_reference_is_shown_in_the_containers_status() {
     node.cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn pods_that_were_deleted_without_the_agent_are_cleaned_up() {
     let cluster = Cluster::start();
     cluster.api.put_at(POD, pod(json!({})));
