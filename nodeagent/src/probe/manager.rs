@@ -128,7 +128,7 @@ impl Probes {
             };
             Some((kind, AbortOnDropHandle::new(tokio::spawn(prober.run()))))
         };
-        debug_assert_eq!(container.state, ContainerState::Running);
+        assert_eq!(container.state, ContainerState::Running);
         probes.into_iter().filter(|(kind, _)| !self.stopping || *kind == ProbeKind::Readiness).filter_map(task).collect()
     }
 }

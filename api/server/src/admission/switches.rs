@@ -49,7 +49,7 @@ impl PluginSwitches {
     }
 
     pub fn is_on(&self, name: &str) -> bool {
-        debug_assert!(known(name).is_ok(), "{name}");
+        assert!(known(name).is_ok(), "{name}");
         self.0.contains(name)
     }
 }
