@@ -85,16 +85,33 @@ install_binary = cmp --silent $(CARGO_TARGET_DIR)/$(1)/trireme bin/trireme || in
 console: ## Build the console's page into console/bundle, which is committed; needs Node.js or micromamba
 	cargo xtask console build
 
+.PHONY: rocksdb
+rocksdb: packages-build
+	@$(WITH_ROCKSDB) true
+
+# With this wrapper, as in CI, clippy lints during the build that `make test` needs anyway. Otherwise it runs alone, which is faster.
+ifeq ($(notdir $(RUSTC_WORKSPACE_WRAPPER)),clippy-wrapper.sh)
+  LINT := cargo build --locked --workspace --all-targets --timings
+else
+  LINT := cargo clippy --locked --workspace --all-targets -- --deny warnings
+endif
+
 .PHONY: check
-check: packages-check ## Check formatting, lints, licences, documentation and who imports whom; changes nothing
+check: packages-check ## Check formatting, lints, licences, links and who imports whom; changes nothing; needs micromamba or cargo-deny
 	cargo fmt --all --check
 	cargo xtask console check
-	$(WITH_ROCKSDB) cargo clippy --locked --workspace --all-targets -- --deny warnings
+	cargo xtask deny
+	$(WITH_ROCKSDB) $(LINT)
+	cargo test --locked --quiet --package xtask
+
+.PHONY: check-docs
+check-docs: packages-check ## Check the links and the markup of doc comments
 	$(WITH_ROCKSDB) RUSTDOC=tools/rustdoc-wrapper.sh RUSTDOCFLAGS="--deny warnings --allow rustdoc::private_intra_doc_links" \
 	  cargo doc --locked --workspace --no-deps --document-private-items
-	cargo test --locked --quiet --package xtask
-	@if command -v cargo-deny >/dev/null; then cargo deny --all-features check bans licenses sources; \
-	else echo "Skipped: cargo-deny is not installed, so licences and sources of dependencies were not checked (cargo install cargo-deny)."; fi
+
+.PHONY: slowest
+slowest: ## Show the slowest crates of the last `cargo build --timings`, and the slowest tests of the last `make test`
+	@cargo xtask slowest
 
 .PHONY: fix
 fix: packages-check ## Format, and apply what clippy suggests
@@ -123,7 +140,7 @@ test-apps: packages-test build ## Run Spark, Prometheus, RabbitMQ, a web shop, T
 	cargo xtask images
 	cargo xtask traefik
 	@$(if $(AS_ROOT),sudo -v)
-	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e --test machines -- applications:: traffic::long::
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e --test machines -- --test-threads=1 applications:: traffic::long::
 
 .PHONY: test-kubelet
 test-kubelet: packages-test build ## Compare nodes with a real kubelet: both runtimes, and cgroup v2 in a guest; needs micromamba
@@ -137,12 +154,12 @@ test-kubelet: packages-test build ## Compare nodes with a real kubelet: both run
 test-upgrade: packages-test build ## Upgrade running clusters of the releases; builds those once, in about 15 minutes
 	$(WITH_ROCKSDB) cargo xtask released
 	@$(if $(AS_ROOT),sudo -v)
-	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored released::long::
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored --test-threads=1 released::long::
 
 .PHONY: test-zones
 test-zones: packages-test build ## Cut zones off and run drills, with real containers
 	@$(if $(AS_ROOT),sudo -v)
-	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e zone_failover::long::
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --test-threads=1 zone_failover::long::
 
 .PHONY: test-machines
 test-machines: packages-test build ## Upgrade, recover and replace machines of `init` and `join`, and their authority; add one with EC2
@@ -181,10 +198,17 @@ test-packages: packages-test-packages packages ## Install the packages: in a gue
 	$(if $(AS_ROOT),sudo) unshare --net bash tests/packages/arm64.sh
 	cargo xtask portable aarch64 test --locked --profile dist --package trireme-storage --tests
 
-.PHONY: test-long
-test-long: test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-clouds test-benchmarks test-packages jepsen ## Run the ten targets above, then break a cluster for half an hour and check that it keeps its promises
+.PHONY: test-faults
+test-faults: jepsen ## Break a cluster for half an hour, and check that it keeps its promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
+
+PARTS := check-docs test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-clouds \
+  test-benchmarks test-faults test-packages
+
+.PHONY: test-long
+test-long: ## Run check-docs and the test- targets above, or those in PARTS, also after a failure; takes hours
+	@MAKE="$(MAKE)" tests/run-parts.sh bin/test-long $(PARTS)
 
 .PHONY: bench-program
 bench-program: packages-build

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# For `make check`: runs rustdoc for its warnings, and throws the pages away. In a shared folder, each crate would wait for the
+# For `make check-docs`: runs rustdoc for its warnings, and throws the pages away. In a shared folder, each crate would wait for the
 # others, and then rewrite the search index of all.
 set -eu
 pages=$(mktemp -d)

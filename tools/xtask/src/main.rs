@@ -11,6 +11,7 @@ mod circles;
 mod clients;
 mod console;
 mod demo_image;
+mod deny;
 #[cfg(test)]
 mod field_paths;
 #[cfg(test)]
@@ -30,6 +31,7 @@ mod portable;
 mod process;
 mod released;
 mod rocksdb;
+mod slowest;
 #[cfg(test)]
 mod sources;
 mod workspace;
@@ -54,6 +56,10 @@ enum Task {
     Packages(packages::PackagesArgs),
     /// Run npm's scripts for the console's page, such as `build` and `check`.
     Console(console::ConsoleArgs),
+    /// Check the licences and sources of dependencies with cargo-deny, which is installed into the cache if it is missing.
+    Deny,
+    /// Show the slowest crates of the last `cargo build --timings`, and the slowest tests of the last run of nextest.
+    Slowest,
     /// Build a small image from this machine's busybox, to try a cluster with.
     DemoImage(demo_image::DemoImageArgs),
     /// Build images of real applications from packages, and print the paths of their archives.
@@ -85,6 +91,8 @@ fn main() -> ExitCode {
         Task::Rocksdb(args) => rocksdb::run(&args),
         Task::Packages(args) => packages::run(&args),
         Task::Console(args) => console::run(&args),
+        Task::Deny => deny::run(),
+        Task::Slowest => slowest::run(),
         Task::DemoImage(args) => demo_image::run(&args),
         Task::Images(args) => images::run(&args),
         Task::FenceAgents => packages::provide_file("/usr/sbin/fence_dummy", "fence-agents"),
