@@ -36,15 +36,23 @@ help: ## Show this
 
 .PHONY: up
 up: START := $(shell date +%s)
-up: announce-first-build packages-up build ## Install what is missing, build, start a three-zone cluster on this machine
+up: announce-up ## Install what is missing, build a development binary, start a three-zone cluster on this machine
+	@echo "[1/4] Installing missing packages"
+	@$(MAKE) --no-print-directory packages-up
+	@echo "[2/4] Compiling RocksDB, once for this machine"
+	@$(MAKE) --no-print-directory rocksdb
+	@echo "[3/4] Compiling Trireme and its dependencies"
+	@$(MAKE) --no-print-directory build
+	@echo "[4/4] Starting the cluster"
 	bin/trireme up --detach
 	@seconds=$$(( $$(date +%s) - $(START) )); echo "make up took $$(( seconds / 60 )) min $$(( seconds % 60 )) s."
 	@echo "  bin/trireme status        every master and node"
 	@echo "  make down                 stop the cluster; its data stays"
 
-.PHONY: announce-first-build
-announce-first-build:
-	@[ -x bin/trireme ] || echo "The first build takes about 18 minutes on two cores: packages, RocksDB, then some 500 crates."
+.PHONY: announce-up
+announce-up:
+	@echo "This builds a development binary, which is slower than a release. For real use, build one with \`make dist\`."
+	@[ -x bin/trireme ] || echo "On two cores, the first build takes 15 to 30 minutes."
 
 .PHONY: down
 down: ## Stop the cluster that `make up` started
@@ -52,7 +60,7 @@ down: ## Stop the cluster that `make up` started
 
 # With the whole workspace's features, as tests are built, so that they share what is compiled.
 .PHONY: build
-build: packages-build ## Build bin/trireme
+build: packages-build ## Build bin/trireme for development
 	$(WITH_ROCKSDB) cargo build --locked --workspace --bin trireme
 	@$(call install_binary,debug)
 
