@@ -10,6 +10,11 @@ if [ $# -gt 0 ]; then
   exec unshare --net --mount bash -ec '"$0"; exec "$@"' "$0" "$@"
 fi
 
+if [ -n "$(ip link show up)" ]; then
+  echo "This network is in use. Name a command, which then runs in a new one." >&2
+  exit 2
+fi
+
 mount --make-rprivate /
 
 # /sys shows the new network, but keeps the machine's cgroups.
