@@ -42,7 +42,8 @@ impl Lab {
         // A disk of their own, so that the nodes evict nothing because this machine's is full.
         configure(&format!("mount -t tmpfs -o size=20g tmpfs {}", lab.folder.path().display()));
         fs::create_dir(lab.path("package")).unwrap();
-        fs::copy(binary(), lab.path("package/trireme")).unwrap();
+        // Machines copy, send and hash the binary, and symbols are much of a development build.
+        succeeds(Command::new("strip").arg("-o").arg(lab.path("package/trireme")).arg(binary()));
         lab
     }
 

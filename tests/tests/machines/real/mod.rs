@@ -54,8 +54,9 @@ fn write_new_binary(lab: &Lab, name: &str) {
 }
 
 fn runs_binary(host: &Host, file: &str) -> bool {
+    // With `--silent`, cmp reads nothing if the sizes differ.
     let script = format!(
-        "for service in master node; do [ ! -e /run/trireme-$service.pid ] || cmp {file} /proc/$(cut -d' ' -f1 /run/trireme-$service.pid)/exe; done"
+        "for service in master node; do [ ! -e /run/trireme-$service.pid ] || cmp --silent {file} /proc/$(cut -d' ' -f1 /run/trireme-$service.pid)/exe; done"
     );
     attempt(&mut host.command(&script)).is_ok()
 }
