@@ -95,7 +95,7 @@ console: ## Build the console's page into console/bundle, which is committed; ne
 
 .PHONY: rocksdb
 rocksdb: packages-build
-	@$(WITH_ROCKSDB) true
+	@$(WITH_ROCKSDB) echo "RocksDB is in $$ROCKSDB_LIB_DIR"
 
 # With this wrapper, as in CI, clippy lints during the build that `make test` needs anyway. Otherwise it runs alone, which is faster.
 ifeq ($(notdir $(RUSTC_WORKSPACE_WRAPPER)),clippy-wrapper.sh)
