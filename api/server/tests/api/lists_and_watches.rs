@@ -78,6 +78,21 @@ async fn lists_have_pages() {
     assert_eq!(exact.json()["metadata"], json!({}));
 }
 
+#[tokio::test]
+async fn a_continue_token_expires_even_if_the_listed_resource_has_not_changed() {
+    let server = TestServer::start().await;
+    for name in ["a", "b"] {
+        make(&server, name, json!({})).await;
+    }
+    let first = server.get(&format!("{MAPS}?limit=1")).await.json();
+    let token = first["metadata"]["continue"].as_str().expect("a token");
+    let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "other" } });
+    assert_eq!(server.post("/api/v1/namespaces/default/secrets", &secret).await.code, 201);
+    server.store.compact(server.store.revision()).await.expect("compaction");
+    let expired = server.get(&format!("{MAPS}?limit=1&continue={token}")).await;
+    assert_eq!((expired.code, expired.json()["reason"].clone()), (410, json!("Expired")));
+}
+
 /// A page does not read the store again, even if objects have changed since the first one. Another server reads the remaining
 /// objects only once.
 #[tokio::test]

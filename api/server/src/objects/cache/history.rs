@@ -32,13 +32,14 @@ impl ResourceCache {
     /// # Errors
     /// The store's: [`StoreError::Compacted`] when its history no longer holds the revision.
     pub async fn snapshot_at(self: &Arc<Self>, store: &Arc<dyn Store>, revision: Revision) -> Result<Snapshot, StoreError> {
-        let present = self.snapshot(revision);
-        if present.since <= revision {
-            return Ok(present);
-        }
+        // As in Kubernetes, a compacted revision has expired even if no object of this resource has changed since.
         let compacted = store.compacted_revision();
         if revision < compacted {
             return Err(StoreError::Compacted { requested: revision, compacted });
+        }
+        let present = self.snapshot(revision);
+        if present.since <= revision {
+            return Ok(present);
         }
         if let Some(pinned) = self.pinned(revision) {
             return Ok(pinned);
