@@ -17,11 +17,16 @@ use kube::{
 use rustls::ClientConfig;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
-use trireme_admin::{etcd_client::EtcdClient, installed, members::MemberList};
+use tokio_util::sync::{CancellationToken, DropGuard};
+use trireme_admin::{
+    etcd_client::EtcdClient,
+    installed::{self, Master},
+    members::MemberList,
+};
 use trireme_controlloop::{client, error::message};
 use trireme_output::say;
 use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_transport::tls;
+use trireme_transport::tls::{LiveCertificate, reload_changed};
 
 use crate::{
     control::{
@@ -49,15 +54,22 @@ pub struct Cluster {
     pub api: Client,
     pub etcd: EtcdClient,
     pub tls: Arc<ClientConfig>,
+    _reloading_certificate: DropGuard,
 }
 
 impl Cluster {
-    /// Sends no request.
+    /// Sends no request. The clients use the administrator's newest certificate, because a command can outlast the first one.
     pub fn connect() -> Result<Self> {
         let own = Description::load_existing()?.machine;
-        let tls = tls::client(&installed::admin_paths()?)?;
-        let masters = installed::masters()?.iter().map(|master| master.api().to_string()).collect();
-        Ok(Self { own, api: client::connect(masters, tls.clone())?, etcd: installed::etcd_client()?, tls: Arc::new(tls) })
+        let paths = installed::admin_paths()?;
+        let certificate = LiveCertificate::load(&paths)?;
+        let tls = certificate.client()?;
+        let masters = installed::masters()?;
+        let api = client::connect(masters.iter().map(|master| master.api().to_string()).collect(), tls.clone())?;
+        let etcd = EtcdClient::with_tls(masters.iter().map(Master::endpoint).collect(), tls.clone());
+        let stop_reloading = CancellationToken::new();
+        tokio::spawn(reload_changed(vec![certificate.watched(&paths)], stop_reloading.clone()));
+        Ok(Self { own, api, etcd, tls: Arc::new(tls), _reloading_certificate: stop_reloading.drop_guard() })
     }
 
     /// Those that have joined.

@@ -28,7 +28,11 @@ pub struct EtcdClient {
 impl EtcdClient {
     /// A client of the masters at `endpoints`, with the certificate at `credentials`. It connects when it has something to send.
     pub fn new(endpoints: Vec<Endpoint>, credentials: &TlsPaths) -> Result<Self> {
-        Ok(Self { endpoints, tls: dial::speaking("h2", tls::client(credentials)?) })
+        Ok(Self::with_tls(endpoints, tls::client(credentials)?))
+    }
+
+    pub fn with_tls(endpoints: Vec<Endpoint>, tls: ClientConfig) -> Self {
+        Self { endpoints, tls: dial::speaking("h2", tls) }
     }
 
     pub fn endpoints(&self) -> &[Endpoint] {
