@@ -6,18 +6,16 @@ use std::{
 };
 
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
     client::{
         ResolvesClientCert,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
     crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
-    server::ParsedCertificate,
     sign::CertifiedKey,
 };
-use trireme_transport::unverified_tls;
+use trireme_transport::{trusted_tls, unverified_tls};
 
 use super::host::{ClientCertificate, TlsSettings};
 
@@ -81,8 +79,7 @@ impl ResolvesClientCert for ClientKeys {
     }
 }
 
-/// The usual verification, except that a trusted authority's own certificate may be the server's, as in Go. `openssl req -x509`
-/// marks every certificate as an authority.
+/// Trusts the CAs of the machine and the configured ones, and tells the user where to add a missing CA.
 #[derive(Debug)]
 struct Verifier {
     configured: Vec<CertificateDer<'static>>,
@@ -94,8 +91,8 @@ struct Verifier {
 
 #[derive(Debug)]
 struct Trusted {
-    certificates: Vec<CertificateDer<'static>>,
-    roots: RootCertStore,
+    /// `None` without any CA.
+    verifier: Option<Arc<dyn ServerCertVerifier>>,
     machine_has_none: bool,
 }
 
@@ -105,9 +102,7 @@ impl Verifier {
             let mut certificates = rustls_native_certs::load_native_certs().certs;
             let machine_has_none = certificates.is_empty();
             certificates.extend(self.configured.iter().cloned());
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(certificates.iter().cloned());
-            Trusted { certificates, roots, machine_has_none }
+            Trusted { verifier: trusted_tls::verifier(certificates), machine_has_none }
         })
     }
 
@@ -120,10 +115,13 @@ impl Verifier {
     }
 }
 
-/// webpki has checked the certificate's dates before it reports this.
-fn is_authority_as_server(error: &Error) -> bool {
-    let Error::InvalidCertificate(CertificateError::Other(other)) = error else { return false };
-    matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
+/// A self-signed certificate that is not trusted fails for being a CA's, before its issuer is checked.
+fn is_unknown_authority(error: &CertificateError) -> bool {
+    match error {
+        CertificateError::UnknownIssuer => true,
+        CertificateError::Other(other) => matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)),
+        _ => false,
+    }
 }
 
 impl ServerCertVerifier for Verifier {
@@ -132,22 +130,14 @@ impl ServerCertVerifier for Verifier {
         server: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
-        _ocsp: &[u8],
+        ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(server)?;
-        let trusted = self.trusted();
-        match verify_server_cert_signed_by_trust_anchor(&parsed, &trusted.roots, intermediates, now, self.algorithms.all) {
-            Err(error) if is_authority_as_server(&error) => {
-                if !trusted.certificates.iter().any(|certificate| certificate.as_ref() == server.as_ref()) {
-                    return Err(self.unknown_authority());
-                }
-            }
-            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => return Err(self.unknown_authority()),
-            verified => verified?,
+        let Some(verifier) = &self.trusted().verifier else { return Err(self.unknown_authority()) };
+        match verifier.verify_server_cert(server, intermediates, name, ocsp, now) {
+            Err(Error::InvalidCertificate(error)) if is_unknown_authority(&error) => Err(self.unknown_authority()),
+            verified => verified,
         }
-        verify_server_name(&parsed, name)?;
-        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -179,7 +169,7 @@ mod tests {
 
     #[test]
     fn a_machine_without_authorities_is_told_the_package() {
-        let trusted = Trusted { certificates: Vec::new(), roots: RootCertStore::empty(), machine_has_none: true };
+        let trusted = Trusted { verifier: None, machine_has_none: true };
         let algorithms = ring::default_provider().signature_verification_algorithms;
         let verifier = Verifier { configured: Vec::new(), trusted: trusted.into(), algorithms, advice: "add it".to_owned() };
         let server = rcgen::generate_simple_self_signed(["r.example".to_owned()]).unwrap().cert;
