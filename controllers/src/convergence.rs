@@ -12,11 +12,11 @@ use proptest::{
 };
 use serde_json::{Value, json};
 use tokio::{sync::Semaphore, time::sleep};
-use trireme_controlloop::testing::{FakeApi, Stall};
+use trireme_controlloop::testing::{FakeApi, PausedClock, Stall};
 
 use crate::{
     context::ControllersConfig,
-    testing::{PausedClock, RunningController, Start, with},
+    testing::{RunningController, Start, with},
 };
 
 /// `PROPTEST_CASES` overrides it.

@@ -6,32 +6,16 @@ use futures::{
     FutureExt,
     future::{BoxFuture, join_all},
 };
-use jiff::Timestamp;
 use serde_json::{Value, json};
-use tokio::{task::JoinHandle, time::Instant};
+use tokio::task::JoinHandle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_controlloop::{Informers, RecorderSink, testing::FakeApi};
-use trireme_primitives::clock::{Clock, SystemClock};
+use trireme_primitives::clock::SystemClock;
 
 use crate::context::{ControllerContext, ControllersConfig};
 
 /// The function that starts a controller.
 pub type Start = fn(ControllerContext) -> BoxFuture<'static, ()>;
-
-/// Starts at 2026-01-01T00:00:00Z and follows the paused time of tokio.
-pub struct PausedClock(Instant);
-
-impl PausedClock {
-    pub fn start() -> Arc<dyn Clock> {
-        Arc::new(Self(Instant::now()))
-    }
-}
-
-impl Clock for PausedClock {
-    fn now(&self) -> Timestamp {
-        Timestamp::constant(1_767_225_600, 0) + self.0.elapsed()
-    }
-}
 
 /// A controller that runs.
 pub struct RunningController {

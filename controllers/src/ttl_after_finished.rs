@@ -71,13 +71,10 @@ mod tests {
     use std::time::Duration;
 
     use serde_json::{Value, json};
-    use trireme_controlloop::testing::{FakeApi, Stall};
+    use trireme_controlloop::testing::{FakeApi, PausedClock, Stall};
 
     use super::*;
-    use crate::{
-        convergence::Scenario,
-        testing::{PausedClock, RunningController},
-    };
+    use crate::{convergence::Scenario, testing::RunningController};
 
     fn job(name: &str, seconds: Option<i32>, condition: &str) -> Value {
         json!({"kind": "Job", "metadata": {"name": name, "namespace": "n"}, "spec": {"ttlSecondsAfterFinished": seconds},

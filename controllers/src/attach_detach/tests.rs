@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
-use trireme_controlloop::testing::{FakeApi, Stall};
+use trireme_controlloop::testing::{FakeApi, PausedClock, Stall};
 use trireme_placement::volumes::attachment::attachment_name;
 use trireme_schema::json::Json;
 
@@ -14,7 +14,7 @@ use crate::{
     convergence::Scenario,
     node_lifecycle::taint_eviction,
     pod_gc,
-    testing::{PausedClock, RunningController, node, with},
+    testing::{RunningController, node, with},
 };
 
 const ATTACHMENTS: &str = "volumeattachments";

@@ -6,13 +6,13 @@ use futures::future::BoxFuture;
 use http::Request;
 use kube::{Client, client::Body};
 use serde_json::{Value, json};
-use trireme_controlloop::testing::FakeApi;
+use trireme_controlloop::testing::{FakeApi, PausedClock};
 
 use super::controller::{NAME, start};
 use crate::{
     context::ControllerContext,
     convergence::Scenario,
-    testing::{PausedClock, RunningController, with},
+    testing::{RunningController, with},
 };
 
 const SCALERS: &str = "horizontalpodautoscalers";

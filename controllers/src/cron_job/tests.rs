@@ -6,13 +6,13 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 use tokio::time::sleep;
-use trireme_controlloop::testing::FakeApi;
+use trireme_controlloop::testing::{FakeApi, PausedClock};
 use trireme_schema::json::Json;
 
 use super::{NAME, start};
 use crate::{
     convergence::Scenario,
-    testing::{PausedClock, RunningController, with},
+    testing::{RunningController, with},
 };
 
 const FIRST_MINUTE: i64 = 29_453_760;

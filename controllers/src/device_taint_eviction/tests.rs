@@ -4,14 +4,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tokio::time::sleep;
-use trireme_controlloop::testing::FakeApi;
+use trireme_controlloop::testing::{FakeApi, PausedClock};
 use trireme_schema::json::Json;
 
 use super::start;
-use crate::{
-    convergence::Scenario,
-    testing::{PausedClock, RunningController},
-};
+use crate::{convergence::Scenario, testing::RunningController};
 
 fn taint(effect: &str) -> Value {
     json!({"key": "broken", "effect": effect, "timeAdded": "2026-01-01T00:00:00Z"})

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use serde_json::{Value, json};
 use tokio::time::sleep;
-use trireme_controlloop::testing::{FakeApi, Stall};
+use trireme_controlloop::testing::{FakeApi, PausedClock, Stall};
 use trireme_kinds::{
     builtin::default_registry,
     features::FeatureGates,
@@ -18,7 +18,7 @@ use trireme_schema::json::Json;
 use super::{NAME, pods::TRACKING_FINALIZER, start};
 use crate::{
     convergence::{Action, Scenario, run_pods},
-    testing::{PausedClock, RunningController, with},
+    testing::{RunningController, with},
 };
 
 const SECOND: Duration = Duration::from_secs(1);

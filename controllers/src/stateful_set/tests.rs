@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use trireme_controlloop::testing::{FakeApi, Stall};
+use trireme_controlloop::testing::{FakeApi, PausedClock, Stall};
 
 use super::{NAME, start};
 use crate::{
     convergence::{Scenario, run_pods},
     pod_control::testing::{IMAGE, change_spec, column, fail_first_pod, has_event, image, run_seconds, workload},
-    testing::{PausedClock, RunningController, with},
+    testing::{RunningController, with},
 };
 
 const SETS: &str = "statefulsets";

@@ -5,13 +5,13 @@ use std::time::Duration;
 use http::Method;
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use serde_json::{Value, json};
-use trireme_controlloop::testing::FakeApi;
+use trireme_controlloop::testing::{FakeApi, PausedClock};
 
 use crate::{
     ControllersConfig,
     node_lifecycle::{self, UNREACHABLE},
     replica_set,
-    testing::{PausedClock, RunningController, Start, node, with},
+    testing::{RunningController, Start, node, with},
 };
 
 const NODES: [&str; 3] = ["a", "b", "c"];

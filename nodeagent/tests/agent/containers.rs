@@ -5,9 +5,12 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use serde_json::{Value, json};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_containers::runtime::hollow::{HollowConfig, HollowRuntime};
-use trireme_controlloop::{Informers, testing::FakeApi};
+use trireme_controlloop::{
+    Informers,
+    testing::{FakeApi, PausedClock},
+};
 use trireme_nodeagent::{NodeAgentConfig, capacity::eviction_thresholds::EvictionThresholds};
-use trireme_primitives::clock::SystemClock;
+use trireme_primitives::clock::{Clock, SystemClock};
 
 use crate::support::{api_server, scripted::ScriptedRuntime};
 
@@ -33,6 +36,16 @@ impl Node {
     }
 
     fn start_in(data_dir: Option<PathBuf>, api: FakeApi, runtime: ScriptedRuntime, pod: Value) -> Self {
+        Self::start_with_clock(data_dir, api, runtime, pod, Arc::new(SystemClock))
+    }
+
+    fn start_with_clock(
+        data_dir: Option<PathBuf>,
+        api: FakeApi,
+        runtime: ScriptedRuntime,
+        pod: Value,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         api.put_at(POD, pod);
         let mut config = NodeAgentConfig::new("n1", "192.0.2.1".parse().unwrap());
         config.data_dir = data_dir;
@@ -41,8 +54,7 @@ impl Node {
         config.resync_interval = Duration::from_millis(200);
         let shutdown = CancellationToken::new();
         config.services = Some(Informers::new(api.client(), TaskTracker::new(), shutdown.clone(), 1).get());
-        let run =
-            trireme_nodeagent::run(api.client(), config, Arc::new(runtime.clone()), Arc::new(SystemClock), shutdown.clone());
+        let run = trireme_nodeagent::run(api.client(), config, Arc::new(runtime.clone()), clock, shutdown.clone());
         let agent = tokio::spawn(async move { run.await.unwrap() });
         Self { api, runtime, shutdown, agent }
     }
@@ -219,11 +231,12 @@ async fn an_ephemeral_container_joins_a_running_pod_and_is_never_restarted() {
     node.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_image_that_cannot_be_pulled_backs_off() {
-    let runtime = runtime();
+    let clock = PausedClock::start();
+    let runtime = ScriptedRuntime::new(HollowRuntime::new(HollowConfig::default(), clock.clone()));
     runtime.set_registry(false);
-    let node = Node::start(runtime, pod(json!({})));
+    let node = Node::start_with_clock(None, api_server(), runtime, pod(json!({})), clock);
     let waits = |reason: &'static str| move |pod: &Value| container_status(pod)["state"]["waiting"]["reason"] == reason;
     let refused = node.api.until_at(POD, "refused", waits("ErrImagePull")).await;
     assert_eq!(container_status(&refused)["state"]["waiting"]["message"], "the registry is unreachable");

@@ -3,6 +3,10 @@
 mod fake_api;
 mod object_store;
 mod patch;
+mod paused_clock;
 mod resources;
 
-pub use self::fake_api::{FakeApi, Stall};
+pub use self::{
+    fake_api::{FakeApi, Stall},
+    paused_clock::PausedClock,
+};
