@@ -181,8 +181,8 @@ test-storage: packages-test build ## Use NFS and iSCSI volumes of real servers, 
 	cargo xtask guest bash tests/storage/servers.sh
 
 .PHONY: test-console
-test-console: packages-test build ## Log in to the console by OpenID Connect, run a drill in it, and take a screenshot of each page
-	cargo xtask console
+test-console: packages-test build ## Compare the console's bundle with a new build, log in by OpenID Connect, run a drill, and take screenshots
+	cargo xtask console compare
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored console::long::
 
