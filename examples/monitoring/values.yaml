@@ -1,4 +1,4 @@
-# Values for the chart kube-prometheus-stack. docs/guide/alerts.md explains them.
+# Values for the chart kube-prometheus-stack. docs/operations/alerts.md explains them.
 
 # These are parts of masters and agents, and have no pods or ports of their own.
 kubeScheduler: { enabled: false }

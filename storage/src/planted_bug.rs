@@ -1,7 +1,7 @@
 //! Intentional bugs. A test build can switch one on, to prove that the fault-injection tests find it.
 //!
 //! `planted_bug!("name")` is true if this process has that bug. Without the feature `fail-points` it is always false: the
-//! released binary does not have that feature. `docs/reliability.md` says which test finds each bug.
+//! released binary does not have that feature. `docs/concepts/reliability.md` says which test finds each bug.
 
 /// Every bug that a test build can have. Real stores have made each of these mistakes.
 pub const NAMES: &[&str] = &[

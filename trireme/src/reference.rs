@@ -108,7 +108,7 @@ fn the_reference_of_settings_is_current() {
         page.push_str(&heading(&format!("trireme {name}"), command));
         page.push_str(&flags(command));
     }
-    page.push_str("\n## Parts\n\nThe names that `--disable` takes ([guide](../guide/replace-parts.md)):\n\n");
+    page.push_str("\n## Parts\n\nThe names that `--disable` takes ([guide](../tasks/extend/replace-components.md)):\n\n");
     for name in crate::parts::names().collect::<std::collections::BTreeSet<_>>() {
         writeln!(page, "- `{name}`").unwrap();
     }

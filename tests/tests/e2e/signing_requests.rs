@@ -1,4 +1,4 @@
-//! A person gets a certificate as `docs/guide/certificates.md` describes it: request, approve, use, expire.
+//! A person gets a certificate as `docs/operations/certificates.md` describes it: request, approve, use, expire.
 
 use std::{fs, process::Command, time::Duration};
 

@@ -12,7 +12,7 @@ use crate::{
     layout::Layout,
 };
 
-pub const MANIFEST: &str = include_str!("../../../docs/guide/demo.yaml");
+pub const MANIFEST: &str = include_str!("../../../docs/getting-started/demo.yaml");
 /// Any image with busybox will do.
 pub const IMAGE: &str = "demo:1";
 

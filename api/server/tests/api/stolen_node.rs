@@ -1,4 +1,4 @@
-//! What a stolen node certificate can do: the cases of `data/stolen_node.yaml`, and the table in `docs/security.md`.
+//! What a stolen node certificate can do: the cases of `data/stolen_node.yaml`, and the table in `docs/concepts/security.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,7 +112,7 @@ async fn the_documentation_lists_all_that_a_node_may_ask_for() {
             }
         }
     }
-    let page = include_str!("../../../../docs/security.md");
+    let page = include_str!("../../../../docs/concepts/security.md");
     let rows = page.lines().skip_while(|line| !line.starts_with("| verbs | resources |")).skip(2);
     let mut documented = BTreeSet::new();
     for row in rows.take_while(|line| line.starts_with('|')) {

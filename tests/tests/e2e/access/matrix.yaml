@@ -1,5 +1,5 @@
 # Who may do what. Every caller of callers.yaml sends every request. The expectations follow from Kubernetes' default roles and
-# docs/security.md; do not copy them from the server's answers.
+# docs/concepts/security.md; do not copy them from the server's answers.
 #
 # A request lists answers, each with the callers that get it. The first match counts: the port's `always`, then the request, then the
 # port's `otherwise`. `closed` means that the server ends the connection. Writes to the Kubernetes API are dry runs.

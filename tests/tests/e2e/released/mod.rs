@@ -9,7 +9,7 @@ use trireme_tests::cluster::binary;
 
 /// Defaults that the help states differently now.
 const CHANGED_DEFAULTS: [&str; 2] = [
-    // It also has the kubelet's thresholds for the disk of the images. See `docs/guide/upgrading.md`.
+    // It also has the kubelet's thresholds for the disk of the images. See `docs/operations/upgrading.md`.
     "node --eviction-hard default ",
     // Still 3, except with `--runtime cri`, which has room for one.
     "up --nodes default ",

@@ -16,7 +16,7 @@ use self::{
     user::{TIMEOUT, Writes, containers, kubectl, run_pod, try_kubectl, until_prints},
 };
 
-const GUIDE: &str = include_str!("../../../../docs/guide/real-machines.md");
+const GUIDE: &str = include_str!("../../../../docs/install/machines.md");
 const READY_NODES: &str = r#"get nodes -o 'jsonpath={..conditions[?(@.type=="Ready")].status}'"#;
 
 /// The commands of the guide that have not run yet.
