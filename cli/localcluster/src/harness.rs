@@ -29,7 +29,7 @@ pub fn binary() -> Result<PathBuf> {
 fn workspace_root() -> Option<PathBuf> {
     let starts = [std::env::current_exe().ok()?, std::env::current_dir().ok()?];
     let mut directories = starts.iter().flat_map(|start| start.ancestors());
-    directories.find(|directory| directory.join("tools/localcluster").is_dir()).map(Path::to_owned)
+    directories.find(|directory| directory.join("cli/localcluster").is_dir()).map(Path::to_owned)
 }
 
 /// Runs a command to its end and returns its standard output.
