@@ -16,7 +16,7 @@ use trireme_controlloop::{
     meta::{annotation, name},
     summary_of,
 };
-use trireme_routing::kinds::{
+use trireme_gateway_rules::kinds::{
     BackendTLSPolicy, GROUP, GRPCRoute, Gateway, GatewayClass, HTTPRoute, Object, ReferenceGrant, TCPRoute, TLSRoute,
 };
 

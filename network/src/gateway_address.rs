@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use trireme_containers::network::NetworkError;
-use trireme_routing::names::FIRST_GATEWAY_PORT;
+use trireme_gateway_rules::names::FIRST_GATEWAY_PORT;
 
 use crate::{addresses, interfaces::set_parameter, netlink::Netlink, nft};
 

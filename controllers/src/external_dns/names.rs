@@ -12,13 +12,13 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use trireme_controlloop::meta::annotation;
-use trireme_primitives::names::is_dns1123_subdomain;
-use trireme_routing::{
+use trireme_gateway_rules::{
     kinds::{GATEWAY, Object, Reference},
     plan::Warning,
     subject::Subject,
     table::covers,
 };
+use trireme_primitives::names::is_dns1123_subdomain;
 use trireme_schema::json::Json;
 
 /// The annotations of the program ExternalDNS.
@@ -211,7 +211,7 @@ fn of_gateway<'a>(gateway: &'a dyn Object, all: &'a [Arc<dyn Object>]) -> Vec<Cl
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
-    use trireme_routing::kinds::{Gateway, HTTPRoute};
+    use trireme_gateway_rules::kinds::{Gateway, HTTPRoute};
 
     use super::*;
 

@@ -10,7 +10,7 @@ use k8s_openapi::api::{
 use kube::{Api, Client};
 use serde_json::json;
 use trireme_controlloop::{ControllerError, Next, meta::name};
-use trireme_routing::{
+use trireme_gateway_rules::{
     ingress::is_own,
     kinds::GatewayClass,
     names::{CLASS, CONTROLLER},

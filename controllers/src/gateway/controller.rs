@@ -27,14 +27,14 @@ use trireme_controlloop::{
     error::{Doing, is_namespace_terminating},
     meta::name,
 };
-use trireme_placement::traffic::GATEWAY_PART;
-use trireme_routing::{
+use trireme_gateway_rules::{
     ingress::{class_of, is_own},
     inputs::{ConfigMapSummary, Inputs, SecretSummary},
     names::{CLASS, CONTROLLER},
     plan::{Plan, Status, Warning},
     shards::{self, Omitted, SHARD_LIMIT_BYTES},
 };
+use trireme_placement::traffic::GATEWAY_PART;
 
 use super::{
     classes,
@@ -143,7 +143,7 @@ impl Controller {
         // Thousands of routes take long enough to delay the other controllers.
         let planning = tokio::task::spawn_blocking(move || {
             inputs.claims = table::stored_claims(&old);
-            let mut plan = trireme_routing::plan(&inputs);
+            let mut plan = trireme_gateway_rules::plan(&inputs);
             let encoded = table::encode(std::mem::take(&mut plan.items));
             (inputs, plan, encoded)
         });

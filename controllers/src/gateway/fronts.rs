@@ -21,13 +21,13 @@ use trireme_controlloop::{
     informer::Watched,
     meta::{controller_of, name},
 };
+use trireme_gateway_rules::front::Front;
 use trireme_placement::{
     nodes::{internal_addresses, is_ready},
     traffic::{SERVICE_NAME_LABEL, gateway_addresses},
     zones::zone_label,
 };
 use trireme_primitives::ip_family::IpFamily;
-use trireme_routing::front::Front;
 
 use crate::{endpoints::backends::families, owned};
 

@@ -1,5 +1,5 @@
 //! Keeps the table of the built-in gateway, the Services in front of it, and the statuses of Ingresses and of the Gateway API.
-//! `lib/routing/` decides what they are, and `gateway/` serves the table on each node.
+//! `gateway/rules/` decides what they are, and `gateway/proxy/` serves the table on each node.
 //!
 //! Each pass plans everything, and writes what differs: first the table, so that a status never promises a route that is not stored.
 

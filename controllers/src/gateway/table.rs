@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client};
 use serde_json::json;
 use trireme_controlloop::{ControllerError, Next, meta::name};
-use trireme_routing::{
+use trireme_gateway_rules::{
     claims::Claims,
     shards::{self, Omitted},
     table::Item,

@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 use trireme_controlloop::{Informer, Informers, ObjectKey, WorkQueue, informer::Watched};
-use trireme_routing::inputs::Lookup;
+use trireme_gateway_rules::inputs::Lookup;
 
 /// Changes within this time share a pass.
 const PASS_DELAY: Duration = Duration::from_millis(20);

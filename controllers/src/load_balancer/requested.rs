@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
 use trireme_controlloop::meta::is_deleting;
+use trireme_gateway_rules::names::REQUESTED_ADDRESSES;
 use trireme_primitives::ip_family::IpFamily;
-use trireme_routing::names::REQUESTED_ADDRESSES;
 
 use crate::endpoints::backends::families;
 

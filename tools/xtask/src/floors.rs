@@ -20,7 +20,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("trireme-controlloop", 2),
     ("trireme-kinds", 2),
     ("trireme-placement", 3),
-    ("trireme-routing", 3),
+    ("trireme-gateway-rules", 3),
     ("trireme-apiserver", 4),
     ("trireme-controllers", 4),
     ("trireme-etcd", 4),
@@ -62,7 +62,7 @@ const API_CLIENTS: &[&str] = &[
     "trireme-network",
     "trireme-nodeagent",
     "trireme-placement",
-    "trireme-routing",
+    "trireme-gateway-rules",
     "trireme-scheduler",
 ];
 

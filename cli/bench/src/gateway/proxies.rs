@@ -12,14 +12,14 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Map, Value, json};
-use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_routing::{
+use trireme_gateway_rules::{
     shards,
     table::{
         Backend, Certificate, Host, Item, Listener, Port, Protocol, Rule, ServicePort, Source, Target, Timeouts, Upstream,
         Wildcard,
     },
 };
+use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_transport::certificates::{Authority, Credentials, Lifetime, Subject};
 
 use crate::stopwatch::now;

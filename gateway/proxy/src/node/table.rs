@@ -1,0 +1,176 @@
+//! Follows the stored table and the endpoints of its Services, and says what the proxy does not know yet.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use k8s_openapi::api::{core::v1::Secret, discovery::v1::EndpointSlice};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use trireme_controlloop::{
+    Change, Informer, Informers, ObjectKey,
+    meta::{name, namespace},
+};
+use trireme_gateway_rules::{
+    shards,
+    table::{Item, ServicePort},
+};
+use trireme_network::services::{Backends, ThisNode, backends};
+use trireme_placement::traffic::SERVICE_NAME_LABEL;
+
+use crate::messages::Update;
+
+pub struct Table {
+    secrets: Arc<Informer<Secret>>,
+    slices: Arc<Informer<EndpointSlice>>,
+    is_synced: Arc<AtomicBool>,
+    changed_services: Arc<Mutex<BTreeSet<ObjectKey>>>,
+    shards: BTreeMap<String, Shard>,
+    /// What the proxy has.
+    backends: BTreeMap<ServicePort, Backends>,
+    has_node_changed: bool,
+}
+
+/// The items are only in the Secret, which is much smaller.
+struct Shard {
+    secret: Arc<Secret>,
+    is_sent: bool,
+    has_listener: bool,
+    services: BTreeSet<ServicePort>,
+}
+
+impl Table {
+    pub fn watch(informers: &Informers, stop: CancellationToken, changed: Arc<Notify>) -> Table {
+        let table = Table {
+            secrets: informers.until(stop.clone()).selected(&shards::field_selector()),
+            slices: informers.get(),
+            is_synced: Arc::default(),
+            changed_services: Arc::default(),
+            shards: BTreeMap::new(),
+            backends: BTreeMap::new(),
+            has_node_changed: false,
+        };
+        let notified = changed.clone();
+        table.secrets.on_later_change(move |_| notified.notify_one());
+        let (services, secrets, notified) = (Arc::downgrade(&table.changed_services), table.secrets.clone(), changed.clone());
+        table.slices.on_later_change(move |change| {
+            // A cluster without a table has no work with this.
+            let Some(services) = services.upgrade().filter(|_| !secrets.list().is_empty()) else { return };
+            let old = if let Change::Updated { old, .. } = change { Some(old) } else { None };
+            services.lock().extend(old.into_iter().chain([change.object()]).filter_map(|slice| service_of(slice)));
+            notified.notify_one();
+        });
+        let (secrets, slices, is_synced) = (table.secrets.clone(), table.slices.clone(), table.is_synced.clone());
+        tokio::spawn(stop.run_until_cancelled_owned(async move {
+            tokio::join!(secrets.synced(), slices.synced());
+            is_synced.store(true, Ordering::Relaxed);
+            changed.notify_one();
+        }));
+        table
+    }
+
+    pub fn is_empty(&self) -> bool {
+        !self.shards.values().any(|shard| shard.has_listener)
+    }
+
+    pub fn choose_endpoints_again(&mut self) {
+        self.has_node_changed = true;
+    }
+
+    /// For a new proxy.
+    pub fn send_everything_again(&mut self) {
+        self.shards.values_mut().for_each(|shard| shard.is_sent = false);
+        self.backends.clear();
+    }
+
+    /// `None` until all objects are known.
+    pub fn take_update(&mut self, node: &ThisNode) -> Option<Update> {
+        if !self.is_synced.load(Ordering::Relaxed) {
+            return None;
+        }
+        let mut update = Update { shards: self.take_shards(), ..Update::default() };
+        let changed = std::mem::take(&mut *self.changed_services.lock());
+        let has_node_changed = std::mem::take(&mut self.has_node_changed);
+        let mut due: BTreeSet<ServicePort> = BTreeSet::new();
+        if !update.shards.is_empty() {
+            let used: BTreeSet<&ServicePort> = self.shards.values().flat_map(|shard| &shard.services).collect();
+            update
+                .backends
+                .extend(self.backends.extract_if(.., |service, _| !used.contains(service)).map(|(service, _)| (service, None)));
+            due.extend(used.into_iter().filter(|service| !self.backends.contains_key(service)).cloned());
+        }
+        if has_node_changed {
+            due.extend(self.backends.keys().cloned());
+        }
+        for ObjectKey { namespace, name } in changed {
+            let first = ServicePort { namespace, name, port: String::new() };
+            let from_first = self.backends.range(&first..).map(|(service, _)| service);
+            due.extend(
+                from_first.take_while(|service| service.namespace == first.namespace && service.name == first.name).cloned(),
+            );
+        }
+        update.backends.extend(self.choose_endpoints(due, node));
+        Some(update)
+    }
+
+    fn take_shards(&mut self) -> BTreeMap<String, Option<Arc<Vec<Item>>>> {
+        let secrets = self.secrets.list_in(shards::NAMESPACE);
+        let mut changes = BTreeMap::new();
+        let is_gone = |known: &String| !secrets.iter().any(|secret| name(&secret.metadata) == known);
+        changes.extend(self.shards.extract_if(.., |known, _| is_gone(known)).map(|(known, _)| (known, None)));
+        for secret in &secrets {
+            let shard_name = name(&secret.metadata);
+            let known = self.shards.get(shard_name);
+            if known.is_some_and(|known| known.is_sent && Arc::ptr_eq(&known.secret, secret)) {
+                continue;
+            }
+            let mut shard = Shard { secret: secret.clone(), is_sent: true, has_listener: false, services: BTreeSet::new() };
+            match shards::decode(secret) {
+                Ok(items) => {
+                    shard.has_listener = items.iter().any(|item| matches!(item, Item::Listener(_)));
+                    shard.services = items.iter().flat_map(Item::services).cloned().collect();
+                    changes.insert(shard_name.to_owned(), Some(Arc::new(items)));
+                }
+                Err(error) => {
+                    tracing::warn!(secret = shard_name, %error, "failed to read a part of the gateway's table; keeping its routes as they are");
+                    shard.has_listener = known.is_some_and(|known| known.has_listener);
+                    shard.services = known.map(|known| known.services.clone()).unwrap_or_default();
+                }
+            }
+            self.shards.insert(shard_name.to_owned(), shard);
+        }
+        changes
+    }
+
+    /// Returns those that have changed. Reads the slices of each namespace once.
+    fn choose_endpoints(&mut self, due: BTreeSet<ServicePort>, node: &ThisNode) -> Vec<(ServicePort, Option<Backends>)> {
+        let namespaces: BTreeSet<&str> = due.iter().map(|service| service.namespace.as_str()).collect();
+        let slices: Vec<Arc<EndpointSlice>> =
+            namespaces.into_iter().flat_map(|namespace| self.slices.list_in(namespace)).collect();
+        let mut by_service: BTreeMap<ObjectKey, Vec<&EndpointSlice>> = BTreeMap::new();
+        for slice in &slices {
+            if let Some(service) = service_of(slice) {
+                by_service.entry(service).or_default().push(slice);
+            }
+        }
+        let mut changes = Vec::new();
+        for service in due {
+            let own = by_service.get(&ObjectKey::new(&service.namespace, &service.name)).map_or(&[][..], Vec::as_slice);
+            let chosen = backends(&service.port, own, node);
+            if self.backends.insert(service.clone(), chosen.clone()).as_ref() != Some(&chosen) {
+                changes.push((service, Some(chosen)));
+            }
+        }
+        changes
+    }
+}
+
+fn service_of(slice: &EndpointSlice) -> Option<ObjectKey> {
+    let service = slice.metadata.labels.as_ref()?.get(SERVICE_NAME_LABEL)?;
+    Some(ObjectKey::new(namespace(&slice.metadata), service))
+}

@@ -1,0 +1,207 @@
+//! Finds the listener and the rule for a port, a host name and a request.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::{Arc, Weak},
+};
+
+use http::request::Parts;
+use rustls::{
+    client::verify_server_name,
+    pki_types::ServerName,
+    server::{ClientHello, ParsedCertificate, ResolvesServerCert},
+    sign::CertifiedKey,
+};
+use tokio::time::Instant;
+use trireme_gateway_rules::table::{self, Certificate, Item, Port, Protocol, Source, Wildcard};
+use trireme_transport::certificates::{Credentials, certified};
+
+use super::{
+    host::Host,
+    rule::{Rule, Shared},
+    sources::{Metrics, SourceState},
+};
+use crate::{messages::Update, upstream::Pools};
+
+/// Values by host name.
+struct ByName<T> {
+    /// The empty name stands for all.
+    exact: HashMap<Arc<str>, T>,
+    /// By what follows the `*`.
+    wildcards: HashMap<Arc<str>, T>,
+}
+
+impl<T> Default for ByName<T> {
+    fn default() -> Self {
+        ByName { exact: HashMap::new(), wildcards: HashMap::new() }
+    }
+}
+
+impl<T> ByName<T> {
+    fn insert(&mut self, name: &Arc<str>, value: T) {
+        match name.strip_prefix('*') {
+            Some(suffix) => self.wildcards.insert(suffix.into(), value),
+            None => self.exact.insert(name.clone(), value),
+        };
+    }
+
+    /// The most specific first, each with the number of labels that a wildcard stands for.
+    fn matching<'a>(&'a self, name: &str) -> impl Iterator<Item = (&'a T, usize)> {
+        let suffixes = name.match_indices('.').filter(|_| !self.wildcards.is_empty()).map(|(dot, _)| &name[dot..]);
+        let wildcards = suffixes.zip(1..).filter_map(|(suffix, labels)| Some((self.wildcards.get(suffix)?, labels)));
+        let by_name = |name| self.exact.get(name).map(|value| (value, 0));
+        by_name(name).into_iter().chain(wildcards).chain(std::iter::once("").filter_map(by_name))
+    }
+}
+
+#[derive(Debug)]
+pub struct Listener {
+    pub port: Port,
+    pub protocol: Protocol,
+    pub routes: String,
+    certificates: Vec<Arc<CertifiedKey>>,
+}
+
+impl ResolvesServerCert for Listener {
+    /// Of several, the first that has the name and that the client can check.
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        if let [only] = &self.certificates[..] {
+            return Some(only.clone());
+        }
+        let name = hello.server_name().and_then(|name| ServerName::try_from(name).ok());
+        let has_name = |pair: &&Arc<CertifiedKey>| {
+            let parsed = pair.end_entity_cert().ok().and_then(|certificate| ParsedCertificate::try_from(certificate).ok());
+            parsed.zip(name.as_ref()).is_some_and(|(parsed, name)| verify_server_name(&parsed, name).is_ok())
+        };
+        let usable = || self.certificates.iter().filter(|pair| pair.key.choose_scheme(hello.signature_schemes()).is_some());
+        usable().find(has_name).or_else(|| usable().next()).cloned()
+    }
+}
+
+/// One version of the table. It never changes.
+#[derive(Default)]
+pub struct Router {
+    /// By the internal port.
+    listeners: HashMap<u16, ByName<Arc<Listener>>>,
+    hosts: HashMap<Arc<str>, ByName<Arc<Host>>>,
+    /// One listener of each internal port. The others have the same port, and start their connections in the same way.
+    pub ports: BTreeMap<u16, Arc<Listener>>,
+}
+
+impl Router {
+    pub fn listener(&self, internal_port: u16, hostname: &str) -> Option<&Arc<Listener>> {
+        self.listeners.get(&internal_port)?.matching(hostname).next().map(|(listener, _)| listener)
+    }
+
+    /// A request for the host of one namespace, with its cookies, goes to no wildcard or default of another namespace.
+    pub fn rule(&self, listener: &Listener, hostname: &str, request: &Parts, path_key: &str) -> Option<&Rule> {
+        let mut hosts = self.hosts(listener, hostname);
+        let closest = hosts.next()?;
+        let holder = closest.holder.as_deref();
+        closest.find(request, path_key, None).or_else(|| hosts.find_map(|host| host.find(request, path_key, holder)))
+    }
+
+    /// The rule for a connection that is passed on as it is.
+    pub fn stream_rule(&self, listener: &Listener, hostname: &str) -> Option<&Rule> {
+        self.hosts(listener, hostname).find_map(Host::first_rule)
+    }
+
+    fn hosts<'a>(&'a self, listener: &Listener, hostname: &str) -> impl Iterator<Item = &'a Host> {
+        let matching = self.hosts.get(listener.routes.as_str()).into_iter().flat_map(move |hosts| hosts.matching(hostname));
+        matching.filter(|(host, labels)| *labels <= 1 || host.wildcard == Wildcard::Labels).map(|(host, _)| &**host)
+    }
+}
+
+/// An item with its host name.
+enum Entry {
+    Listener(Arc<str>, Arc<Listener>),
+    Host { routes: Arc<str>, name: Arc<str>, host: Arc<Host> },
+}
+
+/// Builds routers. Only the shards that have changed are compiled again.
+#[derive(Default)]
+pub struct Tables {
+    shards: BTreeMap<String, Vec<Entry>>,
+    shared: Shared,
+    certificates: HashMap<Certificate, Weak<CertifiedKey>>,
+}
+
+impl Tables {
+    pub fn metrics(&self) -> Arc<Metrics> {
+        self.shared.metrics.clone()
+    }
+
+    /// For requests without a route.
+    pub fn unrouted(&mut self) -> Arc<SourceState> {
+        self.shared.source(&Source::default())
+    }
+
+    /// Returns a new router if the table has changed.
+    pub fn update(&mut self, update: Update) -> Option<Router> {
+        let pools: &mut Pools = &mut self.shared.pools;
+        pools.set_sources(update.settings.sources);
+        for (service, backends) in update.backends {
+            pools.set_backends(service, backends);
+        }
+        if update.shards.is_empty() {
+            return None;
+        }
+        // The old entries keep their pools and metrics alive for the new ones.
+        let mut replaced = Vec::new();
+        for (name, items) in update.shards {
+            replaced.extend(self.shards.remove(&name));
+            if let Some(items) = items {
+                let entries = items.iter().map(|item| self.entry(item)).collect();
+                self.shards.insert(name, entries);
+            }
+        }
+        Some(self.router())
+    }
+
+    pub fn clean_up(&mut self) {
+        self.shared.pools.clean_up();
+        self.certificates.retain(|_, pair| pair.strong_count() > 0);
+        let now = Instant::now();
+        self.shared.sources.retain(|_, state| state.upgrade().inspect(|state| state.clients.forget_idle(now)).is_some());
+    }
+
+    fn entry(&mut self, item: &Item) -> Entry {
+        let name = item.hostname().into();
+        match item {
+            Item::Host(host) => {
+                Entry::Host { routes: host.routes.as_str().into(), name, host: Arc::new(Host::new(host, &mut self.shared)) }
+            }
+            Item::Listener(table::Listener { port, protocol, certificates, routes, .. }) => {
+                let certificates = certificates.iter().filter_map(|certificate| self.certified(certificate)).collect();
+                Entry::Listener(
+                    name,
+                    Arc::new(Listener { port: port.clone(), protocol: *protocol, routes: routes.clone(), certificates }),
+                )
+            }
+        }
+    }
+
+    fn certified(&mut self, certificate: &Certificate) -> Option<Arc<CertifiedKey>> {
+        if let Some(known) = self.certificates.get(certificate).and_then(Weak::upgrade) {
+            return Some(known);
+        }
+        let pair =
+            certified(&Credentials { certificate: certificate.chain.to_string(), key: certificate.key.to_string() }).ok()??;
+        self.certificates.insert(certificate.clone(), Arc::downgrade(&pair));
+        Some(pair)
+    }
+
+    fn router(&self) -> Router {
+        let mut router = Router::default();
+        for entry in self.shards.values().flatten() {
+            match entry {
+                Entry::Listener(name, listener) => {
+                    router.ports.insert(listener.port.internal, listener.clone());
+                    router.listeners.entry(listener.port.internal).or_default().insert(name, listener.clone());
+                }
+                Entry::Host { routes, name, host } => router.hosts.entry(routes.clone()).or_default().insert(name, host.clone()),
+            }
+        }
+        router
+    }
+}
