@@ -6,7 +6,7 @@
 //! | `providers` | connects to each plug-in, lists its machines, and deletes the Nodes of those that are gone | `inventory` |
 //! | `node_setup` | gives a Node its zone, addresses, and the labels and taints of its group | |
 //! | `fencing` | powers off silent nodes with pods that must not run twice | `fencing::limits` |
-//! | `groups` | adds machines for pending pods, and removes idle ones | the scheduler's `forecast` |
+//! | `machine_groups` | adds machines for pending pods, and removes idle ones | the scheduler's `forecast` |
 //! | `load_balancers` | gives Services the load balancers of a provider | |
 //!
 //! - **Invariant**: a node gets the taint `out-of-service` only after its plug-in has answered that it is off.
@@ -20,10 +20,10 @@ mod check;
 pub mod command;
 mod context;
 mod fencing;
-mod groups;
 mod inventory;
 mod load_balancers;
 mod local;
+mod machine_groups;
 mod node_edits;
 mod node_setup;
 mod objects;
@@ -65,7 +65,7 @@ async fn run_loops(config: CloudConfig, shutdown: CancellationToken) {
             providers::run(cloud.clone()),
             node_setup::run(cloud.clone()),
             fencing::run(cloud.clone()),
-            groups::run(cloud.clone()),
+            machine_groups::run(cloud.clone()),
             load_balancers::run(cloud.clone()),
         );
     };

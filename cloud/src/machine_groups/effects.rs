@@ -12,7 +12,7 @@ use trireme_controlloop::{
 };
 use trireme_placement::{nodes::has_taint, pod_summary::PodSummary};
 
-use super::{calls::Calls, group::Group, shrinking::Workloads};
+use super::{calls::Calls, group::Group, scale_down::Workloads};
 use crate::{
     context::Cloud,
     node_edits::{add_taint, remove_taints, taint},

@@ -1,13 +1,13 @@
-//! Node autoscaling. Each pass reads all groups, moves their machines through the phases of `life_cycle`, decides on `growth` and
-//! `shrinking` with a forecast of the scheduler, writes the statuses, and only then has `effects`.
+//! Node autoscaling. Each pass reads all groups, moves their machines through the phases of `lifecycle`, decides on `scale_up` and
+//! `scale_down` with a forecast of the scheduler, writes the statuses, and only then has `effects`.
 
 mod calls;
 mod effects;
 mod group;
-mod growth;
-mod life_cycle;
+mod lifecycle;
 mod obstacles;
-mod shrinking;
+mod scale_down;
+mod scale_up;
 mod template;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
@@ -35,10 +35,10 @@ use trireme_placement::{
 use self::{
     calls::Calls,
     group::{Group, age},
-    growth::ClosedZones,
-    life_cycle::{NodeState, Observed, next_phase},
+    lifecycle::{NodeState, Observed, next_phase},
     obstacles::Obstacles,
-    shrinking::{Idleness, Workloads},
+    scale_down::{Idleness, Workloads},
+    scale_up::ClosedZones,
 };
 use crate::{
     context::{Cloud, node_of},
@@ -139,13 +139,13 @@ impl Autoscaler {
             groups.push(Group::new(self.with_finalizer(object).await?, provider));
         }
         let nodes = cloud.nodes.list();
-        let workloads = shrinking::workloads(&cloud, &groups);
+        let workloads = scale_down::workloads(&cloud, &groups);
         let obstacles = Obstacles { voters: cloud.config.masters.voters(), volumes: cloud.volumes.list() };
         self.closed_zones.observe(&nodes);
         self.calls.collect();
         for group in &mut groups {
             self.advance(group, &workloads, &obstacles).await?;
-            growth::fill_to_minimum(group, &self.closed_zones, cloud.now());
+            scale_up::fill_to_minimum(group, &self.closed_zones, cloud.now());
         }
         self.scale(&mut groups, &nodes, &workloads, &obstacles).await;
 
@@ -250,8 +250,8 @@ impl Autoscaler {
         }
         let Some(mut forecast) = forecasts.get().await else { return };
         forecast.set_daemons(&self.daemon_sets.list().iter().filter_map(|set| template::daemon_pod(set)).collect::<Vec<_>>());
-        growth::grow(groups, &mut forecast, nodes, &self.closed_zones, cloud.now());
-        shrinking::shrink(&cloud, groups, candidates, (workloads, &mut self.idleness), &mut forecast);
+        scale_up::grow(groups, &mut forecast, nodes, &self.closed_zones, cloud.now());
+        scale_down::shrink(&cloud, groups, candidates, (workloads, &mut self.idleness), &mut forecast);
     }
 
     async fn with_finalizer(&self, group: MachineGroup) -> Result<MachineGroup, ControllerError> {

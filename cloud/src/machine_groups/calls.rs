@@ -10,7 +10,7 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 use trireme_controlloop::queue::back_off;
 
-use super::life_cycle::CallState;
+use super::lifecycle::CallState;
 use crate::plugin::{
     Plugin, PluginError,
     messages::{Operation, Request},
