@@ -29,8 +29,8 @@ use crate::{
     console::{Console, ConsoleView},
     conversion::Conversions,
     discovery::Discovery,
-    fairness::Fairness,
     first_catch_up::FirstCatchUp,
+    flow_schemas::FlowSchemas,
     limits::Limits,
     metrics::Metrics,
     metrics_api::{
@@ -47,7 +47,7 @@ use crate::{
 pub struct ApiServer {
     pub(crate) objects: Arc<Objects>,
     pub(crate) limits: Arc<Limits>,
-    pub(crate) fairness: Arc<Fairness>,
+    pub(crate) flow_schemas: Arc<FlowSchemas>,
     pub(crate) outbound: Arc<Outbound>,
     pub(crate) aggregation: Arc<Aggregation>,
     pub(crate) access: Arc<Access>,
@@ -99,7 +99,7 @@ impl ApiServer {
         }
         let rbac = Arc::new(RbacIndex::default());
         let configurations = Arc::new(Configurations::new(security.admission.switches.clone()));
-        let fairness = Arc::new(metrics.register(Fairness::new));
+        let flow_schemas = Arc::new(metrics.register(FlowSchemas::new));
         let api_services = Arc::new(metrics.register(|registry| ApiServices::new(&kinds, registry)));
         let objects = Arc::new(Objects::new(ObjectsConfig {
             store: config.store,
@@ -107,7 +107,7 @@ impl ApiServer {
             kinds,
             feature_gates: config.feature_gates,
             watch_history: config.watch_history,
-            followers: vec![rbac.clone(), configurations.clone(), fairness.clone(), api_services.clone()],
+            followers: vec![rbac.clone(), configurations.clone(), flow_schemas.clone(), api_services.clone()],
             clock: config.clock,
             random_seed: config.random_seed,
         }));
@@ -155,7 +155,7 @@ impl ApiServer {
             metrics_api: Arc::new(MetricsApi::new(objects.clone(), outbound.clone(), limits.clone(), shutdown.clone())),
             objects,
             limits,
-            fairness,
+            flow_schemas,
             outbound,
             aggregation: Arc::new(aggregation),
             access,

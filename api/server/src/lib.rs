@@ -31,6 +31,7 @@ mod discovery;
 mod expiring_cache;
 mod fairness;
 mod first_catch_up;
+mod flow_schemas;
 mod handle;
 mod health;
 mod http;

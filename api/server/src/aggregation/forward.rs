@@ -9,14 +9,16 @@ use trireme_kinds::status::{Reason, Status};
 use super::{identity, remotes::Remote, state::Aggregation};
 use crate::{
     caller::context::RequestContext,
+    fairness::{Seat, give_up_seat_if_slow},
     http::{
-        body::{self, RequestBody, ResponseBody},
+        body::{
+            RequestBody, ResponseBody, {self},
+        },
         headers::remove_connection_headers,
         stream_request::take_upgrade,
         time_limit::timed_out,
         upgrade,
     },
-    limits::seats::{Seat, give_up_seat_if_slow},
     outbound::proxy::forward::{headers_for_next_server, unreachable},
 };
 

@@ -10,13 +10,13 @@ use crate::{
     ApiServer,
     access::authorization::request_verb,
     aggregation::{Forwarded, Remote, as_authorized},
+    fairness::Seat,
     http::{
         body::{RequestBody, ResponseBody},
         respond,
         router::{Route, path::ResourcePath},
         time_limit::{REQUEST_TIMEOUT, time_limit},
     },
-    limits::seats::Seat,
     metrics::RequestLabels,
 };
 

@@ -6,11 +6,9 @@ use trireme_kinds::status::Status;
 
 use crate::{
     caller::{audit_notes::Level, context::RequestContext},
+    fairness::{Flow, Seat},
     http::{negotiate::Accepted, respond, response_options::ResponseOptions, table::IncludeObject},
-    limits::{
-        caller_class::CallerClass,
-        seats::{Flow, Seat},
-    },
+    limits::caller_class::CallerClass,
     metrics::RequestLabels,
     query::Query,
 };

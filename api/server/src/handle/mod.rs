@@ -110,7 +110,7 @@ impl ApiServer {
         let context = self.access.admit_caller(connection, &mut parts, &route, &query, trail).await?;
         router::ambiguity::check_segments(parts.uri.path(), &route)?;
         notes.flow =
-            self.fairness.flow_of(&context, &RequestAttributes::new(&parts.method, parts.uri.path(), &route, &query).get());
+            self.flow_schemas.flow_of(&context, &RequestAttributes::new(&parts.method, parts.uri.path(), &route, &query).get());
         let call = Call { context, parts, query, flow: notes.flow.clone() };
         if let Some((console, route)) = self.settings.console.as_deref().zip(ConsoleRoute::of(call.parts.uri.path())) {
             return Box::pin(console::answer(self, console, &call, route, proof, body)).await;

@@ -16,10 +16,13 @@ use crate::{
     access::authorization::{rbac, request_verb},
     admission::dynamic,
     caller::context::ANONYMOUS,
-    fairness,
+    fairness::Seat,
+    flow_schemas,
     http::{
         answer::Answer,
-        body::{self, RequestBody, ResponseBody},
+        body::{
+            RequestBody, ResponseBody, {self},
+        },
         negotiate::{Accepted, MediaType, negotiate},
         request::ApiRequest,
         respond,
@@ -30,9 +33,12 @@ use crate::{
         warnings::Warnings,
         watch_socket::WatchSocket,
     },
-    limits::{caller_class::CallerClass, seats::Seat, work_pool::HEAVY_BYTES},
+    limits::{caller_class::CallerClass, work_pool::HEAVY_BYTES},
     metrics::RequestLabels,
-    metrics_api::{self, resources::CUSTOM_GROUP},
+    metrics_api::{
+        resources::CUSTOM_GROUP,
+        {self},
+    },
     objects::{
         keys,
         outline::{OUTLINE, Outline, has_outline},
@@ -43,7 +49,7 @@ use crate::{
 };
 
 /// The groups whose objects decide about other requests.
-const RULE_GROUPS: [&str; 4] = [rbac::GROUP, dynamic::GROUP, fairness::GROUP, "apiregistration.k8s.io"];
+const RULE_GROUPS: [&str; 4] = [rbac::GROUP, dynamic::GROUP, flow_schemas::GROUP, "apiregistration.k8s.io"];
 
 pub async fn answer(
     server: &Arc<ApiServer>,

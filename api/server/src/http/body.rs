@@ -9,7 +9,7 @@ use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
 use trireme_kinds::status::Status;
 
-use crate::limits::{seats::Seat, work_pool::HEAVY_BYTES};
+use crate::{fairness::Seat, limits::work_pool::HEAVY_BYTES};
 
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// The body of a request, from a socket or from a caller in this process.

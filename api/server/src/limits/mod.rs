@@ -1,9 +1,8 @@
-//! What keeps one caller from using up the server: seats for requests, open streams, and threads for heavy work.
+//! What keeps one caller from using up the server: open streams, and threads for heavy work. `fairness/` limits requests.
 
 pub mod caller_class;
 pub mod lane;
 pub mod node_feeds;
-pub mod seats;
 pub mod sending;
 mod state;
 pub mod stream_limit;

@@ -13,7 +13,7 @@ use crate::{
     ApiServer,
     aggregation::{identity, is_metrics_group},
     caller::context::RequestContext,
-    fairness,
+    flow_schemas,
     objects::{keys, metadata, target::Target},
     verbs::delete::{DeleteOptions, delete_object},
     write::Write,
@@ -29,9 +29,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 pub async fn run(server: &ApiServer, context: &RequestContext) {
     loop {
         let services = api_services(server).map(|object| (REGISTRATION, "apiservices", object));
-        let flow_control = fairness::defaults::all().map(|(plural, name, spec)| {
+        let flow_control = flow_schemas::defaults::all().map(|(plural, name, spec)| {
             (
-                fairness::GROUP,
+                flow_schemas::GROUP,
                 plural,
                 json!({ "metadata": { "name": name, "annotations": { AUTO_UPDATE: "true" } }, "spec": spec }),
             )

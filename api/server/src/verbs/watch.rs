@@ -18,8 +18,9 @@ use crate::{
     ApiServer,
     caller::context::Origin,
     conversion::UnconvertedEvents,
+    fairness::give_up_seat_if_slow,
     http::{answer::Answer, body, request::ApiRequest, table::IncludeObject, watch_frames::WatchFrames},
-    limits::{node_feeds::until_bookmarks, seats::give_up_seat_if_slow, stream_limit::StreamPermit, unsent::Unsent},
+    limits::{node_feeds::until_bookmarks, stream_limit::StreamPermit, unsent::Unsent},
     objects::{
         cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
         store_error::too_large_resource_version,

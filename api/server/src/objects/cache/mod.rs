@@ -45,7 +45,7 @@ use trireme_storage::{model::Revision, store::StoreError};
 
 use self::applied::Applied;
 use super::read_barrier::ReadBarrier;
-use crate::limits::seats::give_up_seat_if_slow;
+use crate::fairness::give_up_seat_if_slow;
 
 /// How long a request waits until this server has a revision that the client has seen on another one.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);

@@ -13,8 +13,9 @@ use super::{
     exchange,
 };
 use crate::{
+    fairness::give_up_seat_if_slow,
     http::body::BoxError,
-    limits::{seats::give_up_seat_if_slow, work_pool, work_pool::run_blocking},
+    limits::{work_pool, work_pool::run_blocking},
     outbound::{Outbound, service_endpoint::Server},
 };
 

@@ -14,15 +14,19 @@ use serde_json::{Value, json};
 use trireme_schema::json::Json;
 
 use super::{
-    defaults::{self, LEVELS, SCHEMAS},
+    defaults::{
+        LEVELS, SCHEMAS, {self},
+    },
     rules::Rule,
 };
 use crate::{
     access::authorization::Attributes,
     caller::context::{Origin, RequestContext},
-    limits::seats::{
+    fairness::{
         Class, Flow,
-        level::{self, Level},
+        level::{
+            Level, {self},
+        },
         metrics::FairnessMetrics,
         queues::Queues,
     },
@@ -38,7 +42,7 @@ const NODE_QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 const SEATS_PER_USER: u64 = 32;
 const SEATS_PER_NODE: u64 = 8;
 
-pub struct Fairness {
+pub struct FlowSchemas {
     /// The stored objects, by plural and name.
     stored: Mutex<BTreeMap<(String, String), Value>>,
     /// Those with a level, in the order in which they are tried.
@@ -56,7 +60,7 @@ struct Schema {
     class: Arc<Class>,
 }
 
-impl Fairness {
+impl FlowSchemas {
     pub fn new(registry: &mut Registry) -> Self {
         let fairness = Self {
             stored: Mutex::default(),
@@ -132,7 +136,7 @@ impl Fairness {
     }
 }
 
-impl Follower for Fairness {
+impl Follower for FlowSchemas {
     fn follows(&self, segment: &str) -> bool {
         segment.split_once('/').is_some_and(|(group, _)| group == GROUP)
     }
@@ -161,13 +165,13 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::limits::seats::{Seat, give_up_seat_if_slow};
+    use crate::fairness::{Seat, give_up_seat_if_slow};
 
     fn node(name: &str) -> RequestContext {
         RequestContext::authenticated(format!("system:node:{name}"), ["system:nodes".to_owned()])
     }
 
-    fn flow(fairness: &Fairness, who: &RequestContext, resource: &str) -> Flow {
+    fn flow(fairness: &FlowSchemas, who: &RequestContext, resource: &str) -> Flow {
         let (group, namespace) = if resource == "leases" { ("coordination.k8s.io", "kube-node-lease") } else { ("", "") };
         fairness.flow_of(who, &Attributes { verb: "update", group, resource, namespace, ..Attributes::default() }).unwrap()
     }
@@ -179,7 +183,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_caller_waits_only_for_its_own_requests() {
-        let fairness = Fairness::new(&mut Registry::default());
+        let fairness = FlowSchemas::new(&mut Registry::default());
         let own = flow(&fairness, &node("a"), "pods");
         let mut seats = take_all(&own);
         assert_eq!(seats.len() as u64, SEATS_PER_NODE);
@@ -197,7 +201,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_do_not_wait_behind_any_other_requests() {
-        let fairness = Fairness::new(&mut Registry::default());
+        let fairness = FlowSchemas::new(&mut Registry::default());
         let of_all = |who: fn(&str) -> RequestContext, resource| -> Vec<Seat> {
             (0..200).flat_map(|number| take_all(&flow(&fairness, &who(&number.to_string()), resource))).collect()
         };
@@ -211,7 +215,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn large_bodies_are_limited() {
-        let fairness = Fairness::new(&mut Registry::default());
+        let fairness = FlowSchemas::new(&mut Registry::default());
         let mut seats = take_all(&flow(&fairness, &node("a"), "pods"));
         for position in [0, 0, 1] {
             seats[position].admit_large_body().await.unwrap();
@@ -223,7 +227,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_list_costs_seats_by_its_size_until_it_is_sent() {
-        let fairness = Fairness::new(&mut Registry::default());
+        let fairness = FlowSchemas::new(&mut Registry::default());
         let flow = flow(&fairness, &RequestContext::authenticated("jane", []), "pods");
         for (size_bytes, free) in [(90_000, 32), (250_000, 29), (1 << 30, 24)] {
             let _sending = flow.wait_for_seat().await.unwrap().admit_list(|| size_bytes).await.unwrap();
@@ -234,7 +238,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_request_that_waits_for_a_slow_server_frees_its_seat() {
-        let fairness = Fairness::new(&mut Registry::default());
+        let fairness = FlowSchemas::new(&mut Registry::default());
         let flow = flow(&fairness, &node("a"), "pods");
         let hanging =
             take_all(&flow).into_iter().map(|seat| seat.hold_during(give_up_seat_if_slow(std::future::pending::<()>())));
