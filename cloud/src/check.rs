@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Result, bail, ensure};
 use tokio::time::{Instant, sleep};
-use trireme_output::{counted, say};
+use trireme_output::say;
+use trireme_primitives::plural::counted;
 
 use crate::plugin::{
     Plugin,

@@ -7,18 +7,22 @@ use bytes::Bytes;
 use http::Response;
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use parking_lot::Mutex;
-use trireme_admin::zones::risks::{Cluster, Risk};
 use trireme_apiserver::{CachedObject, Console, ConsoleView, UserInfo};
 use trireme_consensus::Consensus;
 use trireme_kinds::status::Status;
-use trireme_placement::zones::Zone;
+use trireme_placement::zones::{
+    Zone,
+    risks::{Cluster, Risk},
+};
 use trireme_primitives::clock::Clock;
 
 use crate::{
     bundle::Bundle,
     map::{Map, NodeSummary, PodPlace},
     objects::{Summaries, cached, list, require_list},
-    page::{self, Settings},
+    page::{
+        Settings, {self},
+    },
     raft,
     recorder::Recorder,
     shared_report::{SharedReport, to_json},
@@ -170,7 +174,7 @@ impl Console for MasterConsole {
 
 #[cfg(test)]
 mod tests {
-    use trireme_admin::zones::risks::RiskKind;
+    use trireme_placement::zones::risks::RiskKind;
 
     use super::*;
 

@@ -6,7 +6,8 @@ use comfy_table::{Table, presets};
 use http::{Method, Request};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use trireme_admin::api_args::ApiArgs;
-use trireme_output::{OutputFormat, counted, say};
+use trireme_output::{OutputFormat, say};
+use trireme_primitives::plural::counted;
 use url::form_urlencoded;
 
 const PATH: &str = "/console/api/sessions";

@@ -6,7 +6,8 @@ use trireme_localcluster::{
     spec::ClusterSpec,
     stop::{clear, purge, stop_everything},
 };
-use trireme_output::{confirm, counted, say};
+use trireme_output::{confirm, say};
+use trireme_primitives::plural::counted;
 
 use crate::cli::DownArgs;
 

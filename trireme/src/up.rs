@@ -14,7 +14,9 @@ use tokio_util::sync::CancellationToken;
 use trireme_controlloop::client;
 use trireme_localcluster::{
     args::DataDirArgs,
-    control::{self, Action, Request},
+    control::{
+        Action, Request, {self},
+    },
     firewall,
     launch::own_path,
     layout::{Layout, last_line},
@@ -27,18 +29,20 @@ use trireme_localcluster::{
     supervisor::{Lock, Supervisor},
 };
 use trireme_nodeagent::config::ResourceAmounts;
-use trireme_output::{counted, say, shell_word};
+use trireme_output::{say, shell_word};
 use trireme_placement::nodes::is_ready;
+use trireme_primitives::plural::counted;
 use trireme_transport::{
-    certificates::{self, Certificate, KeyFolder},
+    certificates::{
+        Certificate, KeyFolder, {self},
+    },
     tls,
 };
 
 use crate::{
     logging,
     logging::LogArgs,
-    parts::CONSOLE,
-    parts::Part,
+    parts::{CONSOLE, Part},
     process_limits,
     progress::Progress,
     settings::{file::changed_config_file, parse_api_switches, read_scheduler_config, security::SecuritySettings},

@@ -49,11 +49,6 @@ pub fn shell_word(word: &str) -> String {
     if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
-/// `1 master` or `3 masters`.
-pub fn counted(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
-}
-
 /// On a terminal, shows what a command is about to delete, and fails unless the user agrees.
 pub fn confirm(warning: &str) -> Result<()> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {

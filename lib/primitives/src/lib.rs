@@ -13,6 +13,7 @@ pub mod ip_family;
 pub mod member;
 pub mod names;
 pub mod node_labels;
+pub mod plural;
 pub mod pod_resources;
 pub mod quantity;
 pub mod selector;

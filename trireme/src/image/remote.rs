@@ -18,7 +18,8 @@ use tokio_util::io::ReaderStream;
 use tower::{BoxError, ServiceBuilder, ServiceExt};
 use trireme_containers::{files::remove_tree, image::ImageStore};
 use trireme_nodeagent::server::images::ListedImage;
-use trireme_output::{OutputFormat, counted, say};
+use trireme_output::{OutputFormat, say};
+use trireme_primitives::plural::counted;
 use url::form_urlencoded::Serializer;
 
 use crate::cli::{ImageListArgs, ImageLoadArgs, ImageRemoveArgs};

@@ -3,9 +3,10 @@
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use kube::Client;
-use trireme_output::{OutputFormat, counted, say};
+use trireme_output::{OutputFormat, say};
+use trireme_placement::zones::risks::{Cluster, ZoneReport};
+use trireme_primitives::plural::counted;
 
-use super::risks::{Cluster, ZoneReport};
 use crate::{api_args::ApiArgs, listing::list};
 
 #[derive(Debug, Args)]

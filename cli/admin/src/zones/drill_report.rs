@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use kube::ResourceExt;
-use trireme_output::counted;
 use trireme_placement::zones::{CALLS_PER_SECOND, Drill, DrillStatus, FailedSecond};
+use trireme_primitives::plural::counted;
 
 const BAR_WIDTH: u32 = 40;
 

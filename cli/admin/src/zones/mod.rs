@@ -3,6 +3,5 @@
 mod check;
 pub mod drill;
 mod drill_report;
-pub mod risks;
 
 pub use check::{ZonesArgs, run};

@@ -3,10 +3,13 @@
 use anyhow::{Result, ensure};
 use clap::Args;
 use comfy_table::{Table, presets};
-use trireme_output::{OutputFormat, counted, say};
+use trireme_output::{OutputFormat, say};
+use trireme_primitives::plural::counted;
 
 use crate::{
-    checks::{self, Level},
+    checks::{
+        Level, {self},
+    },
     description::{Description, Role},
 };
 

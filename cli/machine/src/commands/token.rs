@@ -8,8 +8,11 @@ use comfy_table::{Table, presets};
 use jiff::SignedDuration;
 use serde_json::json;
 use trireme_admin::installed::PKI;
-use trireme_output::{MAX_DURATION_SECONDS, OutputFormat, counted, remark, say};
-use trireme_primitives::clock::{Clock, SystemClock};
+use trireme_output::{MAX_DURATION_SECONDS, OutputFormat, remark, say};
+use trireme_primitives::{
+    clock::{Clock, SystemClock},
+    plural::counted,
+};
 use trireme_storage::store::Store;
 use trireme_transport::certificates::KeyFolder;
 
@@ -21,7 +24,9 @@ use crate::{
         client::own_authorities,
         messages::SIGNED_TOKENS,
         token::Token,
-        token_records::{self, TokenRecord},
+        token_records::{
+            TokenRecord, {self},
+        },
     },
 };
 

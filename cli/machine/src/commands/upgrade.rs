@@ -8,16 +8,23 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use futures::{StreamExt, TryStreamExt, stream};
-use trireme_admin::snapshot::{self, Existing};
-use trireme_output::{counted, say};
-use trireme_primitives::clock::{Clock, SystemClock};
+use trireme_admin::snapshot::{
+    Existing, {self},
+};
+use trireme_output::say;
+use trireme_primitives::{
+    clock::{Clock, SystemClock},
+    plural::counted,
+};
 use trireme_transport::certificates::create_private_folder;
 
 use crate::{
     binary,
     cluster::{CONCURRENT_MACHINES, Cluster},
     control::{client::MachineClient, messages::Change},
-    settings::{self, SNAPSHOT_FOLDER},
+    settings::{
+        SNAPSHOT_FOLDER, {self},
+    },
     snapshots,
 };
 

@@ -1,9 +1,10 @@
 //! What nodes, the leader and commands share about zones: the objects of the group `trireme.io`, what a node reports of its probes,
-//! and how much room the nodes have.
+//! how much room the nodes have, and what would not survive the loss of a zone.
 
 mod drill;
 mod objects;
 mod report;
+pub mod risks;
 mod room;
 
 use k8s_openapi::api::core::v1::Node;

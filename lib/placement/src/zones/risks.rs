@@ -12,14 +12,14 @@ use trireme_controlloop::{
     ObjectKey,
     meta::{controller_of, is_deleting, name, namespace},
 };
-use trireme_output::counted;
-use trireme_placement::{
+use trireme_primitives::{plural::counted, zones::ZONE_LABEL};
+
+use crate::{
     nodes::{NodeTerm, is_ready},
     pod_claims::PodClaims,
     pod_summary::PodSummary,
     zones::{Demand, Room, Zone, ZoneStatus, zone_label},
 };
-use trireme_primitives::zones::ZONE_LABEL;
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
