@@ -11,11 +11,11 @@ use kube::{
 };
 use serde_json::json;
 use trireme_controlloop::{
-    Change, ControllerError, EventKind, Next,
+    Change, ControlLoop, ControllerError, EventKind, Next,
     conditions::{self, Finding},
     error::{Doing, message},
     meta::name,
-    run_workers, writes,
+    writes,
 };
 use trireme_placement::nodes::is_silent;
 
@@ -36,22 +36,21 @@ const NODE_DELAY: Duration = Duration::from_millis(500);
 const RECHECK_DELAY: Duration = Duration::from_secs(3);
 
 pub async fn run(cloud: Arc<Cloud>) {
-    let queue = cloud.registry.queue.clone();
-    let of_providers = queue.clone();
-    cloud.providers.on_change(move |change| {
-        if !matches!(change, Change::Updated { old, new } if old.spec == new.spec) {
-            of_providers.add(name(&change.object().metadata).to_owned());
-        }
-    });
-    let of_nodes = queue.clone();
-    let providers = cloud.providers.clone();
-    cloud.nodes.on_later_change(move |change| {
-        if !matches!(change, Change::Updated { old, new } if is_silent(old) == is_silent(new)) {
-            providers.list().iter().for_each(|provider| of_nodes.add_after(name(&provider.metadata).to_owned(), NODE_DELAY));
-        }
-    });
-    tokio::join!(cloud.providers.synced(), cloud.nodes.synced());
-    run_workers(queue, WORKERS, cloud.shutdown.clone(), move |name| reconcile(cloud.clone(), name)).await;
+    ControlLoop::new(&cloud, &cloud.registry.queue, WORKERS, &cloud.shutdown)
+        .on(&cloud.providers, |cloud, change| {
+            if !matches!(change, Change::Updated { old, new } if old.spec == new.spec) {
+                cloud.registry.queue.add(name(&change.object().metadata).to_owned());
+            }
+        })
+        .on_later(&cloud.nodes, |cloud, change| {
+            if !matches!(change, Change::Updated { old, new } if is_silent(old) == is_silent(new)) {
+                for provider in cloud.providers.list() {
+                    cloud.registry.queue.add_after(name(&provider.metadata).to_owned(), NODE_DELAY);
+                }
+            }
+        })
+        .run(reconcile)
+        .await;
 }
 
 async fn reconcile(cloud: Arc<Cloud>, name: String) -> Result<Next, ControllerError> {

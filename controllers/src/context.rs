@@ -1,17 +1,19 @@
 //! What the controllers are configured with, and what each of them is started with.
 
-use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, hash::Hash, sync::Arc, time::Duration};
 
 use kube::Client;
 use tokio_util::sync::CancellationToken;
-use trireme_controlloop::{Informers, Recorder};
+use trireme_controlloop::{ControlLoop, Informers, Recorder, WorkQueue};
 use trireme_placement::federation::Placed;
 use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 
-use crate::{
+use crate::common::{
     address_pool::AddressPool,
-    held_pods::{HeldPods, LeavingPods},
-    zone_metrics::ZoneMetrics,
+    zones::{
+        held_pods::{HeldPods, LeavingPods},
+        metrics::ZoneMetrics,
+    },
 };
 
 /// How the controllers run.
@@ -129,4 +131,15 @@ pub struct ControllerContext {
     pub shutdown: CancellationToken,
     /// The controller's own seed.
     pub seed: u64,
+}
+
+impl ControllerContext {
+    /// A loop with the configured number of workers, which ends when the controllers shut down.
+    pub(crate) fn control_loop<C, K>(&self, controller: &Arc<C>, queue: &Arc<WorkQueue<K>>) -> ControlLoop<C, K>
+    where
+        C: Send + Sync + 'static,
+        K: Clone + Eq + Hash + fmt::Debug + Send + Sync + 'static,
+    {
+        ControlLoop::new(controller, queue, self.config.workers, &self.shutdown)
+    }
 }

@@ -19,7 +19,7 @@ use trireme_placement::{
     volumes::{Claim, check_ephemeral_owner},
 };
 
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "ephemeral-volume-controller";
@@ -41,7 +41,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         pods: context.informers.get(),
         claims: context.informers.get(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.pods, Controller::pod_changed)
         .on(&controller.claims, Controller::claim_changed)
         .run(|controller, key| async move { controller.reconcile(&key).await })

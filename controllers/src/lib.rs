@@ -4,7 +4,7 @@
 //!
 //! Every controller observes the current state, compares it with what objects ask for, and acts. It reacts to the state, not to
 //! single events, and every action can be repeated safely. Decisions are pure functions that are tested with tables of cases, and
-//! `convergence` tests a controller with events in any order, stale caches, and a crash between any two writes. The scheduler and
+//! `testing::convergence` tests a controller with events in any order, stale caches, and a crash between any two writes. The scheduler and
 //! the controllers share one watch of each kind, and keep only a summary of each pod.
 //!
 //! Each controller acts as a service account in `kube-system`, with Kubernetes' default role of that name. Informers and events
@@ -22,18 +22,15 @@
 
 #![forbid(unsafe_code)]
 
-pub mod address_pool;
 pub mod attach_detach;
 pub mod autoscaler;
 pub mod bootstrap_token;
+mod common;
 mod context;
-mod control_loop;
 pub mod cron_job;
 pub mod daemon_set;
-mod deadline;
 pub mod deployment;
 pub mod device_taint_eviction;
-mod disruption;
 pub mod disruption_budget;
 pub mod endpoint_slice;
 pub mod endpoint_slice_mirroring;
@@ -42,53 +39,39 @@ pub mod ephemeral_volume;
 pub mod external_dns;
 pub mod garbage_collector;
 pub mod gateway;
-mod gateway_kinds;
-mod held_pods;
-mod int_or_percent;
 pub mod job;
 pub mod load_balancer;
 pub mod local_provisioner;
-mod moving;
 pub mod namespace;
 pub mod network_policies;
 pub mod node_ipam;
 pub mod node_lifecycle;
-mod owned;
-mod pause;
 mod pod_control;
 pub mod pod_gc;
-mod pod_status;
 pub mod replica_set;
 pub mod replication_controller;
 pub mod resource_claim;
-mod revision_history;
 pub mod role_aggregation;
 pub mod service_account;
 pub mod service_cidr;
 pub mod signing_request;
 pub mod stateful_set;
 pub mod storage_protection;
-mod template_hash;
 pub mod ttl_after_finished;
 pub mod volume_binding;
-mod volume_step;
-mod zone_metrics;
 pub mod zones;
 
-#[cfg(test)]
-mod convergence;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod volume_tests;
 
 use std::sync::Arc;
 
+use common::zones::held_pods::{HeldPods, LeavingPods};
+pub use common::{address_pool, zones::metrics::ZoneMetrics};
 pub use context::{AccountClients, ControllerContext, ControllersConfig, Master, Masters};
 use futures::future::BoxFuture;
-use held_pods::{HeldPods, LeavingPods};
 use k8s_openapi::api::{apps::v1::ReplicaSet, core::v1::ReplicationController};
 use kube::Client;
 use replica_set::ReplicaOwner;
@@ -97,7 +80,6 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::{error, info};
 use trireme_controlloop::{Informers, RecorderSink};
 use trireme_primitives::clock::Clock;
-pub use zone_metrics::ZoneMetrics;
 
 /// One row of the table of controllers.
 struct ControllerEntry {

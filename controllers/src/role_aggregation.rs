@@ -15,7 +15,7 @@ use trireme_controlloop::{
 };
 use trireme_primitives::selector::LabelSelector;
 
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs, and the manager of the rules.
 pub const NAME: &str = "clusterrole-aggregation-controller";
@@ -38,7 +38,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         aggregates: Mutex::default(),
         queue: WorkQueue::new(NAME, context.seed),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.roles, Controller::role_changed)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }
@@ -109,7 +110,7 @@ mod tests {
     use trireme_controlloop::testing::FakeApi;
 
     use super::*;
-    use crate::{convergence::Scenario, testing::with};
+    use crate::testing::{convergence::Scenario, with};
 
     fn role(name: &str, part_of: &str, more: Value) -> Value {
         let metadata = json!({"name": name, "labels": {"part-of": part_of}});

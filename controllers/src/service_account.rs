@@ -17,7 +17,7 @@ use trireme_controlloop::{
     meta::{is_deleting, name, namespace},
 };
 
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "serviceaccount-controller";
@@ -69,7 +69,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     });
     let added = queue.clone();
     controller.config_maps.on_change(move |change| added.add(namespace(&change.object().metadata).to_owned()));
-    ControlLoop::new(&context, &controller, &queue)
+    context
+        .control_loop(&controller, &queue)
         .reads(&controller.namespaces)
         .reads(&controller.accounts)
         .reads(&controller.config_maps)

@@ -22,7 +22,7 @@ use trireme_controlloop::{
 use trireme_kinds::conditions::set_condition;
 use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs.
 pub const NAME: &str = "service-cidr-controller";
@@ -56,7 +56,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         configured: context.config.service_cidrs.clone(),
         clock: context.clock.clone(),
     });
-    ControlLoop::new(&context, &controller, &WorkQueue::new(NAME, context.seed))
+    context
+        .control_loop(&controller, &WorkQueue::new(NAME, context.seed))
         .reconciles(&controller.ranges)
         .reads(&controller.services)
         .run(|controller, key| async move { controller.reconcile(&key).await })

@@ -19,9 +19,8 @@ use trireme_controlloop::{
 use trireme_primitives::clock::Clock;
 
 use crate::{
+    common::deadline::{next_pass, plus_seconds},
     context::ControllerContext,
-    control_loop::ControlLoop,
-    deadline::{next_pass, plus_seconds},
     job::conditions::terminal_condition,
 };
 
@@ -38,7 +37,8 @@ struct Controller {
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let controller =
         Arc::new(Controller { client: context.client.clone(), jobs: context.informers.get(), clock: context.clock.clone() });
-    ControlLoop::new(&context, &controller, &WorkQueue::new(NAME, context.seed))
+    context
+        .control_loop(&controller, &WorkQueue::new(NAME, context.seed))
         .reconciles(&controller.jobs)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }
@@ -74,7 +74,7 @@ mod tests {
     use trireme_controlloop::testing::{FakeApi, PausedClock, Stall};
 
     use super::*;
-    use crate::{convergence::Scenario, testing::RunningController};
+    use crate::testing::{RunningController, convergence::Scenario};
 
     fn job(name: &str, seconds: Option<i32>, condition: &str) -> Value {
         json!({"kind": "Job", "metadata": {"name": name, "namespace": "n"}, "spec": {"ttlSecondsAfterFinished": seconds},

@@ -26,10 +26,12 @@ use super::{
     holders::Holders,
     node_state::NodeState,
     plan::{Attachment, Facts, Need, Step, next_step},
-    reports::{self, DRIVER_PATIENCE, MAX_PODS_IN_EVENT, Reports},
+    reports::{
+        DRIVER_PATIENCE, MAX_PODS_IN_EVENT, Reports, {self},
+    },
     writes,
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop, owned};
+use crate::{common::owned, context::ControllerContext};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "attachdetach-controller";
@@ -76,7 +78,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         reports: Reports::new(context.recorder.clone()),
     });
     let demand = &controller.demand;
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&demand.pods, Controller::pod_changed)
         .on(&controller.attachments, Controller::attachment_changed)
         .on_later(&controller.nodes, Controller::node_changed)

@@ -17,7 +17,7 @@ use trireme_placement::{
     volumes::{Claim, ClaimExt, Volume, VolumeExt, attachment::Attachable, check_ephemeral_owner},
 };
 
-use crate::{node_lifecycle::node_of, pod_status::is_finished};
+use crate::{common::pod_status::is_finished, node_lifecycle::node_of};
 
 pub struct Wanted {
     pub volume: Attachable,

@@ -11,10 +11,9 @@ use trireme_schema::json::Json;
 use super::start;
 use crate::{
     context::ControllersConfig,
-    convergence::Scenario,
     node_lifecycle::taint_eviction,
     pod_gc,
-    testing::{RunningController, node, with},
+    testing::{RunningController, convergence::Scenario, node, with},
 };
 
 const ATTACHMENTS: &str = "volumeattachments";

@@ -15,7 +15,7 @@ use trireme_controlloop::{
 };
 use trireme_placement::volumes::attachment::{Attachable, attachment_name, driver_and_handle};
 
-use crate::owned;
+use crate::common::owned;
 
 /// On a VolumeAttachment: the unique name of its volume. A new leader can then tell it even if the PersistentVolume is gone.
 const UNIQUE_NAME: &str = "trireme.io/volume";

@@ -25,7 +25,7 @@ use super::{
     proposal::{Workload, tolerated},
     requests::{Requests, replicas_of},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 pub const NAME: &str = "horizontal-pod-autoscaler";
 
@@ -62,7 +62,9 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         selectors: Mutex::default(),
         context,
     });
-    ControlLoop::new(&controller.context, &controller, &controller.queue)
+    controller
+        .context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.scalers, Controller::scaler_changed)
         .reads(&controller.pods)
         .workers(WORKERS)

@@ -7,7 +7,7 @@ use trireme_controlloop::meta::{is_deleting, name};
 use trireme_placement::pod_summary::PodSummary;
 
 use super::metric::{Metric, PodSample, Source, Target};
-use crate::pod_status::{phase, ready_condition};
+use crate::common::pod_status::{phase, ready_condition};
 
 /// Kubernetes' `--horizontal-pod-autoscaler-cpu-initialization-period`.
 const CPU_INITIALIZATION: SignedDuration = SignedDuration::from_mins(5);

@@ -10,7 +10,7 @@ use super::{
     metric::{Measured, Metric, Target, millis},
     pod_usage::{PodGroup, PodUsage},
 };
-use crate::pod_status::{is_ready, phase};
+use crate::common::pod_status::{is_ready, phase};
 
 const DEFAULT_TOLERANCE_MILLIS: i64 = 100;
 

@@ -11,8 +11,7 @@ use trireme_controlloop::testing::{FakeApi, PausedClock};
 use super::controller::{NAME, start};
 use crate::{
     context::ControllerContext,
-    convergence::Scenario,
-    testing::{RunningController, with},
+    testing::{RunningController, convergence::Scenario, with},
 };
 
 const SCALERS: &str = "horizontalpodautoscalers";

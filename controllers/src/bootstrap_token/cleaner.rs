@@ -17,7 +17,7 @@ use trireme_controlloop::{
 use trireme_primitives::clock::Clock;
 
 use super::secrets;
-use crate::{context::ControllerContext, control_loop::ControlLoop, deadline::next_pass};
+use crate::{common::deadline::next_pass, context::ControllerContext};
 
 /// The controller's name in logs.
 pub const NAME: &str = "token-cleaner-controller";
@@ -35,7 +35,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     }
     let secrets = secrets::informer(&context.informers);
     let controller = Arc::new(Controller { client: context.client.clone(), secrets, clock: context.clock.clone() });
-    ControlLoop::new(&context, &controller, &WorkQueue::new(NAME, context.seed))
+    context
+        .control_loop(&controller, &WorkQueue::new(NAME, context.seed))
         .reconciles(&controller.secrets)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }

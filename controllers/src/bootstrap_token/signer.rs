@@ -19,7 +19,7 @@ use trireme_kinds::builtin::auth::bootstrap_token::BootstrapToken;
 use trireme_primitives::clock::Clock;
 
 use super::secrets;
-use crate::{context::ControllerContext, control_loop::ControlLoop, deadline::next_pass};
+use crate::{common::deadline::next_pass, context::ControllerContext};
 
 /// The controller's name in logs.
 pub const NAME: &str = "bootstrap-signer-controller";
@@ -47,7 +47,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         queue: WorkQueue::new(NAME, context.seed),
         clock: context.clock.clone(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.secrets, |controller, _| controller.queue.add(()))
         .on(&controller.config_maps, |controller, _| controller.queue.add(()))
         .run(|controller, ()| async move { controller.reconcile().await })

@@ -24,7 +24,10 @@ use trireme_controlloop::{
 use trireme_primitives::{clock::Clock, names::is_dns1123_subdomain};
 
 use super::plan::{Observed, Run, plan};
-use crate::{context::ControllerContext, control_loop::ControlLoop, deadline::wait_until};
+use crate::{
+    common::{deadline::wait_until, placed::FollowPlacements},
+    context::ControllerContext,
+};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "cronjob-controller";
@@ -58,9 +61,10 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         recorder: context.recorder.clone(),
         clock: context.clock.clone(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .reconciles(&controller.cron_jobs)
-        .except_placed(&controller.cron_jobs)
+        .except_placed(&context.config.placed, &controller.cron_jobs)
         .on(&controller.jobs, Controller::job_changed)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }

@@ -9,7 +9,9 @@ use k8s_openapi::{
 };
 use kube::{Resource, ResourceExt};
 use trireme_controlloop::{
-    EventKind::{self, Normal, Warning},
+    EventKind::{
+        Normal, Warning, {self},
+    },
     claim::controller_reference,
     meta::{is_deleting, name, uid},
 };
@@ -17,7 +19,7 @@ use trireme_kinds::builtin::workloads::schedule;
 
 use super::timetable::Timetable;
 use crate::{
-    deadline::plus_seconds,
+    common::deadline::plus_seconds,
     job::conditions::{COMPLETE, FAILED, terminal_condition},
 };
 

@@ -10,10 +10,7 @@ use trireme_controlloop::testing::{FakeApi, PausedClock};
 use trireme_schema::json::Json;
 
 use super::{NAME, start};
-use crate::{
-    convergence::Scenario,
-    testing::{RunningController, with},
-};
+use crate::testing::{RunningController, convergence::Scenario, with};
 
 const FIRST_MINUTE: i64 = 29_453_760;
 

@@ -31,11 +31,12 @@ use super::{
     pod::{TemplateLabels, new_pod, target_node},
 };
 use crate::{
+    common::{placed::FollowPlacements, pod_status},
     context::ControllerContext,
-    control_loop::ControlLoop,
-    pod_control::{BURST_PODS, PodControl, PodOwner, next_availability},
-    pod_status,
-    revision_history::{History, REVISION_LABEL, RevisionOwner, revision_of},
+    pod_control::{
+        BURST_PODS, PodControl, PodOwner, next_availability,
+        revision_history::{History, REVISION_LABEL, RevisionOwner, revision_of},
+    },
 };
 
 pub const NAME: &str = "daemonset-controller";
@@ -100,9 +101,10 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         recorder: context.recorder.clone(),
         clock: context.clock.clone(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .reads(&controller.control.owners)
-        .except_placed(&controller.control.owners)
+        .except_placed(&context.config.placed, &controller.control.owners)
         .reads(&controller.control.pods)
         .reads(&controller.history.cache)
         .on(&controller.nodes, Controller::node_changed)

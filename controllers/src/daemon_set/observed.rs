@@ -16,8 +16,8 @@ use super::{
     pod::{TemplateLabels, bound_node, target_node},
 };
 use crate::{
+    common::pod_status,
     pod_control::{non_zero, status_count},
-    pod_status,
 };
 
 /// One set and its pods at one moment.

@@ -12,9 +12,11 @@ use super::{
     pod::bound_node,
 };
 use crate::{
-    int_or_percent::{Rounding, scaled},
+    common::{
+        int_or_percent::{Rounding, scaled},
+        pod_status,
+    },
     pod_control::{BURST_PODS, status_count},
-    pod_status,
 };
 
 #[derive(Debug, Default)]

@@ -7,8 +7,8 @@ use k8s_openapi::api::{
 use kube::ResourceExt;
 use trireme_placement::pod_summary::PodSummary;
 
-use crate::{
-    pod_control::pod_from_template,
+use crate::pod_control::{
+    pod_from_template,
     revision_history::{REVISION_LABEL, revision_of},
 };
 

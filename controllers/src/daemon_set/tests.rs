@@ -7,9 +7,12 @@ use trireme_controlloop::testing::{FakeApi, PausedClock};
 
 use super::{NAME, start};
 use crate::{
-    convergence::{Scenario, run_pods},
     pod_control::testing::{IMAGE, change_spec, column, fail_first_pod, has_event, image, run_seconds, workload},
-    testing::{RunningController, node},
+    testing::{
+        RunningController,
+        convergence::{Scenario, run_pods},
+        node,
+    },
 };
 
 const SETS: &str = "daemonsets";

@@ -26,7 +26,10 @@ use super::{
     replica_sets::PlannedReplicaSet,
     strategy::{Strategy, strategy},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop, template_hash::same_template};
+use crate::{
+    common::{placed::FollowPlacements, template_hash::same_template},
+    context::ControllerContext,
+};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "deployment-controller";
@@ -52,9 +55,10 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         recorder: context.recorder.clone(),
         clock: context.clock.clone(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .reconciles(&controller.deployments)
-        .except_placed(&controller.deployments)
+        .except_placed(&context.config.placed, &controller.deployments)
         .on(&controller.replica_sets, Controller::replica_set_changed)
         .on_later(&controller.pods, |controller, change| {
             if let Change::Deleted(pod) = change {

@@ -29,7 +29,7 @@ use super::{
     scaling::{scale, was_scaled},
     strategy::{Strategy, desired, strategy},
 };
-use crate::{
+use crate::common::{
     pod_status::is_finished,
     template_hash::{POD_TEMPLATE_HASH, same_template, template_hash},
 };

@@ -12,7 +12,7 @@ use super::{
     replica_sets::{PlannedReplicaSet, ReplicaSets, by_age, sum},
     strategy::{desired, max_surge, max_unavailable},
 };
-use crate::pod_status::{is_active, is_available};
+use crate::common::pod_status::{is_active, is_available};
 
 /// The largest size that the surge allows for the new ReplicaSet now.
 pub fn new_size(total: i32, new: i32, deployment: &Deployment) -> i32 {

@@ -26,6 +26,7 @@ use trireme_controlloop::{
     Change, ControllerError, EventKind, Informer, Informers, Next, ObjectKey, Recorder, WorkQueue,
     error::Doing,
     meta::{name, namespace, uid},
+    weak_handler,
 };
 use trireme_placement::{
     pod_summary::PodSummary,
@@ -36,16 +37,19 @@ use trireme_primitives::clock::Clock;
 use super::{
     deadline::{NO_EXECUTE, devices_of, eviction_time},
     pools::Pools,
-    rules::{self, Progress},
+    rules::{
+        Progress, {self},
+    },
 };
 use crate::{
+    common::{
+        deadline::next_pass,
+        disruption::{delete_disrupted, disruption},
+        owned,
+        pod_status::is_active,
+    },
     context::ControllerContext,
-    control_loop::{ControlLoop, weak_handler},
-    deadline::next_pass,
-    disruption::{delete_disrupted, disruption},
     node_lifecycle::node_of,
-    owned,
-    pod_status::is_active,
 };
 
 /// The controller's name in logs and events.
@@ -95,7 +99,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         evicted: Mutex::default(),
     });
     controller.queue.add(Key::FindRules);
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.claims, Controller::claim_changed)
         .on(&context.informers.get(), Controller::slice_changed)
         .on_later(&controller.pods, Controller::pod_changed)

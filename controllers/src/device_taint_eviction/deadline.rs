@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::resource::v1::{DeviceRequestAllocationResult, DeviceTaint, ResourceClaim};
 use trireme_placement::resource_claims::tolerates;
 
-use crate::deadline::plus_seconds;
+use crate::common::deadline::plus_seconds;
 
 pub const NO_EXECUTE: &str = "NoExecute";
 

@@ -8,7 +8,7 @@ use trireme_controlloop::testing::{FakeApi, PausedClock};
 use trireme_schema::json::Json;
 
 use super::start;
-use crate::{convergence::Scenario, testing::RunningController};
+use crate::testing::{RunningController, convergence::Scenario};
 
 fn taint(effect: &str) -> Value {
     json!({"key": "broken", "effect": effect, "timeAdded": "2026-01-01T00:00:00Z"})

@@ -21,9 +21,11 @@ use super::{
     covered_pods::CoveredPods,
     owners::Owners,
     stale_targets,
-    status::{self, Plan, is_relative},
+    status::{
+        Plan, is_relative, {self},
+    },
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop, deadline::next_pass};
+use crate::{common::deadline::next_pass, context::ControllerContext};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "disruption-controller";
@@ -61,7 +63,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         recorder: context.recorder.clone(),
         clock: context.clock.clone(),
     });
-    let budgets = ControlLoop::new(&context, &controller, &controller.queue)
+    let budgets = context
+        .control_loop(&controller, &controller.queue)
         .reconciles(&controller.budgets)
         .on_later(&controller.pods, Controller::pod_changed)
         .on(&controller.owners.deployments, Controller::owner_changed)

@@ -14,7 +14,7 @@ use trireme_controlloop::{
 };
 use trireme_placement::pod_summary::PodSummary;
 
-use crate::pod_status::is_ready;
+use crate::common::pod_status::is_ready;
 
 struct Selection {
     selector: LabelSelector,

@@ -13,10 +13,11 @@ use trireme_placement::pod_summary::PodSummary;
 use trireme_primitives::clock::Clock;
 
 use crate::{
+    common::{
+        deadline::{next_pass, plus_seconds},
+        pod_status::is_active,
+    },
     context::ControllerContext,
-    control_loop::ControlLoop,
-    deadline::{next_pass, plus_seconds},
-    pod_status::is_active,
 };
 
 const CONDITION: &str = "DisruptionTarget";
@@ -32,7 +33,8 @@ pub fn start(context: &ControllerContext) -> BoxFuture<'static, ()> {
     let controller =
         Arc::new(Controller { client: context.client.clone(), pods: context.informers.get(), clock: context.clock.clone() });
     let queue = WorkQueue::new("stale-disruption-targets", context.seed);
-    ControlLoop::new(context, &controller, &queue)
+    context
+        .control_loop(&controller, &queue)
         .on(&controller.pods, move |_, change| {
             if stale_at(change.object()).is_some() {
                 queue.add(ObjectKey::of(&**change.object()));

@@ -14,10 +14,12 @@ use trireme_controlloop::meta::{is_deleting, name};
 use trireme_placement::{disruption_budget::DisruptionBudget, pod_summary::PodSummary};
 
 use crate::{
-    deadline::plus_seconds,
-    int_or_percent::{Rounding, scaled},
+    common::{
+        deadline::plus_seconds,
+        int_or_percent::{Rounding, scaled},
+        pod_status::is_ready,
+    },
     pod_control::status_count,
-    pod_status::is_ready,
 };
 
 const CONDITION: &str = "DisruptionAllowed";

@@ -9,10 +9,7 @@ use trireme_controlloop::testing::{FakeApi, PausedClock};
 use trireme_schema::json::Json;
 
 use super::{NAME, start};
-use crate::{
-    convergence::Scenario,
-    testing::{RunningController, with},
-};
+use crate::testing::{RunningController, convergence::Scenario, with};
 
 const BUDGETS: &str = "poddisruptionbudgets";
 

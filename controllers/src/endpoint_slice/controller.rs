@@ -15,14 +15,17 @@ use trireme_controlloop::{
 use trireme_placement::pod_summary::PodSummary;
 
 use super::{
-    plan::{self, Desired, MANAGED_BY, Plan, SERVICE_NAME},
+    plan::{
+        Desired, MANAGED_BY, Plan, SERVICE_NAME, {self},
+    },
     service_endpoints::{MANAGER, NodeLocation, desired, template},
     slice_writer::{CACHE_RECHECK_DELAY, SliceChange, SliceWriter},
-    zone_hints::{self, NoHints, client_cpu_millis, zone},
+    zone_hints::{
+        NoHints, client_cpu_millis, zone, {self},
+    },
 };
 use crate::{
     context::ControllerContext,
-    control_loop::ControlLoop,
     endpoints::{
         backends::{TriggerTimes, families, selector},
         selected_pods::{BATCH_INTERVAL, SelectedPods},
@@ -68,7 +71,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         reported_hints: Mutex::default(),
     });
     register_handlers(&controller);
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .reads(&controller.services)
         .reads(&controller.pods)
         .reads(&controller.nodes)

@@ -18,10 +18,9 @@ use super::{
     zone_hints,
 };
 use crate::{
+    common::{pod_status::is_ready, zones::moving::is_draining},
     endpoints::backends::{Terminating, address, families, hostname, labels, publishes_not_ready, target, target_ports},
-    moving::is_draining,
     node_lifecycle::node_of,
-    pod_status::is_ready,
 };
 
 pub const MANAGER: &str = "endpointslice-controller.k8s.io";

@@ -19,7 +19,6 @@ use trireme_controlloop::{
 use super::mirrored::{MANAGER, MAX_ADDRESSES_PER_SUBSET, MAX_BYTES, desired, is_mirrored, needed_bytes, template};
 use crate::{
     context::ControllerContext,
-    control_loop::ControlLoop,
     endpoint_slice::{
         plan::{MANAGED_BY, Plan, SERVICE_NAME, plan},
         slice_writer::{CACHE_RECHECK_DELAY, SliceWriter},
@@ -53,7 +52,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         recorder: context.recorder.clone(),
     });
     // Endpoints have the name of their Service, so that one key is enough for all three kinds.
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .reconciles(&controller.services)
         .reconciles(&controller.endpoints)
         .on(&controller.slices, Controller::follow_slice)

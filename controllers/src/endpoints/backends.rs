@@ -18,7 +18,7 @@ use trireme_controlloop::{
 use trireme_placement::pod_summary::PodSummary;
 use trireme_primitives::ip_family::IpFamily;
 
-use crate::pod_status::{is_finished, ready_condition};
+use crate::common::pod_status::{is_finished, ready_condition};
 
 /// The annotation with the time of the change that caused the last write.
 pub const TRIGGER_TIME: &str = "endpoints.kubernetes.io/last-change-trigger-time";

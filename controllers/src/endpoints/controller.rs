@@ -25,7 +25,7 @@ use super::{
     selected_pods::SelectedPods,
     subsets::{Capacity, subsets, truncate},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "endpoint-controller";
@@ -60,7 +60,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         queue,
         triggers: Mutex::default(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .reconciles(&controller.services)
         .reads(&controller.pods)
         .on(&controller.endpoints, |controller, change| {

@@ -18,9 +18,11 @@ use trireme_placement::pod_summary::PodSummary;
 
 use super::backends::{matches, selector};
 use crate::{
-    moving::is_draining,
+    common::{
+        pod_status::{is_finished, is_ready},
+        zones::moving::is_draining,
+    },
     node_lifecycle::node_of,
-    pod_status::{is_finished, is_ready},
 };
 
 /// The shortest time between two writes for a Service when its pods change. A rollout changes many pods in a row.

@@ -10,7 +10,7 @@ use trireme_primitives::ip_family::IpFamily;
 use super::backends::{
     TargetPort, Terminating, address, families, hostname, is_headless, publishes_not_ready, target, target_ports,
 };
-use crate::{node_lifecycle::node_of, pod_status::is_ready};
+use crate::{common::pod_status::is_ready, node_lifecycle::node_of};
 
 /// Kubernetes' limit for one Endpoints object.
 pub const MAX_ADDRESSES: usize = 1000;

@@ -25,11 +25,13 @@ use trireme_controlloop::{
 };
 
 use super::{
-    names::{self, HOSTNAME, Holders, Wanted},
+    names::{
+        HOSTNAME, Holders, Wanted, {self},
+    },
     update::{UpdateError, Updater},
     zone::{NAMESPACE, SECRET_TYPE, Zone},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop, gateway_kinds::GatewayKinds};
+use crate::{common::gateway_kinds::GatewayKinds, context::ControllerContext};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "external-dns";
@@ -76,7 +78,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         context: context.clone(),
     });
     let has_name = |service: &Service| annotation(&service.metadata, HOSTNAME).is_some();
-    ControlLoop::new(&context, &controller, &queue)
+    context
+        .control_loop(&controller, &queue)
         .reconciles(&controller.zones)
         // A new zone takes names from the one above it.
         .on_later(&controller.zones, move |_, _| on_zone())

@@ -16,7 +16,7 @@ use trireme_gateway_rules::{
     names::{CLASS, CONTROLLER},
 };
 
-use crate::owned;
+use crate::common::owned;
 
 /// The first leader of a cluster creates the class within seconds.
 const NEW_CLUSTER_AGE: SignedDuration = SignedDuration::from_mins(2);

@@ -32,7 +32,9 @@ use trireme_gateway_rules::{
     inputs::{ConfigMapSummary, Inputs, SecretSummary},
     names::{CLASS, CONTROLLER},
     plan::{Plan, Status, Warning},
-    shards::{self, Omitted, SHARD_LIMIT_BYTES},
+    shards::{
+        Omitted, SHARD_LIMIT_BYTES, {self},
+    },
 };
 use trireme_placement::traffic::GATEWAY_PART;
 
@@ -42,7 +44,10 @@ use super::{
     table,
     watches::{Named, Passes},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop, gateway_kinds::GatewayKinds, owned};
+use crate::{
+    common::{gateway_kinds::GatewayKinds, owned},
+    context::ControllerContext,
+};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = GATEWAY_PART;
@@ -107,7 +112,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         slice.metadata.labels.as_ref()?.contains_key(FRONT_LABEL).then(|| slice.metadata.resource_version.clone())
     });
     passes.request();
-    ControlLoop::new(&context, &controller, &passes.0)
+    context
+        .control_loop(&controller, &passes.0)
         .on_later(&controller.ingress_classes, |controller, _| controller.passes.request())
         .on_later(&controller.ingresses, |controller, _| controller.passes.request())
         .on_later(&controller.stored, |controller, _| controller.passes.request())

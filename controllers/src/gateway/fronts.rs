@@ -29,7 +29,7 @@ use trireme_placement::{
 };
 use trireme_primitives::ip_family::IpFamily;
 
-use crate::{endpoints::backends::families, owned};
+use crate::{common::owned, endpoints::backends::families};
 
 const MANAGER: &str = "gateway.trireme.io";
 /// Marks the Services and EndpointSlices of fronts.

@@ -9,11 +9,13 @@ use serde_json::json;
 use trireme_controlloop::{ControllerError, Next, meta::name};
 use trireme_gateway_rules::{
     claims::Claims,
-    shards::{self, Omitted},
+    shards::{
+        Omitted, {self},
+    },
     table::Item,
 };
 
-use crate::owned;
+use crate::common::owned;
 
 /// The claims in the Secrets that can be read. The others are written again.
 pub fn stored_claims(secrets: &[Arc<Secret>]) -> Claims {

@@ -30,9 +30,8 @@ use super::{
     pods::{PodChange, TRACKING_FINALIZER, is_managed_elsewhere, write_finalizer},
 };
 use crate::{
+    common::{deadline::wait_until, placed::FollowPlacements},
     context::ControllerContext,
-    control_loop::ControlLoop,
-    deadline::wait_until,
     pod_control::{PodControl, PodOwner},
 };
 
@@ -73,10 +72,11 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         recorder: context.recorder.clone(),
         clock: context.clock.clone(),
     });
-    let jobs = ControlLoop::new(&context, &controller, &controller.queue)
+    let jobs = context
+        .control_loop(&controller, &controller.queue)
         .reads(&controller.control.owners)
         // A Job that has begun here ends here.
-        .except_placed_unless(&controller.control.owners, |controller, job| {
+        .except_placed_unless(&context.config.placed, &controller.control.owners, |controller, job| {
             !controller.control.pods.controlled_by(uid(&job.metadata)).is_empty()
         })
         .reads(&controller.control.pods)

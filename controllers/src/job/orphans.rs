@@ -17,7 +17,7 @@ use super::{
     conditions::terminal_condition,
     pods::{PodChange, is_managed_elsewhere, is_tracked, write_finalizer},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop, pod_control::PodControl};
+use crate::{context::ControllerContext, pod_control::PodControl};
 
 struct Orphans {
     client: Client,
@@ -29,7 +29,8 @@ struct Orphans {
 pub fn start(context: &ControllerContext, control: Arc<PodControl<Job>>) -> BoxFuture<'static, ()> {
     let orphans =
         Arc::new(Orphans { client: context.client.clone(), control, queue: WorkQueue::new("job-orphans", context.seed) });
-    ControlLoop::new(context, &orphans, &orphans.queue)
+    context
+        .control_loop(&orphans, &orphans.queue)
         .on(&orphans.control.owners, Orphans::job_changed)
         .on(&orphans.control.pods, |orphans, change| orphans.queue_if_orphaned(change.object()))
         .run(|orphans, key| async move { orphans.reconcile(&key).await })

@@ -12,7 +12,9 @@ use trireme_placement::pod_summary::PodSummary;
 
 use super::{
     backoff::Backoff,
-    conditions::{self, COMPLETE, FAILED, SUSPENDED, find_true},
+    conditions::{
+        COMPLETE, FAILED, SUSPENDED, find_true, {self},
+    },
     failure_policy::{FailureAction, action_for},
     pods::{NewPod, PodChange, is_tracked},
     progress::{PodEnd, Progress},
@@ -20,8 +22,8 @@ use super::{
     verdict::{Verdict, deadline},
 };
 use crate::{
+    common::pod_status::{is_active, is_ready},
     pod_control::{BURST_PODS, non_zero, status_count},
-    pod_status::{is_active, is_ready},
 };
 
 #[derive(Debug, Default)]

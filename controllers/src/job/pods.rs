@@ -21,9 +21,8 @@ use trireme_controlloop::{
 use trireme_placement::pod_summary::{ContainerStatusSummary, PodSummary};
 
 use crate::{
-    deadline::plus_seconds,
+    common::{deadline::plus_seconds, pod_status::ready_condition},
     pod_control::{PodOwner, pod_from_template},
-    pod_status::ready_condition,
 };
 
 /// Keeps a pod until its Job has recorded how it ended.

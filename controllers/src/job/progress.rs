@@ -14,7 +14,7 @@ use super::{
     index_set::IndexSet,
     pods::{IndexFailures, index_of, is_tracked},
 };
-use crate::pod_status::{is_active, is_finished, phase};
+use crate::common::pod_status::{is_active, is_finished, phase};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PodEnd {

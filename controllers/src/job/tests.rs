@@ -16,9 +16,10 @@ use trireme_kinds::{
 use trireme_schema::json::Json;
 
 use super::{NAME, pods::TRACKING_FINALIZER, start};
-use crate::{
+use crate::testing::{
+    RunningController,
     convergence::{Action, Scenario, run_pods},
-    testing::{RunningController, with},
+    with,
 };
 
 const SECOND: Duration = Duration::from_secs(1);

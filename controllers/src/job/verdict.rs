@@ -10,7 +10,7 @@ use super::{
     pods::container_statuses,
     progress::{PodEnd, Progress},
 };
-use crate::deadline::plus_seconds;
+use crate::common::deadline::plus_seconds;
 
 const POD_FAILURE_POLICY: &str = "PodFailurePolicy";
 /// Reason and message of the other failures. The first one that applies is reported.

@@ -9,7 +9,7 @@ use trireme_controlloop::ObjectKey;
 use trireme_primitives::ip_family::IpFamily;
 
 use super::requested::{AddressRequest, FamilyPolicy};
-use crate::address_pool::AddressPool;
+use crate::common::address_pool::AddressPool;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AllocationError {

@@ -24,7 +24,7 @@ use super::{
     allocations::Allocations,
     requested::{AddressRequest, current_addresses, ingress, wants_load_balancer},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::{common::placed::FollowPlacements, context::ControllerContext};
 
 /// The controller's name in logs and events, as that of the cloud providers' controllers.
 pub const NAME: &str = "service-controller";
@@ -61,9 +61,10 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         allocations: Mutex::new(Allocations::new(pool)),
         waiting: Mutex::default(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .reconciles(&controller.services)
-        .follows_placements(&controller.services)
+        .follows_placements(&context.config.placed, &controller.services)
         .reads(&controller.nodes)
         .before_work(Controller::restore_allocations)
         .run(|controller, key| async move { controller.reconcile(&key).await })
@@ -228,7 +229,7 @@ mod tests {
 
     use super::{FINALIZER, MANAGED};
     use crate::{
-        address_pool::AddressPool,
+        common::address_pool::AddressPool,
         testing::{RunningController, node, with},
     };
 

@@ -16,7 +16,7 @@ use trireme_placement::{
 };
 
 use super::plan;
-use crate::{context::ControllerContext, control_loop::ControlLoop, volume_step::VolumeStep};
+use crate::{common::volume_step::VolumeStep, context::ControllerContext};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "local-volume-provisioner";
@@ -56,7 +56,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     if context.config.default_storage_class {
         controller.queue.add(Key::DefaultClass);
     }
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.claims, |controller, change| controller.queue.add(Key::Claim(ObjectKey::of(&**change.object()))))
         .on(&controller.volumes, Controller::volume_changed)
         .reads(&controller.classes)

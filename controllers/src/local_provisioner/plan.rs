@@ -19,7 +19,7 @@ use trireme_placement::{
     volumes::{Claim, ClaimExt, ClassExt, PROVISIONED_BY, SELECTED_NODE, Volume, VolumeExt, VolumeWrite, storage_bytes},
 };
 
-use crate::volume_step::VolumeStep;
+use crate::common::volume_step::VolumeStep;
 
 /// Keeps a volume until its node has removed the folder. A node never removes the folder of a volume that does not exist.
 const FINALIZER: &str = "local.trireme.io/folder";

@@ -20,7 +20,7 @@ use super::{
     content::delete_all,
     deletion_report::{DeletionReport, conditions},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "namespace-controller";
@@ -68,7 +68,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
             added.add(ObjectKey::of(&**change.object()));
         }
     });
-    ControlLoop::new(&context, &controller, &queue)
+    context
+        .control_loop(&controller, &queue)
         .reads(&controller.namespaces)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }

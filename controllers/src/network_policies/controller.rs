@@ -20,7 +20,7 @@ use trireme_placement::{
 };
 
 use super::groups::{GROUPS_LIMIT_BYTES, Groups, groups};
-use crate::{context::ControllerContext, control_loop::ControlLoop, owned};
+use crate::{common::owned, context::ControllerContext};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = POLICIES_PART;
@@ -55,7 +55,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
             policies: Mutex::default(),
             pods_by_node: Mutex::default(),
         });
-        let control_loop = ControlLoop::new(&context, &controller, &controller.queue)
+        let control_loop = context
+            .control_loop(&controller, &controller.queue)
             .on(&policies, Controller::policy_changed)
             .on(&controller.pods, Controller::pod_changed)
             .on(&controller.slices, |controller, change| controller.queue.add(name(&change.object().metadata).to_owned()))

@@ -19,7 +19,7 @@ use trireme_controlloop::{
 use trireme_primitives::ip_cidr::IpCidr;
 
 use super::allocator::Allocator;
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs and events, as kube-controller-manager's `--controllers` calls it.
 pub const NAME: &str = "node-ipam-controller";
@@ -53,7 +53,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         waiting: Mutex::default(),
         recorder: context.recorder.clone(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.nodes, Controller::node_changed)
         .workers(WORKERS)
         .run(|controller, key| async move { controller.reconcile(&key).await })

@@ -17,7 +17,7 @@ use super::{
     pod_index::PodIndex,
     zones::{Rates, Zones},
 };
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "node-controller";
@@ -41,7 +41,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         state: Mutex::new(State::new(Zones::new(rates))),
         must_check: AtomicBool::new(false),
     });
-    let taint = ControlLoop::new(&context, &monitor, &monitor.queue)
+    let taint = context
+        .control_loop(&monitor, &monitor.queue)
         .on_later(&monitor.nodes, record_node_event)
         .on_later(&monitor.nodes, check_soon)
         .reconciles(&monitor.nodes)

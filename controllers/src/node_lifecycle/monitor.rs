@@ -39,7 +39,7 @@ use super::{
     taints::{Eviction, desired, is_evicting},
     zones::{ClusterHealth, NodeCounts, ZoneKey, Zones, zone_of},
 };
-use crate::{disruption::not_ready, held_pods::LeavingPods, pause, pod_status};
+use crate::common::{disruption::not_ready, pause, pod_status, zones::held_pods::LeavingPods};
 
 /// How often to check which nodes their zone's rate allows to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);

@@ -23,10 +23,11 @@ use super::{
     tolerations::{TolerationTime, toleration_time},
 };
 use crate::{
+    common::{
+        disruption::{delete_disrupted, disruption},
+        zones::held_pods::HeldPods,
+    },
     context::ControllerContext,
-    control_loop::ControlLoop,
-    disruption::{delete_disrupted, disruption},
-    held_pods::HeldPods,
 };
 
 /// The controller's name in logs and events.
@@ -63,7 +64,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         recorder: context.recorder.clone(),
         clock: context.clock.clone(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.pods, Controller::pod_changed)
         .on(&controller.nodes, Controller::node_changed)
         .run(|controller, key| async move { controller.reconcile(&key).await })

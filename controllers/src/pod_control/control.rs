@@ -10,11 +10,12 @@ use trireme_controlloop::{
     expectations,
     informer::Watched,
     meta::{controller_of, is_deleting, namespace, uid},
+    weak_handler,
 };
 use trireme_placement::pod_summary::PodSummary;
 
 use super::owner::PodOwner;
-use crate::{context::ControllerContext, control_loop::weak_handler};
+use crate::context::ControllerContext;
 
 /// The pods of all owners of kind `O`.
 pub struct PodControl<O> {

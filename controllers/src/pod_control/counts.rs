@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use jiff::Timestamp;
 use trireme_placement::pod_summary::PodSummary;
 
-use crate::pod_status;
+use crate::common::pod_status;
 
 pub fn status_count(count: usize) -> i32 {
     i32::try_from(count).unwrap_or(i32::MAX)

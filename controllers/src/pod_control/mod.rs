@@ -4,6 +4,7 @@
 mod control;
 mod counts;
 mod owner;
+pub mod revision_history;
 mod template;
 mod writes;
 

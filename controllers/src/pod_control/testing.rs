@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use trireme_controlloop::testing::FakeApi;
 use trireme_placement::pod_summary::PodSummary;
 
-use crate::{convergence::run_pods, testing::with};
+use crate::testing::{convergence::run_pods, with};
 
 pub const NOW: Timestamp = Timestamp::constant(3600, 0);
 pub const IMAGE: &str = "/spec/containers/0/image";

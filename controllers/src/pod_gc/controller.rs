@@ -23,7 +23,11 @@ use trireme_placement::pod_summary::PodSummary;
 use trireme_primitives::clock::Clock;
 
 use super::selection;
-use crate::{context::ControllerContext, disruption::disruption, node_lifecycle::node_of, pod_status::is_finished};
+use crate::{
+    common::{disruption::disruption, pod_status::is_finished},
+    context::ControllerContext,
+    node_lifecycle::node_of,
+};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "pod-garbage-collector";

@@ -7,8 +7,8 @@ use trireme_controlloop::meta::{is_deleting, name};
 use trireme_placement::{nodes::is_ready, pod_summary::PodSummary};
 
 use crate::{
+    common::pod_status::is_finished,
     node_lifecycle::{is_out_of_service, node_of},
-    pod_status::is_finished,
 };
 
 const PODS_PER_YIELD: usize = 1000;

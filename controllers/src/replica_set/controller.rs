@@ -24,11 +24,10 @@ use super::{
     status::{ReplicaFailure, conditions, count},
 };
 use crate::{
+    common::{placed::FollowPlacements, pod_status},
     context::ControllerContext,
-    control_loop::ControlLoop,
     node_lifecycle::zone_of,
     pod_control::{PodControl, next_availability, pod_from_template},
-    pod_status,
 };
 
 /// Pods start in several steps, and many at a time. Good news within this time after a write of the status shares the next write.
@@ -51,9 +50,10 @@ pub fn start<O: ReplicaOwner>(context: ControllerContext) -> BoxFuture<'static, 
         clock: context.clock.clone(),
         status_writes: Mutex::default(),
     });
-    ControlLoop::new(&context, &controller, &queue)
+    context
+        .control_loop(&controller, &queue)
         .reads(&controller.control.owners)
-        .except_placed(&controller.control.owners)
+        .except_placed(&context.config.placed, &controller.control.owners)
         .reads(&controller.control.pods)
         .reads(&controller.nodes)
         .run(|controller, key| async move { controller.reconcile(&key).await })

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use trireme_placement::pod_summary::PodSummary;
 
 use super::ranking::{Spread, rank_for_deletion};
-use crate::{moving::MoveStep, pod_control::BURST_PODS};
+use crate::{common::zones::moving::MoveStep, pod_control::BURST_PODS};
 
 /// What one reconcile does.
 #[derive(Debug)]

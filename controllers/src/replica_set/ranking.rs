@@ -7,8 +7,8 @@ use jiff::Timestamp;
 use trireme_placement::pod_summary::PodSummary;
 
 use crate::{
+    common::pod_status,
     node_lifecycle::{ZoneKey, node_of},
-    pod_status,
 };
 
 /// Pods with a lower cost are deleted first. A 32-bit integer; 0 if it is absent or malformed.

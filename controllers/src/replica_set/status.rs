@@ -8,7 +8,10 @@ use trireme_controlloop::claim::selector_matches;
 use trireme_placement::pod_summary::PodSummary;
 
 use super::owner::{Condition, Counts, ReplicaOwner};
-use crate::{moving::MoveStep, pod_control::status_count, pod_status};
+use crate::{
+    common::{pod_status, zones::moving::MoveStep},
+    pod_control::status_count,
+};
 
 /// The only condition type that a replica owner has.
 const REPLICA_FAILURE: &str = "ReplicaFailure";

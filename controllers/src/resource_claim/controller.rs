@@ -27,7 +27,11 @@ use trireme_placement::{
 };
 
 use super::{generated::claim_from, plan};
-use crate::{context::ControllerContext, control_loop::ControlLoop, node_lifecycle::node_of, owned, pod_status::is_active};
+use crate::{
+    common::{owned, pod_status::is_active},
+    context::ControllerContext,
+    node_lifecycle::node_of,
+};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "resourceclaim-controller";
@@ -86,7 +90,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         by_claim: PodsByObject::default(),
         by_template: PodsByObject::default(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.pods, Controller::pod_changed)
         .on(&controller.claims, Controller::claim_changed)
         .on_later(&controller.templates, Controller::template_changed)

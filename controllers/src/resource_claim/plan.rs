@@ -10,7 +10,7 @@ use trireme_placement::{
     resource_claims::{DELETE_PROTECTION, consumers, is_reserved_for},
 };
 
-use crate::{node_lifecycle::node_of, pod_status::is_finished};
+use crate::{common::pod_status::is_finished, node_lifecycle::node_of};
 
 /// Whether the pod will never use a device again. A terminating pod on a node still does.
 pub fn is_done(pod: &PodSummary) -> bool {

@@ -9,10 +9,7 @@ use trireme_placement::resource_claims::{DELETE_PROTECTION, POD_CLAIM_NAME};
 use trireme_schema::json::Json;
 
 use super::start;
-use crate::{
-    convergence::Scenario,
-    testing::{RunningController, with},
-};
+use crate::testing::{RunningController, convergence::Scenario, with};
 
 const CLAIMS: &str = "resourceclaims";
 

@@ -20,7 +20,7 @@ use trireme_primitives::clock::Clock;
 use trireme_transport::certificates::signers::Signer;
 
 use super::state::{is_open, since};
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs.
 pub const NAME: &str = "certificatesigningrequest-approving-controller";
@@ -35,7 +35,8 @@ struct Controller {
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let controller =
         Arc::new(Controller { client: context.client.clone(), requests: context.informers.get(), clock: context.clock.clone() });
-    ControlLoop::new(&context, &controller, &WorkQueue::new(NAME, context.seed))
+    context
+        .control_loop(&controller, &WorkQueue::new(NAME, context.seed))
         .reconciles(&controller.requests)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }

@@ -20,9 +20,8 @@ use trireme_transport::certificates::{Certificate, signers::Signer};
 
 use super::state::{certificate, created, is_open, since};
 use crate::{
+    common::deadline::{next_pass, plus_seconds},
     context::ControllerContext,
-    control_loop::ControlLoop,
-    deadline::{next_pass, plus_seconds},
 };
 
 /// The controller's name in logs and events.
@@ -51,7 +50,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         recorder: context.recorder.clone(),
         clock: context.clock.clone(),
     });
-    ControlLoop::new(&context, &controller, &WorkQueue::new(NAME, context.seed))
+    context
+        .control_loop(&controller, &WorkQueue::new(NAME, context.seed))
         .reconciles(&controller.requests)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }

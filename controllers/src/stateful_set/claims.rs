@@ -16,8 +16,8 @@ use super::{
     retention::{Member, Ownership},
 };
 use crate::{
+    common::pod_status,
     pod_control::{PodControl, PodWrite},
-    pod_status,
 };
 
 pub struct Claims {

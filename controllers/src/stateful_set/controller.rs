@@ -31,10 +31,13 @@ use super::{
     status::status,
 };
 use crate::{
+    common::placed::FollowPlacements,
     context::ControllerContext,
-    control_loop::ControlLoop,
-    pod_control::{PodControl, PodOwner, PodWrite, next_availability, slow_start},
-    revision_history::{History, RevisionOwner, Revisions, revision_of, template_of},
+    pod_control::{
+        PodControl, PodOwner, PodWrite, next_availability,
+        revision_history::{History, RevisionOwner, Revisions, revision_of, template_of},
+        slow_start,
+    },
 };
 
 pub const NAME: &str = "statefulset-controller";
@@ -84,9 +87,10 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         queue,
         clock: context.clock.clone(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .reads(&controller.control.owners)
-        .except_placed(&controller.control.owners)
+        .except_placed(&context.config.placed, &controller.control.owners)
         .reads(&controller.control.pods)
         .reads(&controller.history.cache)
         .on(&controller.claims.cache, |controller, change| {

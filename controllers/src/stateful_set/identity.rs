@@ -13,7 +13,7 @@ use kube::ResourceExt;
 use trireme_controlloop::meta::name;
 use trireme_placement::pod_summary::PodSummary;
 
-use crate::{pod_control::pod_from_template, revision_history::REVISION_LABEL};
+use crate::pod_control::{pod_from_template, revision_history::REVISION_LABEL};
 
 pub const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 const POD_INDEX_LABEL: &str = "apps.kubernetes.io/pod-index";

@@ -9,10 +9,11 @@ use trireme_controlloop::meta::is_deleting;
 
 use super::identity::{Members, Ordinal, wanted_ordinals};
 use crate::{
-    int_or_percent::{Rounding, scaled},
-    pod_control::{BURST_PODS, status_count},
-    pod_status,
-    revision_history::revision_of,
+    common::{
+        int_or_percent::{Rounding, scaled},
+        pod_status,
+    },
+    pod_control::{BURST_PODS, revision_history::revision_of, status_count},
 };
 
 /// One set and its pods at one moment.

@@ -4,8 +4,8 @@ use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetStatus};
 
 use super::plan::Observed;
 use crate::{
+    common::pod_status,
     pod_control::{non_zero, status_count},
-    pod_status,
 };
 
 /// Unlike in a ReplicaSet, terminating pods count as replicas: they still hold their identity.

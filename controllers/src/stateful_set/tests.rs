@@ -7,9 +7,12 @@ use trireme_controlloop::testing::{FakeApi, PausedClock, Stall};
 
 use super::{NAME, start};
 use crate::{
-    convergence::{Scenario, run_pods},
     pod_control::testing::{IMAGE, change_spec, column, fail_first_pod, has_event, image, run_seconds, workload},
-    testing::{RunningController, with},
+    testing::{
+        RunningController,
+        convergence::{Scenario, run_pods},
+        with,
+    },
 };
 
 const SETS: &str = "statefulsets";

@@ -14,7 +14,7 @@ use trireme_controlloop::{ControllerError, Informer, Next, ObjectKey, WorkQueue,
 use trireme_kinds::builtin::storage::protection::OF_ATTRIBUTES_CLASSES;
 
 use super::finalizer::{is_held, release};
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs.
 pub const NAME: &str = "volumeattributesclass-protection-controller";
@@ -36,7 +36,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         volumes: context.informers.get(),
         queue: WorkQueue::new(NAME, context.seed),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .reconciles(&controller.classes)
         .on_later(&controller.claims, |controller, _| controller.queue_held_classes())
         .on_later(&controller.volumes, |controller, _| controller.queue_held_classes())

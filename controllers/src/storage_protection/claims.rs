@@ -16,7 +16,7 @@ use trireme_kinds::builtin::storage::protection::OF_CLAIMS;
 use trireme_placement::{pod_claims::PodClaim, pod_summary::PodSummary};
 
 use super::finalizer::{is_held, release};
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs.
 pub const NAME: &str = "persistentvolumeclaim-protection-controller";
@@ -37,7 +37,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         pods: context.informers.get(),
         queue: WorkQueue::new(NAME, context.seed),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.claims, |controller, change| controller.queue_if_held(change.object()))
         .on_later(&controller.pods, Controller::pod_changed)
         .run(|controller, namespace| async move { controller.reconcile(&namespace).await })
@@ -113,7 +114,7 @@ mod tests {
     use trireme_controlloop::testing::FakeApi;
 
     use super::*;
-    use crate::convergence::Scenario;
+    use crate::testing::convergence::Scenario;
 
     fn claim(name: &str) -> Value {
         let metadata = json!({"name": name, "namespace": "n", "finalizers": [OF_CLAIMS]});

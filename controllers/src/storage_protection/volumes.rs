@@ -11,7 +11,7 @@ use trireme_controlloop::{ControllerError, Informer, Next, ObjectKey, WorkQueue}
 use trireme_kinds::builtin::storage::protection::OF_VOLUMES;
 
 use super::finalizer::{is_held, release};
-use crate::{context::ControllerContext, control_loop::ControlLoop};
+use crate::context::ControllerContext;
 
 /// The controller's name in logs.
 pub const NAME: &str = "persistentvolume-protection-controller";
@@ -24,7 +24,8 @@ struct Controller {
 /// Starts the controller.
 pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let controller = Arc::new(Controller { api: Api::all(context.client.clone()), volumes: context.informers.get() });
-    ControlLoop::new(&context, &controller, &WorkQueue::new(NAME, context.seed))
+    context
+        .control_loop(&controller, &WorkQueue::new(NAME, context.seed))
         .reconciles(&controller.volumes)
         .run(|controller, key| async move { controller.reconcile(&key).await })
 }

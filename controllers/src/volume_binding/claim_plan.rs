@@ -17,7 +17,7 @@ use trireme_placement::{
 };
 
 use super::migration::{BETA_STORAGE_PROVISIONER, hand_over_claim, hand_over_expansion};
-use crate::volume_step::VolumeStep;
+use crate::common::volume_step::VolumeStep;
 
 /// The provisioner of a class whose volumes are created by hand.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";

@@ -17,7 +17,10 @@ use trireme_placement::{
 };
 
 use super::{claim_plan::ClaimPlanner, volume_plan};
-use crate::{context::ControllerContext, control_loop::ControlLoop, pod_status::is_finished, volume_step::VolumeStep};
+use crate::{
+    common::{pod_status::is_finished, volume_step::VolumeStep},
+    context::ControllerContext,
+};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = "persistentvolume-controller";
@@ -64,7 +67,8 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         classes: context.informers.get(),
         indexes: Mutex::default(),
     });
-    ControlLoop::new(&context, &controller, &controller.queue)
+    context
+        .control_loop(&controller, &controller.queue)
         .on(&controller.claims, Controller::claim_changed)
         .on(&controller.volumes, Controller::volume_changed)
         .on(&controller.classes, |controller, _| controller.retry_unbound_claims())

@@ -9,7 +9,7 @@ use trireme_placement::volumes::{
     migration::{driver_of_migrated, driver_of_plugin},
 };
 
-use crate::volume_step::VolumeStep;
+use crate::common::volume_step::VolumeStep;
 
 pub const BETA_STORAGE_PROVISIONER: &str = "volume.beta.kubernetes.io/storage-provisioner";
 /// The driver that has replaced the in-tree provisioner of a claim or volume.

@@ -9,7 +9,7 @@ use trireme_placement::{
 };
 
 use super::migration::hand_over_volume;
-use crate::volume_step::VolumeStep;
+use crate::common::volume_step::VolumeStep;
 
 pub fn is_released(volume: &Volume) -> bool {
     matches!(volume.phase(), "Released" | "Failed")

@@ -30,7 +30,7 @@ use trireme_placement::{pod_summary::PodSummary, zones::zone_label};
 use trireme_primitives::zones::{BUDGET_LEASE, BUDGET_LEASE_SECONDS, BUDGET_NAMESPACE};
 
 use super::controller::Controller;
-use crate::{node_lifecycle::node_of, pod_status};
+use crate::{common::pod_status, node_lifecycle::node_of};
 
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
 const RENEW_AFTER: SignedDuration = SignedDuration::from_secs(3);

@@ -16,7 +16,7 @@ use trireme_placement::{
 };
 
 use super::workloads::Workloads;
-use crate::{context::ControllerContext, node_lifecycle::node_of, pod_status};
+use crate::{common::pod_status, context::ControllerContext, node_lifecycle::node_of};
 
 pub const DEFINITIONS: &str = include_str!("definitions.yaml");
 

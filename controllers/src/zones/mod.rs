@@ -47,7 +47,7 @@ use self::{
     suspicion::Suspicion,
     workloads::Workloads,
 };
-use crate::{context::ControllerContext, moving::MoveStep};
+use crate::{common::zones::moving::MoveStep, context::ControllerContext};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = FAILOVER_PART;

@@ -21,16 +21,17 @@ use trireme_placement::{
 use super::{
     budget::Budget,
     controller::Controller,
-    one_move::{self, Outcome},
+    one_move::{
+        Outcome, {self},
+    },
     policy::OnReturn,
     spread::PodsByZone,
     state::has_settled,
     workloads::Workload,
 };
 use crate::{
-    moving::MoveStep,
+    common::{pause, pod_status, zones::moving::MoveStep},
     node_lifecycle::zone_of,
-    pause, pod_status,
     replica_set::{Spread, rank_for_deletion},
 };
 

@@ -19,8 +19,10 @@ use trireme_placement::pod_summary::PodSummary;
 
 use super::{controller::Controller, spread::PodsByZone};
 use crate::{
-    moving::{MOVING, MoveStep},
-    pod_status,
+    common::{
+        pod_status,
+        zones::moving::{MOVING, MoveStep},
+    },
     replica_set::DELETION_COST,
 };
 

@@ -27,10 +27,12 @@ use super::{
     state::{age, are_most_down},
 };
 use crate::{
-    disruption::{delete_disrupted, disruption_target, not_ready},
-    held_pods::Held,
+    common::{
+        disruption::{delete_disrupted, disruption_target, not_ready},
+        pause, pod_status,
+        zones::held_pods::Held,
+    },
     node_lifecycle::{UNREACHABLE, node_of},
-    pause, pod_status,
 };
 
 /// How long a zone must be lost. Its traffic has gone elsewhere by then, and a network that recovers at once costs no pod.

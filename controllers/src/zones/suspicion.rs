@@ -13,6 +13,7 @@ use tokio::{
 use trireme_controlloop::{
     Change, Informer, ObjectKey,
     meta::{name, namespace},
+    weak_handler,
 };
 use trireme_placement::{
     nodes::is_ready,
@@ -20,7 +21,7 @@ use trireme_placement::{
 };
 
 use super::evidence::{Evidence, NodeFacts};
-use crate::{context::ControllerContext, control_loop::weak_handler, node_lifecycle::mark_unknown, pause};
+use crate::{common::pause, context::ControllerContext, node_lifecycle::mark_unknown};
 
 const JUDGE_INTERVAL: Duration = Duration::from_millis(100);
 const CONCURRENT_REQUESTS: usize = 16;

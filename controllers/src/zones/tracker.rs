@@ -27,12 +27,14 @@ use trireme_primitives::names::is_dns1123_subdomain;
 
 use super::{
     controller::{Controller, DEFINITIONS, Zones},
-    state::{self, Observed},
+    state::{
+        Observed, {self},
+    },
     suspicion::Suspicion,
 };
 use crate::{
+    common::{pause, pod_status},
     node_lifecycle::{is_unknown, node_of},
-    pause, pod_status,
 };
 
 /// Changes of nodes within this time share one update.

@@ -1,6 +1,7 @@
 //! The building blocks of control loops: informers, work queues, expectations, events, and a Kubernetes client that fails over
 //! between masters. The crate never knows the rules of a kind. Start reading at `informer.rs` and `queue.rs`: a loop gets changes
 //! from an [`Informer`], puts the keys of changed objects into a [`WorkQueue`], and reconciles one key after the other.
+//! [`ControlLoop`] connects these parts.
 
 #![forbid(unsafe_code)]
 
@@ -8,6 +9,7 @@ pub mod claim;
 pub mod client;
 mod collection;
 pub mod conditions;
+mod control_loop;
 mod custom_kind;
 pub mod definitions;
 pub mod discovery;
@@ -26,6 +28,7 @@ pub mod retry;
 pub mod testing;
 pub mod writes;
 
+pub use control_loop::{ControlLoop, weak_handler};
 pub use error::ControllerError;
 pub use expectations::Expectations;
 pub use informer::{Change, Informer};

@@ -1,5 +1,7 @@
 //! Runs one controller against the fake API server, for the tests of the controllers.
 
+pub mod convergence;
+
 use std::sync::Arc;
 
 use futures::{

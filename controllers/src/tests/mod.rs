@@ -1,5 +1,7 @@
 //! All controllers together against the fake API server: what a user sees.
 
+mod volumes;
+
 use std::sync::Arc;
 
 use http::Method;
@@ -13,9 +15,8 @@ use trireme_controlloop::{
 use trireme_primitives::clock::SystemClock;
 
 use crate::{
-    ControllersConfig,
-    convergence::{Scenario, run_pods},
-    run,
+    ControllersConfig, run,
+    testing::convergence::{Scenario, run_pods},
 };
 
 /// All controllers on one fake API server. Time is paused, so waiting takes no time.
@@ -318,7 +319,7 @@ async fn a_taken_name_is_a_collision_and_another_is_found() {
     let cluster = start();
     let api = &cluster.api;
     let spec: k8s_openapi::api::core::v1::PodTemplateSpec = serde_json::from_value(template("i:1")).unwrap();
-    let taken = format!("web-{}", crate::template_hash::template_hash(&spec, None).unwrap());
+    let taken = format!("web-{}", crate::common::template_hash::template_hash(&spec, None).unwrap());
     let mut other = replica_set(&taken, 0);
     other["spec"]["selector"] = json!({"matchLabels": {"app": "other"}});
     api.add(other);

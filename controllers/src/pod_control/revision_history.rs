@@ -19,14 +19,14 @@ use trireme_controlloop::{
     claim::controller_reference,
     error::{Doing, is_already_exists, is_conflict, is_not_found, message},
     meta::name,
+    weak_handler,
 };
 use trireme_placement::pod_summary::PodSummary;
 
 use crate::{
+    common::template_hash::{same_template, template_hash},
     context::ControllerContext,
-    control_loop::weak_handler,
     pod_control::{PodControl, PodOwner},
-    template_hash::{same_template, template_hash},
 };
 
 /// The label of a pod that identifies its revision.

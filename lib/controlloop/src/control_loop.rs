@@ -4,12 +4,10 @@ use std::{fmt::Debug, hash::Hash, sync::Arc};
 
 use futures::future::{BoxFuture, Either, join, join_all, ready};
 use tokio_util::sync::CancellationToken;
-use trireme_controlloop::{Change, ControllerError, Informer, Next, ObjectKey, WorkQueue, informer::Watched, run_workers};
-use trireme_placement::federation::Placed;
 
-use crate::context::ControllerContext;
+use crate::{Change, ControllerError, Informer, Next, ObjectKey, WorkQueue, informer::Watched, run_workers};
 
-type IsLeftOut<C, K> = Arc<dyn Fn(&C, &K) -> bool + Send + Sync>;
+type IsSkipped<C, K> = Arc<dyn Fn(&C, &K) -> bool + Send + Sync>;
 
 /// Connects a controller `C` to its informers and to its queue of keys `K`.
 #[must_use]
@@ -18,34 +16,51 @@ pub struct ControlLoop<C, K> {
     queue: Arc<WorkQueue<K>>,
     caches: Vec<BoxFuture<'static, ()>>,
     before_work: fn(&C),
-    placed: Placed,
-    is_left_out: IsLeftOut<C, K>,
-    /// Runs beside the workers.
-    requeuing: BoxFuture<'static, ()>,
+    is_skipped: IsSkipped<C, K>,
+    side_tasks: Vec<BoxFuture<'static, ()>>,
     workers: usize,
     shutdown: CancellationToken,
 }
 
 impl<C: Send + Sync + 'static, K: Clone + Eq + Hash + Debug + Send + Sync + 'static> ControlLoop<C, K> {
-    pub fn new(context: &ControllerContext, controller: &Arc<C>, queue: &Arc<WorkQueue<K>>) -> Self {
+    pub fn new(controller: &Arc<C>, queue: &Arc<WorkQueue<K>>, workers: usize, shutdown: &CancellationToken) -> Self {
         ControlLoop {
             controller: controller.clone(),
             queue: queue.clone(),
             caches: Vec::new(),
             before_work: |_| {},
-            placed: context.config.placed.clone(),
-            is_left_out: Arc::new(|_, _| false),
-            requeuing: Box::pin(ready(())),
-            workers: context.config.workers,
-            shutdown: context.shutdown.clone(),
+            is_skipped: Arc::new(|_, _| false),
+            side_tasks: Vec::new(),
+            workers,
+            shutdown: shutdown.clone(),
         }
     }
 
-    /// No worker starts before this cache is filled.
-    pub fn reads<T: Watched>(mut self, informer: &Arc<Informer<T>>) -> Self {
-        let informer = informer.clone();
-        self.caches.push(Box::pin(async move { informer.synced().await }));
+    pub fn queue(&self) -> &Arc<WorkQueue<K>> {
+        &self.queue
+    }
+
+    /// No worker starts before `cache_filled` has ended.
+    pub fn waits_for(mut self, cache_filled: impl Future<Output = ()> + Send + 'static) -> Self {
+        self.caches.push(Box::pin(cache_filled));
         self
+    }
+
+    /// No worker starts before this cache is filled.
+    pub fn reads<T: Watched>(self, informer: &Arc<Informer<T>>) -> Self {
+        let informer = informer.clone();
+        self.waits_for(async move { informer.synced().await })
+    }
+
+    /// Runs `task` beside the workers.
+    pub fn also_runs(mut self, task: impl Future<Output = ()> + Send + 'static) -> Self {
+        self.side_tasks.push(Box::pin(task));
+        self
+    }
+
+    /// Does not reconcile a key for which `is_skipped` holds.
+    pub fn skips(self, is_skipped: impl Fn(&C, &K) -> bool + Send + Sync + 'static) -> Self {
+        ControlLoop { is_skipped: Arc::new(is_skipped), ..self }
     }
 
     /// Like [`Self::reads`], and calls `handler` for each change.
@@ -64,7 +79,7 @@ impl<C: Send + Sync + 'static, K: Clone + Eq + Hash + Debug + Send + Sync + 'sta
         self.reads(informer)
     }
 
-    /// Replaces the configured number of workers.
+    /// Replaces the number of workers.
     pub fn workers(self, workers: usize) -> Self {
         ControlLoop { workers, ..self }
     }
@@ -74,25 +89,25 @@ impl<C: Send + Sync + 'static, K: Clone + Eq + Hash + Debug + Send + Sync + 'sta
         ControlLoop { before_work, ..self }
     }
 
-    /// Reconciles the keys of the queue until the controllers shut down.
+    /// Reconciles the keys of the queue until the shutdown.
     pub fn run<F>(self, reconcile: fn(Arc<C>, K) -> F) -> BoxFuture<'static, ()>
     where
         F: Future<Output = Result<Next, ControllerError>> + Send + 'static,
     {
-        let ControlLoop { controller, queue, caches, before_work, is_left_out, requeuing, workers, shutdown, .. } = self;
+        let ControlLoop { controller, queue, caches, before_work, is_skipped, side_tasks, workers, shutdown } = self;
         Box::pin(async move {
             if shutdown.run_until_cancelled(join_all(caches)).await.is_none() {
                 return;
             }
             before_work(&controller);
             let pass = move |key| {
-                if is_left_out(&controller, &key) {
+                if is_skipped(&controller, &key) {
                     Either::Left(ready(Ok(Next::Done)))
                 } else {
                     Either::Right(reconcile(controller.clone(), key))
                 }
             };
-            join(shutdown.run_until_cancelled(requeuing), run_workers(queue, workers, shutdown.clone(), pass)).await;
+            join(shutdown.run_until_cancelled(join_all(side_tasks)), run_workers(queue, workers, shutdown.clone(), pass)).await;
         })
     }
 }
@@ -103,34 +118,6 @@ impl<C: Send + Sync + 'static> ControlLoop<C, ObjectKey> {
         let queue = self.queue.clone();
         informer.on_change(move |change| queue.add(ObjectKey::of(&**change.object())));
         self.reads(informer)
-    }
-
-    /// Queues an object when the federation begins or ceases to place it in other clusters.
-    pub fn follows_placements<T: Watched>(mut self, informer: &Arc<Informer<T>>) -> Self {
-        let informer = informer.clone();
-        let queue = self.queue.clone();
-        self.caches.push(Box::pin(self.placed.clone().known()));
-        self.requeuing = Box::pin(self.placed.clone().follow(move |old, new| {
-            for object in informer.list().iter().filter(|object| old.contains(&***object) != new.contains(&***object)) {
-                queue.add(ObjectKey::of(&**object));
-            }
-        }));
-        self
-    }
-
-    /// Leaves out the objects that the federation places in other clusters.
-    pub fn except_placed<T: Watched>(self, informer: &Arc<Informer<T>>) -> Self {
-        self.except_placed_unless(informer, |_, _| false)
-    }
-
-    /// Like [`Self::except_placed`], for a kind of which some objects cannot move.
-    pub fn except_placed_unless<T: Watched>(mut self, informer: &Arc<Informer<T>>, stays: fn(&C, &T) -> bool) -> Self {
-        let objects = informer.clone();
-        let placed = self.placed.clone();
-        self.is_left_out = Arc::new(move |controller, key| {
-            objects.get(key).is_some_and(|object| placed.current().contains(&*object) && !stays(controller, &object))
-        });
-        self.follows_placements(informer)
     }
 }
 

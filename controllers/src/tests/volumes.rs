@@ -12,9 +12,8 @@ use trireme_schema::{json::Json, parse::parse_yaml};
 
 use crate::{
     context::ControllersConfig,
-    convergence::Scenario,
     ephemeral_volume, local_provisioner,
-    testing::{RunningController, Start, with},
+    testing::{RunningController, Start, convergence::Scenario, with},
     volume_binding,
 };
 

@@ -1,0 +1,5 @@
+//! What the controller of zones shares with the other controllers.
+
+pub mod held_pods;
+pub mod metrics;
+pub mod moving;
