@@ -22,9 +22,9 @@ pub struct ProviderArgs {
 
 #[derive(Debug, Subcommand)]
 enum ProviderCommand {
-    /// Call a plug-in as the leader would, and check its answers. It needs no cluster.
+    /// Call a provider plugin as the leader would, and check its responses. This needs no cluster.
     Check(CheckArgs),
-    /// The plug-in for the nodes of a local cluster. Its masters run this.
+    /// Run the provider plugin for the nodes of a local cluster. The cluster's masters run this command.
     #[command(hide = true)]
     Local {
         operation: String,
@@ -40,10 +40,11 @@ struct CheckArgs {
     /// A setting, or an option of a fence agent. May be given more than once.
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = pair)]
     settings: Vec<(String, String)>,
-    /// A key of the Secret, and the file with its value. May be given more than once.
+    /// A key of the provider's Secret, and the file that contains its value. May be given more than once.
     #[arg(long = "secret-file", value_name = "KEY=FILE", value_parser = pair)]
     secret_files: Vec<(String, String)>,
-    /// Also add a machine in this zone, power it off and remove it, and the same with a load balancer. A cloud may charge for that.
+    /// Also create a machine in this zone, power it off and delete it, and create and delete a load balancer. A cloud may charge
+    /// for this.
     #[arg(long, value_name = "ZONE")]
     create_in: Option<String>,
     /// How long a call may take, in seconds.

@@ -28,20 +28,20 @@ pub struct ConsoleArgs {
     command: Option<ConsoleCommand>,
     #[command(flatten)]
     pub api: ApiArgs,
-    /// The port on this machine's loopback interface [default: 6480, or a free one if that is taken].
+    /// The port on this machine's loopback interface [default: 6480, or a free port if that one is in use].
     #[arg(long, conflicts_with = "direct")]
     pub port: Option<u16>,
-    /// Link to the kubeconfig's server itself, and end. The browser must trust the cluster's authority.
+    /// Link directly to the server in the kubeconfig, and exit. The browser must trust the cluster's CA.
     #[arg(long)]
     pub direct: bool,
-    /// Only print the link, and open no browser.
+    /// Print the link without opening a browser.
     #[arg(long)]
     pub print: bool,
 }
 
 #[derive(Debug, Subcommand)]
 enum ConsoleCommand {
-    /// List and end the logins to the console.
+    /// List and revoke console sessions.
     #[command(subcommand)]
     Sessions(SessionsCommand),
 }

@@ -22,7 +22,7 @@ pub enum SessionsCommand {
         #[command(flatten)]
         api: ApiArgs,
     },
-    /// End sessions on all masters. Their users can log in again while their certificates are valid.
+    /// Revoke sessions on all masters. Their users can log in again while their certificates are valid.
     Revoke {
         #[command(flatten)]
         selection: Selection,
@@ -36,10 +36,10 @@ pub enum SessionsCommand {
 pub struct Selection {
     /// The id of one session, as `list` shows it.
     id: Option<String>,
-    /// End all sessions and unused links of this user.
+    /// Revoke all sessions and unused login links of this user.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// End all sessions and unused links of the cluster.
+    /// Revoke all sessions and unused login links in the cluster.
     #[arg(long)]
     all: bool,
 }

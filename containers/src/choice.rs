@@ -10,12 +10,12 @@ pub const CONTAINERD_SOCKET: &str = "/run/containerd/containerd.sock";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum RuntimeChoice {
-    /// The first that the node can use: `cri` if its pod network is ready, `embedded` or `hollow`.
+    /// The first runtime that the node can use: `cri` if its pod network is ready, then `embedded`, then `hollow`.
     Auto,
-    /// Real containers by Trireme itself; needs root.
+    /// The built-in container runtime. Needs root.
     Embedded,
-    /// containerd or CRI-O over its socket.
+    /// containerd or CRI-O, through its CRI socket.
     Cri,
-    /// Simulated pods.
+    /// Simulated pods, which run no containers.
     Hollow,
 }

@@ -34,7 +34,7 @@ const INTERRUPTED_EXIT_CODE: u8 = 130;
 const SNAPSHOT_ENTRIES: u64 = 200;
 const KEPT_ENTRIES: u64 = 50;
 
-/// Break a cluster on purpose and check that it keeps its promises.
+/// Inject faults into a cluster and check that it keeps its guarantees.
 #[derive(Debug, Parser)]
 #[command(name = "trireme-jepsen", version)]
 pub struct Cli {
@@ -99,10 +99,10 @@ struct RunArgs {
     cert: Option<PathBuf>,
     #[arg(long, value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// The folder for the history and the report [default: `trireme-jepsen-` and the seed].
+    /// The directory for the history and the report [default: `trireme-jepsen-` and the seed].
     #[arg(long, value_name = "DIR")]
     output: Option<PathBuf>,
-    /// Switch on a known bug in the masters, to see whether it is found. Needs a binary that was built for tests.
+    /// Enable a known bug in the masters, to see whether the checks find it. Needs a binary that was built for tests.
     #[arg(long, value_name = "BUG", value_parser = PossibleValuesParser::new(planted_bug::NAMES), conflicts_with = "endpoints")]
     plant: Option<String>,
 }

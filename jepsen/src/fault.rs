@@ -20,9 +20,9 @@ pub enum Fault {
     CutOff,
     /// Delay the packets that members send to each other.
     Delay,
-    /// Lose a part of the packets between members.
+    /// Drop a share of the packets between members.
     PacketLoss,
-    /// Set the clocks of members forward or back, and then right again.
+    /// Set the clocks of members forward or back, and then correct them.
     ClockJump,
     /// Fill the disks of members.
     FullDisk,

@@ -72,42 +72,42 @@ pub fn setting_names() -> SettingNames {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Make this machine the first master and node of a new cluster.
+    /// Create a cluster, with this machine as its first master and node.
     Init(InitArgs),
-    /// Add this machine to a cluster.
+    /// Join this machine to a cluster.
     Join(JoinArgs),
-    /// Print the line with which another machine joins, or list and revoke join tokens.
+    /// Print the command that joins another machine, or list and revoke join tokens.
     Token(TokenArgs),
-    /// Print the administrator's kubeconfig, or add it to yours.
+    /// Print the administrator's kubeconfig, or merge it into your own.
     Kubeconfig(KubeconfigArgs),
-    /// Take a new binary to all machines, one zone at a time.
+    /// Upgrade all machines to a new binary, one zone at a time.
     Upgrade(UpgradeArgs),
-    /// Make a cluster again from this master or a snapshot, after the quorum is lost.
+    /// Recover a cluster that has lost its quorum, from this master's data or from a snapshot.
     Recover(RecoverArgs),
-    /// Replace the cluster's certificate authority, in two steps.
+    /// Rotate the cluster's certificate authority (CA), in two steps.
     RotateAuthority(RotateAuthorityArgs),
-    /// Take this machine out of its cluster, and delete everything but the volumes.
+    /// Remove this machine from its cluster, and delete its data except for volumes.
     Reset(ResetArgs),
-    /// Check this machine: kernel, cgroups, firewall, clock, disk, ports, and the way to the masters.
+    /// Check this machine: kernel, cgroups, firewall, clock, disk, ports, and the connection to the masters.
     Doctor(DoctorArgs),
     /// Print the logs of masters and nodes.
     Logs(LogsArgs),
-    /// Collect logs, settings and states in one archive, without secrets.
+    /// Collect logs, settings and status in one archive, without secrets.
     SupportBundle(SupportBundleArgs),
-    /// Start a whole cluster on this machine, or resume it.
+    /// Start or resume a local cluster, which runs entirely on this machine.
     Up {
         #[command(flatten)]
         args: UpArgs,
-        #[command(flatten, next_help_heading = "Security (saved in security.yaml in the cluster's folder)")]
+        #[command(flatten, next_help_heading = "Security (saved in security.yaml in the cluster's directory)")]
         security: Box<SecuritySettings>,
     },
     /// Stop the local cluster.
     Down(DownArgs),
-    /// Show every master, node and zone of the local cluster, or of this machine's.
+    /// Show the masters, nodes and zones of the local cluster, or of the cluster that this machine belongs to.
     Status(StatusArgs),
-    /// Open the console in a browser, logged in.
+    /// Open the web console in a browser, already logged in.
     Console(ConsoleArgs),
-    /// Stop a process of the local cluster, or every process of a zone, cleanly (SIGTERM).
+    /// Gracefully stop a process of the local cluster, or every process in a zone (SIGTERM).
     Stop(ProcessArgs),
     /// Start a process of the local cluster, or every stopped process of a zone.
     Start(ProcessArgs),
@@ -117,7 +117,7 @@ pub enum Command {
     Pause(ProcessArgs),
     /// Resume a frozen process, or every frozen process of a zone (SIGCONT).
     Resume(ProcessArgs),
-    /// Break the network between a zone or a machine of the local cluster and all others.
+    /// Partition the network between a zone or a machine of the local cluster and all others.
     Cut(CutArgs),
     /// Repair the network after `cut`.
     Heal(HealArgs),
@@ -125,26 +125,26 @@ pub enum Command {
     Zones(ZonesArgs),
     /// Check what network policies allow.
     Network(NetworkArgs),
-    /// Cut a zone of any cluster off for a while, and report what clients see.
+    /// Simulate the failure of a zone in a running cluster, and report what clients see.
     Drill(DrillArgs),
-    /// Check the plug-in of a provider of machines.
+    /// Check a provider plugin, which manages the machines of a cloud or a rack.
     Provider(ProviderArgs),
-    /// Add other clusters to this one's federation, or take them out.
+    /// Add member clusters to this cluster's federation, or remove them.
     Federation(FederationArgs),
-    /// Show and change the group of masters.
+    /// List, add, remove and replace masters.
     Member(MemberArgs),
-    /// Move the leadership to another master.
+    /// Transfer the leadership to another master.
     Leader(LeaderArgs),
     /// Load, list or remove the container images of the nodes.
     Image(ImageArgs),
-    /// Save the whole store to a file, check the file, or create a new cluster from it.
+    /// Back up the store to a snapshot file, verify a snapshot, or restore a cluster from one.
     Snapshot(SnapshotArgs),
-    /// Compare what the masters hold, check a master's disk, or compact the history.
+    /// Compare the masters' data, verify a master's disk, or compact the history.
     Store(StoreArgs),
-    /// Run one master: a member of the Raft group that serves the Kubernetes API.
+    /// Run one master: a control plane process that is a member of the Raft group and serves the Kubernetes API.
     #[command(args_override_self = true)]
     Master(MasterArgs),
-    /// Run one node agent: the pods of one machine. Or add or remove a node.
+    /// Run the node agent, Trireme's kubelet, on this machine. Its subcommands add and remove nodes.
     #[command(args_override_self = true)]
     Node(NodeArgs),
     /// See [`definition`].
@@ -163,7 +163,7 @@ pub enum Command {
     /// WireGuard.
     #[command(hide = true)]
     EncryptInterface { name: String },
-    /// Pass on the traffic of Ingresses and Gateways. A node starts this, and sends it the routes.
+    /// Proxy the traffic of Ingresses and Gateways. A node starts this command, and sends it the routes.
     #[command(hide = true)]
     ServeGateway { folder: PathBuf },
     /// Print the settings that a master or a node would use, as YAML.
@@ -172,7 +172,7 @@ pub enum Command {
     Pki(PkiArgs),
     /// Show or renew certificates.
     Certs(CertsArgs),
-    /// Measure a running cluster, or one that is started for that on this machine.
+    /// Run a benchmark, against a running cluster or against a temporary local cluster.
     Bench(BenchArgs),
     /// Print the version.
     Version(VersionArgs),
@@ -196,10 +196,10 @@ pub enum Command {
 pub struct DownArgs {
     #[command(flatten)]
     pub folder: DataDirArgs,
-    /// Also delete the cluster's folder with all its data. On a terminal, this asks first.
+    /// Also delete the cluster's directory with all its data. On a terminal, this asks for confirmation.
     #[arg(long)]
     pub purge: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(short, long, requires = "purge")]
     pub yes: bool,
 }
@@ -228,13 +228,13 @@ pub struct ProcessArgs {
 pub struct CutArgs {
     /// A zone (`zone-a`), a node (`node-1`) or a master (`master-1`).
     pub name: String,
-    /// Lose only the packets in one direction.
+    /// Drop packets in only one direction.
     #[arg(long, value_enum, value_name = "DIRECTION")]
     pub one_way: Option<Direction>,
-    /// Lose only this share of the packets.
+    /// Drop only this share of the packets.
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(1..=100))]
     pub loss: Option<u8>,
-    /// Lose nothing, but make each round trip longer by this time.
+    /// Drop no packets, but add this delay to each round trip.
     #[arg(long, value_name = "MILLISECONDS", conflicts_with_all = ["one_way", "loss"],
           value_parser = clap::value_parser!(u64).range(1..=60_000))]
     pub delay_ms: Option<u64>,
@@ -244,7 +244,7 @@ pub struct CutArgs {
 
 #[derive(Debug, Args)]
 pub struct HealArgs {
-    /// What was cut [default: everything].
+    /// The zone or machine to reconnect [default: all of them].
     pub name: Option<String>,
     #[command(flatten)]
     pub folder: DataDirArgs,
@@ -258,7 +258,7 @@ pub struct ImageArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum ImageCommand {
-    /// Load an image onto every node, from a Docker or OCI archive or an OCI layout folder.
+    /// Load an image onto every node, from a Docker or OCI archive or an OCI layout directory.
     Load(ImageLoadArgs),
     /// List the images that the nodes have.
     List(ImageListArgs),
@@ -285,9 +285,9 @@ pub struct ImageRemoveArgs {
 
 #[derive(Debug, Args)]
 pub struct ImageLoadArgs {
-    /// The archive or folder.
+    /// The archive or directory.
     pub file: PathBuf,
-    /// The image's name in pods [default: all images of the archive, with the names that they have there].
+    /// The name by which pods refer to the image [default: load all images in the archive under their own names].
     #[arg(long, value_name = "REF")]
     pub name: Option<String>,
     #[command(flatten)]

@@ -20,9 +20,11 @@ pub struct FederationArgs {
 
 #[derive(Debug, Subcommand)]
 enum FederationCommand {
-    /// Make any Kubernetes cluster a member. It gets an account with all rights for this cluster, the host.
+    /// Add any Kubernetes cluster as a member. This creates an account with full permissions in the member, which this cluster,
+    /// the host, uses.
     Join(JoinArgs),
-    /// Take a member out, and delete the host's account there. Its copies keep running, and its replicas also start in the others.
+    /// Remove a member, and delete the host's account in it. Its workloads keep running, and their replicas also start in the
+    /// other members.
     Leave(LeaveArgs),
 }
 
@@ -33,13 +35,13 @@ struct JoinArgs {
     /// The kubeconfig of an administrator of the member.
     #[arg(long, value_name = "FILE")]
     member_kubeconfig: PathBuf,
-    /// The context in that file [default: its current one].
+    /// The context in that kubeconfig [default: its current context].
     #[arg(long, value_name = "NAME")]
     member_context: Option<String>,
-    /// The URL at which the host's masters reach the member [default: that of the kubeconfig].
+    /// The URL at which the host's masters reach the member [default: the server in the kubeconfig].
     #[arg(long, value_name = "URL")]
     server: Option<String>,
-    /// Labels by which Placements select the member, `key=value`, separated by commas [default: those that it has].
+    /// Labels by which Placements select the member, as `key=value`, separated by commas [default: its current labels].
     #[arg(long, value_name = "LABELS", value_delimiter = ',', value_parser = label)]
     labels: Vec<(String, String)>,
     #[command(flatten)]

@@ -20,7 +20,7 @@ const QUIET_CLIENT: &str = "kube_client::client::builder=off";
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct LogArgs {
-    /// Log lines for people (`human`) or programs (`json`).
+    /// The log format: `human` or `json`.
     #[arg(long, env = "TRIREME_LOG_FORMAT", value_enum, default_value_t = LogFormat::Human)]
     pub log_format: LogFormat,
     /// What to log: a level (`info`, `debug`) or a filter such as `info,trireme_consensus=debug`.

@@ -41,7 +41,7 @@ fn meaning(argument: &Arg) -> String {
         sentences.push(format!("One of {}.", choices.join(", ")));
     }
     if let Some(variable) = argument.get_env() {
-        sentences.push(format!("Variable: `{}`.", variable.display()));
+        sentences.push(format!("Environment variable: `{}`.", variable.display()));
     }
     sentences.join(" ")
 }
@@ -60,7 +60,7 @@ fn flags(command: &Command) -> String {
     for argument in command.get_arguments().filter(|argument| !argument.is_hide_set()) {
         writeln!(rows, "| {} | {} | {} |", usage(argument), default(argument), meaning(argument)).unwrap();
     }
-    if rows.is_empty() { rows } else { format!("\n| argument | default | meaning |\n| --- | --- | --- |\n{rows}") }
+    if rows.is_empty() { rows } else { format!("\n| Argument | Default | Description |\n| --- | --- | --- |\n{rows}") }
 }
 
 fn heading(path: &str, command: &Command) -> String {
@@ -91,7 +91,9 @@ fn check(name: &str, wanted: &str) {
 
 #[test]
 fn the_reference_of_commands_is_current() {
-    let mut page = format!("{GENERATED}\n# Commands\n\n`--help` after a command prints the same.\n");
+    let mut page = format!(
+        "{GENERATED}\n# Commands\n\nThis page lists every command of `trireme`. `--help` after a command prints the same text.\n"
+    );
     describe_subcommands("trireme", &cli::definition(), &mut page);
     check("commands.md", &page);
 }
@@ -99,8 +101,9 @@ fn the_reference_of_commands_is_current() {
 #[test]
 fn the_reference_of_settings_is_current() {
     let mut page = format!(
-        "{GENERATED}\n# Settings\n\nEach setting is a flag, a variable, or a key in the file of `--config`: the flag without its dashes. A flag \
-         wins over a variable, and both over the file. `trireme config master` and `trireme config node` print the result.\n"
+        "{GENERATED}\n# Settings\n\nThis page lists the settings of masters and nodes. You can give each setting as a flag, as an \
+         environment variable, or as a key in the file of `--config`, where the key is the flag without its dashes. A flag overrides a \
+         variable, and both override the file. `trireme config master` and `trireme config node` print the resulting settings.\n"
     );
     let commands = cli::definition();
     for name in DAEMONS {
@@ -108,7 +111,7 @@ fn the_reference_of_settings_is_current() {
         page.push_str(&heading(&format!("trireme {name}"), command));
         page.push_str(&flags(command));
     }
-    page.push_str("\n## Parts\n\nThe names that `--disable` takes ([guide](../tasks/extend/replace-components.md)):\n\n");
+    page.push_str("\n## Components\n\n[`--disable`](../tasks/extend/replace-components.md) accepts these names:\n\n");
     for name in crate::parts::names().collect::<std::collections::BTreeSet<_>>() {
         writeln!(page, "- `{name}`").unwrap();
     }

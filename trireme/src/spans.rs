@@ -19,7 +19,7 @@ pub struct SpanArgs {
     /// Send spans to the OpenTelemetry collector at this address, with OTLP over gRPC and without TLS.
     #[arg(long, env = "TRIREME_TRACING_ENDPOINT", value_name = "HOST:PORT")]
     pub tracing_endpoint: Option<String>,
-    /// The share of the traces that are sent, from 0 to 1.
+    /// The share of traces to sample, from 0 to 1.
     #[arg(long, env = "TRIREME_TRACING_RATIO", value_name = "SHARE", default_value_t = DEFAULT_RATIO)]
     pub tracing_ratio: f64,
 }

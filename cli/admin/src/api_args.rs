@@ -18,7 +18,7 @@ use crate::installed;
 pub struct ApiArgs {
     #[command(flatten)]
     pub folder: DataDirArgs,
-    /// Another cluster than this machine's: the current context of this file.
+    /// Use the current context of this kubeconfig instead of this machine's cluster.
     #[arg(long, value_name = "FILE")]
     pub kubeconfig: Option<PathBuf>,
 }

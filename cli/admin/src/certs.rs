@@ -38,9 +38,9 @@ pub struct CertsArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum CertsCommand {
-    /// Show every certificate of the local cluster or of a folder.
+    /// Show the certificates of the local cluster, or the certificates in a directory.
     Status(StatusArgs),
-    /// Replace certificates by new ones with the same names and addresses. Running processes pick them up.
+    /// Renew certificates, keeping their names and addresses. Running processes reload them.
     Renew(RenewArgs),
 }
 
@@ -49,7 +49,7 @@ pub enum CertsCommand {
 pub struct LocationArgs {
     #[command(flatten)]
     pub local: DataDirArgs,
-    /// A folder of certificates for real machines, instead of a local cluster. Its subfolders with certificates are included.
+    /// A directory with the certificates of real machines, to use instead of a local cluster. Subdirectories are included.
     #[arg(long, value_name = "DIR", conflicts_with = "data_dir")]
     pub pki_dir: Option<PathBuf>,
 }
@@ -75,13 +75,13 @@ pub struct RenewArgs {
     pub names: Vec<String>,
     #[command(flatten)]
     pub location: LocationArgs,
-    /// The folder with the authority's key, for `--pki-dir` [default: that folder].
+    /// The directory with the CA's key, for `--pki-dir` [default: the same directory].
     #[arg(long, value_name = "DIR", requires = "pki_dir")]
     pub authority_dir: Option<PathBuf>,
     /// Renew only certificates with less than a third of their lifetime left.
     #[arg(long)]
     pub due: bool,
-    /// An administrator's kubeconfig to update with the new certificate, for `--pki-dir`. That of a local cluster is always
+    /// An administrator's kubeconfig to update with the new certificate, for `--pki-dir`. A local cluster's kubeconfig is always
     /// updated.
     #[arg(long, value_name = "FILE", requires = "pki_dir")]
     pub kubeconfig: Option<PathBuf>,

@@ -22,17 +22,17 @@ use crate::{
 pub struct ClusterArgs {
     #[command(flatten)]
     pub folder: DataDirArgs,
-    /// Where masters on real machines serve the etcd API: `https://host:2379`, separated by commas [default: the masters of the
-    /// local cluster].
+    /// The etcd API endpoints of masters on real machines, as `https://host:2379`, separated by commas [default: the masters of
+    /// the local cluster].
     #[arg(long, env = "TRIREME_ENDPOINTS", value_name = "URLS", value_delimiter = ',')]
     pub endpoints: Vec<String>,
-    /// The certificate of the cluster's authority [default: the local cluster's].
+    /// The cluster's CA certificate [default: the CA of the local cluster].
     #[arg(long, env = "TRIREME_CACERT", value_name = "FILE", requires_all = ["cert", "key"])]
     pub cacert: Option<PathBuf>,
-    /// An administrator's certificate [default: the local cluster's].
+    /// An administrator's client certificate [default: the certificate of the local cluster's administrator].
     #[arg(long, env = "TRIREME_CERT", value_name = "FILE", requires_all = ["cacert", "key"])]
     pub cert: Option<PathBuf>,
-    /// The key of that certificate [default: the local cluster's].
+    /// The private key of the client certificate [default: the key of the local cluster's administrator].
     #[arg(long, env = "TRIREME_KEY", value_name = "FILE", requires_all = ["cacert", "cert"])]
     pub key: Option<PathBuf>,
 }

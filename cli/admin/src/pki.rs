@@ -24,13 +24,13 @@ pub struct PkiArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum PkiCommand {
-    /// Create the certificates of one master, and the cluster's authority if the folder has none yet.
+    /// Create the certificates of one master, and the cluster's CA if the directory has no CA yet.
     Master(PkiMasterArgs),
     /// Create the certificate of one node.
     Node(PkiNodeArgs),
     /// Create the administrator's kubeconfig.
     Admin(PkiAdminArgs),
-    /// Create a certificate for a program that keeps its own keys in the store, through the etcd API.
+    /// Create a client certificate for a program that stores its own data through the etcd API.
     EtcdClient(PkiEtcdClientArgs),
 }
 
@@ -38,19 +38,19 @@ pub enum PkiCommand {
 pub struct PkiMasterArgs {
     /// The master's name.
     pub name: String,
-    /// The folder with the authority (`ca.crt`, `ca.key`). The new certificates go to a subfolder with the master's name.
+    /// The directory with the CA (`ca.crt`, `ca.key`). The new certificates are written to a subdirectory named after the master.
     #[arg(long, value_name = "DIR")]
     pub authority_dir: PathBuf,
     /// The cluster's id, the same as for `trireme master`.
     #[arg(long, value_name = "ID", value_parser = trireme_primitives::member::cluster_id)]
     pub cluster_id: String,
-    /// An IP address at which others reach it. May be given more than once.
+    /// An IP address at which others reach the master. May be given more than once.
     #[arg(long = "address", required = true, value_name = "IP")]
     pub addresses: Vec<IpAddr>,
-    /// A DNS name at which others reach it. May be given more than once.
+    /// A DNS name at which others reach the master. May be given more than once.
     #[arg(long = "dns-name", value_name = "NAME")]
     pub dns_names: Vec<String>,
-    /// The address at which pods reach the API: the first one in the masters' `--service-cidr`.
+    /// The cluster IP of the `kubernetes` Service: the first address in the masters' `--service-cidr`.
     #[arg(long, value_name = "IP", default_value_t = API_SERVICE_ADDRESS)]
     pub service_address: IpAddr,
     #[command(flatten)]
@@ -61,10 +61,10 @@ pub struct PkiMasterArgs {
 pub struct PkiNodeArgs {
     /// The node's name.
     pub name: String,
-    /// The folder with the authority. The new certificate goes to a subfolder with the node's name.
+    /// The directory with the CA. The new certificate is written to a subdirectory named after the node.
     #[arg(long, value_name = "DIR")]
     pub authority_dir: PathBuf,
-    /// An IP address at which others reach it. May be given more than once.
+    /// An IP address at which others reach the node. May be given more than once.
     #[arg(long = "address", required = true, value_name = "IP")]
     pub addresses: Vec<IpAddr>,
     #[command(flatten)]
@@ -73,13 +73,13 @@ pub struct PkiNodeArgs {
 
 #[derive(Debug, Args)]
 pub struct PkiAdminArgs {
-    /// The folder with the authority.
+    /// The directory with the CA.
     #[arg(long, value_name = "DIR")]
     pub authority_dir: PathBuf,
     /// The API's URL, `https://host:port`.
     #[arg(long, value_name = "URL")]
     pub server: String,
-    /// Where to write the kubeconfig. Other entries of an existing file stay.
+    /// Where to write the kubeconfig. If the file exists, its other entries are kept.
     #[arg(long, value_name = "FILE")]
     pub output: PathBuf,
     #[command(flatten)]
@@ -90,10 +90,10 @@ pub struct PkiAdminArgs {
 pub struct PkiEtcdClientArgs {
     /// The program's name.
     pub name: String,
-    /// The folder with the authority. The new certificate goes to a subfolder with the program's name.
+    /// The directory with the CA. The new certificate is written to a subdirectory named after the program.
     #[arg(long, value_name = "DIR")]
     pub authority_dir: PathBuf,
-    /// The program may read and write the keys that start with this, such as `/shop/`. Keys under `/registry/` are never included.
+    /// The key prefix that the program may read and write, such as `/shop/`. Keys under `/registry/` are never included.
     #[arg(long, value_name = "PREFIX")]
     pub prefix: String,
     #[command(flatten)]

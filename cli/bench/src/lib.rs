@@ -55,18 +55,18 @@ impl BenchArgs {
 
 #[derive(Debug, Subcommand)]
 enum BenchCommand {
-    /// Drive one cluster, or two side by side, over the Kubernetes API: Trireme's own or any other.
+    /// Benchmark the Kubernetes API of any cluster, or of two clusters side by side.
     Api(Box<ApiArgs>),
-    /// Start a cluster with thousands of hollow nodes, fill it, break it, and check the SLO.
+    /// Start a cluster with thousands of simulated nodes, fill it with pods, inject faults, and check Kubernetes' SLOs.
     Scale(Box<ScaleArgs>),
     /// Run the hollow nodes of one zone. `scale` starts this.
     #[command(hide = true)]
     Fleet(FleetArgs),
     /// Measure the scheduler alone, without a cluster.
     Scheduler(SchedulerArgs),
-    /// Keep a cluster of hollow nodes under load for 90 minutes, and check that the masters' memory and disks level off.
+    /// Keep a cluster of simulated nodes under load for 90 minutes, and check that the masters' memory and disk use level off.
     Soak(Box<SoakArgs>),
-    /// Drive one store, or two side by side, over the etcd API: Trireme's own or etcd's.
+    /// Benchmark the etcd API of Trireme or etcd, or of two stores side by side.
     Store(Box<StoreArgs>),
     #[command(flatten)]
     Local(LocalBenchmark),

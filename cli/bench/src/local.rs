@@ -6,9 +6,9 @@ use crate::{bare_write, cluster, compare_etcd, dns, gateway, growth, pods, pull,
 
 #[derive(Debug, Subcommand)]
 pub enum LocalBenchmark {
-    /// Measure the messages and syncs of a replicated write alone: the lowest latency that this machine allows.
+    /// Measure only the messages and disk syncs of a replicated write, which is the lowest latency that this machine allows.
     BareWrite(bare_write::BareWriteArgs),
-    /// Measure a local cluster: start-up, memory, and fail-over of the leader.
+    /// Measure a local cluster: start-up, memory, and failover of the leader.
     Cluster(cluster::ClusterArgs),
     /// Measure the store side by side with etcd.
     CompareEtcd(compare_etcd::CompareEtcdArgs),
@@ -16,25 +16,25 @@ pub enum LocalBenchmark {
     Dns(dns::DnsArgs),
     /// Measure the gateway's proxy side by side with nginx and Traefik.
     Gateway(gateway::GatewayArgs),
-    /// Measure how the masters' processor time grows with definitions, namespaces and endpoints.
+    /// Measure how the masters' CPU time grows with the number of CRDs, namespaces and endpoints.
     Growth(growth::GrowthArgs),
-    /// Measure how soon real pods run, how soon they are gone, and what idle ones cost. Needs root.
+    /// Measure the start-up time, deletion time and idle cost of real pods. Needs root.
     Pods(pods::plain::PodsArgs),
-    /// Measure network policies: how soon a change is in force, and what a connection costs. Needs root.
+    /// Measure how quickly network policies take effect, and their cost for each connection. Needs root.
     Policies(services::policies::PoliciesArgs),
     /// Measure the pull of a large image side by side with containerd. Needs root.
     Pull(pull::PullArgs),
     /// Only pull an image, for `pull`.
     #[command(hide = true)]
     PullOnce(pull::PullOnceArgs),
-    /// Measure Services: how soon a ready pod is reachable, and what a connection costs. Needs root.
+    /// Measure how quickly a ready pod is reachable through a Service, and the cost of a connection. Needs root.
     Services(services::ServicesArgs),
     /// Run only the DNS server, for `dns`.
     #[command(hide = true)]
     ServeNames(dns::ServeNamesArgs),
-    /// Measure how soon pods run that need a new volume of the example CSI driver. Needs root.
+    /// Measure the start-up time of pods that need a new volume from the example CSI driver. Needs root.
     Volumes(pods::volumes::VolumesArgs),
-    /// Measure what clients see when a zone or a machine is lost, and how soon pods leave and return. Needs root.
+    /// Measure what clients see when a zone or a machine fails, and how quickly pods move away and back. Needs root.
     Zones(zones::ZonesArgs),
 }
 

@@ -9,7 +9,7 @@ use trireme_transport::certificates::Lifetime;
 /// Which local cluster a command is about.
 #[derive(Clone, Debug, Args)]
 pub struct DataDirArgs {
-    /// The cluster's folder [default: /var/lib/trireme for root, else ~/.local/share/trireme].
+    /// The cluster's directory [default: /var/lib/trireme for root, else ~/.local/share/trireme].
     #[arg(long, env = "TRIREME_DATA_DIR", value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
 }
@@ -20,7 +20,7 @@ pub struct LifetimeArgs {
     /// How long the certificates are valid, in days [default: 365].
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u64).range(1..=3650))]
     pub certificate_days: Option<u64>,
-    /// The same in seconds, for tests of renewal.
+    /// How long the certificates are valid, in seconds. For tests of renewal.
     #[arg(long, value_name = "SECONDS", hide = true, conflicts_with = "certificate_days",
           value_parser = clap::value_parser!(u64).range(10..=MAX_DURATION_SECONDS))]
     pub certificate_seconds: Option<u64>,

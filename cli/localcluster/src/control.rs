@@ -100,9 +100,9 @@ impl fmt::Display for Cut {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Direction {
-    /// The packets that it should receive.
+    /// Incoming packets.
     In,
-    /// The packets that it sends.
+    /// Outgoing packets.
     Out,
 }
 

@@ -26,42 +26,42 @@ const DAY_SECONDS: u64 = 24 * 3600;
 pub struct UpArgs {
     #[command(flatten)]
     pub folder: DataDirArgs,
-    /// How many masters: 1, 3 or 5 (an even number only adds what can fail) [default: 3].
+    /// The number of masters: 1, 3 or 5. An even number tolerates no more failures than the odd number below it [default: 3].
     #[arg(long, value_name = "COUNT")]
     pub masters: Option<usize>,
-    /// How many nodes [default: 3, or 1 with `--runtime cri`].
+    /// The number of nodes [default: 3, or 1 with `--runtime cri`].
     #[arg(long, value_name = "COUNT")]
     pub nodes: Option<usize>,
-    /// The size of each node, as in `cpu=4,memory=8Gi`. It may exceed the machine's, and can be changed while the cluster is
-    /// stopped [default: an equal share of this machine].
+    /// The capacity of each node, such as `cpu=4,memory=8Gi`. It may exceed the machine's capacity, and can be changed while the
+    /// cluster is stopped [default: an equal share of this machine].
     #[arg(long, value_name = "AMOUNTS")]
     pub node_capacity: Option<String>,
     /// The availability zones; masters and nodes are spread evenly over them [default: zone-a,zone-b,zone-c].
     #[arg(long, value_name = "ZONES", value_delimiter = ',')]
     pub zones: Option<Vec<String>>,
-    /// What runs containers [default: auto].
+    /// The container runtime [default: auto].
     #[arg(long, value_enum)]
     pub runtime: Option<RuntimeChoice>,
-    /// The balancer's port; the masters have the ports after it [default: 6443].
+    /// The port of the API load balancer. The masters use the following ports [default: 6443].
     #[arg(long, value_name = "PORT")]
     pub port_base: Option<u16>,
     /// Which processes get their own network namespace; all but `none` need root [default: nodes, or none without root or
     /// with `--runtime cri`].
     #[arg(long, value_enum)]
     pub netns: Option<NetnsChoice>,
-    /// How long a node may be silent before it counts as not ready, in seconds [default: 40].
+    /// How long a node may miss heartbeats before it is marked NotReady, in seconds [default: 40].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(4..=MAX_DURATION_SECONDS))]
     pub node_grace_seconds: Option<u64>,
-    /// Built-in parts that another program replaces, separated by commas: `scheduler`, `services`, `load-balancers`, `dns`, or
-    /// controllers by name.
+    /// Built-in components to disable, separated by commas: `scheduler`, `services`, `load-balancers`, `dns`, or controllers by
+    /// name.
     #[arg(long, value_name = "PARTS", value_delimiter = ',')]
     pub disable: Option<Vec<String>>,
     #[command(flatten)]
     pub api_switches: ApiSwitches,
-    /// A KubeSchedulerConfiguration. It is copied to the cluster's folder, and can be replaced while the cluster is stopped.
+    /// A KubeSchedulerConfiguration. It is copied to the cluster's directory, and can be replaced while the cluster is stopped.
     #[arg(long, value_name = "FILE")]
     pub scheduler_config: Option<PathBuf>,
-    /// Encrypt the traffic of pods between nodes, with WireGuard.
+    /// Encrypt pod traffic between nodes with WireGuard.
     #[arg(long)]
     pub encrypt_pods: bool,
     #[command(flatten)]

@@ -17,16 +17,16 @@ pub struct AuditSettings {
     /// A Policy (audit.k8s.io/v1) that says which requests are recorded.
     #[arg(long, env = "TRIREME_AUDIT_POLICY_FILE", value_name = "FILE", value_parser = absolute)]
     audit_policy_file: Option<PathBuf>,
-    /// The file for audit events, or `-` for the standard output. `{name}` stands for the master's name.
+    /// The file for audit events, or `-` for standard output. `{name}` is replaced by the master's name.
     #[arg(long, env = "TRIREME_AUDIT_LOG_PATH", value_name = "FILE", value_parser = absolute_or_dash)]
     audit_log_path: Option<PathBuf>,
-    /// The size at which the audit log is rotated (default: 100; 0: never).
+    /// The size in MiB at which the audit log is rotated (default: 100; 0: never).
     #[arg(long, env = "TRIREME_AUDIT_LOG_MAXSIZE", value_name = "MIB")]
     audit_log_maxsize: Option<u32>,
     /// How many rotated audit logs are kept (default: 100; 0: all).
     #[arg(long, env = "TRIREME_AUDIT_LOG_MAXBACKUP", value_name = "COUNT")]
     audit_log_maxbackup: Option<usize>,
-    /// How long rotated audit logs are kept (default: 366; 0: without a limit).
+    /// How many days rotated audit logs are kept (default: 366; 0: without a limit).
     #[arg(long, env = "TRIREME_AUDIT_LOG_MAXAGE", value_name = "DAYS")]
     audit_log_maxage: Option<u32>,
     /// A kubeconfig that names a webhook for audit events.

@@ -19,13 +19,13 @@ use super::{duration_flag, path_flag::absolute};
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct AuthenticationSettings {
-    /// Whether requests without credentials are served as `system:anonymous`, or get 401 [default: true].
+    /// Whether requests without credentials are served as `system:anonymous`. Otherwise they get 401 [default: true].
     #[arg(long, env = "TRIREME_ANONYMOUS_AUTH", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     anonymous_auth: Option<bool>,
     /// Static tokens: a file with lines of `token,user,uid,"group1,group2"`.
     #[arg(long, env = "TRIREME_TOKEN_AUTH_FILE", value_name = "FILE", value_parser = absolute)]
     token_auth_file: Option<PathBuf>,
-    /// Accept the bootstrap tokens in the Secrets of `kube-system`, delete expired ones, and sign `cluster-info`.
+    /// Accept the bootstrap tokens in the Secrets of `kube-system`, delete expired tokens, and sign `cluster-info`.
     #[arg(long, env = "TRIREME_ENABLE_BOOTSTRAP_TOKEN_AUTH", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     enable_bootstrap_token_auth: Option<bool>,
     /// An AuthenticationConfiguration: OIDC providers with their rules, and the paths for anonymous requests.
@@ -34,27 +34,27 @@ pub struct AuthenticationSettings {
     #[command(flatten)]
     #[serde(flatten)]
     oidc: OidcSettings,
-    /// A kubeconfig for a webhook that gets a TokenReview for each token that is not known otherwise.
+    /// A kubeconfig for a webhook that receives a TokenReview for each token that no other authenticator recognizes.
     #[arg(long, env = "TRIREME_AUTHENTICATION_TOKEN_WEBHOOK_CONFIG_FILE", value_name = "FILE", value_parser = absolute)]
     authentication_token_webhook_config_file: Option<PathBuf>,
-    /// The version of these TokenReviews [default: v1beta1].
+    /// The API version of the TokenReviews [default: v1beta1].
     #[arg(long, env = "TRIREME_AUTHENTICATION_TOKEN_WEBHOOK_VERSION", value_name = "VERSION", value_parser = ["v1", "v1beta1"])]
     authentication_token_webhook_version: Option<String>,
-    /// How long their answers are cached [default: 2m].
+    /// How long the authentication webhook's responses are cached [default: 2m].
     #[arg(long, env = "TRIREME_AUTHENTICATION_TOKEN_WEBHOOK_CACHE_TTL", value_name = "DURATION",
           value_parser = duration_flag::parse)]
     authentication_token_webhook_cache_ttl: Option<SignedDuration>,
-    /// A kubeconfig for a webhook that gets a SubjectAccessReview for each request that no role allows.
+    /// A kubeconfig for a webhook that receives a SubjectAccessReview for each request that RBAC does not allow.
     #[arg(long, env = "TRIREME_AUTHORIZATION_WEBHOOK_CONFIG_FILE", value_name = "FILE", value_parser = absolute)]
     authorization_webhook_config_file: Option<PathBuf>,
-    /// The version of these SubjectAccessReviews [default: v1beta1].
+    /// The API version of the SubjectAccessReviews [default: v1beta1].
     #[arg(long, env = "TRIREME_AUTHORIZATION_WEBHOOK_VERSION", value_name = "VERSION", value_parser = ["v1", "v1beta1"])]
     authorization_webhook_version: Option<String>,
-    /// How long an answer that allows a request is cached [default: 5m].
+    /// How long a response that allows a request is cached [default: 5m].
     #[arg(long, env = "TRIREME_AUTHORIZATION_WEBHOOK_CACHE_AUTHORIZED_TTL", value_name = "DURATION",
           value_parser = duration_flag::parse)]
     authorization_webhook_cache_authorized_ttl: Option<SignedDuration>,
-    /// How long any other answer is cached [default: 30s].
+    /// How long any other response is cached [default: 30s].
     #[arg(long, env = "TRIREME_AUTHORIZATION_WEBHOOK_CACHE_UNAUTHORIZED_TTL", value_name = "DURATION",
           value_parser = duration_flag::parse)]
     authorization_webhook_cache_unauthorized_ttl: Option<SignedDuration>,
@@ -70,25 +70,25 @@ struct OidcSettings {
     /// The audience that ID tokens must have.
     #[arg(long, env = "TRIREME_OIDC_CLIENT_ID", value_name = "ID")]
     oidc_client_id: Option<String>,
-    /// The authority of the provider's certificate [default: those of this machine].
+    /// The CA that signed the OIDC provider's certificate [default: the CAs that this machine trusts].
     #[arg(long, env = "TRIREME_OIDC_CA_FILE", value_name = "FILE", value_parser = absolute)]
     oidc_ca_file: Option<PathBuf>,
-    /// The claim with the user's name [default: sub].
+    /// The claim that contains the user name [default: sub].
     #[arg(long, env = "TRIREME_OIDC_USERNAME_CLAIM", value_name = "CLAIM")]
     oidc_username_claim: Option<String>,
     /// The prefix of user names, or `-` for none [default: the issuer's URL and `#`, but none for the claim `email`].
     #[arg(long, env = "TRIREME_OIDC_USERNAME_PREFIX", value_name = "PREFIX")]
     oidc_username_prefix: Option<String>,
-    /// The claim with the user's groups.
+    /// The claim that contains the user's groups.
     #[arg(long, env = "TRIREME_OIDC_GROUPS_CLAIM", value_name = "CLAIM")]
     oidc_groups_claim: Option<String>,
-    /// The prefix of these groups. Without one, the provider can put users into `system:masters`.
+    /// The prefix of group names. Without a prefix, the OIDC provider can put users into `system:masters`.
     #[arg(long, env = "TRIREME_OIDC_GROUPS_PREFIX", value_name = "PREFIX")]
     oidc_groups_prefix: Option<String>,
     /// Claims that ID tokens must have, separated by commas.
     #[arg(long, env = "TRIREME_OIDC_REQUIRED_CLAIM", value_name = "CLAIM=VALUE", value_delimiter = ',')]
     oidc_required_claim: Vec<String>,
-    /// The accepted signatures, separated by commas [default: RS256].
+    /// The accepted signing algorithms, separated by commas [default: RS256].
     #[arg(long, env = "TRIREME_OIDC_SIGNING_ALGS", value_name = "ALGORITHMS", value_delimiter = ',',
           value_parser = AuthenticationFile::ALGORITHMS)]
     oidc_signing_algs: Vec<String>,

@@ -18,43 +18,43 @@ use super::duration_flag;
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct EvictionSettings {
-    /// The node evicts pods at once when less memory, disk space and so on is left than these thresholds. Signals that are not
-    /// named have no threshold.
+    /// Hard eviction thresholds: the node evicts pods immediately when the available memory, disk space or other resource falls
+    /// below them. Signals that are not listed have no threshold.
     #[arg(long, env = "TRIREME_EVICTION_HARD", value_name = "SIGNAL<QUANTITY,...", default_value_t)]
     eviction_hard: EvictionThresholds,
-    /// Thresholds that lead to evictions only after their grace period.
+    /// Soft eviction thresholds, which lead to evictions only after their grace period.
     #[arg(long, env = "TRIREME_EVICTION_SOFT", value_name = "SIGNAL<QUANTITY,...")]
     eviction_soft: Option<EvictionThresholds>,
-    /// How long each soft threshold must stay crossed, as in `memory.available=90s`.
+    /// How long each soft threshold must stay crossed, such as `memory.available=90s`.
     #[arg(long, env = "TRIREME_EVICTION_SOFT_GRACE_PERIOD", value_name = "SIGNAL=DURATION,...", value_delimiter = ',')]
     eviction_soft_grace_period: Vec<String>,
-    /// How long a pod may take to stop after a soft threshold, in seconds.
+    /// The maximum termination grace period of a pod that is evicted for a soft threshold, in seconds.
     #[arg(long, env = "TRIREME_EVICTION_MAX_POD_GRACE_PERIOD", value_name = "SECONDS", default_value_t = 0)]
     eviction_max_pod_grace_period: u32,
-    /// How much more than its threshold must be available before a shortage ends, as in `nodefs.available=1Gi`.
+    /// How much to reclaim beyond a threshold before evictions stop, such as `nodefs.available=1Gi`.
     #[arg(long, env = "TRIREME_EVICTION_MINIMUM_RECLAIM", value_name = "SIGNAL=QUANTITY,...", value_delimiter = ',')]
     eviction_minimum_reclaim: Vec<String>,
-    /// How long the node reports pressure after its cause has gone.
+    /// How long the node keeps reporting a pressure condition after its cause is gone.
     #[arg(long, env = "TRIREME_EVICTION_PRESSURE_TRANSITION_PERIOD", value_name = "DURATION", default_value = "5m",
           value_parser = duration_flag::parse)]
     eviction_pressure_transition_period: SignedDuration,
-    /// The node removes unused images when their disk is this full. 100 turns that off.
+    /// The disk usage, in percent, at which image garbage collection starts. 100 disables it.
     #[arg(long, env = "TRIREME_IMAGE_GC_HIGH_THRESHOLD", value_name = "PERCENT", value_parser = value_parser!(u8).range(..=100),
           default_value_t = ImagePolicy::default().high_percent)]
     image_gc_high_threshold: u8,
-    /// It stops when the disk is only this full.
+    /// The disk usage, in percent, at which image garbage collection stops.
     #[arg(long, env = "TRIREME_IMAGE_GC_LOW_THRESHOLD", value_name = "PERCENT",
           default_value_t = ImagePolicy::default().low_percent)]
     image_gc_low_threshold: u8,
-    /// No image is removed sooner after its pull.
+    /// The minimum time after its pull before an unused image can be removed.
     #[arg(long, env = "TRIREME_MINIMUM_IMAGE_TTL_DURATION", value_name = "DURATION", default_value = "2m",
           value_parser = duration_flag::parse)]
     minimum_image_ttl_duration: SignedDuration,
-    /// An image that was unused for longer is removed even if the disk has room [default: no limit].
+    /// Remove an image that has been unused for this long, even if the disk has room [default: no limit].
     #[arg(long, env = "TRIREME_IMAGE_MAXIMUM_GC_AGE", value_name = "DURATION", value_parser = duration_flag::parse)]
     image_maximum_gc_age: Option<SignedDuration>,
-    /// Other nodes or programs use this machine too. The node then reports only its own use, has its own `/var/log`, and does not
-    /// evict small pods for what others use.
+    /// Declare that other nodes or programs use this machine too. The node then reports only its own usage, has its own
+    /// `/var/log`, and does not evict small pods because of what others use.
     #[arg(long, env = "TRIREME_SHARED_MACHINE")]
     shared_machine: bool,
 }

@@ -51,20 +51,20 @@ pub struct MasterSettings {
     /// The availability zone that this master is in.
     #[arg(long, env = "TRIREME_ZONE", value_name = "ZONE")]
     pub zone: String,
-    /// The folder for the Raft log, the state and the process's own files.
+    /// The directory for the Raft log, the state and the process's own files.
     #[arg(long, env = "TRIREME_DATA_DIR", value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// The cluster's id: lower case letters, digits and hyphens, the same on every master. A data folder of another cluster is
-    /// refused.
+    /// The cluster's id, in lower case letters, digits and hyphens. Must be the same on every master. A data directory of another
+    /// cluster is rejected.
     #[arg(long, env = "TRIREME_CLUSTER_ID", value_name = "ID", value_parser = cluster_id)]
     pub cluster_id: String,
     /// All masters of the new cluster, including this one: `name=host:port` of their peer addresses, separated by commas.
     #[arg(long, env = "TRIREME_INITIAL_MEMBERS", value_name = "MEMBERS", value_delimiter = ',', required = true)]
     pub initial_members: Vec<InitialMember>,
-    /// The folder with `ca.crt`, `api.crt`, `peer.crt` and `node-client.crt`, and their keys.
+    /// The directory with `ca.crt`, `api.crt`, `peer.crt` and `node-client.crt`, and their keys.
     #[arg(long, env = "TRIREME_PKI_DIR", value_name = "DIR")]
     pub pki_dir: PathBuf,
-    /// The folder with the authority's key, if it is on this machine. The master then renews its own certificates, and signs
+    /// The directory with the CA's key, if the key is on this machine. The master then renews its own certificates, and signs
     /// approved CertificateSigningRequests.
     #[arg(long, env = "TRIREME_AUTHORITY_DIR", value_name = "DIR")]
     pub authority_dir: Option<PathBuf>,
@@ -74,8 +74,8 @@ pub struct MasterSettings {
     /// The address at which clients and nodes reach this master's Kubernetes API.
     #[arg(long, env = "TRIREME_ADVERTISE_API", value_name = "HOST:PORT")]
     pub advertise_api: SocketAddr,
-    /// An unused address in the subnet of all masters. One of them always answers at it. The same on every master, and in their
-    /// certificates.
+    /// A virtual IP for the control plane: an unused address in the masters' subnet, which always belongs to a working master.
+    /// Must be the same on every master, and in their certificates.
     #[arg(long, env = "TRIREME_SHARED_ADDRESS", value_name = "IP")]
     pub shared_address: Option<IpAddr>,
     /// Where to listen for the other masters.
@@ -87,48 +87,48 @@ pub struct MasterSettings {
     /// The hexadecimal id that `member add` printed. Only for a master that joins a running cluster.
     #[arg(long, env = "TRIREME_MEMBER_ID", value_name = "ID")]
     pub member_id: Option<MemberId>,
-    /// The address range of Services. With a second one of the other family, as in `10.96.0.0/12,fd00:10:96::/112`, Services can
-    /// have addresses of both.
+    /// The CIDR of Services. For dual-stack, give an IPv4 and an IPv6 range, such as `10.96.0.0/12,fd00:10:96::/112`.
     #[arg(long, env = "TRIREME_SERVICE_CIDR", value_name = "CIDR", default_value = "10.96.0.0/12")]
     pub service_cidr: String,
-    /// The address range of pods, from /8 to /24 for IPv4 and from /48 to /64 for IPv6. Each node gets a /24 or /64 of it. With a
-    /// second one of the other family, as in `10.244.0.0/16,fd00:10:244::/48`, pods have addresses of both.
+    /// The CIDR of pods, from /8 to /24 for IPv4 and from /48 to /64 for IPv6. Each node gets a /24 or a /64 of it. For
+    /// dual-stack, give one range of each family, such as `10.244.0.0/16,fd00:10:244::/48`.
     #[arg(long, env = "TRIREME_POD_CIDR", value_name = "CIDR", default_value = "10.244.0.0/16")]
     pub pod_cidr: String,
-    /// The addresses of Services of type LoadBalancer: CIDRs or ranges such as `192.0.2.10-192.0.2.20`, separated by commas. Nothing
-    /// else may use them. One of the nodes answers for each [default: such Services wait for another controller].
+    /// The IP addresses for Services of type LoadBalancer: CIDRs or ranges such as `192.0.2.10-192.0.2.20`, separated by commas.
+    /// Nothing else may use them. One node announces each address [default: such Services wait for another controller].
     #[arg(long, env = "TRIREME_LOAD_BALANCER_POOL", value_name = "RANGES", value_delimiter = ',')]
     pub load_balancer_pool: Vec<AddressRange>,
-    /// Create the StorageClass `standard` if the cluster has no default class. Its volumes are folders on the nodes.
+    /// Create the StorageClass `standard` if the cluster has no default class. Its volumes are directories on the nodes.
     #[arg(long, env = "TRIREME_DEFAULT_STORAGE_CLASS")]
     pub default_storage_class: bool,
-    /// How long a revision can still be read and watched after the next one was written, in seconds.
+    /// How long an old revision can still be read and watched before it is compacted, in seconds.
     #[arg(long, env = "TRIREME_HISTORY_SECONDS", value_name = "SECONDS", default_value_t = 300,
           value_parser = clap::value_parser!(u64).range(..=MAX_DURATION_SECONDS))]
     pub history_seconds: u64,
-    /// The size of all objects at which writes that grow the store are refused, as in `2Gi`. The lowest limit of all masters applies
-    /// [default: a fifth of the memory that this master may use].
+    /// The total size of all objects at which writes that grow the store are rejected, such as `2Gi`. The lowest limit of all
+    /// masters applies [default: a fifth of the memory that this master may use].
     #[arg(long, env = "TRIREME_STORE_SIZE_LIMIT", value_name = "SIZE")]
     pub store_size_limit: Option<StoreSizeLimit>,
-    /// How long an Event is kept after it was last written. The same on every master.
+    /// How long an Event is kept after it was last written. Must be the same on every master.
     #[arg(long, env = "TRIREME_EVENT_TTL", value_name = "DURATION", default_value = "1h", value_parser = duration_flag::parse_positive)]
     pub event_ttl: SignedDuration,
-    /// How long a node may send no heartbeat before it counts as not ready, in seconds. Three times as long while the heartbeats
-    /// of many nodes come late.
+    /// How long a node may miss heartbeats before it is marked NotReady, in seconds. The time is tripled while the heartbeats of
+    /// many nodes are late.
     #[arg(long, env = "TRIREME_NODE_GRACE_SECONDS", value_name = "SECONDS", default_value_t = 40,
           value_parser = clap::value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
     pub node_grace_seconds: u64,
-    /// Built-in parts that another program replaces: `scheduler`, `services`, `load-balancers`, `dns`, or controllers by name. The same on
-    /// every master and node.
+    /// Built-in components to disable: `scheduler`, `services`, `load-balancers`, `dns`, or controllers by name. Must be the same
+    /// on every master and node.
     #[arg(long, env = "TRIREME_DISABLE", value_name = "PARTS", value_delimiter = ',')]
     pub disable: Vec<Part>,
-    /// A KubeSchedulerConfiguration with the profiles of the scheduler. The same on every master.
+    /// A KubeSchedulerConfiguration with the profiles of the scheduler. Must be the same on every master.
     #[arg(long, env = "TRIREME_SCHEDULER_CONFIG", value_name = "FILE")]
     pub scheduler_config: Option<PathBuf>,
-    /// The folder with the executables and sockets that Providers may name. The same content on every master.
+    /// The directory with the executables and sockets that Provider objects may name. Must have the same content on every master.
     #[arg(long, env = "TRIREME_PROVIDER_DIR", value_name = "DIR", default_value = "/usr/local/lib/trireme/providers")]
     pub provider_dir: PathBuf,
-    /// `trireme init` or `join` has set up this machine. Other machines can join here, and administrators can upgrade it.
+    /// Marks a machine that was set up by `trireme init` or `join`. Other machines can then join through it, and administrators
+    /// can upgrade it.
     #[arg(long, env = "TRIREME_MANAGED")]
     pub managed: bool,
     #[command(flatten)]
@@ -187,28 +187,29 @@ pub struct NodeSettings {
     /// The availability zone that this node is in. Required without `--cloud-provider`.
     #[arg(long, env = "TRIREME_ZONE", value_name = "ZONE", required_unless_present = "cloud_provider")]
     pub zone: Option<String>,
-    /// The node takes no pods until a Provider or a cloud controller manager has given it its zone and addresses.
+    /// Run no pods until a Provider or a cloud controller manager has set the node's zone and addresses.
     #[arg(long, env = "TRIREME_CLOUD_PROVIDER", value_enum, value_name = "KIND")]
     pub cloud_provider: Option<CloudProvider>,
-    /// The folder for the volumes, logs and containers of pods.
+    /// The directory for the volumes, logs and containers of pods.
     #[arg(long, env = "TRIREME_DATA_DIR", value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// The masters' API addresses, `host:port`, separated by commas. The node uses the first that answers, and learns of the others.
+    /// The masters' API addresses, as `host:port`, separated by commas. The node connects to the first master that responds, and
+    /// discovers the others.
     #[arg(long, env = "TRIREME_MASTERS", value_name = "ADDRESSES", value_delimiter = ',', required = true)]
     pub masters: Vec<String>,
-    /// The folder with `ca.crt`, `node.crt` and `node.key`.
+    /// The directory with `ca.crt`, `node.crt` and `node.key`.
     #[arg(long, env = "TRIREME_PKI_DIR", value_name = "DIR")]
     pub pki_dir: PathBuf,
-    /// The folder with the authority's key, if it is on this machine. The node then renews its own certificate.
+    /// The directory with the CA's key, if the key is on this machine. The node then renews its own certificate.
     #[arg(long, env = "TRIREME_AUTHORITY_DIR", value_name = "DIR")]
     pub authority_dir: Option<PathBuf>,
     /// The address at which masters and other nodes reach this node.
     #[arg(long, env = "TRIREME_ADDRESS", value_name = "IP")]
     pub address: IpAddr,
-    /// The node's address of the other IP version. With it, NodePorts and load balancers work with both.
+    /// For dual-stack, the node's address in the other IP family. NodePorts and load balancers then work with both families.
     #[arg(long, env = "TRIREME_SECOND_ADDRESS", value_name = "IP")]
     pub second_address: Option<IpAddr>,
-    /// The port of the agent's own API (logs).
+    /// The port of the node agent's kubelet API, which serves logs, exec and metrics.
     #[arg(long, env = "TRIREME_PORT", value_name = "PORT", default_value_t = 10250)]
     pub port: u16,
     /// The container runtime.
@@ -217,55 +218,58 @@ pub struct NodeSettings {
     /// The socket of containerd or CRI-O.
     #[arg(long, env = "TRIREME_CRI_SOCKET", value_name = "SOCKET", default_value = CONTAINERD_SOCKET)]
     pub cri_socket: PathBuf,
-    /// The image store of the embedded runtime. Nodes on one machine may share it [default: `images` in the data folder].
+    /// The image store of the embedded runtime. Nodes on one machine may share it [default: `images` in the data directory].
     #[arg(long, env = "TRIREME_IMAGE_DIR", value_name = "DIR")]
     pub image_dir: Option<PathBuf>,
-    /// Registries that the embedded runtime reaches with unverified HTTPS or else with plain HTTP, separated by commas.
+    /// Registries that the embedded runtime may reach over unverified HTTPS or, failing that, plain HTTP, separated by commas.
     #[arg(long, env = "TRIREME_INSECURE_REGISTRIES", value_name = "HOST[:PORT]", value_delimiter = ',')]
     pub insecure_registries: Vec<String>,
-    /// Mirrors that the embedded runtime asks before a registry, separated by commas. They get the credentials for the registry.
+    /// Mirrors that the embedded runtime tries before a registry, separated by commas. They receive the registry's credentials.
     #[arg(long, env = "TRIREME_REGISTRY_MIRRORS", value_name = "REGISTRY=MIRROR", value_delimiter = ',', value_parser = mirror)]
     pub registry_mirrors: Vec<(String, String)>,
-    /// Folders with a folder for each registry, as containerd and Docker have them: `hosts.toml`, authorities and client certificates.
+    /// Directories with a subdirectory for each registry, as containerd and Docker use them: `hosts.toml`, CA certificates and
+    /// client certificates.
     #[arg(long, env = "TRIREME_REGISTRY_CONFIG_DIRS", value_name = "DIRS", value_delimiter = ',', default_values = CONFIG_FOLDERS)]
     pub registry_config_dirs: Vec<PathBuf>,
-    /// The network namespace in which the embedded runtime pulls images, such as `/run/netns/NAME` [default: the node's own].
+    /// The network namespace in which the embedded runtime pulls images, such as `/run/netns/NAME` [default: the node's
+    /// namespace].
     #[arg(long, env = "TRIREME_PULL_NETWORK_NAMESPACE", value_name = "FILE")]
     pub pull_network_namespace: Option<PathBuf>,
-    /// A kubelet's CredentialProviderConfig, or a folder of them: the programs that return credentials for private registries.
+    /// A kubelet's CredentialProviderConfig, or a directory of them: the programs that return credentials for private registries.
     #[arg(long, env = "TRIREME_IMAGE_CREDENTIAL_PROVIDER_CONFIG", value_name = "PATH")]
     pub image_credential_provider_config: Option<PathBuf>,
-    /// The folder of the credential providers' programs.
+    /// The directory of the credential providers' programs.
     #[arg(long, env = "TRIREME_IMAGE_CREDENTIAL_PROVIDER_BIN_DIR", value_name = "DIR")]
     pub image_credential_provider_bin_dir: Option<PathBuf>,
-    /// A folder of CNI configurations [default: use the built-in network].
+    /// A directory of CNI configurations [default: use the built-in network].
     #[arg(long, env = "TRIREME_CNI_CONF_DIR", value_name = "DIR")]
     pub cni_conf_dir: Option<PathBuf>,
-    /// Encrypt the traffic of pods to nodes that have this setting too, with WireGuard. Needs the built-in network.
+    /// Encrypt pod traffic with WireGuard, to other nodes that have this setting. Needs the built-in pod network.
     #[arg(long, env = "TRIREME_ENCRYPT_PODS", conflicts_with = "cni_conf_dir")]
     pub encrypt_pods: bool,
-    /// Labels of the Node, `key=value`, separated by commas. Of Kubernetes' own labels, only those that a kubelet may set.
+    /// Labels of the Node, as `key=value`, separated by commas. Kubernetes' own labels are allowed only if a kubelet may set
+    /// them.
     #[arg(long, env = "TRIREME_LABELS", value_name = "LABELS", value_delimiter = ',')]
     pub labels: Vec<NodeLabel>,
-    /// The folder of FlexVolume drivers.
+    /// The directory of FlexVolume drivers.
     #[arg(long, env = "TRIREME_VOLUME_PLUGIN_DIR", value_name = "DIR", default_value = VOLUME_PLUGIN_DIR)]
     pub volume_plugin_dir: PathBuf,
-    /// How many pods the node may run.
+    /// The maximum number of pods on the node.
     #[arg(long, env = "TRIREME_MAX_PODS", value_name = "COUNT", default_value_t = 110)]
     pub max_pods: u32,
-    /// The size of the node, as in `cpu=2,memory=25%,ephemeral-storage=50Gi` [default: the whole machine].
+    /// The capacity of the node, such as `cpu=2,memory=25%,ephemeral-storage=50Gi` [default: the whole machine].
     #[arg(long, env = "TRIREME_CAPACITY", value_name = "AMOUNTS")]
     pub capacity: Option<ResourceAmounts>,
-    /// What pods must leave to the agent and the container runtime, as in `cpu=100m,memory=256Mi`.
+    /// Resources reserved for the node agent and the container runtime, such as `cpu=100m,memory=256Mi`.
     #[arg(long, env = "TRIREME_KUBE_RESERVED", value_name = "AMOUNTS")]
     pub kube_reserved: Option<ResourceAmounts>,
-    /// What pods must leave to the operating system and other programs, as in `cpu=500m,memory=1Gi`.
+    /// Resources reserved for the operating system and other programs, such as `cpu=500m,memory=1Gi`.
     #[arg(long, env = "TRIREME_SYSTEM_RESERVED", value_name = "AMOUNTS")]
     pub system_reserved: Option<ResourceAmounts>,
-    /// How long the pods may take to stop when the machine shuts down, as in `30s` [default: the agent does not stop them].
+    /// How long pods may take to stop when the machine shuts down, such as `30s` [default: no graceful node shutdown].
     #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD", value_name = "DURATION", value_parser = duration_flag::parse)]
     pub shutdown_grace_period: Option<SignedDuration>,
-    /// The last part of that time, in which the critical pods stop [default: 0s].
+    /// The final part of the shutdown grace period, which is reserved for critical pods [default: 0s].
     #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD_CRITICAL_PODS", value_name = "DURATION",
           value_parser = duration_flag::parse)]
     pub shutdown_grace_period_critical_pods: Option<SignedDuration>,
@@ -276,10 +280,11 @@ pub struct NodeSettings {
     /// with `net.core.`. Use them at your own risk: they may disturb other pods.
     #[arg(long, env = "TRIREME_ALLOWED_UNSAFE_SYSCTLS", value_name = "PATTERNS", value_delimiter = ',')]
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
-    /// Built-in parts that another program replaces, such as `dns`. The same as on the masters.
+    /// Built-in components to disable, such as `dns`. Must be the same as on the masters.
     #[arg(long, env = "TRIREME_DISABLE", value_name = "PARTS", value_delimiter = ',')]
     pub disable: Vec<Part>,
-    /// `trireme init` or `join` has set up this machine. The masters renew its certificate, and administrators can upgrade it.
+    /// Marks a machine that was set up by `trireme init` or `join`. The masters then renew its certificate, and administrators
+    /// can upgrade it.
     #[arg(long, env = "TRIREME_MANAGED")]
     pub managed: bool,
     /// How often the node renews its Lease, in seconds.

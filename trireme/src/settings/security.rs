@@ -19,19 +19,19 @@ pub struct SecuritySettings {
     #[command(flatten)]
     #[serde(flatten)]
     authentication: AuthenticationSettings,
-    /// Admission plug-ins that run beside the default ones, such as AlwaysPullImages.
+    /// Admission plugins to enable in addition to the default ones, such as AlwaysPullImages.
     #[arg(long, env = "TRIREME_ENABLE_ADMISSION_PLUGINS", value_name = "NAMES", value_delimiter = ',')]
     enable_admission_plugins: Vec<String>,
-    /// Default admission plug-ins that do not run.
+    /// Default admission plugins to disable.
     #[arg(long, env = "TRIREME_DISABLE_ADMISSION_PLUGINS", value_name = "NAMES", value_delimiter = ',')]
     disable_admission_plugins: Vec<String>,
-    /// An AdmissionConfiguration with the settings of admission plug-ins, such as the default levels of PodSecurity.
+    /// An AdmissionConfiguration with the settings of admission plugins, such as the default levels of PodSecurity.
     #[arg(long, env = "TRIREME_ADMISSION_CONTROL_CONFIG_FILE", value_name = "FILE", value_parser = absolute)]
     admission_control_config_file: Option<PathBuf>,
-    /// The longest lifetime of a certificate for a CertificateSigningRequest [default: 8760h].
+    /// The maximum lifetime of a certificate that is issued for a CertificateSigningRequest [default: 8760h].
     #[arg(long, env = "TRIREME_CLUSTER_SIGNING_DURATION", value_name = "DURATION", value_parser = signing_duration)]
     pub cluster_signing_duration: Option<jiff::SignedDuration>,
-    /// An EncryptionConfiguration with the keys for Secrets and other objects at rest.
+    /// An EncryptionConfiguration with the keys that encrypt Secrets and other objects at rest.
     #[arg(long, env = "TRIREME_ENCRYPTION_PROVIDER_CONFIG", value_name = "FILE", value_parser = absolute)]
     encryption_provider_config: Option<PathBuf>,
     #[command(flatten)]

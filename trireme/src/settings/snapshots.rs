@@ -19,13 +19,13 @@ const DEFAULT_REGION: &str = "us-east-1";
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct SnapshotSettings {
-    /// Save snapshots regularly: each master in this folder, or the leader in `s3://BUCKET/FOLDER`.
+    /// Save scheduled snapshots. With a directory, each master saves its own. With `s3://BUCKET/PREFIX`, the leader uploads them.
     #[arg(long, env = "TRIREME_SNAPSHOT_TO", value_name = "PLACE")]
     snapshot_to: Option<String>,
     /// The time between two snapshots [default: 12h].
     #[arg(long, env = "TRIREME_SNAPSHOT_INTERVAL", value_name = "DURATION", value_parser = interval, requires = "snapshot_to")]
     snapshot_interval: Option<SignedDuration>,
-    /// How many of them to keep [default: 5].
+    /// How many scheduled snapshots to keep [default: 5].
     #[arg(long, env = "TRIREME_SNAPSHOT_KEEP", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..),
           requires = "snapshot_to")]
     snapshot_keep: Option<u16>,
@@ -35,7 +35,8 @@ pub struct SnapshotSettings {
     /// The region of the bucket [default: us-east-1].
     #[arg(long, env = "TRIREME_SNAPSHOT_S3_REGION", value_name = "REGION", requires = "snapshot_s3_endpoint")]
     snapshot_s3_region: Option<String>,
-    /// A file with `aws_access_key_id` and `aws_secret_access_key` [default: the variables of these names, in capitals].
+    /// A file with `aws_access_key_id` and `aws_secret_access_key` [default: the environment variables of the same names, in
+    /// upper case].
     #[arg(long, env = "TRIREME_SNAPSHOT_S3_CREDENTIALS", value_name = "FILE", value_parser = absolute,
           requires = "snapshot_s3_endpoint")]
     snapshot_s3_credentials: Option<PathBuf>,

@@ -16,16 +16,16 @@ pub struct TokenSettings {
     /// The issuer of service account tokens. Repeat it to accept former issuers [default: the URL of the API in pods]
     #[arg(long, value_name = "URL", value_delimiter = ',', value_parser = issuer)]
     service_account_issuer: Vec<String>,
-    /// The API accepts tokens for these audiences [default: the issuers]
+    /// The audiences for which the API accepts tokens [default: the issuers]
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
     api_audiences: Vec<String>,
     /// Where other systems find the keys that verify tokens [default: /openid/v1/jwks under the issuer]
     #[arg(long, value_name = "URL", value_parser = https_url)]
     service_account_jwks_uri: Option<String>,
-    /// A private key that signs tokens: RSA or P-256, in PEM [default: each master makes its own keys]
+    /// A private key that signs service account tokens: RSA or P-256, in PEM [default: each master generates its own keys]
     #[arg(long, value_name = "FILE", value_parser = absolute)]
     service_account_signing_key_file: Option<PathBuf>,
-    /// The longest lifetime that a client can ask for a token, such as 24h
+    /// The maximum lifetime that a client can request for a token, such as 24h
     #[arg(long, value_name = "DURATION")]
     service_account_max_token_expiration: Option<String>,
     /// Whether the default token of a pod stays valid for a year, unless the pod is deleted [default: true]

@@ -13,15 +13,16 @@ pub struct MemberArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum MemberCommand {
-    /// Show the members, who leads, and how far each one is behind.
+    /// List the members of the Raft group, with the leader and the replication lag of each member.
     List(ListArgs),
-    /// Add a master. In a local cluster this also starts it; for real machines it prints what to run.
+    /// Add a master. In a local cluster, this also starts the master. For real machines, it prints the command to run.
     Add(AddArgs),
-    /// Give a vote to a member that has caught up.
+    /// Promote a learner that has caught up to a voter.
     Promote(TargetArgs),
-    /// Remove a master. In a local cluster this also stops it and deletes its folder; elsewhere its process stops on its own.
+    /// Remove a master. In a local cluster, this also stops the master and deletes its directory. Elsewhere, the master stops by
+    /// itself.
     Remove(TargetArgs),
-    /// Replace a master: add a new one, wait until it votes, then remove the old one.
+    /// Replace a master: add a new master, wait until it is a voter, and then remove the old master.
     Replace(ReplaceArgs),
 }
 
@@ -36,13 +37,13 @@ pub struct ListArgs {
 /// Where a new master runs.
 #[derive(Clone, Debug, Args)]
 pub struct NewMasterArgs {
-    /// Where the other masters will reach it, `host:port`; only on real machines.
+    /// The `host:port` at which the other masters will reach the new master. Only for real machines.
     #[arg(long, value_name = "HOST:PORT")]
     pub peer_address: Option<String>,
-    /// Its availability zone [default: in a local cluster, the zone with the fewest masters].
+    /// The new master's availability zone [default: in a local cluster, the zone with the fewest masters].
     #[arg(long, value_name = "ZONE")]
     pub zone: Option<String>,
-    /// How long it may take to catch up, in seconds.
+    /// How long to wait for the new master to catch up, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
     pub timeout_seconds: u64,
 }
@@ -53,7 +54,7 @@ pub struct AddArgs {
     pub name: Option<String>,
     #[command(flatten)]
     pub new: NewMasterArgs,
-    /// Leave it without a vote until `member promote`.
+    /// Keep the new master as a learner, without a vote, until you run `member promote`.
     #[arg(long)]
     pub learner: bool,
     #[command(flatten)]
@@ -94,7 +95,7 @@ pub enum LeaderCommand {
 
 #[derive(Debug, Args)]
 pub struct MoveArgs {
-    /// The name or id of the new leader [default: the voter that is least behind].
+    /// The name or id of the new leader [default: the most up-to-date voter].
     pub member: Option<String>,
     #[command(flatten)]
     pub cluster: ClusterArgs,

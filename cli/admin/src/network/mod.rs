@@ -23,22 +23,22 @@ pub struct NetworkArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum NetworkCommand {
-    /// Say whether network policies allow a connection, and by which rule. The exit code is 1 if they do not.
+    /// Check whether network policies allow a connection, and name the rule. The exit code is 1 if the connection is denied.
     Check(CheckArgs),
 }
 
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// Who connects: `POD`, `NAMESPACE/POD`, an IP address, or `@gateway`.
+    /// The source: `POD`, `NAMESPACE/POD`, an IP address, or `@gateway`.
     #[arg(value_name = "FROM")]
     pub from: String,
-    /// To whom, with a port's number or name: `POD:80`, `NAMESPACE/POD:http`, `192.0.2.7:443`, or `@dns:53`.
+    /// The destination, with a port number or name: `POD:80`, `NAMESPACE/POD:http`, `192.0.2.7:443`, or `@dns:53`.
     #[arg(value_name = "TO:PORT")]
     pub to: String,
-    /// `TCP`, `UDP` or `SCTP` [default: that of a named port, or TCP].
+    /// `TCP`, `UDP` or `SCTP` [default: the protocol of a named port, otherwise TCP].
     #[arg(long, value_parser = parse_protocol)]
     pub protocol: Option<Protocol>,
-    /// The namespace of pods that are named without one.
+    /// The namespace for pods that are given without a namespace.
     #[arg(short, long, default_value = "default")]
     pub namespace: String,
     #[command(flatten)]

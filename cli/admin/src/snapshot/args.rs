@@ -20,9 +20,9 @@ pub struct SnapshotArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum SnapshotCommand {
-    /// Save the whole store to a file.
+    /// Save a snapshot of the whole store to a file.
     Save(SaveArgs),
-    /// Check a snapshot file and show what it holds.
+    /// Verify a snapshot file and summarize its contents.
     Status(StatusArgs),
     /// Create a new cluster, or one master of it, from a snapshot file.
     Restore(RestoreArgs),
@@ -30,7 +30,7 @@ pub enum SnapshotCommand {
 
 #[derive(Debug, Args)]
 pub struct SaveArgs {
-    /// Where to write the snapshot. Only its owner can read it, because it holds every Secret.
+    /// Where to write the snapshot. Only the file's owner can read it, because it contains every Secret.
     pub file: PathBuf,
     #[command(flatten)]
     pub cluster: ClusterArgs,
@@ -41,7 +41,7 @@ pub struct SaveArgs {
 
 #[derive(Debug, Args)]
 pub struct StatusArgs {
-    /// The snapshot.
+    /// The snapshot file.
     pub file: PathBuf,
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
     pub output: OutputFormat,
@@ -51,13 +51,13 @@ pub struct StatusArgs {
 /// this machine.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// The snapshot.
+    /// The snapshot file.
     pub file: PathBuf,
-    /// The folder of the new cluster, or the data folder of the master. It must be empty, or not exist yet.
+    /// The directory of the new local cluster, or the data directory of the master. It must be empty or not exist yet.
     #[arg(long, env = "TRIREME_DATA_DIR", value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// How much to raise the store's revision, so that clients of the old cluster never see it go back. It must be more than the
-    /// old cluster has written since the snapshot.
+    /// How much to increase the store's revision, so that clients of the old cluster never see it go back. It must exceed the
+    /// number of writes to the old cluster since the snapshot.
     #[arg(long, value_name = "REVISIONS", default_value_t = DEFAULT_BUMP_REVISION)]
     pub bump_revision: u64,
     #[command(flatten)]
@@ -69,10 +69,10 @@ pub struct RestoreArgs {
 /// One master on this machine. Restore every master of the new cluster from the same file, with the same members.
 #[derive(Debug, Args)]
 pub struct OneMasterArgs {
-    /// The master's name: create only its data, not a local cluster.
+    /// Restore only the data of the master with this name, instead of a local cluster.
     #[arg(long, value_name = "NAME", requires_all = ["cluster_id", "initial_members"])]
     pub name: Option<String>,
-    /// The new cluster's id. It must differ from the old one's.
+    /// The new cluster's id. It must differ from the old cluster's id.
     #[arg(long, value_name = "ID", value_parser = cluster_id, requires = "name")]
     pub cluster_id: Option<String>,
     /// All masters of the new cluster, including this one: `name=host:port` of their peer addresses, separated by commas.
@@ -83,34 +83,34 @@ pub struct OneMasterArgs {
 /// A local cluster, as for `trireme up`.
 #[derive(Debug, Args)]
 pub struct LocalClusterArgs {
-    /// How many masters: 1, 3 or 5 [default: 3].
+    /// The number of masters: 1, 3 or 5 [default: 3].
     #[arg(long, value_name = "COUNT", conflicts_with = "name")]
     pub masters: Option<usize>,
-    /// How many nodes [default: 3].
+    /// The number of nodes [default: 3].
     #[arg(long, value_name = "COUNT", conflicts_with = "name")]
     pub nodes: Option<usize>,
     /// The availability zones, among which masters and nodes are distributed [default: zone-a,zone-b,zone-c].
     #[arg(long, value_name = "ZONES", value_delimiter = ',', conflicts_with = "name")]
     pub zones: Option<Vec<String>>,
-    /// What runs containers [default: auto].
+    /// The container runtime [default: auto].
     #[arg(long, value_enum, conflicts_with = "name")]
     pub runtime: Option<RuntimeChoice>,
-    /// The balancer's port; the masters' follow it [default: 6443].
+    /// The port of the API load balancer. The masters use the following ports [default: 6443].
     #[arg(long, value_name = "PORT", conflicts_with = "name")]
     pub port_base: Option<u16>,
     /// Which processes get a network namespace of their own [default: nodes for root, else none].
     #[arg(long, value_enum, conflicts_with = "name")]
     pub netns: Option<NetnsChoice>,
-    /// How long a node may send no heartbeat before it counts as not ready, in seconds [default: 40].
+    /// How long a node may miss heartbeats before it is marked NotReady, in seconds [default: 40].
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(4..=MAX_DURATION_SECONDS), conflicts_with = "name")]
     pub node_grace_seconds: Option<u64>,
-    /// Built-in parts that another program replaces, separated by commas: `scheduler`, `services`, `load-balancers`, `dns`, or
-    /// controllers by name.
+    /// Built-in components to disable, separated by commas: `scheduler`, `services`, `load-balancers`, `dns`, or controllers by
+    /// name.
     #[arg(long, value_name = "PARTS", value_delimiter = ',', conflicts_with = "name")]
     pub disable: Option<Vec<String>>,
     #[command(flatten)]
     pub api_switches: ApiSwitches,
-    /// Encrypt the traffic of pods between nodes, with WireGuard.
+    /// Encrypt pod traffic between nodes with WireGuard.
     #[arg(long, conflicts_with = "name")]
     pub encrypt_pods: bool,
 }

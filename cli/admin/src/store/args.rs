@@ -13,12 +13,12 @@ pub struct StoreArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum StoreCommand {
-    /// Compare the hashes of what each master holds at one revision.
+    /// Compare the hashes of the masters' data at one revision.
     Hash(HashArgs),
     /// Delete the history of the store before a revision.
     Compact(CompactArgs),
-    /// Check every checksum and every row in a stopped master's data folder; or, for a running cluster, compare what all masters
-    /// hold.
+    /// Verify every checksum and row in a stopped master's data directory. For a running cluster, compare the data of all
+    /// masters.
     Verify(VerifyArgs),
 }
 

@@ -17,7 +17,7 @@ pub struct ZonesArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum ZonesCommand {
-    /// Say what would not survive the loss of each zone. The exit code is 1 if there is anything.
+    /// List what would not survive the loss of each zone. The exit code is 1 if there are any risks.
     Check(CheckArgs),
 }
 

@@ -30,19 +30,19 @@ pub struct DrillArgs {
     /// The zone to cut off from the others.
     #[arg(required_unless_present_any = ["stop", "report"])]
     pub zone: Option<String>,
-    /// For how long, such as `90s` or `10m`. At most an hour.
+    /// How long the drill lasts, such as `90s` or `10m`. The maximum is one hour.
     #[arg(long = "for", value_name = "DURATION", default_value = "1m")]
     pub duration: String,
-    /// Only say whether the drill could run, and what would not survive it.
+    /// Only check whether the drill could run, and list what would not survive it.
     #[arg(long)]
     pub dry_run: bool,
-    /// End the drill when calls have failed in this many seconds in a row.
+    /// Abort the drill after requests have failed for this many consecutive seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 15, value_parser = clap::value_parser!(u32).range(1..=3600))]
     pub abort_after: u32,
-    /// The Services to call [default: the first 20 with a ready endpoint in the zone].
+    /// The Services to send requests to [default: the first 20 with a ready endpoint in the zone].
     #[arg(long, value_name = "NAMESPACE/NAME", value_delimiter = ',')]
     pub services: Vec<String>,
-    /// Stop the drill that runs. Ctrl-C does that, too.
+    /// Stop the running drill. Ctrl-C also stops it.
     #[arg(long, conflicts_with_all = ["zone", "report", "duration", "dry_run", "abort_after", "services"])]
     pub stop: bool,
     /// Print the report of an earlier drill. `kubectl get drills` lists them.

@@ -18,14 +18,14 @@ pub struct ApiArgs {
     /// Start three masters on this machine, measure them, and delete them.
     #[arg(long, conflicts_with_all = ["kubeconfig", "server", "pids"])]
     pub local: bool,
-    /// Run only these loads. `create` selects all whose names start with `create-`. The others start with `get`, `update`,
-    /// `patch`, `delete`, `watch`, `list`, `bind`, `heartbeat`, `tenant`, `admission`, `memory` and `roles`.
+    /// Run only these workloads. `create` selects every workload whose name starts with `create-`. The other names start with
+    /// `get`, `update`, `patch`, `delete`, `watch`, `list`, `bind`, `heartbeat`, `tenant`, `admission`, `memory` and `roles`.
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     pub only: Vec<String>,
-    /// How often each load runs. The report shows medians.
+    /// How many times each workload runs. The report shows medians.
     #[arg(long, default_value_t = 3, value_parser = count())]
     pub rounds: u32,
-    /// How long gets, updates, patches and watches are measured, and how long servers rest before their memory is.
+    /// How long to measure gets, updates, patches and watches, and how long servers are idle before their memory is measured.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
     pub seconds: u64,
     /// How many ConfigMaps a round creates or deletes; at most 1,000 for each client.
@@ -37,29 +37,29 @@ pub struct ApiArgs {
     /// The numbers of clients that each verb is measured with.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256", value_parser = count())]
     pub clients: Vec<u32>,
-    /// Send the verbs and the pods of `bind` as programs with client-go do: each client has a connection of its own, speaks
-    /// protobuf, and decodes its answers.
+    /// Send requests as client-go does: each client has its own connection, uses protobuf, and decodes its responses. This also
+    /// applies to the pods of `bind`.
     #[arg(long)]
     pub as_client_go: bool,
     /// The numbers of watchers to measure with.
     #[arg(long, value_delimiter = ',', default_value = "1,100,5000", value_parser = count())]
     pub watchers: Vec<u32>,
-    /// The numbers of pods to measure memory with. Lists use the first.
+    /// The numbers of pods to measure memory with. Lists use the first number.
     #[arg(long, value_delimiter = ',', default_value = "30000,150000", value_parser = count())]
     pub pods: Vec<u32>,
     /// How many lists a round has.
     #[arg(long, default_value_t = 6, value_parser = count())]
     pub lists: u32,
-    /// How many clients list at once during `heartbeat` and the `tenant` loads.
+    /// How many clients list at once during the `heartbeat` and `tenant` workloads.
     #[arg(long, default_value_t = 100, value_parser = count())]
     pub listers: u32,
-    /// How many Roles, and how many RoleBindings, exist during the `roles` loads.
+    /// How many Roles, and how many RoleBindings, exist during the `roles` workloads.
     #[arg(long, default_value_t = 10_000, value_parser = count())]
     pub roles: u32,
-    /// Adds the `bind` loads, which create this many Node objects without agents. The cluster needs a scheduler.
+    /// Add the `bind` workloads, which create this many Node objects without node agents. The cluster needs a scheduler.
     #[arg(long, value_parser = count())]
     pub nodes: Option<u32>,
-    /// Adds the `admission` loads, which create webhooks and policies. The servers must run on this machine.
+    /// Add the `admission` workloads, which create webhooks and policies. The servers must run on this machine.
     #[arg(long)]
     pub admission: bool,
     /// How many pods a round of `bind` creates; at most 110 for each node.
@@ -87,7 +87,7 @@ pub struct ClusterArgs {
     /// A kubeconfig with the credentials.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["cacert", "cert", "token"])]
     kubeconfig: Option<PathBuf>,
-    /// The certificate of the authority that signed the servers' certificates.
+    /// The CA certificate that signed the servers' certificates.
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
     /// The client's certificate.
@@ -99,7 +99,7 @@ pub struct ClusterArgs {
     /// A bearer token.
     #[arg(long)]
     token: Option<String>,
-    /// The servers' processes on this machine. Without them, their processor time and memory are not measured.
+    /// The process ids of the servers on this machine. Without them, CPU time and memory are not measured.
     #[arg(long, value_delimiter = ',', value_name = "PID", value_parser = value_parser!(i32).range(1..))]
     pids: Vec<i32>,
     /// The cluster's name in the report.
@@ -111,7 +111,7 @@ pub struct ClusterArgs {
     /// The URLs of the second cluster's API servers.
     #[arg(long, num_args = 1.., value_delimiter = ',', value_name = "URL", requires = "peer_kubeconfig")]
     peer_server: Vec<Uri>,
-    /// The second cluster's processes, such as kube-apiserver and etcd.
+    /// The process ids of the second cluster, such as kube-apiserver and etcd.
     #[arg(long, value_delimiter = ',', value_name = "PID", value_parser = value_parser!(i32).range(1..), requires = "peer_kubeconfig")]
     peer_pids: Vec<i32>,
     /// The second cluster's name in the report.

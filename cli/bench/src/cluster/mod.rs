@@ -29,10 +29,10 @@ pub struct ClusterArgs {
     /// The binary to measure [default: TRIREME_BIN, or this `trireme`].
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// What happens to the leader; `cut-off` needs root.
+    /// The faults to inject into the leader. `cut-off` needs root.
     #[arg(long, value_name = "FAULT", value_enum, value_delimiter = ',', default_value = "kill,pause,cut-off")]
     faults: Vec<Fault>,
-    /// How often each fault happens.
+    /// How many times each fault is injected.
     #[arg(long, value_name = "COUNT", default_value_t = 20)]
     times: u32,
     /// The first port that the cluster uses.

@@ -28,11 +28,11 @@ pub struct CompareEtcdArgs {
     /// The first port that the stores use.
     #[arg(long, value_name = "PORT", default_value_t = 21443)]
     port_base: u16,
-    /// Measure stores with this many keys instead: put while they are compacted and snapshotted, then measure memory, disk, and
-    /// the time from a restart to serving.
+    /// Measure stores with this many keys instead: write during compactions and snapshots, then measure memory, disk space and
+    /// restart time.
     #[arg(long, value_name = "KEYS")]
     large: Option<u64>,
-    /// The parent of the stores' folders, on the disk to measure [default: the folder for temporary files].
+    /// Where to create the stores' data directories, on the disk to measure [default: the temporary directory].
     #[arg(long, value_name = "DIR")]
     folder: Option<PathBuf>,
     /// More arguments for `trireme bench store`, such as `--only puts --rounds 3`.

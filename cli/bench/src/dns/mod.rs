@@ -22,7 +22,7 @@ pub struct DnsArgs {
     /// The first port that the servers use.
     #[arg(long, value_name = "PORT", default_value_t = 21553)]
     port_base: u16,
-    /// How many Services there are.
+    /// The number of Services.
     #[arg(long, default_value_t = 10_000)]
     services: u32,
     /// How long each round takes.

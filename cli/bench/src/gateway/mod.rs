@@ -24,10 +24,10 @@ pub struct GatewayArgs {
     /// The binary to measure [default: TRIREME_BIN, or this `trireme`].
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// Traefik's binary [default: leave it out].
+    /// The path of Traefik's binary [default: do not measure Traefik].
     #[arg(long, value_name = "FILE")]
     traefik: Option<PathBuf>,
-    /// With how many routes to measure. Each has its own host name, and the requests go to all in turns.
+    /// The numbers of routes to measure with. Each route has its own host name, and requests go to them round robin.
     #[arg(long, value_name = "COUNT", value_delimiter = ',', default_value = "1,5000")]
     routes: Vec<u32>,
     /// How long each round takes.

@@ -28,7 +28,7 @@ pub struct PodsArgs {
     /// The binary to measure [default: TRIREME_BIN, or this `trireme`].
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// For how long to measure the agent with idle pods. Some of its work is repeated only once a minute.
+    /// How long to measure the node agent with idle pods. Some of its work is repeated only once a minute.
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
     idle_seconds: u64,
     /// The first port that the cluster uses.

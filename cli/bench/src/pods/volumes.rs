@@ -24,10 +24,10 @@ pub struct VolumesArgs {
     /// The binary to measure [default: TRIREME_BIN, or this `trireme`].
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// The folder of the example driver.
+    /// The directory of the example driver.
     #[arg(long, value_name = "DIR", default_value = "examples/csi")]
     driver: PathBuf,
-    /// A Python with the packages that the driver needs.
+    /// A Python interpreter with the packages that the driver needs.
     #[arg(long, value_name = "FILE", default_value = "python3")]
     python: PathBuf,
     /// The first port that the cluster uses.

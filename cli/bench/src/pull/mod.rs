@@ -29,7 +29,7 @@ pub struct PullArgs {
     /// The size of the image's files.
     #[arg(long, value_name = "MB", default_value_t = 500, value_parser = clap::value_parser!(u16).range(1..=4000))]
     megabytes: u16,
-    /// How often each of the two pulls the image.
+    /// How many times Trireme and containerd each pull the image.
     #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
     /// The registry's port.

@@ -7,28 +7,28 @@ use trireme_output::{MAX_DURATION_SECONDS, OutputFormat};
 
 #[derive(Debug, Args)]
 pub struct ScaleArgs {
-    /// How many hollow nodes.
+    /// The number of simulated (hollow) nodes.
     #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = value_parser!(u32).range(1..=32_768))]
     pub nodes: u32,
-    /// How many pods to fill them with.
+    /// The number of pods.
     #[arg(long, value_name = "COUNT", default_value_t = 30_000, value_parser = value_parser!(u32).range(2..))]
     pub pods: u32,
-    /// How many zones. Each has a master. With fewer than three, no leader is killed and no zone is lost.
+    /// The number of zones. Each zone has a master. With fewer than three, no leader is killed and no zone is lost.
     #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = value_parser!(u32).range(1..=9))]
     pub zones: u32,
-    /// How many pods are replaced in a second of churn.
+    /// How many pods are replaced each second during the churn.
     #[arg(long, value_name = "COUNT", default_value_t = 50, value_parser = value_parser!(u32).range(1..=10_000))]
     pub churn_rate: u32,
     /// How long the steady churn lasts.
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
     pub churn_seconds: u64,
-    /// How long a node may be silent before it counts as not ready. Nodes send four heartbeats in this time.
+    /// How long a node may miss heartbeats before it is marked NotReady. Nodes send four heartbeats in this time.
     #[arg(long, value_name = "SECONDS", default_value_t = 40, value_parser = value_parser!(u64).range(4..=3600))]
     pub node_grace_seconds: u64,
     /// Let the nodes send events, about four for each pod. The hollow nodes of Kubernetes' own scale tests send none.
     #[arg(long)]
     pub node_events: bool,
-    /// A folder for the cluster. It must be new or empty, and is deleted at the end [default: a temporary one].
+    /// A directory for the cluster. It must be new or empty, and is deleted at the end [default: a temporary directory].
     #[arg(long, value_name = "DIR")]
     pub cluster_dir: Option<PathBuf>,
     /// The first port that the masters use.
@@ -37,7 +37,7 @@ pub struct ScaleArgs {
     /// The path of the report's two files, without `.html` and `.json`. If a phase fails, the logs go to `PATH-logs`.
     #[arg(long, value_name = "PATH", default_value = "trireme-scale")]
     pub report: PathBuf,
-    /// Measure nothing, and show two JSON reports side by side.
+    /// Show two JSON reports side by side, instead of running the benchmark.
     #[arg(long, num_args = 2, value_names = ["A", "B"], exclusive = true)]
     pub compare: Vec<PathBuf>,
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]

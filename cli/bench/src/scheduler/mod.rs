@@ -26,7 +26,7 @@ pub struct SchedulerArgs {
     /// Run only these workloads, separated by commas [default: all].
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     only: Vec<String>,
-    /// How often each workload runs. The report has the medians.
+    /// How many times each workload runs. The report shows medians.
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     rounds: u32,
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]

@@ -31,7 +31,7 @@ pub struct ServicesArgs {
     /// The binary to measure [default: TRIREME_BIN, or this `trireme`].
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// With how many Services to measure, in ascending order.
+    /// The numbers of Services to measure with, in ascending order.
     #[arg(long, value_name = "COUNT", value_delimiter = ',', default_value = "1,10,1000,10000")]
     services: Vec<u32>,
     /// How often a pod becomes ready at each of these sizes.

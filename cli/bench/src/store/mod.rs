@@ -42,13 +42,13 @@ pub struct StoreArgs {
     /// The store's name in the report.
     #[arg(long, default_value = "trireme")]
     name: String,
-    /// The client URLs of a second store to compare with. Each load runs against the first store, then against the second.
+    /// The client URLs of a second store to compare with. Each workload runs against the first store, then against the second.
     #[arg(long, value_delimiter = ',', value_name = "URL")]
     against: Vec<Uri>,
     /// The second store's name in the report.
     #[arg(long, default_value = "etcd")]
     against_name: String,
-    /// The certificate of the authority that signed the servers' certificates.
+    /// The CA certificate that signed the servers' certificates.
     #[arg(long, value_name = "FILE")]
     cacert: PathBuf,
     /// The client's certificate.
@@ -57,13 +57,13 @@ pub struct StoreArgs {
     /// The client's key.
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
-    /// Run only these loads. `puts` selects all whose names start with `puts-`.
+    /// Run only these workloads. `puts` selects every workload whose name starts with `puts-`.
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     only: Vec<String>,
-    /// How often each load runs. The report shows medians.
+    /// How many times each workload runs. The report shows medians.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
-    /// How long each load is measured, in seconds.
+    /// How long each workload is measured, in seconds.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
     seconds: u64,
     /// The size of values, in bytes.
@@ -72,7 +72,7 @@ pub struct StoreArgs {
     /// The number of connections to each member.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..))]
     connections: u32,
-    /// Write this many keys first, and delete none at the end. Without `--only`, run no loads.
+    /// Write this many keys first, and keep them at the end. Without `--only`, no workloads run.
     #[arg(long, value_name = "COUNT")]
     fill: Option<u64>,
     #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]

@@ -45,14 +45,15 @@ pub struct ZonesArgs {
     /// The binary to measure [default: TRIREME_BIN, or this `trireme`].
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
-    /// How often to lose a zone, and then a machine.
+    /// How many times to fail a zone, and then a machine.
     #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     times: u32,
-    /// Measure Kubernetes' behaviour instead, with `--disable zone-failover`. Once, as the pods never return.
+    /// Measure Kubernetes' behaviour instead, with `--disable zone-failover`. This runs only once, because the pods never move
+    /// back.
     #[arg(long, conflicts_with = "times")]
     as_kubernetes: bool,
-    /// Instead, count false alarms for this long, while agents are killed or paused, packets get lost, the quorum is lost, or the
-    /// processors are busy.
+    /// Count false alarms for this many minutes instead, while node agents are killed or paused, packets are dropped, the quorum
+    /// is lost, or the CPUs are busy.
     #[arg(long, value_name = "MINUTES", conflicts_with_all = ["times", "as_kubernetes"])]
     harmless_minutes: Option<u16>,
     /// The first port that the cluster uses.

@@ -53,7 +53,7 @@ pub struct ConnectArgs {
     pub port: u16,
     #[arg(long, value_delimiter = ',', required = true)]
     pub masters: Vec<SocketAddr>,
-    /// Be the balancer.
+    /// Run the local load balancer for the masters.
     #[arg(long)]
     pub serve: bool,
 }

@@ -45,13 +45,14 @@ const OWN_TOKEN_LIFETIME: SignedDuration = SignedDuration::from_mins(5);
 pub struct InitArgs {
     #[command(flatten)]
     pub machine: MachineArgs,
-    /// `master` for a machine that runs no pods [default: both].
+    /// Use `master` for a machine that runs only the control plane, and no pods [default: both].
     #[arg(long, value_enum)]
     pub role: Option<Role>,
-    /// An unused address in the subnet of the masters. One of them always answers at it.
+    /// A virtual IP for the control plane: an unused address in the masters' subnet, which always belongs to a working master.
     #[arg(long, value_name = "IP")]
     pub shared_address: Option<IpAddr>,
-    /// Another DNS name or IP address at which clients reach the API, such as that of a load balancer. May be given more than once.
+    /// An additional DNS name or IP address for the API's certificate, such as the name of a load balancer. May be given more
+    /// than once.
     #[arg(long = "api-name", value_name = "NAME")]
     pub api_names: Vec<String>,
     #[command(flatten)]

@@ -47,12 +47,13 @@ const ADD_PAUSE: Duration = Duration::from_millis(500);
 pub struct JoinArgs {
     /// The address or DNS name of a master.
     pub master: String,
-    /// The token that `trireme init` or `trireme token` has printed.
+    /// The join token that `trireme init` or `trireme token` printed.
     #[arg(long, env = "TRIREME_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     pub token: String,
     #[command(flatten)]
     pub machine: MachineArgs,
-    /// What this machine runs [default: both if the token allows it and the cluster has fewer than three masters, else node].
+    /// What this machine runs [default: both if the token allows it and the cluster has fewer than three masters, otherwise
+    /// node].
     #[arg(long, value_enum)]
     pub role: Option<Role>,
 }

@@ -25,7 +25,8 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct KubeconfigArgs {
-    /// Add it to the file that kubectl reads, and make it the current context. All other entries stay [default: print it].
+    /// Merge the kubeconfig into the file that kubectl reads, and make it the current context. Other entries are kept [default:
+    /// print the kubeconfig].
     #[arg(long)]
     pub merge: bool,
     /// The name of the context [default: `trireme-` and the cluster's id].

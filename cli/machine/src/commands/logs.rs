@@ -18,13 +18,13 @@ use crate::{
 pub struct LogsArgs {
     /// A machine, or a process or zone of the local cluster [default: this machine].
     pub name: Option<String>,
-    /// Only this one of the two [default: both].
+    /// Print only the master's log or only the node's log [default: both].
     #[arg(long, value_enum)]
     pub only: Option<Service>,
     /// How many of the last lines to print.
     #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 100)]
     pub lines: u32,
-    /// Go on printing new lines.
+    /// Keep printing new lines.
     #[arg(short, long)]
     pub follow: bool,
     #[command(flatten)]

@@ -31,9 +31,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// Add a node to the local cluster. On a real machine, print the line that joins one.
+    /// Add a node to the local cluster. On a real machine, print the command that joins a node.
     Add(AddArgs),
-    /// Move a node's pods to others, and take it out of the cluster, with the master on its machine.
+    /// Drain a node and remove it from the cluster. A master on the same machine is removed too.
     Remove(RemoveArgs),
 }
 
@@ -41,7 +41,7 @@ pub enum NodeCommand {
 pub struct AddArgs {
     /// The name of the new local node [default: `node-` and the next number].
     pub name: Option<String>,
-    /// Its zone [default: the one with the fewest nodes].
+    /// The new node's zone [default: the zone with the fewest nodes].
     #[arg(long, value_name = "ZONE")]
     pub zone: Option<String>,
     #[command(flatten)]
@@ -50,12 +50,12 @@ pub struct AddArgs {
 
 #[derive(Debug, Args)]
 pub struct RemoveArgs {
-    /// The node, or the machine.
+    /// The name of the node or machine.
     pub name: String,
-    /// Stop its pods at once, without regard to disruption budgets. For a local node, also delete its volumes.
+    /// Stop the node's pods immediately, ignoring disruption budgets. For a local node, also delete its volumes.
     #[arg(long)]
     pub force: bool,
-    /// How long its pods may take to move, in seconds.
+    /// How long to wait for the drain, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(..=MAX_DURATION_SECONDS))]
     pub timeout_seconds: u64,
     #[command(flatten)]

@@ -34,10 +34,10 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub struct RecoverArgs {
-    /// Take the objects from this snapshot [default: from this master's data].
+    /// Restore the objects from this snapshot [default: use this master's data].
     #[arg(long, value_name = "FILE")]
     pub snapshot: Option<PathBuf>,
-    /// Use this master's data even if another master that runs has newer ones.
+    /// Use this master's data even if another running master has newer data.
     #[arg(long, conflicts_with = "snapshot")]
     pub force: bool,
 }

@@ -34,10 +34,10 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub struct ResetArgs {
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(short, long)]
     pub yes: bool,
-    /// Go on even if the other masters cannot agree to the removal of this one, or if no final snapshot can be saved.
+    /// Continue even if the other masters cannot agree to remove this master, or if the final snapshot cannot be saved.
     #[arg(long)]
     pub force: bool,
 }

@@ -18,7 +18,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct RotateAuthorityArgs {
-    /// The second step: replace all certificates of the machines, and no longer trust the old authority.
+    /// Run the second step: replace the certificates of all machines, and stop trusting the old CA.
     #[arg(long)]
     pub finish: bool,
 }

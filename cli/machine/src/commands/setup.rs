@@ -44,7 +44,7 @@ pub struct MachineArgs {
     /// This machine's name in the cluster [default: its host name, up to the first dot].
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
-    /// The address at which the other machines reach this one [default: the one that it sends from].
+    /// The IP address at which the other machines reach this machine [default: the source address of its outgoing traffic].
     #[arg(long, value_name = "IP")]
     pub address: Option<IpAddr>,
     /// A setting of `trireme master` or `trireme node`, such as `pod-cidr=10.32.0.0/16`. May be given more than once.

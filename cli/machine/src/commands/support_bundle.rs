@@ -45,7 +45,7 @@ const COMMANDS: [&[&str]; 4] = [&["version"], &["status"], &["member", "list"], 
 
 #[derive(Debug, Args)]
 pub struct SupportBundleArgs {
-    /// Where to write the archive [default: `trireme-support-` and the time, in the current folder].
+    /// Where to write the archive [default: `trireme-support-` and the time, in the current directory].
     pub file: Option<PathBuf>,
     #[command(flatten)]
     pub folder: DataDirArgs,

@@ -37,7 +37,7 @@ pub(super) const DEFAULT_LIFETIME: SignedDuration = SignedDuration::from_hours(2
 pub struct TokenArgs {
     #[command(subcommand)]
     pub command: Option<TokenCommand>,
-    /// Admit no masters. A token for masters gives all rights in the cluster.
+    /// Let the token join only nodes. A token that can join masters gives full access to the cluster.
     #[arg(long)]
     pub nodes_only: bool,
     /// How long the token is valid, such as `10m` [default: 24h].
@@ -47,7 +47,7 @@ pub struct TokenArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// List the join tokens that are valid.
+    /// List the valid join tokens.
     List {
         #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
         output: OutputFormat,

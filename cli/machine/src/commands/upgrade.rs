@@ -33,10 +33,10 @@ const MASTERS_FOR_NO_PAUSE: usize = 3;
 
 #[derive(Debug, Args)]
 pub struct UpgradeArgs {
-    /// The new binary. If the machines have different processors, name one for each.
+    /// The new binary. If the machines have different CPU architectures, give one binary for each architecture.
     #[arg(value_name = "FILE", required_unless_present = "back")]
     pub files: Vec<PathBuf>,
-    /// Give the machines that the last upgrade has reached the binary that they had before.
+    /// Roll back: restore the previous binary on the machines that the last upgrade reached.
     #[arg(long, conflicts_with = "files")]
     pub back: bool,
 }

@@ -17,22 +17,22 @@ pub struct SoakArgs {
     /// How long the churn lasts.
     #[arg(long, value_name = "SECONDS", default_value_t = 5400, value_parser = value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
     pub seconds: u64,
-    /// How long the masters keep an Event. They must level off after this time.
+    /// How long the masters keep an Event. Their memory and disk use must level off after this time.
     #[arg(long, value_name = "SECONDS", default_value_t = 3600, value_parser = value_parser!(u64).range(1..=MAX_DURATION_SECONDS))]
     pub event_ttl_seconds: u64,
-    /// How many hollow nodes.
+    /// The number of simulated (hollow) nodes.
     #[arg(long, value_name = "COUNT", default_value_t = 200, value_parser = value_parser!(u32).range(3..=32_768))]
     pub nodes: u32,
-    /// How many pods to fill them with.
+    /// The number of pods.
     #[arg(long, value_name = "COUNT", default_value_t = 2000, value_parser = value_parser!(u32).range(2..))]
     pub pods: u32,
-    /// How many pods are replaced in a second. Each causes about six Events.
+    /// How many pods are replaced each second. Each replacement causes about six Events.
     #[arg(long, value_name = "COUNT", default_value_t = 10, value_parser = value_parser!(u32).range(1..=10_000))]
     pub churn_rate: u32,
     /// How many watches are opened in the course of the run and never read.
     #[arg(long, value_name = "COUNT", default_value_t = 36, value_parser = value_parser!(u32).range(..=1000))]
     pub stalled_watchers: u32,
-    /// A directory for the cluster. It must be new or empty, and is deleted at the end [default: a temporary one].
+    /// A directory for the cluster. It must be new or empty, and is deleted at the end [default: a temporary directory].
     #[arg(long, value_name = "DIR")]
     pub cluster_dir: Option<PathBuf>,
     /// The first port that the masters use.
