@@ -93,6 +93,10 @@ install_binary = cmp --silent $(CARGO_TARGET_DIR)/$(1)/trireme bin/trireme || in
 console: ## Build the console's page into console/bundle, which is committed; needs Node.js or micromamba
 	cargo xtask console build
 
+.PHONY: docs
+docs: ## Build the manual as a searchable site into bin/docs; needs mdBook or micromamba
+	cargo xtask docs
+
 .PHONY: rocksdb
 rocksdb: packages-build
 	@$(WITH_ROCKSDB) echo "RocksDB is in $$ROCKSDB_LIB_DIR"
@@ -170,7 +174,7 @@ test-zones: packages-test build ## Cut zones off and run drills, with real conta
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --test-threads=1 zone_failover::long::
 
 .PHONY: test-machines
-test-machines: packages-test build ## Upgrade, recover and replace machines of `init` and `join`, and their authority; add one with EC2
+test-machines: packages-test build ## Upgrade, recover and replace machines of `init` and `join`, and their CA; add one with EC2
 	cargo xtask moto
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test machines -- --ignored --test-threads=1 real::long::
@@ -187,11 +191,16 @@ test-console: packages-test build ## Compare the console's bundle with a new bui
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored console::long::
 
 .PHONY: test-clouds
-test-clouds: packages-test build ## Use plug-ins that misbehave, a real fence agent, and kube-apiserver as a member of a federation; needs micromamba
+test-clouds: packages-test build ## Use plugins that misbehave, a real fence agent, and kube-apiserver as a member of a federation; needs micromamba
 	cargo xtask fence-agents
 	cargo xtask kubernetes
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored --nocapture --test-threads=1 providers::long:: federation::long::
+
+.PHONY: test-docs
+test-docs: packages-test build docs ## Build the manual, and run its examples against local clusters
+	cargo xtask demo-image
+	$(if $(AS_ROOT),sudo -E env "PATH=$$PATH") tests/isolated-network.sh tests/run-examples.sh
 
 .PHONY: test-benchmarks
 test-benchmarks: packages-test build ## Run every load of `trireme bench api` and every phase of `trireme bench scale`, at a tiny size
@@ -212,7 +221,7 @@ test-faults: jepsen ## Break a cluster for half an hour, and check that it keeps
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 
 PARTS := check-docs test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-clouds \
-  test-benchmarks test-faults test-packages
+  test-docs test-benchmarks test-faults test-packages
 
 .PHONY: test-long
 test-long: ## Run check-docs and the test- targets above, or those in PARTS, also after a failure; takes hours
@@ -224,7 +233,7 @@ bench-program: packages-build
 	install -D --mode=755 $(CARGO_TARGET_DIR)/debug/trireme-bench bin/trireme-bench
 
 .PHONY: bench
-bench: build packages-bench ## Measure start-up, memory and fail-over of a local cluster
+bench: build packages-bench ## Measure start-up, memory and failover of a local cluster
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme bench cluster
 

@@ -1,6 +1,9 @@
 //! Clients of the Kubernetes API that tests run, and of which apt has no current version. They are installed into the cache.
 
-use std::{path::Path, process::Command};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use anyhow::{Context, Result};
 
@@ -52,6 +55,18 @@ pub fn install_traefik() -> Result<()> {
 pub fn install_kubernetes() -> Result<()> {
     let micromamba = process::find_program("micromamba").context("Kubernetes comes from conda-forge; install micromamba")?;
     install_from_conda(&micromamba, &workspace::cache()?.join("kubernetes"), "kubernetes-server")
+}
+
+/// The installed program, or else conda-forge's build of it, because compiling it takes minutes.
+pub fn provide_rust_tool(name: &str, version: &str) -> Result<PathBuf> {
+    if let Some(installed) = process::find_program(name) {
+        return Ok(installed);
+    }
+    let micromamba = process::find_program("micromamba")
+        .with_context(|| format!("{name} is missing; run `cargo install --locked {name}`, or install micromamba"))?;
+    let directory = workspace::cache()?.join(name);
+    install_from_conda(&micromamba, &directory, &format!("{name}={version}"))?;
+    Ok(directory.join("bin").join(name))
 }
 
 pub fn install_from_conda(micromamba: &Path, folder: &Path, package: &str) -> Result<()> {

@@ -172,6 +172,8 @@ fn breaches(crates: &[Crate]) -> Vec<String> {
 }
 
 mod tests {
+    use std::path::Path;
+
     use serde_json::json;
 
     use super::*;
@@ -187,6 +189,21 @@ mod tests {
         for (outside, owner) in [("openraft", "trireme-consensus"), ("rocksdb", "trireme-storage")] {
             let owner = crates.iter().find(|member| member.name == owner).unwrap();
             assert!(owner.imports.iter().any(|import| import == outside), "{} no longer imports {outside}", owner.name);
+        }
+    }
+
+    #[test]
+    fn libraries_import_only_libraries() {
+        let libraries = workspace::root().join("lib");
+        let is_in_lib = |path: &Value| path.as_str().is_some_and(|path| Path::new(path).starts_with(&libraries));
+        let metadata = workspace::metadata(&["--no-deps"]).unwrap();
+        let packages = metadata["packages"].as_array().unwrap();
+        let in_lib: Vec<&Value> = packages.iter().filter(|package| is_in_lib(&package["manifest_path"])).collect();
+        assert!(!in_lib.is_empty());
+        for package in in_lib {
+            for import in package["dependencies"].as_array().unwrap() {
+                assert!(import["path"].is_null() || is_in_lib(&import["path"]), "{} imports {}", package["name"], import["name"]);
+            }
         }
     }
 

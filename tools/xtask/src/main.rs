@@ -12,6 +12,7 @@ mod clients;
 mod console;
 mod demo_image;
 mod deny;
+mod docs;
 #[cfg(test)]
 mod field_paths;
 #[cfg(test)]
@@ -58,6 +59,8 @@ enum Task {
     Console(console::ConsoleArgs),
     /// Check the licences and sources of dependencies with cargo-deny, which is installed into the cache if it is missing.
     Deny,
+    /// Build the manual into bin/docs with mdBook, which is installed into the cache if it is missing.
+    Docs,
     /// Show the slowest crates of the last `cargo build --timings`, and the slowest tests of the last run of nextest.
     Slowest,
     /// Build a small image from this machine's busybox, to try a cluster with.
@@ -92,6 +95,7 @@ fn main() -> ExitCode {
         Task::Packages(args) => packages::run(&args),
         Task::Console(args) => console::run(&args),
         Task::Deny => deny::run(),
+        Task::Docs => docs::run(),
         Task::Slowest => slowest::run(),
         Task::DemoImage(args) => demo_image::run(&args),
         Task::Images(args) => images::run(&args),
