@@ -48,7 +48,7 @@ impl Client {
 
     async fn limited<T>(&self, call: impl Future<Output = Response<tonic::Response<T>>>) -> Response<T> {
         let answered = tokio::time::timeout(self.timeout, call).await;
-        answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time"))).map(tonic::Response::into_inner)
+        answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response in time"))).map(tonic::Response::into_inner)
     }
 
     fn key_values(&self) -> KvClient<Channel> {
@@ -173,7 +173,7 @@ impl Client {
         let asked = async {
             let request = futures::stream::iter([LeaseKeepAliveRequest { id: lease }]);
             let mut answers = self.leases().lease_keep_alive(request).await?.into_inner();
-            let answer = answers.message().await?.ok_or_else(|| Status::unavailable("the stream ended without an answer"))?;
+            let answer = answers.message().await?.ok_or_else(|| Status::unavailable("the stream ended without a response"))?;
             Ok(tonic::Response::new(answer.ttl > 0))
         };
         self.limited(asked).await
@@ -193,7 +193,7 @@ impl Client {
     pub async fn add_learner(&self, peer_url: &str) -> Response<u64> {
         let request = MemberAddRequest { peer_ur_ls: vec![peer_url.to_owned()], is_learner: true, ..MemberAddRequest::default() };
         let added = self.limited(self.cluster().member_add(request)).await?.member;
-        added.map(|member| member.id).ok_or_else(|| Status::internal("the answer names no member"))
+        added.map(|member| member.id).ok_or_else(|| Status::internal("the response contains no member"))
     }
 
     /// Makes a learner that has caught up a voter.
@@ -216,7 +216,7 @@ pub fn under(prefix: &str) -> RangeRequest {
 }
 
 pub fn revision(header: Option<ResponseHeader>) -> Response<i64> {
-    header.map(|header| header.revision).ok_or_else(|| Status::internal("the answer has no header"))
+    header.map(|header| header.revision).ok_or_else(|| Status::internal("the response has no header"))
 }
 
 /// The end of the range of all keys with this prefix. The prefix must end with an ASCII character.

@@ -283,7 +283,7 @@ impl CrashTest {
 
 /// A member's id in the group.
 async fn member_id(cluster: &Cluster, member: usize) -> Result<u64> {
-    soon("a master tells its id", || async {
+    soon("a master reports its id", || async {
         let header = cluster.client(member).status().await?.header;
         header.map(|header| header.member_id).context("no header")
     })

@@ -73,7 +73,7 @@ pub async fn run(args: FederationArgs) -> Result<()> {
         }
         FederationCommand::Leave(LeaveArgs { name, host }) => match joining::leave(&host.connect().await?, &name).await? {
             None => say!("{name} has left. Its copies keep running."),
-            Some(command) => say!("{name} has left, but does not answer. When it does, run this there:\n\n  {command}"),
+            Some(command) => say!("{name} has left, but does not respond. When it does, run this there:\n\n  {command}"),
         },
     }
     Ok(())

@@ -44,7 +44,7 @@ impl FromStr for Part {
         if known.contains(&text) {
             Ok(Self(text.to_owned()))
         } else {
-            Err(format!("there is no part `{text}`; the parts are {}", known.join(", ")))
+            Err(format!("there is no component `{text}`; the components are {}", known.join(", ")))
         }
     }
 }
@@ -74,6 +74,6 @@ mod tests {
         assert!(!is_enabled(&disabled, SCHEDULER));
         assert!(is_enabled(&disabled, "namespace-controller"));
         let refused = "schedular".parse::<Part>().unwrap_err();
-        assert!(refused.starts_with("there is no part `schedular`; the parts are scheduler, "), "{refused}");
+        assert!(refused.starts_with("there is no component `schedular`; the components are scheduler, "), "{refused}");
     }
 }

@@ -21,7 +21,7 @@ pub fn raise_open_files() {
     let raise = |limit: u64| setrlimit(Resource::RLIMIT_NOFILE, limit, hard.max(limit)).map(|()| limit);
     let limit = raise(WANTED_OPEN_FILES).or_else(|_| raise(hard.min(WANTED_OPEN_FILES))).unwrap_or(soft);
     if limit < WARN_BELOW_OPEN_FILES {
-        warn!(limit, "this process may open only few files; raise the hard limit, as root with `ulimit -Hn {WANTED_OPEN_FILES}`");
+        warn!(limit, "the limit on open files is low; raise the hard limit, as root with `ulimit -Hn {WANTED_OPEN_FILES}`");
     }
 }
 

@@ -19,7 +19,7 @@ static CHECK: extern "C" fn() = check;
 
 extern "C" fn check() {
     if let Some(missing) = missing(&features()) {
-        remark!("trireme: this processor is too old: it lacks {missing}, which x86-64 processors have since 2010");
+        remark!("trireme: this CPU is too old: it lacks {missing}, which x86-64 CPUs have had since 2010");
         std::process::exit(1);
     }
 }

@@ -143,7 +143,7 @@ async fn start_supervisor(layout: &Layout, spec: &ClusterSpec) -> Result<()> {
         if let Some(status) = child.try_wait()? {
             bail!("the supervisor stopped ({status}): {}", last_line(&log_path));
         }
-        ensure!(Instant::now() < deadline, "the supervisor of {} does not answer; see {}", spec.cluster_id, log_path.display());
+        ensure!(Instant::now() < deadline, "the supervisor of {} does not respond; see {}", spec.cluster_id, log_path.display());
         sleep(POLL_INTERVAL).await;
     }
     Ok(())

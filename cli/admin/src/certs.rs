@@ -155,7 +155,7 @@ fn status(args: &StatusArgs, now: Timestamp) -> Result<()> {
         let files = KeyFolder::new(&folder);
         let ca = files.certificate("ca");
         let authority = trireme_text::read_file(&ca).with_context(|| format!("cannot read {}", ca.display()))?;
-        let authorities = Certificate::parse_all(&authority).with_context(|| format!("{} is no certificate", ca.display()))?;
+        let authorities = Certificate::parse_all(&authority).with_context(|| format!("{} is not a certificate", ca.display()))?;
         let names = std::iter::once("ca".to_owned()).chain(files.names()?);
         for name in names {
             rows.push(describe(&files, &name, &authorities, now)?);
@@ -172,7 +172,7 @@ fn describe(files: &KeyFolder, name: &str, authorities: &[Certificate], now: Tim
     let file = files.certificate(name);
     let key_file = files.key(name);
     let text = trireme_text::read_file(&file).with_context(|| format!("cannot read {}", file.display()))?;
-    let certificate = Certificate::parse(&text).with_context(|| format!("{} is no certificate", file.display()))?;
+    let certificate = Certificate::parse(&text).with_context(|| format!("{} is not a certificate", file.display()))?;
     let key = match read_credentials(&file, &key_file) {
         Ok(_) => KeyState::Fits,
         Err(_) if !key_file.exists() => KeyState::Absent,
@@ -182,7 +182,7 @@ fn describe(files: &KeyFolder, name: &str, authorities: &[Certificate], now: Tim
     let seconds_left = certificate.left_seconds(now);
     let is_signed = is_authority || authorities.iter().any(|authority| certificate.is_signed_by(authority));
     let warning = if !is_signed {
-        Some("it is not signed by the ca.crt in the same folder".to_owned())
+        Some("it is not signed by the ca.crt in the same directory".to_owned())
     } else if key == KeyState::DoesNotFit || (key == KeyState::Absent && !is_authority) {
         Some("its key is missing or belongs to another certificate".to_owned())
     } else if let Some(why) = certificate.not_valid_yet(now) {
@@ -190,7 +190,7 @@ fn describe(files: &KeyFolder, name: &str, authorities: &[Certificate], now: Tim
     } else if seconds_left <= 0 {
         Some("it has expired".to_owned())
     } else if is_authority && seconds_left < AUTHORITY_WARNING_DAYS * DAY_SECONDS {
-        Some("the authority expires soon, and every certificate with it: replace it (`trireme rotate-authority`)".to_owned())
+        Some("the CA expires soon, and every certificate with it: replace it (`trireme rotate-authority`)".to_owned())
     } else if !is_authority && certificate.is_due(now) {
         Some("it is due for renewal".to_owned())
     } else {
@@ -246,7 +246,7 @@ fn renew(args: &RenewArgs, now: Timestamp) -> Result<()> {
     let folders = folders_by_owner(&args.location)?;
     if let Some(unknown) = args.names.iter().find(|name| folders.iter().all(|(owner, _)| owner != *name)) {
         let owners: Vec<&str> = folders.iter().map(|(owner, _)| owner.as_str()).collect();
-        bail!("there are no certificates of `{unknown}`; there are those of {}", owners.join(", "));
+        bail!("there are no certificates for `{unknown}`; there are certificates for {}", owners.join(", "));
     }
     let which = if args.due { Which::Due } else { Which::All };
     let lifetime = args.lifetime.lifetime();
@@ -280,7 +280,7 @@ fn renew_folder(
 ) -> Result<Renewed> {
     let authority_dir = args.authority_dir.as_deref().unwrap_or(root);
     let authority = Authority::load(authority_dir)
-        .context("the authority's key is needed to renew certificates; name its folder with --authority-dir")?;
+        .context("the CA's key is needed to renew certificates; specify its directory with --authority-dir")?;
     let _lock = KeyFolder::new(authority_dir).lock()?;
     let admin = KeyFolder::new(root);
     let old_admin = admin.read("admin").ok();

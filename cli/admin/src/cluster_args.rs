@@ -101,7 +101,10 @@ impl ClusterArgs {
         }
         let endpoints = self.endpoints.iter().map(|text| Endpoint::parse(text)).collect::<Result<_>>()?;
         if !credentials.certificate.exists() {
-            bail!("{} is not there; name the certificates with --cacert, --cert and --key", credentials.certificate.display());
+            bail!(
+                "{} does not exist; specify the certificates with --cacert, --cert and --key",
+                credentials.certificate.display()
+            );
         }
         Ok(SelectedCluster::Remote(EtcdClient::new(endpoints, &credentials)?))
     }

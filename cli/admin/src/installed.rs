@@ -65,7 +65,7 @@ pub fn check_root() -> Result<()> {
 pub fn admin_paths() -> Result<TlsPaths> {
     check_root()?;
     let paths = certificates::admin_paths(Path::new(PKI));
-    ensure!(paths.certificate.exists(), "this machine has no master; run the command on one that has");
+    ensure!(paths.certificate.exists(), "this machine has no master; run the command on a master");
     Ok(paths)
 }
 

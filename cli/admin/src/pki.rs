@@ -166,5 +166,5 @@ fn say_reissued(changes: &[FileChange]) {
 }
 
 fn say_next_step(folder: &Path, name: &str) {
-    say!("copy {} to the machine of {name}, and name it there with --pki-dir", folder.display());
+    say!("copy {} to the machine of {name}, and specify it there with --pki-dir", folder.display());
 }

@@ -130,7 +130,7 @@ async fn probe(address: SocketAddr, tls: Arc<ClientConfig>, live: watch::Sender<
         let now_live = answer.is_ok() || (*live.borrow() && failures < PROBE_FAILURES_UNTIL_DEAD);
         let changed = live.send_if_modified(|live| std::mem::replace(live, now_live) != now_live);
         if changed {
-            info!(%address, live = now_live, "master changed between live and dead");
+            info!(%address, live = now_live, "master's health changed");
         }
         tokio::select! {
             () = sleep(PROBE_INTERVAL) => {}

@@ -125,7 +125,7 @@ async fn call_and_count(destination: Destination, calls: Arc<Mutex<Calls>>) {
     if let Ok(result) = timeout(REQUEST_TIMEOUT, &mut calling).await {
         return calls.lock().count(began, result);
     }
-    calls.lock().count(began, Err(anyhow!("no answer in {REQUEST_TIMEOUT:?}")));
+    calls.lock().count(began, Err(anyhow!("no response in {REQUEST_TIMEOUT:?}")));
     if let Ok(Ok(())) = timeout(LATE_ANSWER_TIMEOUT, calling).await {
         calls.lock().late += 1;
     }
@@ -140,7 +140,7 @@ async fn call(destination: &Destination) -> Result<()> {
     connection.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
     let mut answer = Vec::new();
     connection.read_to_end(&mut answer).await?;
-    ensure!(answer.starts_with(b"HTTP/"), "the answer is no HTTP");
+    ensure!(answer.starts_with(b"HTTP/"), "the response is not HTTP");
     Ok(())
 }
 

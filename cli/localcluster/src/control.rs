@@ -134,11 +134,11 @@ pub async fn ask(layout: &Layout, request: &Request) -> Result<Option<Vec<Proces
         let mut answer = String::new();
         stream.read_line(&mut answer).await?;
         if answer.is_empty() {
-            bail!("the cluster's supervisor ended before it answered");
+            bail!("the cluster's supervisor exited before it responded");
         }
         Ok(serde_json::from_str::<Answer>(&answer)?)
     };
-    match timeout(ANSWER_TIMEOUT, exchange).await.context("the cluster's supervisor does not answer")?? {
+    match timeout(ANSWER_TIMEOUT, exchange).await.context("the cluster's supervisor does not respond")?? {
         Answer::Processes(processes) => Ok(Some(processes)),
         Answer::Refused(why) => bail!(why),
     }

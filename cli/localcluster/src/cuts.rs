@@ -84,7 +84,10 @@ impl Cuts {
     pub async fn heal(&mut self, spec: &ClusterSpec, processes: &Processes, name: Option<&str>) -> Result<Vec<String>> {
         if let Some(name) = name.filter(|name| !self.active.contains_key(*name)) {
             let cut: Vec<&str> = self.active.keys().map(String::as_str).collect();
-            bail!("{name} has not been cut; what has: {}", if cut.is_empty() { "nothing".to_owned() } else { cut.join(", ") });
+            bail!(
+                "{name} has not been cut; these have been cut: {}",
+                if cut.is_empty() { "nothing".to_owned() } else { cut.join(", ") }
+            );
         }
         let healed = match name {
             Some(name) => self.active.remove_entry(name).into_iter().collect(),

@@ -64,8 +64,7 @@ pub(crate) async fn close(spec: &ClusterSpec) -> Result<()> {
 async fn firewall_cmd(change: &str) -> Result<()> {
     let command = format!("firewall-cmd --zone=trusted {change}");
     let running = Command::new("firewall-cmd").args(["--zone=trusted", change]).kill_on_drop(true).output();
-    let output =
-        tokio::time::timeout(FIREWALL_CMD_TIMEOUT, running).await.with_context(|| format!("`{command}` does not end"))?;
+    let output = tokio::time::timeout(FIREWALL_CMD_TIMEOUT, running).await.with_context(|| format!("`{command}` timed out"))?;
     let output = output.with_context(|| format!("cannot run `{command}`"))?;
     ensure!(output.status.success(), "`{command}`: {}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(())

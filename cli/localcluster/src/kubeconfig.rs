@@ -127,7 +127,7 @@ fn parse(text: &str) -> Result<Map<String, Value>> {
         let empty = json!({ "apiVersion": "v1", "kind": "Config" });
         return Ok(empty.as_object().cloned().unwrap_or_default());
     }
-    trireme_text::yaml::from_str(text).context("it is not a YAML document of fields")
+    trireme_text::yaml::from_str(text).context("it is not a YAML mapping")
 }
 
 /// Sets `field` of the entry `name` in a list. Adds the entry if it is missing.

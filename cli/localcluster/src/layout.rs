@@ -28,7 +28,7 @@ impl Layout {
             Some(path) => std::path::absolute(path).with_context(|| format!("{} is not a usable path", path.display()))?,
             None if nix::unistd::geteuid().is_root() => PathBuf::from("/var/lib/trireme"),
             None => {
-                let home = std::env::home_dir().context("no home folder is known; name a folder with --data-dir")?;
+                let home = std::env::home_dir().context("cannot find the home directory; specify a directory with --data-dir")?;
                 home.join(".local/share/trireme")
             }
         };
@@ -57,7 +57,7 @@ impl Layout {
         for entry in entries {
             let path = entry.with_context(|| format!("cannot read {}", self.root.display()))?.path();
             if !own.contains(&path) {
-                bail!("{} is not empty and holds no cluster; choose another folder with --data-dir", self.root.display());
+                bail!("{} is not empty and holds no cluster; choose another directory with --data-dir", self.root.display());
             }
         }
         Ok(())
@@ -66,13 +66,14 @@ impl Layout {
     /// Refuses a disk that is too full for a new cluster.
     pub fn check_space(&self) -> Result<()> {
         // The folder itself is not there yet.
-        let existing = self.root.ancestors().find(|folder| folder.exists()).context("no folder of the path exists")?;
+        let existing = self.root.ancestors().find(|folder| folder.exists()).context("no directory in the path exists")?;
         let disk =
-            nix::sys::statvfs::statvfs(existing).with_context(|| format!("cannot look at the disk of {}", existing.display()))?;
+            nix::sys::statvfs::statvfs(existing).with_context(|| format!("cannot check the disk of {}", existing.display()))?;
         let free = disk.blocks_available() as u64 * disk.fragment_size() as u64;
         if free < MIN_FREE_BYTES {
             bail!(
-                "the disk of {} has {} MiB free and a cluster needs at least {}; make space, or choose another folder with --data-dir",
+                "the disk of {} has {} MiB free and a cluster needs at least {}; \
+                 make space, or choose another directory with --data-dir",
                 self.root.display(),
                 free >> 20,
                 MIN_FREE_BYTES >> 20

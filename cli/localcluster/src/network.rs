@@ -193,7 +193,7 @@ pub async fn remove(spec: &ClusterSpec) -> Result<()> {
 /// Lets the nodes reach what this machine reaches. Packets to unused Service addresses would go back
 /// and forth between a node and this machine.
 async fn masquerade(spec: &ClusterSpec, bridge: &str) -> Result<()> {
-    std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").context("cannot switch on IP forwarding")?;
+    std::fs::write("/proc/sys/net/ipv4/ip_forward", "1").context("cannot enable IP forwarding")?;
     let rules = format!(
         "add table ip {bridge}\n\
          delete table ip {bridge}\n\

@@ -17,7 +17,7 @@ use trireme_transport::{
 pub async fn get(address: SocketAddr, tls: &Arc<ClientConfig>, path: &str, limit: Duration) -> Result<(StatusCode, Bytes)> {
     timeout(limit, get_unbounded(address, tls, path))
         .await
-        .with_context(|| format!("{address} gave no answer within {limit:?}"))?
+        .with_context(|| format!("{address} did not respond within {limit:?}"))?
 }
 
 /// Fails unless the master at `address` answers that it is ready.

@@ -100,7 +100,7 @@ impl ProcessId {
         let deadline = Instant::now() + STOP_TIMEOUT;
         while self.is_running() {
             if Instant::now() > deadline {
-                bail!("process {} does not end", self.pid);
+                bail!("process {} did not exit", self.pid);
             }
             sleep(STOP_POLL).await;
         }

@@ -87,8 +87,8 @@ impl Processes {
             .with_context(|| format!("cannot open {}", log_path.display()))?;
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
         let mut child = launch::spawn(spec, name, command).with_context(|| format!("cannot start {name}"))?;
-        let pid = child.id().context("the process ended at once")? as i32;
-        let id = ProcessId::of(pid).context("the process ended at once")?;
+        let pid = child.id().context("the process exited immediately")? as i32;
+        let id = ProcessId::of(pid).context("the process exited immediately")?;
         // This fails on a full disk, for example. We know the process all the same, but a later supervisor will not find it.
         if let Err(error) = id.save(&self.layout.process_pid(name)) {
             warn!(name, pid, "failed to save the process's pid: {error:#}");

@@ -63,10 +63,10 @@ impl RunningCluster {
         let _changing = self.changing.lock().await;
         let mut spec = ClusterSpec::clone(&self.spec());
         let is_taken = |other: &MasterSpec| other.name == master.name || other.peer == master.peer || other.api == master.api;
-        ensure!(!spec.masters.iter().any(is_taken), "a master with the name or an address of {} is there already", master.name);
+        ensure!(!spec.masters.iter().any(is_taken), "a master with the name or an address of {} already exists", master.name);
         // The folder may hold the data of another cluster, or of an earlier master with this name.
         let folder = self.layout.process(&master.name);
-        ensure!(!folder.exists(), "{} is there already; delete it first", folder.display());
+        ensure!(!folder.exists(), "{} already exists; delete it first", folder.display());
         spec.masters.push(master.clone());
         set_member_ids(&mut spec, ids);
         pki::issue(&self.layout, &spec, SystemClock.now())?;
@@ -112,7 +112,7 @@ impl RunningCluster {
         }
         let node = NodeSpec { on_demand, ..spec.new_node(name, zone)? };
         let folder = self.layout.process(&node.name);
-        ensure!(!folder.exists(), "{} is there already; delete it first", folder.display());
+        ensure!(!folder.exists(), "{} already exists; delete it first", folder.display());
         spec.nodes.push(node.clone());
         check_number_of_nodes(&self.spec(), &spec)?;
         pki::issue(&self.layout, &spec, SystemClock.now())?;

@@ -129,11 +129,11 @@ pub fn options(args: &UpArgs) -> Result<ClusterOptions> {
     ensure!((1024..=65000).contains(&options.port_base), "--port-base must be between 1024 and 65000");
     for zone in &options.zones {
         let fits = !zone.is_empty() && trireme_primitives::names::is_label_value(zone).is_empty();
-        ensure!(fits, "`{zone}` is not a zone's name: it must be a label value of letters, digits, `-`, `_` and `.`");
+        ensure!(fits, "`{zone}` is not a valid zone name: it must be a label value of letters, digits, `-`, `_` and `.`");
         let is_process = ["master-", "node-"]
             .iter()
             .any(|kind| zone.strip_prefix(kind).is_some_and(|number| number.bytes().all(|byte| byte.is_ascii_digit())));
-        ensure!(!is_process, "`{zone}` is not a zone's name: it is the form of the names of masters and nodes");
+        ensure!(!is_process, "`{zone}` is not a valid zone name: names of this form are reserved for masters and nodes");
     }
     ensure!(root || options.network == NetworkMode::Shared, "network namespaces need root; run as root or with --netns none");
     ensure!(

@@ -63,7 +63,7 @@ pub async fn stop_everything(layout: &Layout, spec: &ClusterSpec) -> Result<Lock
             return Ok(lock);
         }
         if Instant::now() > deadline {
-            let why = if asked { "does not end" } else { "does not answer" };
+            let why = if asked { "does not exit" } else { "does not respond" };
             bail!("the supervisor of {} {why}; see {}", layout.root().display(), layout.supervisor_log().display());
         }
         sleep(POLL).await;

@@ -151,7 +151,7 @@ impl Supervisor {
                     let shutdown = shutdown.clone();
                     answering.spawn(async move {
                         if let Err(error) = supervisor.answer(stream, shutdown).await {
-                            warn!("failed to answer a command: {error:#}");
+                            warn!("failed to respond to a command: {error:#}");
                         }
                     });
                 }

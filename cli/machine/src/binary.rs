@@ -60,10 +60,12 @@ pub fn processor(path: &Path) -> Result<&'static str> {
     let read = File::open(path).and_then(|file| file.take(20).read_to_end(&mut header));
     read.with_context(|| format!("cannot read {}", path.display()))?;
     let [0x7f, b'E', b'L', b'F', .., low, high] = header[..] else {
-        bail!("{} is not a binary for Linux; unpack the package, and name the file `trireme` in it", path.display())
+        bail!("{} is not a binary for Linux; unpack the package, and specify the file `trireme` in it", path.display())
     };
     let found = PROCESSORS.iter().find(|(number, _)| *number == u16::from_le_bytes([low, high]));
-    found.map(|(_, name)| *name).with_context(|| format!("{} is for a processor other than x86-64 and arm64", path.display()))
+    found
+        .map(|(_, name)| *name)
+        .with_context(|| format!("{} is for a CPU architecture other than x86-64 and arm64", path.display()))
 }
 
 /// Copies a binary durably. `to` is complete at every moment, and processes that run it are not disturbed.

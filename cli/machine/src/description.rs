@@ -108,7 +108,7 @@ impl Description {
     }
 
     pub fn load_existing() -> Result<Self> {
-        Self::load()?.context("this machine is in no cluster; run `trireme init` or `trireme join` first")
+        Self::load()?.context("this machine is not in a cluster; run `trireme init` or `trireme join` first")
     }
 
     pub fn save(&self) -> Result<()> {

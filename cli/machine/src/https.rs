@@ -74,7 +74,7 @@ impl IntoResponse for Refusal {
 pub type Answer = Result<Response, Refusal>;
 
 pub fn answer(value: &impl Serialize) -> Answer {
-    let text = serde_json::to_string(value).context("cannot encode the answer")?;
+    let text = serde_json::to_string(value).context("cannot encode the response")?;
     Ok(([(header::CONTENT_TYPE, "application/json")], text).into_response())
 }
 
@@ -108,7 +108,7 @@ impl Server {
     pub async fn send(&self, method: Method, path: &str, body: Body) -> Result<Body> {
         let address = self.address;
         let stream = timeout(CONNECT_TIMEOUT, dial(address, &self.name, &self.tls)).await;
-        let stream = stream.with_context(|| format!("{address} does not answer"))?;
+        let stream = stream.with_context(|| format!("{address} does not respond"))?;
         let stream = stream.with_context(|| format!("cannot connect to {address}"))?;
         let request = Request::builder().method(method).uri(path).header(header::HOST, &self.name).body(body)?;
         let response = http1::exchange(stream, request).await.with_context(|| format!("the connection to {address} broke"))?;
@@ -136,10 +136,10 @@ impl Server {
 
     async fn call<T: DeserializeOwned>(&self, method: Method, path: &str, body: Body) -> Result<T> {
         let calling = async { read_answer(self.send(method, path, body).await?).await };
-        timeout(CALL_TIMEOUT, calling).await.with_context(|| format!("{} does not answer", self.address))?
+        timeout(CALL_TIMEOUT, calling).await.with_context(|| format!("{} does not respond", self.address))?
     }
 }
 
 pub async fn read_answer<T: DeserializeOwned>(body: Body) -> Result<T> {
-    serde_json::from_slice(&to_bytes(body, ANSWER_LIMIT_BYTES).await?).context("cannot read the answer")
+    serde_json::from_slice(&to_bytes(body, ANSWER_LIMIT_BYTES).await?).context("cannot read the response")
 }

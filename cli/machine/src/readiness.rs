@@ -28,7 +28,7 @@ pub async fn wait(service: Service, machine: &Machine, since: Timestamp) -> Resu
         check_running(service).await?;
         let checked = match service {
             Service::Master => check_master(machine).await,
-            Service::Node => timeout(PROBE_TIMEOUT, check_node(machine, since)).await.context("no master answers").flatten(),
+            Service::Node => timeout(PROBE_TIMEOUT, check_node(machine, since)).await.context("no master responds").flatten(),
         };
         let Err(error) = checked else { return Ok(()) };
         if Instant::now() >= deadline {

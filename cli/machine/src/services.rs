@@ -121,7 +121,7 @@ impl Service {
         command.args([self.name(), "--config", &self.settings_file()]).current_dir("/");
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
         let child = Command::from(command).spawn().with_context(|| format!("cannot start {}", binary::INSTALLED))?;
-        let id = child.id().and_then(|pid| ProcessId::of(pid.cast_signed())).context("the process ended at once")?;
+        let id = child.id().and_then(|pid| ProcessId::of(pid.cast_signed())).context("the process exited immediately")?;
         id.save(&self.pid_file())
     }
 
@@ -159,7 +159,7 @@ impl Service {
         let printed = log_command(&[self], LAST_WORDS_LINES, Follow::No).output().await;
         let text = printed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();
         let reason = text.lines().rev().find_map(|line| line.strip_prefix("trireme: "));
-        reason.unwrap_or("its log has no reason").to_owned()
+        reason.unwrap_or("its log does not say why").to_owned()
     }
 }
 

@@ -101,7 +101,7 @@ impl Cluster {
             );
         }
         let prefix = format!("{}{}-", leftovers::FOLDER_PREFIX, std::process::id());
-        let folder = tempfile::Builder::new().prefix(&prefix).tempdir().context("cannot make a temporary folder")?;
+        let folder = tempfile::Builder::new().prefix(&prefix).tempdir().context("cannot create a temporary directory")?;
         let layout = Layout::at(folder.path());
         let mut network = (shape.placement == Placement::Machines).then(Network::new).transpose()?;
         let node_count = shape.pools.len() * MEMBERS;
@@ -155,7 +155,7 @@ impl Cluster {
         };
         let members: Vec<Member> = access.endpoints.iter().map(|endpoint| member(endpoint)).collect();
         let clients = (0..members.len()).map(|member| Client::new(&access, member)).collect::<Result<_, _>>()?;
-        let folder = tempfile::tempdir().context("cannot make a temporary folder")?;
+        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
         let software = Software::Elsewhere;
         Ok(Self { members, spare: member(""), nodes: Vec::new(), access, software, pki: None, clients, _network: None, folder })
     }
@@ -236,7 +236,7 @@ impl Cluster {
             statuses.iter().map(|status| Some(status.as_ref().ok()?.header.as_ref()?.member_id)).collect();
         let with_leader = statuses.iter().flatten().filter(|status| status.leader != 0);
         let newest = with_leader.max_by_key(|status| status.raft_term).context("no member knows a leader")?;
-        ids.iter().position(|id| *id == Some(newest.leader)).context("the leader does not answer")
+        ids.iter().position(|id| *id == Some(newest.leader)).context("the leader does not respond")
     }
 
     /// Additional arguments of a member that joins the group as `id`.

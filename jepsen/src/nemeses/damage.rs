@@ -121,7 +121,7 @@ pub async fn fail_syncs(fault: &ActiveFault<'_>) -> Result<()> {
     })
     .await;
     if stopped.is_err() && strace.try_wait()?.is_none() {
-        fault.report(format!("{} goes on although its syncs fail: {}", member.name, member.process.last_lines()));
+        fault.report(format!("{} keeps running although its syncs fail: {}", member.name, member.process.last_lines()));
     }
     fault.check_last_words(member, "Input/output error");
     drop(strace);

@@ -114,7 +114,7 @@ pub async fn add(fault: &ActiveFault<'_>) -> Result<()> {
 pub async fn exited_members(cluster: &Cluster) -> Result<Vec<String>> {
     let mut exited = Vec::new();
     for member in cluster.members.iter().filter(|member| member.process.is_running() && member.process.has_ended()) {
-        let known = within(CHANGE_TIMEOUT, "a member tells who belongs to the group", || find(cluster, member)).await?;
+        let known = within(CHANGE_TIMEOUT, "a member lists the group's members", || find(cluster, member)).await?;
         // A removed member must exit.
         if known.is_some() {
             let lines = member.process.last_lines();
@@ -163,9 +163,9 @@ async fn restore_member(cluster: &Cluster, position: usize) -> Result<()> {
         member.process.kill().await?;
         member.process.start(FailPoints::None)?;
     }
-    let own = within(ID_TIMEOUT, "a member tells its id", || async {
+    let own = within(ID_TIMEOUT, "a member reports its id", || async {
         let status = cluster.client(position).status().await?;
-        status.header.map(|header| header.member_id).context("the answer has no header")
+        status.header.map(|header| header.member_id).context("the response has no header")
     });
     match own.await {
         Ok(own) if own == known.id => Ok(()),

@@ -33,7 +33,7 @@ pub async fn move_leader(mut fault: ActiveFault<'_>) -> Result<()> {
     while !is_over() {
         let target = fault.random.random_range(0..cluster.members.len());
         let attempt = async {
-            let id = cluster.client(target).status().await?.header.context("the answer has no header")?.member_id;
+            let id = cluster.client(target).status().await?.header.context("the response has no header")?.member_id;
             let leader = cluster.probable_leader().await?;
             if leader != target {
                 cluster.client(leader).move_leader(id).await?;

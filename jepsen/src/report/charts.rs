@@ -105,7 +105,7 @@ impl Chart<'_> {
         let height = |count: u64| Some(top + HEIGHT - HEIGHT * (count as f64 / step) / most);
         self.text(MARGIN - 8.0, top + 10.0, "label", &format!("{most:.0}"));
         self.text(MARGIN - 8.0, top + HEIGHT, "label", "0");
-        self.text(MARGIN, top - 8.0, "title", "Operations a second: <tspan class=\"writes\">writes</tspan>, <tspan class=\"reads\">reads</tspan>, <tspan class=\"failures\">without an answer</tspan>");
+        self.text(MARGIN, top - 8.0, "title", "Operations a second: <tspan class=\"writes\">writes</tspan>, <tspan class=\"reads\">reads</tspan>, <tspan class=\"failures\">without a response</tspan>");
         self.line("writes", |counts| height(counts.writes));
         self.line("reads", |counts| height(counts.reads));
         self.line("failures", |counts| height(counts.failures));

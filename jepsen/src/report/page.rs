@@ -52,7 +52,7 @@ pub fn render(report: &Report) -> String {
 
 fn faults(report: &Report) -> String {
     let mut table = "<h2>Faults</h2><table><tr><th>Fault<th class=\"number\">Times<th class=\"number\">Failed to inject\
-        <th class=\"number\">Operations acknowledged<th class=\"number\">Without an answer\
+        <th class=\"number\">Operations acknowledged<th class=\"number\">Without a response\
         <th class=\"number\">Longest time without an acknowledged write"
         .to_owned();
     for (fault, summary) in &report.by_fault {

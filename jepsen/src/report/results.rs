@@ -69,7 +69,7 @@ impl Report {
         self.failed += timings.failed();
         self.seconds.extend(timings.by_second());
         self.last_round = format!(
-            "{} operations acknowledged, {} without an answer, {} faults, {} findings",
+            "{} operations acknowledged, {} without a response, {} faults, {} findings",
             timings.acknowledged(),
             timings.failed(),
             faults.len(),

@@ -46,7 +46,7 @@ fn check(operations: &[Transaction], timeline: &Timeline) -> Result<(), BadRefer
             TransactionOutcome::Refused | TransactionOutcome::Unchanged => {
                 if let Some(event) = effects(transaction, timeline).first() {
                     let reason =
-                        format!("{}: the answer was that nothing has changed, but {:?} has", transaction.client, event.key);
+                        format!("{}: the response said that nothing has changed, but {:?} has", transaction.client, event.key);
                     return Err(BadReference { revision: event.revision(), reason });
                 }
             }
@@ -150,7 +150,7 @@ mod tests {
         assert_eq!(reason(|_| ()), "");
         assert!(
             reason(|history| history.operations[0].outcome = TransactionOutcome::Refused)
-                .contains("the answer was that nothing has changed")
+                .contains("the response said that nothing has changed")
         );
         assert!(reason(|history| history.operations[0].outcome = TransactionOutcome::Done(3)).contains("was acknowledged"));
         assert!(reason(|history| drop(history.operations.remove(0))).contains("no writer requested"));

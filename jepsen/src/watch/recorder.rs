@@ -259,7 +259,7 @@ impl WatcherGroup {
         let member = self.access.endpoints[self.member % self.access.endpoints.len()].clone();
         let start = self.running.get(&answer.watch_id).map(|running| self.start_revision(running.watcher));
         let Some(running) = self.running.get_mut(&answer.watch_id) else {
-            bail!("an answer for a watcher that was never created, or that has ended: {answer:?}")
+            bail!("a response for a watcher that was never created, or that has ended: {answer:?}")
         };
         if answer.created {
             ensure!(running.session.is_none() && answer.events.is_empty(), "created twice, or with events: {answer:?}");
@@ -269,7 +269,7 @@ impl WatcherGroup {
             self.creations.send_modify(|created| *created += 1);
             return Ok(());
         }
-        let session = running.session.as_mut().with_context(|| format!("an answer before the creation: {answer:?}"))?;
+        let session = running.session.as_mut().with_context(|| format!("a response before the creation: {answer:?}"))?;
         if answer.canceled {
             ensure!(answer.compact_revision > 0, "canceled for another reason than a compaction: {answer:?}");
             session.end = SessionEnd::Compacted(number(answer.compact_revision)?);

@@ -94,7 +94,7 @@ async fn execute(client: &Client, key: &str, action: Action) -> client::Response
             }
             match answer.responses.into_iter().next().and_then(|response| response.response) {
                 Some(Response::ResponseRange(found)) => held(found.kvs.first()),
-                other => Err(Status::internal(format!("a read was answered with {other:?}"))),
+                other => Err(Status::internal(format!("a read returned {other:?}"))),
             }
         }
     }

@@ -42,11 +42,11 @@ fn invalid_flags_are_refused_and_create_nothing() {
         (&["up", "--nodes", "2", "--runtime", "cri"], "has room for one node"),
         (&["up", "--netns", "nodes", "--runtime", "cri"], "has room for one node"),
         (&["up", "--netns", "none", "--runtime", "embedded"], "cannot share a network"),
-        (&["up", "--disable", "schedular", "--runtime", "hollow"], "there is no part `schedular`"),
+        (&["up", "--disable", "schedular", "--runtime", "hollow"], "there is no component `schedular`"),
         (&["up", "--port-base", "80", "--runtime", "hollow"], "--port-base must be between"),
-        (&["up", "--zones", "a zone", "--runtime", "hollow"], "`a zone` is not a zone's name"),
-        (&["up", "--zones=-a", "--runtime", "hollow"], "`-a` is not a zone's name"),
-        (&["up", "--zones", "node-1", "--runtime", "hollow"], "`node-1` is not a zone's name"),
+        (&["up", "--zones", "a zone", "--runtime", "hollow"], "`a zone` is not a valid zone name"),
+        (&["up", "--zones=-a", "--runtime", "hollow"], "`-a` is not a valid zone name"),
+        (&["up", "--zones", "node-1", "--runtime", "hollow"], "`node-1` is not a valid zone name"),
     ];
     for (arguments, reason) in refused {
         assert_one_line(&trireme(arguments, &folder), reason);
@@ -132,7 +132,7 @@ fn all_commands_check_endpoints_alike() {
         let elsewhere = |endpoint| trireme(&[command, &["--endpoints", endpoint]].concat(), folder.path());
         assert_one_line(&elsewhere("m1:x"), "`m1:x` is not an endpoint; it must be of the form https://host:2379");
         assert_one_line(&elsewhere("http://m1"), "masters speak TLS only");
-        assert_one_line(&elsewhere("m1"), "admin.crt is not there; name the certificates with --cacert, --cert and --key");
+        assert_one_line(&elsewhere("m1"), "admin.crt does not exist; specify the certificates with --cacert, --cert and --key");
     }
 }
 

@@ -18,7 +18,7 @@ fn bench_scale_leaves_a_folder_with_data_alone() {
     std::fs::create_dir_all(folder.path().join("cluster/master-1")).unwrap();
     let refused = bench(folder.path(), "--nodes=3 --pods=2 --cluster-dir=cluster");
     assert!(
-        !refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("is not an empty folder"),
+        !refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("is not an empty directory"),
         "{refused:?}"
     );
     assert!(folder.path().join("cluster/master-1").exists() && !folder.path().join("trireme-scale.json").exists());

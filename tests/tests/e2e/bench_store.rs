@@ -41,7 +41,7 @@ pub fn bench_store_prints_figures_and_deletes_its_keys(cluster: &Cluster) {
     let unknown = bench(&etcdctl, &["--only", "nothing"]);
     assert!(!unknown.status.success());
     let text = String::from_utf8_lossy(&unknown.stderr).into_owned();
-    assert!(text.starts_with("trireme: --only chooses no load; there are puts-1, "), "{text}");
+    assert!(text.starts_with("trireme: --only matches no load; the loads are puts-1, "), "{text}");
     let nobody = bench(&etcdctl.with("ENDPOINTS", "https://127.0.0.1:1"), &[]);
     let text = String::from_utf8_lossy(&nobody.stderr).into_owned();
     assert!(!nobody.status.success() && text.contains("cannot connect to https://127.0.0.1:1"), "{text}");

@@ -157,7 +157,7 @@ async fn certificates_are_renewed_while_the_cluster_is_used() {
     assert!(left.clone().all(|days| days >= 29), "{:?}", left.collect::<Vec<_>>());
     let refused = cluster.try_trireme(&["certs", "renew", "master-9"]);
     let reason = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && reason.contains("no certificates of `master-9`"), "{reason}");
+    assert!(!refused.status.success() && reason.contains("no certificates for `master-9`"), "{reason}");
 }
 
 fn certificates(cluster: &Cluster) -> Vec<Value> {

@@ -57,7 +57,7 @@ async fn a_corrupt_master_stops_serving_and_the_others_continue() {
     assert!(!busy.status.success() && String::from_utf8_lossy(&busy.stderr).contains("is in use by process"), "{busy:?}");
     cluster.trireme(&["stop", "master-2"]);
     let whole = verify();
-    assert!(whole.status.success() && String::from_utf8_lossy(&whole.stdout).contains("Everything is whole"), "{whole:?}");
+    assert!(whole.status.success() && String::from_utf8_lossy(&whole.stdout).contains("No damage was found"), "{whole:?}");
     corrupt_value(&folder, "key");
     let damaged = verify();
     let text = String::from_utf8_lossy(&damaged.stdout).into_owned();
@@ -89,7 +89,7 @@ async fn a_corrupt_master_stops_serving_and_the_others_continue() {
         assert!(cluster.trireme(&["status"]).contains("master-2 does not serve: "));
         let hashes = cluster.try_trireme(&["store", "hash"]);
         let text = String::from_utf8_lossy(&hashes.stderr).into_owned();
-        assert!(!hashes.status.success() && text.contains("1 of 3 masters gave no hash"), "{text}");
+        assert!(!hashes.status.success() && text.contains("1 of 3 masters returned no hash"), "{text}");
         assert_ne!(cluster.leader().await, "master-2");
 
         cluster.trireme(&["kill", "master-2"]);

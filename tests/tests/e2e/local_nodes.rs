@@ -32,14 +32,14 @@ fn nodes_come_and_go_and_a_bundle_has_their_logs_but_no_secret() {
     assert_eq!(kubectl.ok(&["get", "pods", "-o", "jsonpath={..nodeName}"]).trim(), "node-2 node-2");
     assert_eq!(kubectl.ok(&["get", "nodes", "-o", "name"]).trim(), "node/node-2");
     assert!(!cluster.layout().process("node-1").exists());
-    assert!(cluster.trireme(&["logs", "master-1", "-n", "10000"]).contains("master runs"));
+    assert!(cluster.trireme(&["logs", "master-1", "-n", "10000"]).contains("master is running"));
 
     kubectl.ok(&["create", "secret", "generic", "db", "--from-literal=password=in-a-secret"]);
     kubectl.ok(&["label", "node", "node-2", "leaked=in-a-secret"]);
     let bundle = cluster.folder().join("bundle.tar.gz");
     cluster.trireme(&["support-bundle", bundle.to_str().unwrap()]);
     let content = printed(Command::new("tar").arg("-xzOf").arg(&bundle));
-    assert!(content.contains("master runs") && content.contains(r#""leaked": "[hidden]""#));
+    assert!(content.contains("master is running") && content.contains(r#""leaked": "[hidden]""#));
     assert!(["in-a-secret", "in-a-command", "PRIVATE KEY", "not collected"].iter().all(|text| !content.contains(text)));
 
     let file = cluster.folder().join("merged");

@@ -71,7 +71,7 @@ async fn masters_are_added_and_removed_while_clients_write() {
     assert!(refused(&cluster, &["member", "add", "x", "--peer-address", "a:1"]).contains("leave --peer-address out"));
     let unknown = refused(&cluster, &["member", "remove", "nobody"]);
     assert!(unknown.contains("there is no member `nobody`; the members are master-1, master-2"), "{unknown}");
-    assert!(refused(&cluster, &["member", "promote", "master-2"]).contains("master-2 has a vote already"));
+    assert!(refused(&cluster, &["member", "promote", "master-2"]).contains("master-2 is already a voter"));
 
     cluster.trireme(&["leader", "move", "master-3"]);
     assert_eq!(cluster.leader().await, "master-3");

@@ -131,7 +131,7 @@ async fn a_new_cluster_starts_from_a_snapshot() {
     // The restored data are valid.
     for master in cluster.masters() {
         let folder = cluster.layout().process(&master);
-        assert!(ok(&["store", "verify", "--data-dir", text(&folder)]).contains("Everything is whole"));
+        assert!(ok(&["store", "verify", "--data-dir", text(&folder)]).contains("No damage was found"));
     }
     cluster.up();
     wait_until_ready(&cluster).await;
@@ -227,7 +227,7 @@ fn a_damaged_snapshot_is_refused_and_creates_nothing() {
         refused(&restore(&file, &target, &flags), reason);
         assert!(!target.exists(), "{reason}: something was created");
     };
-    with(&old_id, "m1=127.0.0.1:1", "the snapshot is of the cluster");
+    with(&old_id, "m1=127.0.0.1:1", "the snapshot is from the cluster");
     with("new", "m2=127.0.0.1:1", "does not name this master");
     with("new", "m1=127.0.0.1:1,m2=127.0.0.1:1", "twice");
     refused(

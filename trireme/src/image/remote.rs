@@ -76,11 +76,11 @@ async fn ask(config: &Config, node: &str, method: Method, query: &str, archive: 
     };
     let request = Request::builder().method(method).uri(format!("/api/v1/nodes/{node}/proxy/images?{query}")).body(body)?;
     let limit = if archive.is_some() { LOAD_TIMEOUT } else { ANSWER_TIMEOUT };
-    let response = timeout(limit, send(config, request)).await.with_context(|| format!("no answer within {limit:?}"))??;
+    let response = timeout(limit, send(config, request)).await.with_context(|| format!("no response within {limit:?}"))??;
     let status = response.status();
     let bytes = response.into_body().collect().await?.to_bytes();
     if status.is_success() {
-        return serde_json::from_slice(&bytes).context("cannot read the answer");
+        return serde_json::from_slice(&bytes).context("cannot read the response");
     }
     match serde_json::from_slice::<Value>(&bytes) {
         Ok(refusal) => bail!("{}", refusal["message"].as_str().unwrap_or_default()),

@@ -33,7 +33,8 @@ impl<'a> MemberMarker<'a> {
             return Ok(());
         }
         let remedy = if *managed {
-            "run the line of `trireme token` from another master here, or `trireme recover --snapshot FILE` if none is left"
+            "on this machine, run the command that `trireme token` prints on another master, \
+             or `trireme recover --snapshot FILE` if none is left"
                 .to_owned()
         } else {
             format!(

@@ -67,7 +67,7 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
     if let Some(schedule) = snapshots {
         servers.save_snapshots(schedule, consensus.clone());
     }
-    info!(name = settings.name, zone = settings.zone, "master runs");
+    info!(name = settings.name, zone = settings.zone, "master is running");
     let control_loops = ControlLoops::start(
         threads.control_loops.handle(),
         &servers,

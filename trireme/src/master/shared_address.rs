@@ -77,9 +77,9 @@ impl SharedAddressKeeper {
         loop {
             let stepped = timeout(STORE_TIMEOUT, self.step(consensus, &mut state, is_serving())).await;
             let failure =
-                stepped.context("no quorum answers").flatten().err().map(|error| format!("{error:#}")).unwrap_or_default();
+                stepped.context("no quorum responds").flatten().err().map(|error| format!("{error:#}")).unwrap_or_default();
             if !failure.is_empty() && failure != last_failure {
-                warn!("failed to keep the masters' shared address; retrying: {failure}");
+                warn!("failed to maintain the virtual IP; retrying: {failure}");
             }
             last_failure = failure;
             sleep(CHECK_INTERVAL).await;
@@ -94,7 +94,7 @@ impl SharedAddressKeeper {
         }
         if matches!(state, State::Holding { .. }) {
             self.address.give_up().await?;
-            info!("no longer answering at the masters' shared address");
+            info!("released the virtual IP");
         }
         if claim.holder == Some(own) {
             *state = State::Watching { claim, heard_at: Instant::now() };
@@ -131,7 +131,7 @@ impl SharedAddressKeeper {
             self.address.announce()?;
         }
         if renewals == 0 {
-            info!("answering at the masters' shared address");
+            info!("acquired the virtual IP");
         }
         Ok(())
     }
@@ -139,7 +139,7 @@ impl SharedAddressKeeper {
     /// New clients wait from now on, until the address has moved or this master has stopped.
     pub async fn hold_back_new_clients(&self) {
         if let Err(error) = self.gates.iter().try_for_each(Gate::ignore_new_connections) {
-            warn!(%error, "failed to hold back new clients; they are refused until the shared address has moved");
+            warn!(%error, "failed to hold back new clients; they are refused until the virtual IP has moved");
         }
         sleep(HANDSHAKE_PAUSE).await;
     }
@@ -155,8 +155,8 @@ impl SharedAddressKeeper {
                 Ok(())
             }
         };
-        if let Err(error) = timeout(STORE_TIMEOUT, handing).await.context("no quorum answers").flatten() {
-            warn!("failed to hand the masters' shared address over; it moves in a second: {error:#}");
+        if let Err(error) = timeout(STORE_TIMEOUT, handing).await.context("no quorum responds").flatten() {
+            warn!("failed to hand over the virtual IP; it moves in a second: {error:#}");
         }
     }
 }

@@ -92,7 +92,7 @@ pub async fn run(
             let rules = services::run(informers, config, recorder, Arc::new(SystemClock), shutdown.clone());
             tokio::join!(rules, events.run(client.clone(), shutdown.clone()));
         } else if let Err(error) = services::remove_rules().await {
-            tracing::warn!(%error, "failed to remove the former rules for Services");
+            tracing::warn!(%error, "failed to remove the old rules for Services");
         }
     };
     let balancing = async {
@@ -107,7 +107,7 @@ pub async fn run(
             )
             .await;
         } else if let Err(error) = load_balancer::withdraw_all(settings.address).await {
-            tracing::warn!(%error, "failed to give up the addresses of load balancers");
+            tracing::warn!(%error, "failed to release the addresses of load balancers");
         }
     };
     let naming = async {
@@ -123,7 +123,7 @@ pub async fn run(
         if let Some(enforcer) = enforcer {
             shutdown.run_until_cancelled(enforcer.run()).await;
         } else if has_built_in_network && let Err(error) = policy::remove_rules().await {
-            tracing::warn!(%error, "failed to remove the former rules for network policies");
+            tracing::warn!(%error, "failed to remove the old rules for network policies");
         }
     };
     let routing = gateway::run(client.clone(), informers, settings, avoided.clone(), gateway_metrics, shutdown);

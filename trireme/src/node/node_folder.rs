@@ -72,10 +72,10 @@ fn short_digest(bytes: &[u8]) -> String {
 pub fn check(folder: &Path, cluster: &str, node: &str) -> Result<Option<NodeFolder>> {
     let Some(found) = read(folder)? else { return Ok(None) };
     if found.cluster != cluster {
-        bail!("the data folder {} belongs to a node of another cluster; nothing was changed", folder.display());
+        bail!("the data directory {} belongs to a node of another cluster; nothing was changed", folder.display());
     }
     if found.node != node {
-        bail!("the data folder {} belongs to the node {}, not to {node}; nothing was changed", folder.display(), found.node);
+        bail!("the data directory {} belongs to the node {}, not to {node}; nothing was changed", folder.display(), found.node);
     }
     Ok(Some(found))
 }
@@ -92,7 +92,7 @@ pub fn read(folder: &Path) -> Result<Option<NodeFolder>> {
     struct Versioned {
         format: u32,
     }
-    let damaged = || format!("{} does not describe a node's folder", path.display());
+    let damaged = || format!("{} does not describe a node's data directory", path.display());
     let Versioned { format } = serde_json::from_slice(&text).with_context(damaged)?;
     if format > FORMAT {
         bail!(
@@ -112,7 +112,7 @@ pub fn resolve_runtime(folder: &Path, found: Option<&NodeFolder>, wanted: Runtim
         None => Ok(wanted),
         Some(found) if wanted == RuntimeChoice::Auto || wanted == found.runtime => Ok(found.runtime),
         Some(found) => bail!(
-            "the pods in {} are run by the runtime {}, not by {}; keep it, or choose another data folder",
+            "the pods in {} are run by the runtime {}, not by {}; keep it, or choose another data directory",
             folder.display(),
             name(found.runtime),
             name(wanted)

@@ -47,7 +47,7 @@ pub async fn open(settings: &NodeSettings, choice: RuntimeChoice) -> Result<Open
         RuntimeChoice::Cri => {
             let runtime = CriRuntime::connect(&settings.cri_socket, owner(settings)?).await;
             let runtime =
-                runtime.with_context(|| format!("no container runtime answers at {}", settings.cri_socket.display()))?;
+                runtime.with_context(|| format!("no container runtime responds at {}", settings.cri_socket.display()))?;
             Ok(OpenRuntime { choice, runtime: Arc::new(runtime), network: None })
         }
         RuntimeChoice::Embedded => open_embedded(settings).await,
@@ -90,7 +90,7 @@ async fn probe_cri(settings: &NodeSettings) -> Result<CriRuntime> {
         runtime.ready().await?;
         Ok(runtime)
     };
-    timeout(PROBE_TIMEOUT, connecting).await.with_context(|| format!("{} does not answer", socket.display()))?
+    timeout(PROBE_TIMEOUT, connecting).await.with_context(|| format!("{} does not respond", socket.display()))?
 }
 
 async fn open_embedded(settings: &NodeSettings) -> Result<OpenRuntime> {

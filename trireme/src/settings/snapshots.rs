@@ -67,7 +67,8 @@ impl SnapshotSettings {
             ensure!(self.snapshot_s3_endpoint.is_none(), "with --snapshot-s3-endpoint, expected s3://BUCKET/FOLDER");
             return Ok(Place::Folder(to.into()));
         };
-        let endpoint = self.snapshot_s3_endpoint.as_ref().context("name the store's URL with --snapshot-s3-endpoint")?;
+        let endpoint =
+            self.snapshot_s3_endpoint.as_ref().context("specify the object store's URL with --snapshot-s3-endpoint")?;
         let bucket = Bucket::new(BucketSettings {
             path,
             endpoint: endpoint

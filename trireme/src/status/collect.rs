@@ -63,7 +63,7 @@ pub(super) async fn real() -> Result<Status> {
     let own = Description::load_existing()?.machine;
     let mut status = Status { masters: Vec::new(), nodes: Vec::new(), zones: Vec::new(), cuts: BTreeMap::new() };
     if !own.role.has_master() {
-        remark!("This machine has no master. On one that has, this command shows the whole cluster.");
+        remark!("This machine has no master. Run this command on a master to see the whole cluster.");
         let found = timeout(ANSWER_TIMEOUT, Api::<Node>::all(readiness::node_client()?).get(&own.name)).await;
         let ready = ready_conditions(found.ok().and_then(Result::ok).as_slice()).remove(&own.name);
         let state = if Service::Node.is_running().await { ProcessState::Running } else { ProcessState::Stopped };

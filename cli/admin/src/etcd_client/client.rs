@@ -77,7 +77,7 @@ impl EtcdClient {
                 Err(error) => failures.push(format!("{error:#}")),
             }
         }
-        bail!("no master answers: {}", failures.join("; "))
+        bail!("no master responds: {}", failures.join("; "))
     }
 
     /// Sends a request to one master after the other, until one answers or refuses it for the whole group.
@@ -100,9 +100,9 @@ impl EtcdClient {
                     failures.push(format!("{}: {}", master.name, Refused::from(&status)));
                 }
                 Ok(Err(status)) => return Err(Refused::from(&status).into()),
-                Err(_) => failures.push(format!("{} gave no answer within {limit:?}", master.name)),
+                Err(_) => failures.push(format!("{} did not respond within {limit:?}", master.name)),
             }
         }
-        bail!("no master can answer now: {}", failures.join("; "))
+        bail!("no master can serve the request now: {}", failures.join("; "))
     }
 }

@@ -31,7 +31,7 @@ impl MasterConnection {
         let name = endpoint.name.clone();
         let channel = timeout(limit, dial::channel(&endpoint.address, tls))
             .await
-            .with_context(|| format!("{name} does not answer"))?
+            .with_context(|| format!("{name} does not respond"))?
             .with_context(|| format!("cannot connect to {name}"))?;
         Ok(Self { name, channel })
     }
@@ -59,7 +59,7 @@ impl MasterConnection {
 
     /// Waits for the answer to `call`. Errors name the master.
     pub async fn answer<T>(&self, limit: Duration, call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T> {
-        let answer = timeout(limit, call).await.with_context(|| format!("{} gave no answer within {limit:?}", self.name))?;
+        let answer = timeout(limit, call).await.with_context(|| format!("{} did not respond within {limit:?}", self.name))?;
         answer.map(Response::into_inner).map_err(|status| self.refusal(&status))
     }
 

@@ -67,6 +67,6 @@ impl EtcdClient {
             let channel = dial::channel(address, &self.tls).await?;
             Ok(MaintenanceClient::new(channel).status(StatusRequest {}).await?.into_inner())
         };
-        timeout(STATUS_TIMEOUT, asking).await.with_context(|| format!("{address} does not answer"))?
+        timeout(STATUS_TIMEOUT, asking).await.with_context(|| format!("{address} does not respond"))?
     }
 }

@@ -92,12 +92,12 @@ async fn add_master(
     check_supervisor(&cluster.layout).await?;
     ensure!(
         !list.members.iter().any(|member| member.name == master.name),
-        "a member of the cluster is called {} already",
+        "the cluster already has a member named {}",
         master.name
     );
     let new = NewMember { address: master.peer.to_string(), name: master.name.clone(), zone: master.zone.clone() };
     let added = cluster.client.add_member(&new, true).await.with_context(|| format!("{} cannot be added", master.name))?;
-    let id = MemberId(added.member.context("the answer names no member")?.id);
+    let id = MemberId(added.member.context("the response contains no member")?.id);
     master.member_id = Some(id);
     say!("{} in {} is member {id}; waiting until it has caught up.", master.name, master.zone);
     if let Err(error) = start_master(cluster, list, &master, id, vote, catch_up_limit).await {

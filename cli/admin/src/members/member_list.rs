@@ -117,7 +117,7 @@ impl MemberList {
     }
 
     pub fn leader(&self) -> Result<&MemberRow> {
-        self.members.iter().find(|member| member.leader).context("no master leads at the moment; try again")
+        self.members.iter().find(|member| member.leader).context("there is no leader at the moment; try again")
     }
 
     /// The best next leader: the voter, other than the leader, that is least behind.
@@ -149,7 +149,7 @@ impl MemberList {
                 or_dash(&member.client_url),
                 if member.voter { "voter" } else { "learner" }.to_owned(),
                 if member.leader { "yes" } else { "no" }.to_owned(),
-                member.behind.map_or("does not answer".to_owned(), |behind| behind.to_string()),
+                member.behind.map_or("does not respond".to_owned(), |behind| behind.to_string()),
             ]);
         }
         table

@@ -40,10 +40,10 @@ pub async fn run(args: MemberArgs) -> Result<()> {
             let list = MemberList::fetch(cluster.client()).await?;
             let member = list.find(&args.member)?;
             if member.voter {
-                bail!("{} has a vote already", member.name);
+                bail!("{} is already a voter", member.name);
             }
             let promoted = cluster.client().promote_member(member.id.0).await;
-            promoted.with_context(|| format!("{} cannot be given a vote", member.name))?;
+            promoted.with_context(|| format!("{} cannot be promoted to a voter", member.name))?;
             say!("{} votes.", member.name);
             Ok(())
         }
@@ -66,10 +66,10 @@ pub async fn run_leader(args: LeaderArgs) -> Result<()> {
     let leader = list.leader()?;
     let target = match &args.member {
         Some(name_or_id) => list.find(name_or_id)?,
-        None => list.successor().context("there is no other voter that answers")?,
+        None => list.successor().context("there is no other voter that responds")?,
     };
     if target.id == leader.id {
-        say!("{} leads already.", target.name);
+        say!("{} is already the leader.", target.name);
         return Ok(());
     }
     if !target.voter {

@@ -58,7 +58,7 @@ pub async fn replace(client: &EtcdClient, args: ReplaceArgs) -> Result<()> {
 }
 
 fn say_removed(name: &str) {
-    say!("{name} is removed. Its process stops on its own; its data folder can be deleted.");
+    say!("{name} is removed. Its process stops on its own; its data directory can be deleted.");
 }
 
 /// Adds a member to the group and prints how to start it. Returns its id.
@@ -70,11 +70,11 @@ async fn add_member(
     zone: Option<&str>,
     is_learner: bool,
 ) -> Result<MemberId> {
-    let name = name.context("name the new master")?;
+    let name = name.context("specify the name of the new master")?;
     let address = new.peer_address.as_deref().context("say where the other masters will reach it, with --peer-address")?;
     let wrong = names::is_dns1123_label(name);
-    ensure!(wrong.is_empty(), "`{name}` is not a master's name: {}", wrong.join("; "));
-    ensure!(!list.members.iter().any(|member| member.name == name), "a member of the cluster is called {name} already");
+    ensure!(wrong.is_empty(), "`{name}` is not a valid name for a master: {}", wrong.join("; "));
+    ensure!(!list.members.iter().any(|member| member.name == name), "the cluster already has a member named {name}");
     let own: InitialMember = format!("{name}={address}")
         .parse()
         .map_err(|_| anyhow!("`{address}` is not a peer address; it must be of the form host:2380"))?;
@@ -82,7 +82,7 @@ async fn add_member(
     let member =
         NewMember { address: own.peer_address.clone(), name: name.to_owned(), zone: zone.unwrap_or_default().to_owned() };
     let added = client.add_member(&member, is_learner).await.with_context(|| format!("{name} cannot be added"))?;
-    let id = MemberId(added.member.context("the answer names no member")?.id);
+    let id = MemberId(added.member.context("the response contains no member")?.id);
     trireme_output::print(format_args!("{}", instructions(list, &own, id, &added.cluster, zone)));
     Ok(id)
 }
@@ -104,9 +104,9 @@ fn instructions(list: &MemberList, own: &InitialMember, id: MemberId, cluster: &
     let port = own.peer_address.rsplit_once(':').map_or("2380", |(_, port)| port);
     format!(
         "{name} is member {id}.\n\n\
-         Where the cluster's authority is kept:\n\n  \
+         Where the cluster's CA is kept:\n\n  \
          trireme pki master {name} --authority-dir pki --cluster-id {cluster} --address {address}{dns_name}\n\n\
-         Copy pki/{name} to /etc/trireme/pki of the new machine, and run there, with an empty data folder:\n\n  \
+         Copy pki/{name} to /etc/trireme/pki of the new machine, and run there, with an empty data directory:\n\n  \
          trireme master --name {name} --zone {zone} --data-dir /var/lib/trireme --pki-dir /etc/trireme/pki \
          --cluster-id {cluster} --member-id {id} --initial-members {} --advertise-api {api} --listen-peer 0.0.0.0:{port}\n",
         members.join(",")

@@ -110,7 +110,7 @@ fn check_empty(target: &Path) -> Result<()> {
     match fs::read_dir(target) {
         Ok(mut entries) => match entries.next() {
             None => Ok(()),
-            Some(_) => bail!("{} is not empty; a snapshot is restored into a new folder", target.display()),
+            Some(_) => bail!("{} is not empty; a snapshot is restored into a new directory", target.display()),
         },
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         Err(error) => Err(error).with_context(|| format!("cannot read {}", target.display())),
@@ -120,7 +120,7 @@ fn check_empty(target: &Path) -> Result<()> {
 fn check_cluster_id(description: &Description, cluster_id: &str) -> Result<()> {
     ensure!(
         description.cluster.as_deref() != Some(cluster_id),
-        "the snapshot is of the cluster `{cluster_id}`; give the new one another --cluster-id, so that \
+        "the snapshot is from the cluster `{cluster_id}`; give the new one another --cluster-id, so that \
          masters of the old one cannot join it"
     );
     Ok(())

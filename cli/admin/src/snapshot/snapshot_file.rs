@@ -49,7 +49,7 @@ impl PartialFile {
     pub fn finish(mut self) -> Result<Description> {
         let failed = || format!("cannot write {}", self.path.display());
         self.file.sync_all().with_context(failed)?;
-        let description = verify(&self.path).context("the received file is not a whole snapshot")?;
+        let description = verify(&self.path).context("the received file is not a complete snapshot")?;
         // Another command may have written the target in the meantime.
         check_free(&self.target, self.existing)?;
         fs::rename(&self.path, &self.target).with_context(|| format!("cannot write {}", self.target.display()))?;
@@ -73,7 +73,7 @@ impl Drop for PartialFile {
 
 fn check_free(target: &Path, existing: Existing) -> Result<()> {
     if target.is_dir() {
-        bail!("{} is a folder; name a file", target.display());
+        bail!("{} is a directory; specify a file", target.display());
     }
     if existing == Existing::Refuse && target.symlink_metadata().is_ok() {
         bail!("{} exists; choose another name, or replace it with --force", target.display());
@@ -84,7 +84,7 @@ fn check_free(target: &Path, existing: Existing) -> Result<()> {
 pub fn open(path: &Path) -> Result<BufReader<File>> {
     let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
     if file.metadata().is_ok_and(|metadata| metadata.is_dir()) {
-        bail!("{} is a folder; name a snapshot file", path.display());
+        bail!("{} is a directory; specify a snapshot file", path.display());
     }
     Ok(BufReader::with_capacity(READ_BUFFER_BYTES, file))
 }

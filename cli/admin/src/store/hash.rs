@@ -88,18 +88,18 @@ async fn fetch_hash(client: &EtcdClient, endpoint: &Endpoint, revision: i64) -> 
 /// Describes the agreement of all masters in one line, or fails if there is none.
 fn check_agreement(hashes: &Hashes) -> Result<String> {
     let known: Vec<&str> = hashes.masters.iter().filter_map(|answer| answer.hash.as_deref()).collect();
-    let first = known.first().context("no master gave its hash")?;
+    let first = known.first().context("no master returned its hash")?;
     let all = hashes.masters.len();
     let revision = hashes.revision;
     if known.iter().any(|hash| hash != first) {
         bail!("the masters hold different data at revision {revision}");
     }
     if known.len() < all {
-        bail!("{} of {all} masters gave no hash at revision {revision}; the others hold the same", all - known.len());
+        bail!("{} of {all} masters returned no hash at revision {revision}; the others hold the same data", all - known.len());
     }
     Ok(match all {
-        1 => format!("One master holds this at revision {revision}."),
-        _ => format!("All {all} masters hold the same at revision {revision}."),
+        1 => format!("One master holds this data at revision {revision}."),
+        _ => format!("All {all} masters hold the same data at revision {revision}."),
     })
 }
 
@@ -124,10 +124,13 @@ mod tests {
 
     #[test]
     fn masters_agree_only_if_all_of_them_give_the_same_hash() {
-        assert_eq!(agreement(&[Some("a"), Some("a"), Some("a")]).unwrap(), "All 3 masters hold the same at revision 7.");
+        assert_eq!(agreement(&[Some("a"), Some("a"), Some("a")]).unwrap(), "All 3 masters hold the same data at revision 7.");
         let reason = |hashes: &[Option<&str>]| agreement(hashes).unwrap_err().to_string();
         assert_eq!(reason(&[Some("a"), Some("b"), None]), "the masters hold different data at revision 7");
-        assert_eq!(reason(&[Some("a"), Some("a"), None]), "1 of 3 masters gave no hash at revision 7; the others hold the same");
-        assert_eq!(reason(&[None]), "no master gave its hash");
+        assert_eq!(
+            reason(&[Some("a"), Some("a"), None]),
+            "1 of 3 masters returned no hash at revision 7; the others hold the same data"
+        );
+        assert_eq!(reason(&[None]), "no master returned its hash");
     }
 }

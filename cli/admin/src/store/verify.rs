@@ -124,7 +124,7 @@ fn print(verification: &Verification) {
         say!("… and {unlisted} more.");
     }
     if verification.wrong == 0 {
-        say!("Everything is whole.");
+        say!("No damage was found.");
     }
 }
 
@@ -139,6 +139,6 @@ fn lock_holder(engine: &Path) -> Result<Option<i32>> {
     let whole_file =
         |kind: i32| libc::flock { l_type: kind as i16, l_whence: libc::SEEK_SET as i16, l_start: 0, l_len: 0, l_pid: 0 };
     let mut lock = whole_file(libc::F_WRLCK);
-    fcntl(&file, FcntlArg::F_GETLK(&mut lock)).with_context(|| format!("cannot look at the lock of {}", path.display()))?;
+    fcntl(&file, FcntlArg::F_GETLK(&mut lock)).with_context(|| format!("cannot check the lock of {}", path.display()))?;
     Ok((i32::from(lock.l_type) != libc::F_UNLCK).then_some(lock.l_pid))
 }

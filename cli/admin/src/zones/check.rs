@@ -59,7 +59,7 @@ async fn read_cluster(client: &Client) -> Result<Cluster> {
         pods: list(client).await?,
         claims: list(client).await?,
         volumes: list(client).await?,
-        zones: list(client).await.context("the masters keep no zones if `zone-failover` is disabled")?,
+        zones: list(client).await.context("the masters do not track zones if `zone-failover` is disabled")?,
     })
 }
 

@@ -102,7 +102,7 @@ async fn create(client: &Client, args: &DrillArgs) -> Result<String> {
     drill.metadata.name = None;
     drill.metadata.generate_name = Some("drill-".to_owned());
     let created = Api::all_with(client.clone(), &resource).create(&PostParams::default(), &drill).await;
-    Ok(created.context("cannot create the drill; the masters need the part `zone-failover` for that")?.name_any())
+    Ok(created.context("cannot create the drill; the masters need the component `zone-failover` for that")?.name_any())
 }
 
 /// Repeats a request until a master answers it. Each attempt has a new connection.
@@ -116,7 +116,7 @@ async fn ask<T>(args: &ApiArgs, request: impl AsyncFn(Api<Drill>) -> kube::Resul
             Err(elapsed) => elapsed.into(),
         };
         if began.elapsed() >= PATIENCE {
-            return Err(failure.context("no master answers; nodes that reach none end a drill by themselves"));
+            return Err(failure.context("no master responds; nodes that cannot reach a master end a drill by themselves"));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -134,7 +134,7 @@ async fn follow(args: &ApiArgs, name: &str) -> Result<Drill> {
             }
             phase if phase == shown => {}
             DrillPhase::Running => remark!("{name}: {} for {}; Ctrl-C stops that", drill.status.message, drill.spec.duration),
-            DrillPhase::Ending => remark!("{name}: {}; watching its return", drill.status.message),
+            DrillPhase::Ending => remark!("{name}: {}; watching the zone recover", drill.status.message),
             _ => return Ok(drill),
         }
         shown = drill.status.phase;
@@ -151,7 +151,7 @@ async fn stop_all(args: &ApiArgs) -> Result<()> {
     let mut drills = ask(args, async |api| api.list(&ListParams::default()).await).await?.items;
     drills.retain(|drill| matches!(drill.status.phase, DrillPhase::Pending | DrillPhase::Running));
     if drills.is_empty() {
-        say!("no drill runs");
+        say!("no drill is running");
     }
     for drill in drills {
         stop(args, &drill.name_any()).await?;

@@ -49,7 +49,7 @@ impl Client {
         let mut request =
             Request::builder().method(method).uri([&self.server, path].concat()).body(Body::new(Full::new(body)))?;
         *request.headers_mut() = headers;
-        self.connection.call(request).await.with_context(|| format!("no answer from {}", self.server))
+        self.connection.call(request).await.with_context(|| format!("no response from {}", self.server))
     }
 
     /// Sends a request that must succeed, and returns the whole answer.

@@ -98,7 +98,7 @@ pub async fn wait_for(client: &mut Client, path: &str, wanted: StatusCode) -> Re
         if status == wanted {
             return Ok(delay);
         }
-        ensure!(delay < CHANGE_TIMEOUT, "{path} still answers {status} instead of {wanted}");
+        ensure!(delay < CHANGE_TIMEOUT, "{path} still returns {status} instead of {wanted}");
     }
 }
 

@@ -89,7 +89,7 @@ impl<'a> Failover<'a> {
     pub fn check_last_write(&self) -> Result<()> {
         for master in self.cluster.wait_until_healthy()? {
             let text = self.curl.send(&url(&master, &format!("{COLLECTION}/{NAME}")), REQUEST_TIMEOUT_SECONDS, &[])?;
-            let object: Value = serde_json::from_str(&text).context("a master did not answer with JSON")?;
+            let object: Value = serde_json::from_str(&text).context("a master did not respond with JSON")?;
             let found = object["data"]["round"].as_str();
             if found != Some(self.last_round.to_string().as_str()) {
                 bail!("{} lost an acknowledged write: it has round {found:?}, not {}", master.process.name, self.last_round);

@@ -41,7 +41,7 @@ pub fn measure(server: SocketAddr, services: u32, concurrent: u16, duration: Dur
     let mut sent = (0..concurrent).map(&mut send).collect::<Result<Vec<Instant>>>()?;
     let mut response = [0; 512];
     while started.elapsed() < duration {
-        let length = socket.recv(&mut response).context("the server does not answer")?;
+        let length = socket.recv(&mut response).context("the server does not respond")?;
         // The codes are in the low half of the fourth byte, the number of answers in the eighth.
         ensure!(length > 12 && response[3] & 0x0F == 0 && response[7] == 1, "a wrong response: {:?}", &response[..length]);
         let id = u16::from_be_bytes([response[0], response[1]]);
@@ -66,7 +66,7 @@ fn wait_until_serving(socket: &UdpSocket) -> Result<()> {
         if answered.is_ok() {
             return Ok(());
         }
-        ensure!(started.elapsed() < START_TIMEOUT, "the server does not answer after {START_TIMEOUT:?}");
+        ensure!(started.elapsed() < START_TIMEOUT, "the server does not respond after {START_TIMEOUT:?}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

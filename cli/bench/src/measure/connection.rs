@@ -74,7 +74,7 @@ pub async fn page(url: &Uri, path: &str, tls: &ClientConfig) -> Result<String> {
     let connection = tokio::spawn(connection);
     let authority = url.authority().map_or("", |authority| authority.as_str());
     let request = Request::get(path).header(http::header::HOST, authority).body(Empty::<Bytes>::new())?;
-    let response = requests.send_request(request).await.with_context(|| format!("no answer from {url}"))?;
+    let response = requests.send_request(request).await.with_context(|| format!("no response from {url}"))?;
     let status = response.status();
     let text = response.into_body().collect().await?.to_bytes();
     connection.abort();

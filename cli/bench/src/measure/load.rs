@@ -95,7 +95,7 @@ where
     while let Some(ended) = tasks.join_next().await {
         all.add(ended??)?;
     }
-    ensure!(!all.is_empty(), "no request was answered within {duration:?}");
+    ensure!(!all.is_empty(), "no request got a response within {duration:?}");
     Ok(Measurement { operations: all.len(), seconds: duration.as_secs_f64(), latencies: all })
 }
 

@@ -16,7 +16,7 @@ pub fn select<L>(loads: Vec<L>, only: &[String], name: fn(&L) -> &str) -> Result
         |prefix: &str, load: &L| name(load).strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('-'));
     ensure!(
         only.iter().all(|prefix| loads.iter().any(|load| selects(prefix, load))),
-        "--only chooses no load; there are {}",
+        "--only matches no load; the loads are {}",
         loads.iter().map(name).collect::<Vec<_>>().join(", ")
     );
     Ok(loads.into_iter().filter(|load| only.is_empty() || only.iter().any(|prefix| selects(prefix, load))).collect())

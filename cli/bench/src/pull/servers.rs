@@ -33,7 +33,7 @@ pub async fn start_containerd(folder: &Path) -> Result<(Child, CriRuntime)> {
     let process = start("containerd", "--config", &config)?;
     let owner = || Owner { cluster: "bench".to_owned(), node: "bench".to_owned() };
     let runtime = wait_for(async || CriRuntime::connect(&folder.join("socket"), owner()).await).await;
-    Ok((process, runtime.context("containerd does not answer")?))
+    Ok((process, runtime.context("containerd does not respond")?))
 }
 
 fn start(program: &str, argument: &str, config: &Path) -> Result<Child> {

@@ -35,7 +35,7 @@ pub fn unused_folder(args: &ScaleArgs) -> Result<PathBuf> {
     let temporary = std::env::temp_dir().join(format!("trireme-scale-{}", std::process::id()));
     let folder = std::path::absolute(args.cluster_dir.as_ref().unwrap_or(&temporary))?;
     let is_unused = !folder.exists() || folder.read_dir().is_ok_and(|mut entries| entries.next().is_none());
-    ensure!(is_unused, "{} is not an empty folder, and the benchmark would delete it; name a new one", folder.display());
+    ensure!(is_unused, "{} is not an empty directory, and the benchmark would delete it; specify a new one", folder.display());
     Ok(folder)
 }
 
@@ -155,7 +155,7 @@ impl Testbed {
     pub async fn leader(&self) -> Result<String> {
         self.refresh().await?;
         let masters = self.masters.borrow();
-        Ok(masters.iter().find(|master| master.is_leader()).context("no master leads")?.process.name.clone())
+        Ok(masters.iter().find(|master| master.is_leader()).context("there is no leader")?.process.name.clone())
     }
 
     /// Runs `trireme kill` or `trireme start` for a master or a zone.

@@ -171,7 +171,7 @@ impl Scenario {
 }
 
 fn check_count(found: u64, wanted: u64) -> Result<(), Status> {
-    if found == wanted { Ok(()) } else { Err(Status::data_loss(format!("the answer has {found} of {wanted} entries"))) }
+    if found == wanted { Ok(()) } else { Err(Status::data_loss(format!("the response has {found} of {wanted} entries"))) }
 }
 
 fn create(key: Bytes, value: Bytes) -> TxnRequest {

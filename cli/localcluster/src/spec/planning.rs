@@ -92,16 +92,16 @@ impl ClusterSpec {
         let next = 1 + others.iter().filter_map(|(name, _)| number(name)).max().unwrap_or(0);
         let name = name.map_or_else(|| format!("{kind}-{next}"), str::to_owned);
         let wrong = trireme_primitives::names::is_dns1123_label(&name);
-        ensure!(wrong.is_empty(), "`{name}` is not a {kind}'s name: {}", wrong.join("; "));
+        ensure!(wrong.is_empty(), "`{name}` is not a valid {kind} name: {}", wrong.join("; "));
         ensure!(!self.process_names().any(|process| process == name), "this cluster has a process `{name}` already");
-        ensure!(!self.zones().contains(&name.as_str()), "`{name}` is not a {kind}'s name: a zone is called so");
+        ensure!(!self.zones().contains(&name.as_str()), "`{name}` is not a valid {kind} name: a zone has that name");
         let count_in = |zone: &&str| others.iter().filter(|(_, own)| own == zone).count();
         let zone = zone.or_else(|| self.zones().into_iter().min_by_key(count_in)).unwrap_or("zone-a").to_owned();
         ensure!(
             !zone.is_empty()
                 && trireme_primitives::names::is_label_value(&zone).is_empty()
                 && !self.process_names().any(|one| one == zone),
-            "`{zone}` is not a zone's name: it must be a label value, and no process's name"
+            "`{zone}` is not a valid zone name: it must be a label value, and not the name of a process"
         );
         Ok((name, zone))
     }

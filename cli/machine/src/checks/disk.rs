@@ -34,7 +34,7 @@ pub fn space() -> Finding {
         Ok(free) => {
             Finding::failure(CHECK, format!("{folder} has {} MiB free; make room for {}", free >> 20, MIN_FREE_BYTES >> 20))
         }
-        Err(error) => Finding::failure(CHECK, format!("cannot look at {folder}: {error}")),
+        Err(error) => Finding::failure(CHECK, format!("cannot check {folder}: {error}")),
     }
 }
 

@@ -36,7 +36,7 @@ pub fn cgroups() -> Finding {
 fn judge_controllers(version: &str, enabled: &[&str]) -> Finding {
     match CONTROLLERS.iter().find(|controller| !enabled.contains(controller)) {
         None => Finding::fine("cgroups", version),
-        Some(name) => Finding::failure("cgroups", format!("the controller {name} is off; boot with `cgroup_enable={name}`")),
+        Some(name) => Finding::failure("cgroups", format!("the controller {name} is disabled; boot with `cgroup_enable={name}`")),
     }
 }
 

@@ -83,7 +83,7 @@ async fn one_cluster(masters: &[SocketAddr]) -> Finding {
     const CHECK: &str = "cluster";
     let checking = async { split_brain::check(masters, &Arc::new(tls::client(&installed::admin_paths()?)?)).await };
     match checking.await {
-        Ok(()) => Finding::fine(CHECK, "the masters that answer have one history, and at most one leader"),
+        Ok(()) => Finding::fine(CHECK, "the masters that respond have one history, and at most one leader"),
         Err(error) => Finding::failure(CHECK, format!("{error:#}")),
     }
 }
@@ -96,10 +96,11 @@ fn certificates() -> Finding {
     let all = files.names().and_then(|names| names.iter().map(read).collect::<anyhow::Result<Vec<_>>>());
     match all.map(|all| all.into_iter().min_by_key(|certificate| certificate.not_after)) {
         Err(error) => Finding::failure(CHECK, format!("{error:#}")),
-        Ok(None) => Finding::failure(CHECK, format!("{PKI} has none; run `trireme init` or `trireme join` again")),
-        Ok(Some(first)) if first.left_seconds(now) <= 0 => {
-            Finding::failure(CHECK, format!("one expired at {}; `trireme logs` says why it is not renewed", first.not_after))
-        }
+        Ok(None) => Finding::failure(CHECK, format!("{PKI} has no certificates; run `trireme init` or `trireme join` again")),
+        Ok(Some(first)) if first.left_seconds(now) <= 0 => Finding::failure(
+            CHECK,
+            format!("a certificate expired at {}; `trireme logs` says why it is not renewed", first.not_after),
+        ),
         Ok(Some(first)) => Finding::fine(CHECK, format!("the first one expires at {}", first.not_after)),
     }
 }

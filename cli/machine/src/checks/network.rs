@@ -55,7 +55,9 @@ pub async fn firewall(role: Role) -> Finding {
         Some(Obstacle::Firewalld) => "firewalld".to_owned(),
         Some(Obstacle::Chain(chain)) => format!("the nftables chain `{chain}`"),
         None if of_iptables.contains("-P INPUT DROP") && !of_iptables.contains(&first) => "iptables".to_owned(),
-        None => return Finding::fine("firewall", format!("none drops packets by default without a rule for port {first}")),
+        None => {
+            return Finding::fine("firewall", format!("no firewall drops packets by default without a rule for port {first}"));
+        }
     };
     let ports: Vec<String> = ports.iter().map(u16::to_string).collect();
     let more = if role.has_node() { ", UDP 8472 and ping" } else { "" };
@@ -68,7 +70,7 @@ pub fn clock_offset(of_master: Timestamp, master: SocketAddr) -> Result<()> {
     let direction = if ahead > 0 { "ahead of" } else { "behind" };
     ensure!(
         ahead.abs() <= MAX_CLOCK_OFFSET_SECONDS,
-        "this machine's clock is {} s {direction} that of {}; set both, for example with `timedatectl set-ntp true`",
+        "this machine's clock is {} s {direction} the clock of {}; set both, for example with `timedatectl set-ntp true`",
         ahead.abs(),
         master.ip()
     );
@@ -102,7 +104,7 @@ async fn round_trip(address: SocketAddr) -> Result<Duration> {
     for _ in 0..ROUND_TRIPS {
         let started = Instant::now();
         let Ok(Ok(_)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await else {
-            bail!("port {} does not answer; check that the master runs, and that firewalls let it through", address.port())
+            bail!("port {} does not respond; check that the master runs, and that firewalls let it through", address.port())
         };
         shortest = shortest.min(started.elapsed());
     }

@@ -69,7 +69,7 @@ pub(super) fn plugin(masters: &[SocketAddr], authorities: &str, admin: &Credenti
         "command": "trireme",
         "args": ["connect", "--port", port.to_string(), "--masters", masters.join(",")],
         "env": [{ "name": SECRET_VARIABLE, "value": STANDARD.encode(json!([authorities, admin]).to_string()) }],
-        "installHint": "This context needs the program trireme. The contexts of the single masters work without it.",
+        "installHint": "This context needs the program trireme. The contexts of the individual masters work without it.",
     });
     (format!("https://127.0.0.1:{port}"), json!({ "exec": exec }))
 }

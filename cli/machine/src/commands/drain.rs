@@ -32,7 +32,7 @@ pub async fn drain(client: &Client, name: &str, limit: Duration) -> Result<()> {
     loop {
         let pods = movable_pods(client, name).await?;
         let Some(first) = pods.first() else { return Ok(()) };
-        let mut obstacle = format!("the pod {} does not end", ObjectKey::of(first));
+        let mut obstacle = format!("the pod {} has not terminated", ObjectKey::of(first));
         for pod in pods.iter().filter(|pod| !is_deleting(&pod.metadata)) {
             let api: Api<Pod> = Api::namespaced(client.clone(), &pod.namespace().unwrap_or_default());
             match api.evict(&pod.name_any(), &EvictParams::default()).await {

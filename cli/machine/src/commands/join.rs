@@ -94,7 +94,7 @@ async fn meet(name: &str, token: &Token, found: Option<&Description>) -> Result<
     let greeting = client::unverified_greeting(address).await?;
     let pinned = token.pinned(&greeting.authorities);
     let pinned = pinned
-        .with_context(|| format!("{name} has another authority than the token names; check the address, or get a new token"))?;
+        .with_context(|| format!("{name} has a CA that does not match the token; check the address, or get a new token"))?;
     let own = client::own_authorities().ok().filter(|_| found.is_some());
     ensure!(own.is_none_or(|own| token.pinned(&own).is_some()), "this machine is in another cluster; run `trireme reset` first");
     checks::clock_offset(greeting.now, address)?;
@@ -218,7 +218,7 @@ async fn add_learner(etcd: &EtcdClient, own: &Master, zone: &str) -> Result<Memb
             Err(error) if error.downcast_ref().is_some_and(is_busy) && Instant::now() < deadline => sleep(ADD_PAUSE).await,
             added => {
                 return Ok(MemberId(
-                    added.context("the masters do not take another one")?.member.context("no member was added")?.id,
+                    added.context("failed to add this master to the cluster")?.member.context("no member was added")?.id,
                 ));
             }
         }

@@ -84,8 +84,9 @@ fn file_of_kubectl() -> Result<PathBuf> {
     let listed = std::env::var_os("KUBECONFIG").unwrap_or_default();
     let first =
         std::env::split_paths(&listed).find(|path| !path.as_os_str().is_empty() && path != Path::new(installed::KUBECONFIG));
-    let path =
-        first.or_else(|| Some(std::env::home_dir()?.join(".kube/config"))).context("no home folder is known; set KUBECONFIG")?;
+    let path = first
+        .or_else(|| Some(std::env::home_dir()?.join(".kube/config")))
+        .context("cannot find the home directory; set KUBECONFIG")?;
     Ok(path.canonicalize().or_else(|_| std::path::absolute(&path))?)
 }
 

@@ -74,7 +74,7 @@ async fn print_local(args: &LogsArgs, follow: Follow) -> Result<()> {
     };
     let is_master = |name: &String| spec.masters.iter().any(|master| master.name == *name);
     names.retain(|name| args.only.is_none_or(|only| is_master(name) == (only == Service::Master)));
-    ensure!(!names.is_empty(), "--only leaves no process");
+    ensure!(!names.is_empty(), "--only matches no process");
     print(tail_command(names.iter().map(|name| layout.process_log(name)), args.lines, follow)).await
 }
 

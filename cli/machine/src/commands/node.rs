@@ -151,7 +151,7 @@ async fn remove_machine(args: &RemoveArgs) -> Result<()> {
         }
     }
     cluster.forget(name).await?;
-    let advice = if is_stopped { "" } else { " It does not answer, so its pods may run until then." };
+    let advice = if is_stopped { "" } else { " It does not respond, so its pods may run until then." };
     say!(
         "{name} is removed, and its node's certificate is revoked. `trireme reset` on that machine deletes its keys and data.{advice}"
     );

@@ -126,14 +126,15 @@ async fn check_quorum_is_lost(machine: &Machine) -> Result<Option<(u64, String)>
 fn check_snapshot(file: &Path, cluster_id: &str) -> Result<Snapshot> {
     let snapshot = snapshot::verify(file)?;
     let is_own = snapshot.cluster.as_deref().is_some_and(|id| succession::origin(id) == succession::origin(cluster_id));
-    ensure!(is_own, "{} is of another cluster; `trireme snapshot restore` makes a new cluster from it", file.display());
+    ensure!(is_own, "{} is from another cluster; `trireme snapshot restore` makes a new cluster from it", file.display());
     Ok(snapshot)
 }
 
 /// Saves all that this master has as a snapshot, and leaves its data as they are.
 async fn save_own_data(data: &Path, cluster_id: &str, newest_elsewhere: Option<(u64, String)>) -> Result<(PathBuf, Snapshot)> {
     let salvaged = master_data::salvage(data).await;
-    let state = salvaged.map_err(|error| anyhow!("{error:#}; run this on another master, or name a snapshot with --snapshot"))?;
+    let state =
+        salvaged.map_err(|error| anyhow!("{error:#}; run this on another master, or specify a snapshot with --snapshot"))?;
     if let Some((revision, name)) = newest_elsewhere.filter(|(revision, _)| *revision > state.revision().0) {
         bail!("{name} has revision {revision}, and this master only {}; run this there, or add --force", state.revision());
     }
@@ -157,7 +158,7 @@ fn report(args: &RecoverArgs, machine: &Machine, snapshot: &Snapshot) -> String 
         (Some(_), None) => "Missing: all that was written after the snapshot.".to_owned(),
         (None, _) => format!(
             "May be missing: writes that had not reached {}. Those are the last ones before the loss, or all since it went down or \
-             was cut off. A last write that got no answer may have taken effect.",
+             was cut off. A last write that got no response may have taken effect.",
             machine.name
         ),
     };

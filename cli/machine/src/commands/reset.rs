@@ -60,7 +60,7 @@ enum Departure {
 
 pub async fn run(args: &ResetArgs) -> Result<()> {
     let Some(description) = Description::load()? else {
-        say!("This machine is in no cluster.");
+        say!("This machine is not in a cluster.");
         return Ok(());
     };
     let name = &description.machine.name;
@@ -104,12 +104,12 @@ fn warning(name: &str) -> String {
 
 async fn depart(name: &str, args: &ResetArgs) -> Result<Departure> {
     if Service::Master.has_settings() {
-        match timeout(LEAVE_TIMEOUT, leave_cluster(name)).await.context("the masters do not answer").flatten() {
+        match timeout(LEAVE_TIMEOUT, leave_cluster(name)).await.context("the masters do not respond").flatten() {
             Ok(departure) => return Ok(departure),
             Err(error) => ensure!(args.force, "cannot leave the cluster: {error:#}; start the other masters, or add --force"),
         }
     }
-    remark!("If the cluster lives on, run `trireme node remove {name}` on a master, unless you have.");
+    remark!("If the cluster still exists, run `trireme node remove {name}` on a master, unless you already did.");
     Ok(Departure::MayBeLast)
 }
 

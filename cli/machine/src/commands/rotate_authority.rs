@@ -48,7 +48,7 @@ async fn start(cluster: &Cluster) -> Result<()> {
     let both = [current.key_digest.clone(), next.key_digest.clone()];
     let behind = survey.into_iter().filter(|(_, statuses)| statuses.iter().any(|status| status.authorities != both));
     let change = Change::Trust(current.to_pem() + &next.to_pem());
-    cluster.roll(behind.map(|(client, _)| client).collect(), &change, "trusts both authorities").await?;
+    cluster.roll(behind.map(|(client, _)| client).collect(), &change, "trusts both CAs").await?;
     say!(
         "Now restart the pods that use the API, and hand out new kubeconfigs (`trireme kubeconfig`), so that they trust both too.\n\
          Then run `trireme rotate-authority --finish` on this machine."
@@ -63,7 +63,7 @@ async fn finish(cluster: &Cluster) -> Result<()> {
     let survey = cluster.survey().await?;
     for (client, statuses) in &survey {
         let is_trusted = statuses.iter().all(|status| status.authorities.contains(&digest));
-        ensure!(is_trusted, "{} does not trust the new authority; {START_FIRST}", client.machine.name);
+        ensure!(is_trusted, "{} does not trust the new CA; {START_FIRST}", client.machine.name);
     }
     let machines: Vec<MachineClient> = survey.into_iter().map(|(client, _)| client).collect();
     let (masters, nodes) = machines.iter().cloned().partition(|client| client.machine.role.has_master());
@@ -73,8 +73,8 @@ async fn finish(cluster: &Cluster) -> Result<()> {
     cluster.roll(nodes, &Change::Renew, "has a new certificate").await?;
     // With the administrator's new certificate.
     let cluster = Cluster::connect()?;
-    cluster.roll(cluster.machines().await?, &Change::Trust(next.certificate), "trusts only the new authority").await?;
+    cluster.roll(cluster.machines().await?, &Change::Trust(next.certificate), "trusts only the new CA").await?;
     remove(next_folder())?;
-    say!("All certificates and tokens of the old authority are invalid. `trireme kubeconfig` prints a new kubeconfig.");
+    say!("All certificates and tokens of the old CA are invalid. `trireme kubeconfig` prints a new kubeconfig.");
     Ok(())
 }

@@ -61,7 +61,7 @@ impl MachineArgs {
         ensure!(name != "localhost", "the machine is called localhost; give it a name with --name");
         let address = match self.address {
             Some(address) => address,
-            None => source_address(towards).context("cannot tell this machine's address; name it with --address")?,
+            None => source_address(towards).context("cannot determine this machine's address; specify it with --address")?,
         };
         let machine = Machine { name, zone: self.zone.clone(), address, role };
         machine.validate()?;

@@ -70,7 +70,7 @@ pub async fn run(args: SupportBundleArgs) -> Result<()> {
         files.insert(format!("{}.txt", words.join("-")), or_reason(printed));
     }
     let reading = async { of_api(&ApiArgs { folder: args.folder, kubeconfig: None }.connect().await?).await };
-    let secrets = match timeout(API_TIMEOUT, reading).await.context("the API does not answer").flatten() {
+    let secrets = match timeout(API_TIMEOUT, reading).await.context("the API does not respond").flatten() {
         Ok((objects, secrets)) => {
             files.extend(objects);
             secrets
@@ -90,7 +90,7 @@ async fn of_machines() -> Result<Files> {
     let own = Description::load_existing()?.machine.name;
     let mut reports = vec![(own.clone(), report::collect().await)];
     let machines = timeout(API_TIMEOUT, async { Cluster::connect()?.machines().await }).await;
-    match machines.context("the API does not answer").flatten() {
+    match machines.context("the API does not respond").flatten() {
         Ok(machines) => {
             let others = stream::iter(machines.into_iter().filter(|client| client.machine.name != own));
             let others = others.map(async |client| (client.machine.name.clone(), client.report().await));

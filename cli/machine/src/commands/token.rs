@@ -103,7 +103,7 @@ async fn list(output: OutputFormat) -> Result<()> {
 async fn revoke(id_or_token: &str) -> Result<()> {
     let cluster = Cluster::connect()?;
     let token = id_or_token.parse::<Token>().ok();
-    let authority = KeyFolder::new(Path::new(PKI)).read("ca").context("cannot read the authority's key")?;
+    let authority = KeyFolder::new(Path::new(PKI)).read("ca").context("cannot read the CA's key")?;
     if token.as_ref().is_some_and(|token| token.is_signed_by(&authority)) {
         cluster.revoke_token(SIGNED_TOKENS).await?;
         say!("That token is from before the upgrade. All such tokens are revoked.");
@@ -117,7 +117,7 @@ async fn revoke(id_or_token: &str) -> Result<()> {
     cluster.revoke_token(&record.digest).await?;
     say!("The token {} is revoked.", record.id());
     if record.role.has_master() {
-        say!("It gave the key of the cluster's CA. If a stranger may have used it, run `trireme rotate-authority`.");
+        say!("It gave access to the key of the cluster's CA. If a stranger may have used it, run `trireme rotate-authority`.");
     }
     Ok(())
 }
@@ -161,7 +161,7 @@ fn generate(role: Role, lifetime: SignedDuration) -> Result<(Token, TokenRecord)
 }
 
 fn advice(token: &Token) -> String {
-    let danger = if token.role.has_master() { " It gives all rights in the cluster." } else { "" };
+    let danger = if token.role.has_master() { " It grants all permissions in the cluster." } else { "" };
     format!("Run this on each machine that is to join, with its zone. It works until {}.{danger}", token.expires_at)
 }
 

@@ -55,7 +55,7 @@ pub async fn run(args: &UpgradeArgs) -> Result<()> {
     for file in &args.files {
         let processor = binary::processor(file)?;
         let new = NewBinary { file: file.clone(), digest: binary::digest(file).await? };
-        ensure!(by_processor.insert(processor, new).is_none(), "two of the files are for {processor}; name one");
+        ensure!(by_processor.insert(processor, new).is_none(), "two of the files are for {processor}; specify only one");
     }
     cluster.exclusively(upgrade(&cluster, &by_processor)).await
 }
@@ -68,7 +68,7 @@ async fn upgrade(cluster: &Cluster, by_processor: &BTreeMap<&str, NewBinary>) ->
         let processor = statuses.first().map_or("", |status| &status.processor);
         let name = &client.machine.name;
         let new = by_processor.get(processor);
-        let new = new.with_context(|| format!("{name} has an {processor} processor; name a binary for that one, too"))?;
+        let new = new.with_context(|| format!("{name} has an {processor} CPU; also specify a binary for that architecture"))?;
         if statuses.iter().any(|status| status.digest != new.digest) {
             outdated.push((client, new));
         }
@@ -82,16 +82,16 @@ async fn upgrade(cluster: &Cluster, by_processor: &BTreeMap<&str, NewBinary>) ->
         let versions: Vec<String> = stream::iter(&outdated).map(send).buffered(CONCURRENT_MACHINES).try_collect().await?;
         say!("{} runs on each of {}.", versions[0], counted(outdated.len(), "machine"));
         if all.iter().filter(|client| client.machine.role.has_master()).count() < MASTERS_FOR_NO_PAUSE {
-            say!("With fewer than {MASTERS_FOR_NO_PAUSE} masters, the API pauses while one restarts. Pods go on.");
+            say!("With fewer than {MASTERS_FOR_NO_PAUSE} masters, the API pauses while one restarts. Pods keep running.");
         }
         let rolled =
             cluster.roll(outdated.into_iter().map(|(client, _)| client).collect(), &Change::RunNext, "is upgraded").await;
-        rolled.map_err(|fault| anyhow::anyhow!("{fault:#}; run this again to go on, or `trireme upgrade --back`"))?;
+        rolled.map_err(|fault| anyhow::anyhow!("{fault:#}; run this again to continue, or `trireme upgrade --back`"))?;
     }
     say!("The machines that have joined run this binary.");
     let unmanaged = cluster.unmanaged(&all).await?;
     if !unmanaged.is_empty() {
-        say!("Upgrade those that were set up by hand yourself: {}.", unmanaged.join(", "));
+        say!("You must upgrade the machines that were set up manually: {}.", unmanaged.join(", "));
     }
     Ok(())
 }

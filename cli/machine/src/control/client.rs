@@ -78,7 +78,7 @@ impl MachineClient {
         let opened = tokio::fs::File::open(file).await.with_context(|| format!("cannot read {}", file.display()))?;
         let body = Body::from_stream(ReaderStream::with_capacity(opened, UPLOAD_PIECE_BYTES));
         let sending = async { read_answer(self.first()?.send(Method::PUT, &format!("{BINARY}/{digest}"), body).await?).await };
-        timeout(UPLOAD_TIMEOUT, sending).await.context("the binary takes too long to arrive")?
+        timeout(UPLOAD_TIMEOUT, sending).await.context("timed out uploading the binary")?
     }
 
     /// Returns the path at which the outcome appears.

@@ -107,7 +107,7 @@ async fn save_and_check(body: Body, path: &str, digest: &str) -> Result<String> 
         file.sync_all().await
     };
     saving.await.with_context(|| format!("cannot write {path}"))?;
-    ensure!(binary::digest(path).await? == digest, "the binary has changed on its way");
+    ensure!(binary::digest(path).await? == digest, "the binary was corrupted in transit");
     let version = binary::run(path, &["version"]).await.context("the new binary does not run here")?;
     ensure!(version.starts_with("trireme "), "the new binary is not trireme");
     for service in Description::load_existing()?.machine.role.services() {

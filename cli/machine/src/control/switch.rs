@@ -116,7 +116,7 @@ async fn run_previous(machine: &Machine) -> Result<()> {
 async fn convert_log_back() -> Result<()> {
     let folder = Service::Master.data_dir().join(LOG_FOLDER);
     let converted = spawn_blocking(move || segments::convert_to_rocksdb(&folder)).await?;
-    converted.context("cannot convert the Raft log for the former binary")
+    converted.context("cannot convert the Raft log for the previous binary")
 }
 
 async fn run_binary(machine: &Machine, source: &str) -> Result<()> {
@@ -129,8 +129,8 @@ async fn run_binary(machine: &Machine, source: &str) -> Result<()> {
 async fn restart_or_undo(machine: &Machine, undo: impl FnOnce() -> Result<()>) -> Result<()> {
     let Err(fault) = restart(machine).await else { return Ok(()) };
     undo()?;
-    restart(machine).await.with_context(|| format!("{fault:#}; after the change was taken back"))?;
-    Err(fault.context("it has taken the change back"))
+    restart(machine).await.with_context(|| format!("{fault:#}; after the change was rolled back"))?;
+    Err(fault.context("it has rolled back the change"))
 }
 
 async fn restart(machine: &Machine) -> Result<()> {

@@ -31,7 +31,7 @@ pub async fn unverified_greeting(address: SocketAddr) -> Result<Greeting> {
     let server = Server { address, name: MASTER.to_owned(), tls: Arc::new(unverified_tls::client()?) };
     match server.get(GREETING).await {
         Err(error) if error.downcast_ref::<Refusal>().is_some_and(|it| it.status != StatusCode::SERVICE_UNAVAILABLE) => {
-            bail!("{address} is not a master that `trireme init` or `trireme join` has set up; name one that is")
+            bail!("{address} is not a master that `trireme init` or `trireme join` has set up; specify such a master")
         }
         Err(error) => bail!("{error:#}; check the address, and that firewalls let port {} through", address.port()),
         greeted => greeted,

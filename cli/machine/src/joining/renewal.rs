@@ -66,5 +66,5 @@ pub(crate) async fn renew() -> Result<()> {
         }
     }
     failures.dedup();
-    bail!("no master renews it: {}", failures.join("; "))
+    bail!("no master renewed the certificate: {}", failures.join("; "))
 }

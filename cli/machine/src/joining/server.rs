@@ -179,9 +179,9 @@ async fn enter(State(server): Shared, body: Body) -> Answer {
     let node = machine.role.has_node().then(|| server.issue_for_node(machine)).transpose()?;
     let record = Record::new(machine.clone(), &application.secret, known.map(|known| known.revision).unwrap_or_default());
     if !record.save(store).await? {
-        return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "another machine joins with the same name"));
+        return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "another machine is joining with the same name"));
     }
-    info!(name = machine.name, address = %machine.address, role = ?machine.role, "a machine joins");
+    info!(name = machine.name, address = %machine.address, role = ?machine.role, "a machine is joining");
     let mut settings = Chosen::of_cluster()?;
     let shared_address = settings.shared_address();
     let master = if machine.role.has_master() {

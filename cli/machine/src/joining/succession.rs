@@ -54,9 +54,10 @@ async fn check_among(masters: &[Master], cluster_id: &str) -> Result<()> {
         replaces(&greeting.cluster_id, cluster_id).then(|| master.name.clone())
     };
     match join_all(masters.iter().map(ask)).await.into_iter().flatten().next() {
-        Some(name) => {
-            Err(anyhow!("the cluster was recovered without this master; run the line of `trireme token` from {name} here"))
-        }
+        Some(name) => Err(anyhow!(
+            "the cluster was recovered without this master; \
+             on this machine, run the command that `trireme token` prints on {name}"
+        )),
         None => Ok(()),
     }
 }

@@ -32,7 +32,7 @@ impl Token {
     /// A token for masters also admits nodes. `authority` is the certificate of the cluster's CA.
     pub fn generate(authority: &str, role: Role, expires_at: Timestamp) -> Result<Self> {
         let mut secret = [0; DIGITS / 2];
-        SystemRandom::new().fill(&mut secret).map_err(|_| anyhow!("the system gives no random numbers"))?;
+        SystemRandom::new().fill(&mut secret).map_err(|_| anyhow!("cannot get random numbers from the system"))?;
         Ok(Self {
             role: if role.has_master() { Role::Both } else { Role::Node },
             expires_at: Timestamp::from_second(expires_at.as_second())?,

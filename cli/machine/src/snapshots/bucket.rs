@@ -59,7 +59,7 @@ impl Bucket {
     /// Read for each request, because keys are replaced.
     fn credentials(&self) -> Result<Credentials> {
         let Some(path) = &self.credentials_file else {
-            return Credentials::from_env().context("the bucket needs keys; name their file with --snapshot-s3-credentials");
+            return Credentials::from_env().context("the bucket needs keys; specify their file with --snapshot-s3-credentials");
         };
         let text = trireme_text::read_file(path).with_context(|| format!("cannot read {}", path.display()))?;
         parse_credentials(&text).with_context(|| format!("{} needs aws_access_key_id and aws_secret_access_key", path.display()))
@@ -76,7 +76,7 @@ impl Bucket {
                 action.with_continuation_token(token);
             }
             let text = self.send(self.client.get(action.sign(SIGNATURE_LIFETIME))).await?;
-            let page = ListObjectsV2::parse_response(&text).context("the store's list cannot be read")?;
+            let page = ListObjectsV2::parse_response(&text).context("cannot parse the bucket listing")?;
             // Stores percent-encode the keys in different ways. The names of snapshots have no character that any of them changes.
             names.extend(page.contents.iter().filter_map(|object| own_name(&object.key, &self.prefix)));
             next_page = page.next_continuation_token;

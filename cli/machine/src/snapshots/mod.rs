@@ -65,7 +65,7 @@ impl Metrics {
         registry.register("trireme_snapshot_newest_timestamp_seconds", help, self.newest_seconds.clone());
         registry.register(
             "trireme_snapshot_failures",
-            "Attempts at a scheduled snapshot that have failed",
+            "Number of failed attempts to take a scheduled snapshot",
             self.failures.clone(),
         );
     }

@@ -27,21 +27,21 @@ fn a_mistake_gets_one_line_and_changes_nothing() {
         (line.replace(signature, "0"), "the token is incomplete"),
         (expired, "the token expired"),
         (format!("{for_nodes} --role both"), "admits only nodes"),
-        (line.replace(&m1.address, &other.address), "another authority"),
+        (line.replace(&m1.address, &other.address), "CA that does not match the token"),
         (line.replace(&m1.address, &m2.address), "check the address"),
         (line.replace("--zone b", "--zone ZONE"), "replace ZONE"),
         (format!("{line} --name m1"), "has a machine with the name m1"),
         (format!("{for_nodes} --name kubernetes"), "reserved for the masters"),
         (format!("{line} --address 192.0.2.99"), "does not have the address"),
         (format!("{listening} {line}"), "10250 is in use"),
-        (format!("{faketime} {line}"), "behind that of 192.0.2.11"),
+        (format!("{faketime} {line}"), "behind the clock of 192.0.2.11"),
         (format!("{line} --set max-pods=many"), "max-pods: invalid value"),
         // This one is a member by the time it fails.
         (format!("{line} --set scheduler-config=/missing"), "the master has stopped: --scheduler-config"),
         ("trireme init --zone a --shared-address 192.0.2.11".to_owned(), "another machine has the address"),
         ("trireme init --zone a --shared-address 198.51.100.1".to_owned(), "in 192.0.2.0/24"),
         ("trireme init --zone a --set pod-cidr=10.96.0.0/16".to_owned(), "overlaps"),
-        ("trireme upgrade package/trireme".to_owned(), "in no cluster"),
+        ("trireme upgrade package/trireme".to_owned(), "not in a cluster"),
     ] {
         let complaint = m2.refused(&command);
         assert!(complaint.contains(expected), "{command}: {complaint}");
@@ -62,7 +62,8 @@ fn a_mistake_gets_one_line_and_changes_nothing() {
     header[18] = if cfg!(target_arch = "x86_64") { 183 } else { 62 };
     fs::write(lab.path("foreign"), header).unwrap();
     succeeds(&mut lab.shell("echo text > text"));
-    for (file, expected) in [("foreign", "name a binary for that one"), ("text", "not a binary"), ("/bin/true", "is not trireme")]
+    for (file, expected) in
+        [("foreign", "specify a binary for that architecture"), ("text", "not a binary"), ("/bin/true", "is not trireme")]
     {
         let complaint = m1.refused(&format!("trireme upgrade {file}"));
         assert!(complaint.contains(expected), "{complaint}");

@@ -112,7 +112,7 @@ async fn the_guide_gives_a_cluster_that_survives_a_lost_master_an_upgrade_and_a_
     assert_eq!(containers(&lab), before);
     assert_eq!(guide.run(&m1, "trireme status").matches("running").count(), 6);
     assert!(guide.run(&m1, "trireme doctor").contains("master 192.0.2.13"));
-    assert!(guide.run(&m1, "trireme logs").contains("master runs"));
+    assert!(guide.run(&m1, "trireme logs").contains("master is running"));
     guide.run(&m1, "trireme support-bundle");
     assert!(m1.run("tar -tzf trireme-support-*.tar.gz").contains("machines/m3/node.log"));
 

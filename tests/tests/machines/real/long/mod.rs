@@ -65,7 +65,7 @@ async fn an_upgrade_stops_at_the_first_fault_and_can_be_interrupted_and_taken_ba
     succeeds(&mut lab.shell("cc -o broken broken.c"));
     let complaint = writes.during(&lab, || m1.refused("trireme upgrade broken"));
     assert!(
-        complaint.contains("stopped at m4: it has taken the change back") && complaint.contains("it is broken"),
+        complaint.contains("stopped at m4: it has rolled back the change") && complaint.contains("it is broken"),
         "{complaint}"
     );
     assert!(hosts.iter().all(|host| runs_binary(host, "package/trireme")));
@@ -123,7 +123,7 @@ async fn certificates_renew_themselves_and_the_authority_is_replaced() {
             .contains("no")
     );
     let m5 = lab.machine(5);
-    assert!(m5.refused(&old_line).contains("another authority"));
+    assert!(m5.refused(&old_line).contains("CA that does not match the token"));
     m5.run(&join_line(&m1.run("trireme node add"), "a"));
 }
 
