@@ -22,12 +22,12 @@ const PAIRS: [[Operation; 2]; 2] =
 pub async fn run(plugin: &Plugin, create_in: Option<&str>) -> Result<()> {
     let named = plugin.call(Operation::Describe, Request::default()).await?.operations;
     if let Some(unknown) = named.iter().find(|name| Operation::named(name).is_none()) {
-        bail!("describe names {unknown:?}, which is no operation");
+        bail!("describe lists {unknown:?}, which is not an operation");
     }
     let offered: BTreeSet<Operation> = named.iter().filter_map(|name| Operation::named(name)).collect();
-    ensure!(!offered.is_empty(), "describe names no operation");
+    ensure!(!offered.is_empty(), "describe lists no operations");
     for [one, other] in PAIRS {
-        ensure!(offered.contains(&one) == offered.contains(&other), "a plug-in needs both {} and {}", one.name(), other.name());
+        ensure!(offered.contains(&one) == offered.contains(&other), "a plugin needs both {} and {}", one.name(), other.name());
     }
     say!("ok  describe: {}", named.join(", "));
     if offered.contains(&Operation::ListMachines) {
@@ -35,7 +35,7 @@ pub async fn run(plugin: &Plugin, create_in: Option<&str>) -> Result<()> {
     }
     let Some(zone) = create_in else {
         if PAIRS.iter().any(|[creating, _]| offered.contains(creating)) {
-            say!("Nothing was changed. With --create-in ZONE, a machine and a load balancer are made and removed again.");
+            say!("Nothing was changed. With --create-in ZONE, a machine and a load balancer are created and then removed.");
         }
         return Ok(());
     };
@@ -43,7 +43,7 @@ pub async fn run(plugin: &Plugin, create_in: Option<&str>) -> Result<()> {
     if offered.contains(&Operation::AddMachine) {
         check_machine(plugin, &offered, &name, zone).await?;
     } else if offered.contains(&Operation::PowerOff) {
-        say!("Not checked: power-off, as the plug-in cannot add a machine to try it on.");
+        say!("Not checked: power-off, as the plugin cannot add a machine to try it on.");
     }
     if offered.contains(&Operation::EnsureLoadBalancer) {
         check_load_balancer(plugin, &name).await?;
@@ -81,8 +81,8 @@ async fn check_machine(plugin: &Plugin, offered: &BTreeSet<Operation>, name: &st
         }
         say!("ok  add-machine, twice: {name}");
         if offered.contains(&Operation::PowerOff) {
-            wait_until("power-off answers that it is off", async || Ok(plugin.power_off(name).await?)).await?;
-            ensure!(plugin.power_off(name).await?, "a second power-off answers that the machine is on");
+            wait_until("power-off reports that the machine is off", async || Ok(plugin.power_off(name).await?)).await?;
+            ensure!(plugin.power_off(name).await?, "a second power-off reports that the machine is on");
             say!("ok  power-off, twice");
         }
         anyhow::Ok(())
@@ -114,7 +114,7 @@ async fn check_load_balancer(plugin: &Plugin, name: &str) -> Result<()> {
     let using = async {
         wait_until("it has an address", async || Ok(!call(Operation::EnsureLoadBalancer).await?.is_empty())).await?;
         let first = call(Operation::EnsureLoadBalancer).await?;
-        ensure!(call(Operation::EnsureLoadBalancer).await? == first, "each ensure-load-balancer answers with another address");
+        ensure!(call(Operation::EnsureLoadBalancer).await? == first, "each ensure-load-balancer returns a different address");
         say!("ok  ensure-load-balancer, several times");
         anyhow::Ok(())
     };

@@ -88,7 +88,7 @@ async fn dispatch(args: ProviderArgs) -> Result<()> {
         ProviderCommand::Check(args) => check::run(&args.plugin()?, args.create_in.as_deref()).await,
         ProviderCommand::Local { operation, folder } => {
             let operation = Operation::named(&operation).with_context(|| format!("there is no operation `{operation}`"))?;
-            let request = serde_json::from_reader(std::io::stdin()).context("the standard input is not the JSON of a request")?;
+            let request = serde_json::from_reader(std::io::stdin()).context("the standard input is not a valid JSON request")?;
             let answer = local::answer(&Layout::find(folder.data_dir.as_deref())?, operation, request).await?;
             say!("{}", serde_json::to_string(&answer)?);
             Ok(())

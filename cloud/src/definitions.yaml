@@ -17,7 +17,7 @@
           - &age {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
         schema:
           openAPIV3Schema:
-            description: A plug-in that knows machines, powers them off, adds and removes them, or makes load balancers.
+            description: A plugin that lists, powers off, adds and removes machines, or creates load balancers.
             type: object
             required: [spec]
             properties:
@@ -34,7 +34,7 @@
                     message: a fence agent is only used with fencing
                 properties:
                   executable:
-                    description: The name of a file in the folder --provider-dir of each master.
+                    description: The name of a file in the --provider-dir directory of each master.
                     type: string
                     maxLength: 255
                     pattern: ^[A-Za-z0-9][A-Za-z0-9._-]*$
@@ -46,7 +46,7 @@
                     maxLength: 300
                     pattern: ^(unix:[A-Za-z0-9][A-Za-z0-9._-]*|http://127\.0\.0\.1:[0-9]+|https://[^/@ ]+)$
                   fenceAgent:
-                    description: An agent of the package fence-agents. Its options are the settings, the Secret, and those of the node.
+                    description: An agent of the package fence-agents. It gets the settings, the Secret and the node's options.
                     type: object
                     required: [name, nodes]
                     properties:
@@ -57,24 +57,24 @@
                         maxProperties: 10000
                         additionalProperties: {type: object, maxProperties: 100, additionalProperties: {type: string}}
                   settings:
-                    description: Passed to the plug-in. Credentials belong in the Secret.
+                    description: Passed to the plugin. Credentials belong in the Secret.
                     type: object
                     maxProperties: 100
                     additionalProperties: {type: string}
                   secretName:
-                    description: A Secret in kube-system, whose content is passed to the plug-in.
+                    description: A Secret in kube-system, whose content is passed to the plugin.
                     type: string
                     maxLength: 253
                     pattern: ^[a-z0-9][a-z0-9.-]*$
                   timeoutSeconds: {description: How long a call may take., type: integer, default: 30, minimum: 1, maximum: 600}
                   pollSeconds:
-                    description: How often the machines are listed. They are also listed when a node appears or falls silent.
+                    description: How often the machines are listed. They are also listed when a node appears or stops responding.
                     type: integer
                     default: 30
                     minimum: 1
                     maximum: 3600
                   fencing:
-                    description: If present, a silent node with pods that must not run twice is powered off.
+                    description: If present, an unreachable node with pods that must not run twice is powered off.
                     type: object
                     properties:
                       afterSeconds:
@@ -84,7 +84,7 @@
                         minimum: 0
                         maximum: 86400
                       maxPercent:
-                        description: How many of all nodes may be off through fencing. One always may.
+                        description: The percentage of nodes that fencing may power off. One node is always allowed.
                         type: integer
                         default: 40
                         minimum: 0
@@ -97,7 +97,7 @@
               status:
                 type: object
                 properties:
-                  operations: {type: array, items: {type: string}, description: What the plug-in offers.}
+                  operations: {type: array, items: {type: string}, description: The operations that the plugin supports.}
                   machines: &count {type: integer, minimum: 0, maximum: 4294967295}
                   conditions: &conditions
                     type: array
@@ -150,7 +150,7 @@
                     maxLength: 63
                     x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
                   zones:
-                    description: New machines are spread evenly over these.
+                    description: New machines are spread evenly over these zones.
                     type: array
                     minItems: 1
                     maxItems: 16
@@ -159,7 +159,7 @@
                   min: {type: integer, default: 0, minimum: 0, maximum: 2000}
                   max: {type: integer, minimum: 0, maximum: 2000}
                   capacity:
-                    description: What a machine has, such as cpu, memory, ephemeral-storage, pods (110 by default) and devices.
+                    description: A machine's resources, such as cpu, memory, ephemeral-storage, pods (110 by default) and devices.
                     type: object
                     maxProperties: 32
                     additionalProperties:
@@ -170,12 +170,12 @@
                       - {rule: "'cpu' in self && 'memory' in self", message: needs cpu and memory}
                       - {rule: self == oldSelf, message: cannot be changed; create another group}
                   labels:
-                    description: Each new node gets them.
+                    description: Applied to each new node.
                     type: object
                     maxProperties: 100
                     additionalProperties: {type: string}
                   taints:
-                    description: Each new node gets them.
+                    description: Applied to each new node.
                     type: array
                     maxItems: 100
                     items:
@@ -186,7 +186,7 @@
                         value: {type: string}
                         effect: {type: string, enum: [NoSchedule, PreferNoSchedule, NoExecute]}
                   settings:
-                    description: Passed to the plug-in for the machines of this group, such as their type.
+                    description: Passed to the plugin for the machines of this group, such as their type.
                     type: object
                     maxProperties: 100
                     additionalProperties: {type: string}
@@ -197,7 +197,7 @@
                     minimum: 0
                     maximum: 31536000
                   idlePercent:
-                    description: A machine is idle while its pods request less than this share of its processors and of its memory.
+                    description: A machine is idle while its pods request less than this share of its CPU and of its memory.
                     type: integer
                     default: 50
                     minimum: 0
@@ -224,7 +224,7 @@
                         phase: {type: string, enum: [Requested, Joining, Running, Missing, Draining, Removing]}
                         since: {type: string, format: date-time}
                   allocatable:
-                    description: What a real node of this group has for pods.
+                    description: The allocatable resources of an existing node of this group.
                     type: object
                     additionalProperties: {type: string}
                   conditions: *conditions

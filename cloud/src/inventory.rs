@@ -22,14 +22,15 @@ pub fn judge<'a>(nodes: &[Claimed<'a>]) -> Verdict<'a> {
     let missing: Vec<&Claimed<'a>> = nodes.iter().filter(|node| node.is_missing).collect();
     if missing.len() * 2 > nodes.len() {
         return Verdict::Implausible(format!(
-            "the plug-in does not list the machines of {} of its {} nodes, so no node is removed; if they are gone, delete their Nodes",
+            "the plugin does not list the machines of {} of its {} nodes, so no node is removed; \
+             if they are gone, delete their Nodes",
             missing.len(),
             nodes.len()
         ));
     }
     match missing.iter().find(|node| !node.is_silent) {
         Some(alive) => Verdict::Implausible(format!(
-            "the plug-in does not list {}, which counts as running, so no node is removed",
+            "the plugin does not list {}, which counts as running, so no node is removed",
             alive.name
         )),
         None => Verdict::Gone(missing.iter().map(|node| node.name).collect()),

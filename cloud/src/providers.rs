@@ -157,7 +157,7 @@ fn fencing(cloud: &Cloud, provider: &Provider, connected: Option<&Connected>) ->
         return Finding::fails("Off", "");
     }
     if !connected.is_some_and(|connected| connected.offers(Operation::PowerOff)) {
-        return Finding::fails("NotOffered", "the plug-in does not offer power-off, or does not answer");
+        return Finding::fails("NotOffered", "the plugin does not offer power-off, or is not responding");
     }
     cloud.registry.fencing_problem(name(&provider.metadata)).unwrap_or_else(|| Finding::holds("On", ""))
 }

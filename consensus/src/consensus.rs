@@ -202,7 +202,7 @@ impl Consensus {
         while !self.folder.is_admitted() {
             tokio::select! {
                 () = self.tasks.shutdown.cancelled() => {
-                    return Err(self.removal().unwrap_or_else(|| ConsensusError::Stopped("this member shuts down".to_owned())));
+                    return Err(self.removal().unwrap_or_else(|| ConsensusError::Stopped("this member is stopping".to_owned())));
                 }
                 () = tokio::time::sleep(ADMISSION_POLL) => {}
             }
@@ -385,7 +385,7 @@ impl Store for Consensus {
     async fn read_barrier(&self) -> Result<Revision, StoreError> {
         self.check_serving()?;
         let waited = self.requests.read_barrier.result().await;
-        waited.ok_or_else(|| StoreError::Unavailable("this member shuts down".to_owned()))??;
+        waited.ok_or_else(|| StoreError::Unavailable("this member is shutting down".to_owned()))??;
         Ok(self.context.state_machine.revision())
     }
 
@@ -433,7 +433,7 @@ impl Store for Consensus {
 
 /// The state machine gave the answer to another kind of command.
 fn unexpected(reply: &CommandReply) -> StoreError {
-    StoreError::Failed(format!("a command was answered by {reply:?}"))
+    StoreError::Failed(format!("unexpected response to a command: {reply:?}"))
 }
 
 #[async_trait]

@@ -9,17 +9,17 @@ use crate::{group_rules::Refusal, raft::records::RecordError, transport::TlsErro
 pub enum ConsensusError {
     #[error("invalid configuration: {0}")]
     Configuration(String),
-    #[error("this data folder belongs to cluster {stored:?}, not to {configured:?}; nothing was changed")]
+    #[error("this data directory belongs to cluster {stored:?}, not to {configured:?}; nothing was changed")]
     OtherCluster { stored: String, configured: String },
-    #[error("this data folder belongs to member {stored}, not to {configured}; nothing was changed")]
+    #[error("this data directory belongs to member {stored}, not to {configured}; nothing was changed")]
     OtherMember { stored: MemberId, configured: MemberId },
     #[error(
-        "member {0} has another data folder than the one that the cluster knows; add it again as a new member under a new id \
+        "member {0} has a different data directory than the cluster has on record; add it again as a new member under a new id \
          (`trireme member remove {0}`, then `trireme member add`, with this cluster's --data-dir or --endpoints)"
     )]
     LostData(MemberId),
     #[error(
-        "this master, member {0}, was removed from the cluster; to use it again, empty its data folder and add it as a new \
+        "this master, member {0}, was removed from the cluster; to use it again, empty its data directory and add it as a new \
          member (`trireme member add` with this cluster's --data-dir or --endpoints)"
     )]
     Removed(MemberId),
@@ -40,8 +40,8 @@ pub enum ConsensusError {
     )]
     RolledBack(MemberId),
     #[error(
-        "this version of Trireme is older than the cluster: the masters use commands of version {needed}, and it knows those \
-         up to {known}; start this master with their version"
+        "this version of Trireme is older than the cluster: the masters use commands of version {needed}, but this master \
+         supports only up to version {known}; upgrade it to the version of the other masters"
     )]
     TooOld { known: u32, needed: u32 },
     #[error("{0}; a member that has lost a part of its data must not use the rest; add it again as a new member")]
@@ -59,7 +59,7 @@ pub enum ConsensusError {
     NoLeader(String),
     #[error("refused: {0}")]
     Refused(#[from] Refusal),
-    #[error("a member does not answer: {0}")]
+    #[error("a member is not responding: {0}")]
     Unreachable(String),
     #[error("the leader refused: {0}")]
     RefusedByLeader(String),

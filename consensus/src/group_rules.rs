@@ -12,31 +12,33 @@ use crate::{member::Member, raft::types::StoredMembership};
 pub enum Refusal {
     #[error("{0} is not a member")]
     NotMember(MemberId),
-    #[error("{0} is a voter already")]
+    #[error("{0} is already a voter")]
     AlreadyVoter(MemberId),
-    #[error("{0} is a member already")]
+    #[error("{0} is already a member")]
     AlreadyMember(MemberId),
     #[error("{0} is the last voter")]
     LastVoter(MemberId),
-    #[error("the group would lose its quorum: of {voters} voters only {current} answer and are up to date, {needed} are needed")]
+    #[error(
+        "the group would lose its quorum: only {current} of {voters} voters are reachable and up to date, but {needed} are needed"
+    )]
     QuorumLost { voters: usize, current: usize, needed: usize },
     #[error("{id} {}", describe_lag(*behind, *allowed))]
     Behind { id: MemberId, behind: u64, allowed: u64 },
-    #[error("the address {0} is another member's already")]
+    #[error("the address {0} already belongs to another member")]
     AddressTaken(String),
-    #[error("{0} does not answer")]
+    #[error("{0} is not responding")]
     NotAlive(MemberId),
     #[error("another change of the membership is under way")]
     InProgress,
-    #[error("member {0} is known by another data folder")]
+    #[error("member {0} is registered with a different data directory")]
     OtherFolder(MemberId),
-    #[error("the cluster uses commands of version {needed}; the member knows those up to {known}")]
+    #[error("the cluster uses commands of version {needed}; the member supports only up to {known}")]
     TooOld { known: u32, needed: u32 },
 }
 
 fn describe_lag(behind: u64, allowed: u64) -> String {
     match behind {
-        u64::MAX => "has nothing of the log yet".to_owned(),
+        u64::MAX => "has not received any log entries yet".to_owned(),
         _ => format!("is {behind} entries behind; at most {allowed} are allowed"),
     }
 }

@@ -29,20 +29,20 @@
                 required: [server, secretName]
                 properties:
                   server: {description: The URL of its API., type: string, maxLength: 2048, pattern: "^https://[^@ ]+$"}
-                  tlsServerName: {description: The name in its certificate if that is another., type: string, maxLength: 253}
+                  tlsServerName: {description: The name in its certificate if different., type: string, maxLength: 253}
                   secretName:
                     description: A Secret in kube-system with ca.crt, and with token or else tls.crt and tls.key.
                     type: string
                     maxLength: 253
                     pattern: ^[a-z0-9][a-z0-9.-]*$
                   lostAfterSeconds:
-                    description: If its API does not answer for this long, its replicas run in the other members.
+                    description: If its API does not respond for this long, its replicas run in the other members.
                     type: integer
                     default: 15
                     minimum: 1
                     maximum: 31536000
                   backAfterSeconds:
-                    description: How long a lost member must answer before it gets its replicas back.
+                    description: How long a lost member must respond before it gets its replicas back.
                     type: integer
                     default: 10
                     minimum: 0
@@ -115,7 +115,7 @@
                       properties:
                         apiVersion: {type: string, maxLength: 320, pattern: "^([a-z0-9.-]+/)?[a-z0-9-]+$"}
                         kind: {type: string, minLength: 1, maxLength: 63}
-                        namespace: {description: Required for a kind with namespaces., type: string, pattern: "^[a-z0-9-]{1,63}$"}
+                        namespace: {description: Required for a namespaced kind., type: string, pattern: "^[a-z0-9-]{1,63}$"}
                         name: {type: string, minLength: 1, maxLength: 253}
                         selector: &selector
                           type: object
@@ -143,7 +143,7 @@
                     default: Copied
                     enum: [Copied, ByWeight, ByFreeRoom]
                   weights:
-                    description: By the name of the member. The default is 1. One with 0 gets replicas only while no other can.
+                    description: Weights by member name, 1 by default. A member with 0 gets replicas only as a last resort.
                     type: object
                     maxProperties: 1000
                     additionalProperties: {type: integer, minimum: 0, maximum: 1000000}

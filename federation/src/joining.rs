@@ -69,9 +69,12 @@ async fn apply<K: Resource<DynamicType = ()>>(client: &Client, mut object: Value
 /// Before anything is written, if the cluster is a member under another name, or the name belongs to another cluster.
 pub async fn join(host: &Client, Joining { name, member: config, server, labels }: Joining) -> Result<()> {
     if let Some(why) = is_dns1123_label(&name).first() {
-        bail!("`{name}` is not a member's name: {why}");
+        bail!("`{name}` is not a valid member name: {why}");
     }
-    ensure!(!config.accept_invalid_certs, "the kubeconfig does not verify the member's certificate; give it the authority");
+    ensure!(
+        !config.accept_invalid_certs,
+        "the kubeconfig does not verify the member's certificate; add the member's CA certificate to it"
+    );
     let own_url = config.cluster_url.to_string().trim_end_matches('/').to_owned();
     let member = Client::try_from(config.clone()).context("cannot use the member's kubeconfig")?;
     let host_id = cluster_id(host).await.context("cannot reach the host cluster")?;
@@ -218,7 +221,7 @@ async fn wait_until_reached(host: &Client, name: &str, working: Option<Registrat
             return Ok(());
         }
         let ready = conditions::find(&cluster.status.conditions, READY).filter(|_| is_probed);
-        let why = ready.map_or("it has not tried", |ready| &ready.message);
+        let why = ready.map_or("it has not tried yet", |ready| &ready.message);
         let is_late = Instant::now() >= deadline;
         if let Some(working) = &working
             && (is_probed || is_late)

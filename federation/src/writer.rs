@@ -95,7 +95,7 @@ fn has_metadata(current: &ObjectMeta, wanted: &ObjectMeta) -> bool {
 
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    #[error("an object with this name exists that the federation has not created")]
+    #[error("an object with this name already exists and was not created by the federation")]
     Foreign,
     #[error("{}", message(.0))]
     Api(#[from] kube::Error),

@@ -81,7 +81,7 @@ impl LocalStore {
         let entries = vec![ApplyEntry { term: position.term, commands: vec![command] }];
         let batch = ApplyBatch { entries, applied: Bytes::copy_from_slice(&position.sequence.to_be_bytes()) };
         let answer = self.machine.apply(&batch)?.into_iter().flatten().next();
-        answer.unwrap_or_else(|| Err(StoreError::Failed("a command had no answer".into())))
+        answer.unwrap_or_else(|| Err(StoreError::Failed("a command had no response".into())))
     }
 }
 
@@ -131,7 +131,7 @@ impl Store for LocalStore {
 }
 
 fn unexpected(reply: &CommandReply) -> StoreError {
-    StoreError::Failed(format!("a command was answered by {reply:?}"))
+    StoreError::Failed(format!("unexpected response to a command: {reply:?}"))
 }
 
 #[async_trait]

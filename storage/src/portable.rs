@@ -48,9 +48,9 @@ pub struct Description {
 /// Why a snapshot cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum PortableError {
-    #[error("this is not a snapshot of trireme")]
+    #[error("this is not a Trireme snapshot")]
     NotSnapshot,
-    #[error("this is a snapshot of etcd, not of trireme")]
+    #[error("this is an etcd snapshot, not a Trireme snapshot")]
     EtcdSnapshot,
     #[error("the snapshot was taken by a newer version of trireme: its format is {found}, this version knows up to {FORMAT}")]
     NewerFormat { found: u32 },

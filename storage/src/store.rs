@@ -56,7 +56,7 @@ pub enum StoreError {
     #[error("the data of this member have diverged from the group's; it does not serve: {0}")]
     Diverged(String),
     /// Too many bytes of writes wait on this member. Nothing was changed.
-    #[error("too many writes wait on this member; try again later")]
+    #[error("too many writes are waiting on this member; try again later")]
     Busy,
     /// The write would grow a store that has reached its size limit. Nothing was changed.
     #[error(

@@ -133,7 +133,7 @@ pub fn transaction_response(request: &TxnRequest, result: TransactionResult) -> 
             (Request::RequestTxn(request), OperationResult::Transaction(result)) => {
                 Response::ResponseTxn(TxnResponse { header, ..transaction_response(request, result) })
             }
-            (request, result) => unreachable!("the store answered {request:?} with {result:?}"),
+            (request, result) => unreachable!("the store returned {result:?} for {request:?}"),
         };
         ResponseOp { response: Some(response) }
     });

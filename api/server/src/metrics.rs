@@ -143,8 +143,8 @@ impl Metrics {
         };
         let mut registry = metrics.registry.lock();
         registry.register("apiserver_request", "Requests by verb, resource and code", metrics.requests.clone());
-        registry.register("apiserver_request_duration_seconds", "Time until the answer began", metrics.durations.clone());
-        let help = "The same times, under the name that Kubernetes' alerts use";
+        registry.register("apiserver_request_duration_seconds", "Time until the response started", metrics.durations.clone());
+        let help = "Time until the response started, under the name that Kubernetes' alerts use";
         registry.register("apiserver_request_sli_duration_seconds", help, metrics.durations.clone());
         registry.register(
             "apiserver_request_terminations",
@@ -165,12 +165,12 @@ impl Metrics {
             ])
             .set(1);
         registry.register("kubernetes_build_info", "The version of Kubernetes that this server is compatible with", build);
-        registry.register("apiserver_current_inflight_requests", "Requests being carried out", metrics.in_flight.clone());
+        registry.register("apiserver_current_inflight_requests", "Requests in flight", metrics.in_flight.clone());
         registry.register("apiserver_storage_objects", "Objects by resource", metrics.objects.clone());
         registry.register("apiserver_longrunning_requests", "Watches by resource", metrics.watchers.clone());
         let help = "Watchers cut off because they did not read, by resource";
         registry.register("apiserver_terminated_watchers", help, metrics.terminated.clone());
-        let help = "The revision up to which the watch caches hold everything";
+        let help = "The revision up to which all watch caches are current";
         registry.register("apiserver_watch_cache_resource_version", help, metrics.applied.clone());
         registry.register("apiserver_open_streams", "Open commands, logs and proxied requests", metrics.streams.clone());
         let help = "Lists of all objects of a kind, also in pages or at the start of a watch";

@@ -103,7 +103,7 @@ impl WatchedFiles {
             let file = entry.path.display();
             match replaced {
                 Ok(()) => tracing::info!(%file, "reloaded a file"),
-                Err(error) => tracing::error!(%file, error, "failed to reload a file; its old content stays in force"),
+                Err(error) => tracing::error!(%file, error, "failed to reload a file; its previous content stays in effect"),
             }
         }
         for entry in entries.iter() {
@@ -120,7 +120,7 @@ impl WatchedFiles {
     }
 
     pub(crate) fn register_metrics(&self, registry: &mut Registry) {
-        let help = "1 while a policy or key file has an error, and its old content is in force";
+        let help = "1 while a policy or key file has an error, and its previous content is in effect";
         registry.register("apiserver_config_file_invalid", help, self.invalid.clone());
     }
 }

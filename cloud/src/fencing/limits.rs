@@ -12,11 +12,11 @@ pub struct Census {
 /// Why one more node must stay on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    #[error("more than half of all nodes are silent, so the masters may be the ones that are cut off")]
+    #[error("more than half of all nodes are unreachable, so the masters may be the ones that are cut off")]
     MostAreSilent,
     #[error("fencing.maxPercent allows {0} nodes to be off, and that many are; start them again, or delete their Nodes")]
     TooMany(usize),
-    #[error("its machine has a master, and the other masters that answer are no majority")]
+    #[error("its machine has a master, and the other reachable masters are not a majority")]
     Quorum,
 }
 

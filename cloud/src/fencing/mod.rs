@@ -174,7 +174,7 @@ impl Fencer {
         }
         self.just_marked.push(node.clone());
         self.problems.remove(own_name);
-        let message = format!("The node is silent, and the pod {pod} must not run twice. Asking {provider} to power it off");
+        let message = format!("The node is unreachable, and the pod {pod} must not run twice. Asking {provider} to power it off");
         self.cloud.recorder.event(&**node, EventKind::Warning, "Fencing", message);
     }
 
@@ -217,7 +217,7 @@ impl Fencer {
         self.problems.remove(own_name);
         match remove_taints(&self.cloud.config.client, node, &[FENCING, OUT_OF_SERVICE]).await {
             Ok(()) => self.cloud.recorder.event(node, EventKind::Normal, "FencingEnded", "The node is no longer fenced"),
-            Err(error) => tracing::debug!(node = own_name, %error, "failed to remove the taints of fencing; retrying"),
+            Err(error) => tracing::debug!(node = own_name, %error, "failed to remove the fencing taints; retrying"),
         }
     }
 }

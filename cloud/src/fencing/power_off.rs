@@ -17,7 +17,7 @@ use crate::{
 
 #[derive(Debug, thiserror::Error)]
 pub enum NotOff {
-    #[error("the plug-in says that it is still on")]
+    #[error("the plugin says that it is still on")]
     StillOn,
     #[error(transparent)]
     Plugin(#[from] PluginError),
@@ -50,7 +50,7 @@ pub async fn attempt(cloud: &Cloud, plugin: &Plugin, node: &Node) -> Result<(), 
         return Err(NotOff::StillOn);
     }
     add_taint(&cloud.config.client, node, taint(OUT_OF_SERVICE, Some("nodeshutdown"), "NoExecute")).await?;
-    tracing::info!(node = name, "the node is off; its pods and volumes move");
-    cloud.recorder.event(node, EventKind::Normal, "Fenced", "The machine is off. Its pods and volumes move to other nodes");
+    tracing::info!(node = name, "the node is off; its pods and volumes will move");
+    cloud.recorder.event(node, EventKind::Normal, "Fenced", "The machine is off. Its pods and volumes will move to other nodes");
     Ok(())
 }

@@ -43,7 +43,7 @@ pub async fn carry_out(cloud: &Cloud, calls: &mut Calls, group: &Group, workload
             _ => Ok(()),
         };
         if let Err(error) = edited {
-            tracing::debug!(node = machine.name, %error, "failed to change the taint of a drain; retrying");
+            tracing::debug!(node = machine.name, %error, "failed to change the drain taint; retrying");
         }
     }
 }
@@ -63,7 +63,7 @@ async fn call(cloud: &Cloud, calls: &mut Calls, group: &Group, machine: &GroupMa
         match cloud.config.masters.invitation(SignedDuration::from_secs(spec.join_timeout_seconds.into())).await {
             Ok(join) => request.join = join,
             Err(error) => {
-                let message = format!("Cannot make a token for {}: {error:#}", machine.name);
+                let message = format!("Cannot create a token for {}: {error:#}", machine.name);
                 return cloud.recorder.event(&group.object, EventKind::Warning, "MachineFailed", message);
             }
         }

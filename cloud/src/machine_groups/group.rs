@@ -103,6 +103,6 @@ fn invalid_label(group: &MachineGroup) -> Option<String> {
     let taints = group.spec.taints.iter().map(|taint| (taint.key.as_str(), taint.value.as_deref().unwrap_or_default()));
     labels.chain(taints).find_map(|(key, value)| {
         let why = is_qualified_name(key).into_iter().chain(is_label_value(value)).next()?;
-        Some(format!("{key}={value} is no valid label or taint: {why}"))
+        Some(format!("{key}={value} is not a valid label or taint: {why}"))
     })
 }

@@ -210,14 +210,17 @@ impl Autoscaler {
             }
             (Phase::Requested | Phase::Joining, Phase::Removing) if !is_deleting(&group.object.metadata) => {
                 self.closed_zones.pause(group.name(), &machine.zone);
-                let why = self.calls.error(&machine.name).map_or("its node is not ready in time".to_owned(), ToString::to_string);
-                group.events.push((EventKind::Warning, "MachineFailed", format!("Giving up {}: {why}", machine.name)));
+                let why = self
+                    .calls
+                    .error(&machine.name)
+                    .map_or("its node did not become ready in time".to_owned(), ToString::to_string);
+                group.events.push((EventKind::Warning, "MachineFailed", format!("Giving up on {}: {why}", machine.name)));
             }
             (Phase::Draining, Phase::Running) => {
                 group.events.push((
                     EventKind::Warning,
                     "DrainFailed",
-                    format!("{} stays: its pods do not leave, or it has something that would be lost", machine.name),
+                    format!("{} stays: its pods could not be evicted, or removing it would lose something", machine.name),
                 ));
             }
             _ => {}

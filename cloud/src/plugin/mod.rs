@@ -73,7 +73,7 @@ impl Plugin {
                 Form::FenceAgent { program, nodes } => fence_agent::call(program, nodes, operation, &request).await,
             }
         };
-        let too_slow = |_| Err(anyhow::anyhow!("no answer within {} s", self.time_limit.as_secs()));
+        let too_slow = |_| Err(anyhow::anyhow!("no response within {} s", self.time_limit.as_secs()));
         let answered = timeout(self.time_limit, calling).await.unwrap_or_else(too_slow);
         let checked = answered.and_then(|answer| validation::check(&answer).map(|()| answer));
         checked.map_err(|error| PluginError { operation, cause: without_secrets(&format!("{error:#}"), &request) })
@@ -142,7 +142,7 @@ mod tests {
         let cases = [
             ("cat >&2; exit 3", r#""password":"[hidden]\n""#),
             ("printf 'wrong password\\ns3\"kret' >&2; exit 1", "wrong password [hidden]"),
-            ("echo hello", "is not the JSON of an answer"),
+            ("echo hello", "is not a valid JSON response"),
             ("yes", "more than 16 MiB"),
             (r#"echo '{"machines": [{"name": "a"}, {"name": "a"}]}'"#, "two machines are called a"),
             (r#"echo '{"machines": [{"name": "a", "zone": "no zone"}]}'"#, "not a label value"),
@@ -160,7 +160,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let pid_file = folder.path().join("pid");
         let script = format!("sleep 600 & echo $! > {}; wait", pid_file.display());
-        assert_eq!(executable(folder.path(), &script).describe().await.unwrap_err().cause, "no answer within 2 s");
+        assert_eq!(executable(folder.path(), &script).describe().await.unwrap_err().cause, "no response within 2 s");
         let status = format!("/proc/{}/status", std::fs::read_to_string(pid_file).unwrap().trim());
         while std::fs::read_to_string(&status).is_ok_and(|status| !status.contains("zombie")) {
             tokio::time::sleep(Duration::from_millis(10)).await;

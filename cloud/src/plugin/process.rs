@@ -36,7 +36,7 @@ pub async fn call(program: &Path, operation: Operation, request: &Request) -> Re
     }
     let has_result = !matches!(operation, Operation::AddMachine | Operation::RemoveMachine | Operation::DeleteLoadBalancer);
     if has_result {
-        serde_json::from_slice(&output.stdout).context("its output is not the JSON of an answer")
+        serde_json::from_slice(&output.stdout).context("its output is not a valid JSON response")
     } else {
         Ok(Answer::default())
     }

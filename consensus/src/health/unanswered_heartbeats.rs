@@ -40,7 +40,7 @@ impl UnansweredHeartbeats {
         }
         self.count.store(0, Ordering::Relaxed);
         if self.warned.swap(false, Ordering::Relaxed) {
-            tracing::info!("this member answers its leader again");
+            tracing::info!("this member is responding to its leader again");
         }
     }
 }
@@ -98,12 +98,12 @@ impl HeartbeatWatchdog {
                     is_installing,
                     last,
                     applied,
-                    "this member does not answer its leader: it waits for its disk or a snapshot"
+                    "this member is not responding to its leader: it is waiting for its disk or a snapshot"
                 );
             }
-            Ok(Err(fatal)) => tracing::warn!(%fatal, "this member does not answer its leader: consensus has stopped"),
+            Ok(Err(fatal)) => tracing::warn!(%fatal, "this member is not responding to its leader: consensus has stopped"),
             Err(_) => {
-                tracing::warn!(is_writing, is_out_of_space, "this member does not answer its leader: consensus is blocked");
+                tracing::warn!(is_writing, is_out_of_space, "this member is not responding to its leader: consensus is blocked");
                 // openraft logs an error when the caller does not wait for its answer.
                 self.shutdown.run_until_cancelled(status).await;
             }

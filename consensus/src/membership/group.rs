@@ -29,7 +29,7 @@ pub struct GroupObserver {
 impl GroupObserver {
     pub fn check_leading(&self) -> Result<(), ConsensusError> {
         let is_leading = self.leadership.borrow().leading().is_some();
-        if is_leading { Ok(()) } else { Err(ConsensusError::NoLeader("this member does not lead".to_owned())) }
+        if is_leading { Ok(()) } else { Err(ConsensusError::NoLeader("this member is not the leader".to_owned())) }
     }
 
     /// Whether a change of the voters has taken the first of its two steps, so that both the old and the new voters must agree.

@@ -67,7 +67,7 @@ pub fn claim(log: &RaftLog, cluster_id: &str, member_id: MemberId) -> Result<(),
 pub fn check_complete(log: &LogStore, state_machine: &StateMachine) -> Result<(), ConsensusError> {
     let applied = state_machine.applied().as_deref().map(records::decode_applied).transpose()?.unwrap_or_default().last;
     if log.is_pristine() && applied.is_some() {
-        return Err(ConsensusError::IncompleteData("the data folder holds a state, but its log is gone"));
+        return Err(ConsensusError::IncompleteData("the data directory holds a state, but its log is gone"));
     }
     if log.purged() > applied {
         return Err(ConsensusError::IncompleteData("the state in the data folder ends before its log starts"));

@@ -95,7 +95,7 @@ impl Registration {
             command_version: self.member.command_version,
             membership_index: stored.log_id().as_ref().map_or(0, |log_id| log_id.index),
         };
-        let mut failure = ConsensusError::NoLeader("no member of the cluster answers".to_owned());
+        let mut failure = ConsensusError::NoLeader("no member of the cluster is responding".to_owned());
         if self.context.leader().is_some() {
             match timeout(ANSWER_TIMEOUT, self.admin.request_once(Action::Join(request.clone()))).await {
                 Ok(Err(error)) if !is_final(&error) => failure = error,

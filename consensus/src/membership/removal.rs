@@ -60,7 +60,7 @@ impl Removal {
             RemovalReason::OtherFolder(_) | RemovalReason::TooOld { .. } => Ok(()),
         });
         if let Ok(Err(error)) = recording.await {
-            tracing::warn!(%error, "failed to mark the data folder as one that must not be used again");
+            tracing::warn!(%error, "failed to mark the data directory as one that must not be used again");
         }
         tracing::error!("{}", ConsensusError::from(reason));
         self.reason.send_replace(Some(reason));

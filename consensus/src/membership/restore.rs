@@ -100,7 +100,7 @@ pub fn check_restored(
         let restored = describe(applied.membership.nodes().map(|(_, member)| member));
         let configured = describe(members.values());
         return Err(ConsensusError::Configuration(format!(
-            "this data folder was restored for the members {restored}, not for {configured}"
+            "this data directory was restored for the members {restored}, not for {configured}"
         )));
     }
     Ok(true)

@@ -39,7 +39,7 @@ pub async fn salvage(log_engine: Arc<dyn Engine>, state_engine: Arc<dyn Engine>)
         }
         let read = log.read(next..end, READ_BYTES).map_err(io::Error::other)?;
         if read.first().is_none_or(|first| first.index != next) {
-            return Err(ConsensusError::IncompleteData("the log in the data folder has a gap"));
+            return Err(ConsensusError::IncompleteData("the log in the data directory has a gap"));
         }
         let entries = read.into_iter().map(|one| Ok((records::decode_entry(one.index, &one.record)?, None)));
         adapter.apply(futures::stream::iter(entries)).await?;

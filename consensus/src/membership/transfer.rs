@@ -80,7 +80,7 @@ impl LeadershipTransfer {
     pub async fn leave_leadership(&self) {
         let Ok(group) = self.group.observe().await else { return };
         if let Err(error) = self.hand_over(&group).await {
-            tracing::warn!(%error, "failed to hand the leadership over");
+            tracing::warn!(%error, "failed to transfer leadership");
         }
     }
 

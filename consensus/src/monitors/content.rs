@@ -50,7 +50,7 @@ impl ContentMonitor {
             });
             let damage = match checking.await {
                 Ok(Ok(ContentCheck::Sound(content))) => {
-                    tracing::debug!(keys = content.keys, "the data on the disk are what the log has made");
+                    tracing::debug!(keys = content.keys, "the data on disk match the Raft log");
                     corruption.set_damage(None);
                     is_suspected = false;
                     continue;
@@ -61,7 +61,7 @@ impl ContentMonitor {
                 }
                 Err(_) => continue,
                 Ok(Ok(ContentCheck::Differs { found, expected })) => format!(
-                    "its {} keys are not the {} that the log has made: something else has changed its data",
+                    "its {} keys do not match the {} keys written through the Raft log: something else has changed its data",
                     found.keys, expected.keys
                 ),
                 Ok(Err(StoreError::Failed(reason))) => format!("its data cannot be read: {reason}"),

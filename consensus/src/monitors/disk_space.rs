@@ -96,7 +96,7 @@ impl DiskSpaceMonitor {
         for (successor, _) in answers.iter().filter(|(_, space)| *space == Some(Space::Enough)) {
             match self.transfer.transfer_to(*successor).await {
                 Ok(()) => return,
-                Err(error) => tracing::warn!(%error, peer = %successor, "disk full, but failed to hand the leadership over"),
+                Err(error) => tracing::warn!(%error, peer = %successor, "disk full, but failed to transfer leadership"),
             }
         }
     }

@@ -43,7 +43,8 @@ impl Isolation {
         tracing::error!(
             reason,
             "the data of this member have diverged from the group's: it does not serve. Replace it: remove member {} \
-             (`trireme member remove` with this cluster's --data-dir or --endpoints), and add a new one with an empty data folder",
+             (`trireme member remove` with this cluster's --data-dir or --endpoints), \
+             and add a new one with an empty data directory",
             self.context.id
         );
         self.context.raft.runtime_config().elect(false);

@@ -41,7 +41,7 @@ pub fn applied_state(manifest: &SnapshotManifest) -> Result<AppliedState, Record
 /// Why the receiver refuses a chunk or a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
-    #[error("another chunk of a snapshot is still being written; the disk may hang")]
+    #[error("another chunk of a snapshot is still being written; the disk may be stalled")]
     Busy,
     #[error("no snapshot {0:?} is being received")]
     NotStarted(String),

@@ -107,7 +107,7 @@ impl StateMachineAdapter {
     async fn apply_batch(&self, batch: Batch) -> io::Result<()> {
         let entries = ApplyBatch { entries: batch.entries, applied: records::encode_applied(&self.state)? };
         let state_machine = self.state_machine.clone();
-        let applying = retry_without_space(&self.shutdown, "committed writes wait", move || {
+        let applying = retry_without_space(&self.shutdown, "committed writes are waiting", move || {
             state_machine.metrics().time_apply(|| state_machine.apply(&entries))
         });
         let mut results = applying.await?.into_iter();
@@ -117,7 +117,7 @@ impl StateMachineAdapter {
         for (has_commands, responder) in batch.waiting {
             let results = match has_commands {
                 HasCommands::Yes => {
-                    results.next().ok_or_else(|| io::Error::other("the state machine did not answer an entry"))?
+                    results.next().ok_or_else(|| io::Error::other("the state machine returned no result for an entry"))?
                 }
                 HasCommands::No => Vec::new(),
             };
@@ -153,7 +153,7 @@ async fn retry_without_space<T: Send + 'static>(
             Err(error) => return Err(io::Error::other(error)),
         }
         if shutdown.run_until_cancelled(tokio::time::sleep(NO_SPACE_RETRY_DELAY)).await.is_none() {
-            return Err(io::Error::other("the member shuts down, and its disk is full"));
+            return Err(io::Error::other("the member is shutting down, and its disk is full"));
         }
     }
 }
@@ -195,7 +195,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
                     let ReceivedSnapshot { sink, manifest } = &mut **received.lock();
                     sink.finish(manifest).map(|()| manifest.clone())
                 };
-                retry_without_space(&self.shutdown, "a received snapshot waits", install).await?
+                retry_without_space(&self.shutdown, "a received snapshot is waiting", install).await?
             }
             SnapshotData::Own(from) => {
                 let state_machine = self.state_machine.clone();

@@ -65,7 +65,7 @@ impl CommandAdmission {
     /// Why this member, which leads, does not propose a command now.
     pub fn refuse_as_leader(&self, command: &Command) -> Option<ProposalOutcome> {
         if !self.is_known_to_all(command) {
-            return Some(ProposalOutcome::Refused("not every master knows this command yet; upgrade all of them".to_owned()));
+            return Some(ProposalOutcome::Refused("not every master supports this command yet; upgrade all of them".to_owned()));
         }
         self.disks.refuse(command)
     }

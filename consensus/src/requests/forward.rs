@@ -83,7 +83,7 @@ impl Forwarder {
             let started = Instant::now();
             let end = self.session(&target, &shutdown).await;
             if let Some(held) = self.held.take() {
-                held.refuse("the leader was silent");
+                held.refuse("the leader did not respond");
             }
             match end {
                 SessionEnd::ShuttingDown => return,
@@ -249,7 +249,7 @@ impl ForwardStream {
 impl Drop for ForwardStream {
     fn drop(&mut self) {
         for (_, outcome) in self.unanswered.drain() {
-            let reason = "the connection to the leader broke before its answer".to_owned();
+            let reason = "the connection to the leader broke before it responded".to_owned();
             let lost = if planted_bug!("forward/lost-as-refused") {
                 ProposalOutcome::Refused(reason)
             } else {
@@ -284,12 +284,12 @@ fn parse_outcome(answer: ForwardedOutcome) -> ProposalOutcome {
     match answer.outcome {
         Some(forwarded_outcome::Outcome::Applied(applied)) => match codec::decode(&applied.result) {
             Ok(result) => ProposalOutcome::Applied { index: applied.index, result },
-            Err(error) => ProposalOutcome::Unknown(format!("the leader's answer cannot be decoded: {error}")),
+            Err(error) => ProposalOutcome::Unknown(format!("the leader's response cannot be decoded: {error}")),
         },
         Some(forwarded_outcome::Outcome::Refused(reason)) => ProposalOutcome::Refused(reason),
         Some(forwarded_outcome::Outcome::NoSpace(_)) => ProposalOutcome::NoSpace,
         Some(forwarded_outcome::Outcome::Unknown(reason)) => ProposalOutcome::Unknown(reason),
-        None => ProposalOutcome::Unknown("the leader's answer is empty".to_owned()),
+        None => ProposalOutcome::Unknown("the leader's response is empty".to_owned()),
     }
 }
 
@@ -299,7 +299,7 @@ pub fn outcome_message(id: u64, outcome: ProposalOutcome) -> ForwardedOutcome {
         ProposalOutcome::Applied { index, result } => match codec::encode(&result) {
             Ok(result) => forwarded_outcome::Outcome::Applied(proto::Applied { index, result: Bytes::from(result) }),
             Err(error) => {
-                forwarded_outcome::Outcome::Unknown(format!("the command was applied, but its answer cannot be sent: {error}"))
+                forwarded_outcome::Outcome::Unknown(format!("the command was applied, but its response cannot be sent: {error}"))
             }
         },
         ProposalOutcome::Refused(reason) => forwarded_outcome::Outcome::Refused(reason),

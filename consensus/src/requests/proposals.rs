@@ -126,9 +126,9 @@ impl Proposals {
         };
         let (outcome, answer) = oneshot::channel();
         if queue.send(PendingProposal { command, order: ProposalOrder::Any, outcome }, wake).await.is_err() {
-            return ProposalOutcome::Refused("this member shuts down".to_owned());
+            return ProposalOutcome::Refused("this member is shutting down".to_owned());
         }
-        answer.await.unwrap_or_else(|_| ProposalOutcome::Unknown("this member shut down before the answer".to_owned()))
+        answer.await.unwrap_or_else(|_| ProposalOutcome::Unknown("this member shut down before it could respond".to_owned()))
     }
 
     /// Proposes a command that another member forwarded. It is never forwarded again.
@@ -162,5 +162,5 @@ impl Proposals {
 }
 
 fn shutting_down() -> StoreError {
-    StoreError::Unavailable("this member shuts down".to_owned())
+    StoreError::Unavailable("this member is shutting down".to_owned())
 }

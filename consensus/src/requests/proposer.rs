@@ -114,7 +114,7 @@ async fn propose(raft: &Raft, batch: Vec<PendingProposal>, commit_timeout: Durat
 fn outcome_of(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposalOutcome {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            ProposalOutcome::Refused(format!("this member does not lead ({:?})", forward.reason))
+            ProposalOutcome::Refused(format!("this member is not the leader ({:?})", forward.reason))
         }
         RaftError::APIError(other) => ProposalOutcome::Unknown(other.to_string()),
         RaftError::Fatal(fatal) => ProposalOutcome::Unknown(format!("the consensus core has stopped: {fatal}")),

@@ -47,7 +47,7 @@ impl ReadBarrier {
             let leader = self.leader();
             let attempt = tokio::select! {
                 attempt = self.read_index() => attempt,
-                () = tokio::time::sleep_until(deadline) => Err("the leader did not answer in time".to_owned()),
+                () = tokio::time::sleep_until(deadline) => Err("the leader did not respond in time".to_owned()),
                 // A leader that is cut off never answers.
                 () = self.leader_changes(leader) => Err("the leader has changed".to_owned()),
             };
@@ -89,7 +89,7 @@ impl ReadBarrier {
         match response.outcome {
             Some(read_index_response::Outcome::Index(index)) => Ok(index),
             Some(read_index_response::Outcome::Refused(reason)) => Err(reason),
-            None => Err("the leader's answer is empty".to_owned()),
+            None => Err("the leader's response is empty".to_owned()),
         }
     }
 }

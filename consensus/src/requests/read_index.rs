@@ -23,7 +23,7 @@ use crate::{
     transport::questions::{Addressee, Questions},
 };
 
-const NO_QUORUM: &str = "no quorum confirms that this member leads";
+const NO_QUORUM: &str = "no quorum confirmed that this member is the leader";
 
 /// The read index of this member, if it leads. Callers share the confirmation.
 #[derive(Clone)]
@@ -38,7 +38,7 @@ impl OwnReadIndex {
     /// # Errors
     /// Why this member has none.
     pub async fn get(&self) -> Result<u64, String> {
-        self.shared.result().await.unwrap_or_else(|| Err("this member shuts down".to_owned()))
+        self.shared.result().await.unwrap_or_else(|| Err("this member is shutting down".to_owned()))
     }
 
     /// The read index for another member. Its request counts as its confirmation, so in a group of three nobody else is asked.
@@ -108,7 +108,7 @@ impl ReadIndexConfirmer {
             (is_leader && term_of(committed) == term).then_some(LeaderState { term, committed: committed.index, membership })
         });
         let leader = leader.await.map_err(|fatal| fatal.to_string())?;
-        leader.ok_or_else(|| "this member does not lead, or has not committed an entry of its term yet".to_owned())
+        leader.ok_or_else(|| "this member is not the leader, or has not committed an entry of its term yet".to_owned())
     }
 
     /// Waits until a quorum has answered, after the call, that it has not voted in a later term.

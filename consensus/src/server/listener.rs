@@ -53,7 +53,7 @@ impl PeerListener {
         let tls = self.channels.tls().clone();
         let Some(stream) = handshake(stream, peer, tls.server.clone()).await else { return Ok(()) };
         if !tls.is_member(stream.get_ref().1.peer_certificates()) {
-            tracing::warn!(%peer, "refused a client whose certificate is not that of a member of this cluster");
+            tracing::warn!(%peer, "refused a client whose certificate does not belong to a member of this cluster");
             return Err("not the certificate of a member".to_owned());
         }
         let expected = Arc::new(ExpectedTarget {

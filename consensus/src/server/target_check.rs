@@ -40,7 +40,7 @@ impl ExpectedTarget {
         }
         if header(FOLDER_HEADER).is_some_and(|folder| folder != self.folder.as_bytes()) {
             self.other_folder_expected.notify_waiters();
-            return Err("the member at this address has another data folder");
+            return Err("the member at this address has a different data directory");
         }
         Ok(())
     }

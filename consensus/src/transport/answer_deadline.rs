@@ -56,7 +56,7 @@ impl Unanswered {
                         Some((answer?, Some((answers, overdue))))
                     }
                     () = &mut overdue => {
-                        let message = format!("the member has not answered for {limit:?}; its disk may hang");
+                        let message = format!("the member has not responded for {limit:?}; its disk may be stalled");
                         Some((Err(Status::unavailable(message)), None))
                     }
                 }

@@ -161,7 +161,7 @@ impl Channels {
                 let connect = connect(&*shared.dialer, target, &address, &shared.tls.client, &shared.tls.name);
                 match tokio::time::timeout(shared.connect_timeout, connect).await {
                     Ok(Ok(stream)) if !shared.tls.is_member(stream.get_ref().1.peer_certificates()) => {
-                        Err(io::Error::other(format!("the certificate at {address} is not that of a member")))
+                        Err(io::Error::other(format!("the certificate at {address} does not belong to a member")))
                     }
                     Ok(connected) => connected.map(TokioIo::new),
                     Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("connecting to {address} took too long"))),

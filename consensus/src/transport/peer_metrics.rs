@@ -40,10 +40,10 @@ impl PeerMetrics {
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "etcd_network_peer_round_trip_time_seconds",
-            "The time until a heartbeat is answered",
+            "The round-trip time of heartbeats",
             self.round_trips.clone(),
         );
-        registry.register("etcd_network_peer_sent_failures", "Heartbeats and votes without an answer", self.failures.clone());
+        registry.register("etcd_network_peer_sent_failures", "Heartbeats and votes without a response", self.failures.clone());
     }
 
     pub fn start(&self, target: MemberId) -> TimedCall<'_> {

@@ -95,7 +95,7 @@ impl<Q: Question> Questions<Q> {
     /// When the stream cannot be opened or breaks, or too many questions are unanswered.
     pub async fn ask(&self, addressee: Addressee<'_>, question: Q) -> Result<Q::Answer, Status> {
         let (caller, answer) = oneshot::channel();
-        self.queue_of(addressee).try_send((question, caller)).map_err(|_| Status::unavailable("the member does not answer"))?;
+        self.queue_of(addressee).try_send((question, caller)).map_err(|_| Status::unavailable("the member is not responding"))?;
         answer.await.unwrap_or_else(|_| Err(Status::unavailable("the stream to the member broke")))
     }
 

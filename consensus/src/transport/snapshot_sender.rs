@@ -127,17 +127,17 @@ async fn attempt(
     });
     tokio::select! {
         sent = client.send_snapshot(chunks) => sent?,
-        () = unanswered.overdue(answer_timeout) => return Err(Status::deadline_exceeded("the member does not take the chunks")),
+        () = unanswered.overdue(answer_timeout) => return Err(Status::deadline_exceeded("the member does not accept chunks")),
     };
     fail_point!("snapshot/send/install");
     let install = InstallSnapshotRequest { vote: begin.vote, id: begin.id.clone() };
     let installed = with_timeout(INSTALL_TIMEOUT, client.install_snapshot(install)).await?.into_inner();
-    installed.vote.map(Vote::from).ok_or_else(|| Status::internal("the answer has no vote"))
+    installed.vote.map(Vote::from).ok_or_else(|| Status::internal("the response has no vote"))
 }
 
 async fn with_timeout<T>(limit: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let answered = tokio::time::timeout(limit, call).await;
-    answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("the member does not answer; its disk may hang")))
+    answered.unwrap_or_else(|_| Err(Status::deadline_exceeded("the member is not responding; its disk may be stalled")))
 }
 
 /// The chunks that the receiver lacks. A chunk that cannot be read ends the stream, and the receiver then refuses the incomplete

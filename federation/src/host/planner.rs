@@ -111,7 +111,7 @@ fn plan(
     let mut plan = Plan { placement: Some(rule.name.clone()), generation: rule.generation, ..Plan::default() };
     if key.kind.parts() == ("batch", "Job") {
         if !federation.config.informers.get::<PodSummary>().controlled_by(uid(&source.metadata)).is_empty() {
-            let why = format!("{key} began in this cluster before it was placed; delete it and create it again");
+            let why = format!("{key} started in this cluster before it was placed; delete it and create it again");
             plan.problems.insert(rule.name.clone(), why);
             return Some(plan);
         }

@@ -43,7 +43,7 @@ pub async fn run(federation: Arc<Federation>, member: Arc<Member>, cluster: Arc<
     let mut is_session_stale = false;
     loop {
         let probed = timeout(PROBE_TIMEOUT, probe(&federation, &member, spec, connection.take())).await;
-        let probed = probed.unwrap_or_else(|_| Err(anyhow!("no answer within {} s", PROBE_TIMEOUT.as_secs())));
+        let probed = probed.unwrap_or_else(|_| Err(anyhow!("no response within {} s", PROBE_TIMEOUT.as_secs())));
         match &probed {
             Ok(client) => {
                 tracker.on_answer(Instant::now());
@@ -120,7 +120,7 @@ async fn report(
     let finding = match (health, failure) {
         (Health::Ready, _) => Finding::holds(health.name(), ""),
         (_, Some(failure)) => Finding::fails(health.name(), format!("{failure:#}")),
-        (_, None) => Finding::fails(health.name(), "it answers again, and gets its replicas back if that lasts"),
+        (_, None) => Finding::fails(health.name(), "it is responding again, and gets its replicas back if it stays reachable"),
     };
     let mut all = cluster.status.conditions.clone();
     let is_news = conditions::find(&all, READY).is_none_or(|old| old.reason != finding.reason);

@@ -134,7 +134,7 @@ async fn reconcile(federation: Arc<Federation>, session: Arc<Session>, key: Key)
         Ok(Err(WriteError::Api(error))) if is_conflict(&error) => return Ok(Next::Retry),
         Ok(Err(error @ WriteError::Foreign)) => (Some(error.to_string()), Next::After(FOREIGN_INTERVAL)),
         Ok(Err(error)) => (Some(error.to_string()), Next::Retry),
-        Err(_) => (Some(format!("no answer within {} s", WRITE_TIMEOUT.as_secs())), Next::Retry),
+        Err(_) => (Some(format!("no response within {} s", WRITE_TIMEOUT.as_secs())), Next::Retry),
     };
     let before = match &problem {
         Some(problem) => session.problems.lock().insert(key.clone(), problem.clone()),

@@ -42,7 +42,7 @@ pub async fn run(federation: Arc<Federation>, session: Arc<Session>) {
         }
     });
     while let Err(error) = definitions::create_missing(&session.client, DEFINITIONS).await {
-        warn(&federation, &session, format!("Cannot define the kinds of multi-cluster Services: {error}"));
+        warn(&federation, &session, format!("Cannot create the CRDs for multi-cluster Services: {error}"));
         sleep(DEFINITION_RETRY_PAUSE).await;
     }
     tokio::join!(session.exports.synced(), session.imports.synced());

@@ -136,7 +136,7 @@ impl<'a> Imported<'a> {
         } else {
             return Finding::fails("NoConflicts", "");
         };
-        Finding::holds(reason, format!("the exports differ; the oldest, that of {}, counts", oldest.cluster))
+        Finding::holds(reason, format!("the exports differ; using the oldest export, from {}", oldest.cluster))
     }
 
     pub fn import(&self, addresses: &[String]) -> Value {

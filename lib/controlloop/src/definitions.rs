@@ -18,7 +18,7 @@ use crate::{
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 fn parse(yaml: &'static str) -> Vec<CustomResourceDefinition> {
-    trireme_text::yaml::from_str(yaml).unwrap_or_else(|error| unreachable!("a built-in definition is invalid: {error}"))
+    trireme_text::yaml::from_str(yaml).unwrap_or_else(|error| unreachable!("a built-in CRD is invalid: {error}"))
 }
 
 /// For kinds that another program may have defined. Existing definitions stay as they are.
@@ -26,8 +26,8 @@ pub async fn create_missing(client: &Client, yaml: &'static str) -> Result<(), C
     let api: Api<CustomResourceDefinition> = Api::all(client.clone());
     for definition in parse(yaml) {
         let name = name(&definition.metadata);
-        if api.get_opt(name).await.doing(|| format!("reading the definition {name}"))?.is_none() {
-            api.create(&PostParams::default(), &definition).await.doing(|| format!("creating the definition {name}"))?;
+        if api.get_opt(name).await.doing(|| format!("reading the CRD {name}"))?.is_none() {
+            api.create(&PostParams::default(), &definition).await.doing(|| format!("creating the CRD {name}"))?;
         }
     }
     Ok(())
@@ -37,7 +37,7 @@ pub async fn create_missing(client: &Client, yaml: &'static str) -> Result<(), C
 pub async fn install(client: &Client, yaml: &'static str) {
     for definition in parse(yaml) {
         while let Err(error) = write(client, &definition).await {
-            tracing::warn!(%error, "failed to define a kind of Trireme; retrying");
+            tracing::warn!(%error, "failed to install a built-in CRD; retrying");
             sleep(RETRY_PAUSE).await;
         }
     }
@@ -52,5 +52,5 @@ async fn write(client: &Client, definition: &CustomResourceDefinition) -> Result
         }
         created => created,
     };
-    written.map(drop).doing(|| format!("writing the definition {name}"))
+    written.map(drop).doing(|| format!("writing the CRD {name}"))
 }

@@ -8,7 +8,7 @@ use tokio::{
 };
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the task `{0}` has panicked; this is a bug, and the log has its place")]
+#[error("the task `{0}` has panicked; this is a bug, and the log shows where it happened")]
 pub struct TaskPanic(pub &'static str);
 
 /// Dropping this stops the tasks.

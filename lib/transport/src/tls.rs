@@ -148,7 +148,7 @@ fn pair(credentials: &Credentials) -> Result<Arc<CertifiedKey>> {
 fn roots(pem: &str) -> Result<RootCertStore> {
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        roots.add(certificate.context("it is not PEM")?).context("it contains a certificate that cannot be an authority's")?;
+        roots.add(certificate.context("it is not PEM")?).context("it contains a certificate that cannot be used as a CA")?;
     }
     ensure!(!roots.is_empty(), "it contains no certificate");
     Ok(roots)

@@ -97,5 +97,5 @@ async fn a_corrupt_master_stops_serving_and_the_others_continue() {
         wait_until_corruption_is_found(&cluster, "master-2").await;
     }
     let log = fs::read_to_string(folder.join("trireme.log")).expect("the master has a log");
-    assert!(log.contains("add a new one with an empty data folder"), "the log does not say how to repair the master");
+    assert!(log.contains("add a new one with an empty data directory"), "the log does not say how to repair the master");
 }

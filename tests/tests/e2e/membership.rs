@@ -78,7 +78,7 @@ async fn masters_are_added_and_removed_while_clients_write() {
     // A leader that is stopped transfers the leadership before the process ends.
     cluster.trireme(&["stop", "master-3"]);
     let log = log_of(&cluster, "master-3");
-    assert!(log.contains("transferring leadership") && !log.contains("failed to hand the leadership over"), "{log}");
+    assert!(log.contains("transferring leadership") && !log.contains("failed to transfer leadership"), "{log}");
     assert_ne!(cluster.leader().await, "master-3");
     cluster.trireme(&["start", "master-3"]);
     writers.wait_for_writes(WRITES, TIMEOUT).await;
@@ -159,8 +159,7 @@ async fn a_master_that_lost_its_data_cannot_rejoin_and_is_replaced() {
     // A removal that would break the quorum is refused.
     cluster.trireme(&["kill", "master-4"]);
     let quorum = refused(&cluster, &["member", "remove", "master-3"]);
-    let words =
-        "master-3 cannot be removed: the group would lose its quorum: of 2 voters only 1 answer and are up to date, 2 are needed";
+    let words = "master-3 cannot be removed: the group would lose its quorum: only 1 of 2 voters are reachable and up to date, but 2 are needed";
     assert!(quorum.contains(words), "{quorum}");
 
     // A master that was added later loses its data and its marker, as with a new machine. The other masters notice.
@@ -168,7 +167,7 @@ async fn a_master_that_lost_its_data_cannot_rejoin_and_is_replaced() {
     fs::remove_file(cluster.layout().pki().join(format!("member-{}", after["master-4"]["id"].as_str().unwrap()))).unwrap();
     cluster.trireme(&["start", "master-4"]);
     let why = wait_until_ended(&cluster, "master-4").await;
-    assert!(why.contains("has another data folder than the one that the cluster knows"), "{why}");
+    assert!(why.contains("has a different data directory than the cluster has on record"), "{why}");
     cluster.trireme(&["member", "remove", "master-4"]);
     assert_eq!(members(&cluster).into_keys().collect::<Vec<_>>(), ["master-1", "master-3"]);
 

@@ -205,9 +205,9 @@ fn a_damaged_snapshot_is_refused_and_creates_nothing() {
             }),
             "its checksum is wrong",
         ),
-        (bolt, "this is a snapshot of etcd, not of trireme"),
-        (b"apiVersion: v1\nkind: List\n".to_vec(), "this is not a snapshot of trireme"),
-        (Vec::new(), "this is not a snapshot of trireme"),
+        (bolt, "this is an etcd snapshot, not a Trireme snapshot"),
+        (b"apiVersion: v1\nkind: List\n".to_vec(), "this is not a Trireme snapshot"),
+        (Vec::new(), "this is not a Trireme snapshot"),
     ];
     for (bytes, reason) in cases {
         fs::write(&broken, bytes).expect("it can be written");

@@ -213,7 +213,7 @@ mod tests {
             (
                 Refusal::QuorumLost { voters: 3, current: 1, needed: 2 },
                 GroupError::QuorumLost(
-                    "the group would lose its quorum: of 3 voters only 1 answer and are up to date, 2 are needed".into(),
+                    "the group would lose its quorum: only 1 of 3 voters are reachable and up to date, but 2 are needed".into(),
                 ),
             ),
         ];

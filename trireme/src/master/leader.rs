@@ -226,7 +226,7 @@ impl Leader {
             }
             match self.consensus.transfer_leadership(other.member_id).await {
                 Ok(()) => return,
-                Err(error) => warn!(%error, "failed to hand the leadership over; retrying"),
+                Err(error) => warn!(%error, "failed to transfer leadership; retrying"),
             }
         }
     }

@@ -65,7 +65,7 @@ impl<Object: AsRef<[u8]>> ConversionReview<Object> {
 
     /// The objects in the answer. They are parsed one by one later, so that each has the limits of a request.
     fn unpack<'a>(&self, answer: &'a [u8]) -> Result<Vec<&'a [u8]>, String> {
-        raw::check(answer).map_err(|error| format!("the answer is not a {KIND}: {error}"))?;
+        raw::check(answer).map_err(|error| format!("the response is not a {KIND}: {error}"))?;
         // Kubernetes never checked the kind and the UID in v1beta1.
         let is_strict = self.webhook.review_api_version == V1;
         let api_version = parsed(answer, "apiVersion");
@@ -76,7 +76,7 @@ impl<Object: AsRef<[u8]>> ConversionReview<Object> {
         }
         let response = raw::member(answer, "response").filter(|response| *response != b"null").ok_or("no response provided")?;
         if !response.starts_with(b"{") {
-            return Err(format!("the answer is not a {KIND}: its response is not an object"));
+            return Err(format!("the response is not a {KIND}: its `response` field is not an object"));
         }
         let uid = parsed(response, "uid");
         let result = parsed(response, "result");

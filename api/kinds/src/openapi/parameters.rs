@@ -38,8 +38,8 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("ignoreStoreReadErrorWithClusterBreakingPotential", "boolean", "Deletes an unreadable object. Trireme ignores it."),
     ("insecureSkipTLSVerifyBackend", "boolean", "Whether the certificate of the node is not verified."),
     ("labelSelector", "string", "Restricts the objects by their labels. Defaults to everything."),
-    ("limit", "integer", "The most items that a list call answers with."),
-    ("limitBytes", "integer", "The most bytes of the log to answer with."),
+    ("limit", "integer", "The maximum number of items that a list call returns."),
+    ("limitBytes", "integer", "The maximum number of log bytes to return."),
     ("name", "string", "The name of the object."),
     ("namespace", "string", "The namespace of the objects."),
     ("orphanDependents", "boolean", "Deprecated: use propagationPolicy. Whether dependents are left alone."),
@@ -48,7 +48,7 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("pretty", "string", "If 'true', then the output is pretty printed."),
     ("previous", "boolean", "Return the logs of the previous, terminated container."),
     ("propagationPolicy", "string", "Whether and how dependents are collected: Orphan, Background or Foreground."),
-    ("resourceVersion", "string", "How fresh or how old the answer has to be."),
+    ("resourceVersion", "string", "How fresh or how old the response has to be."),
     ("resourceVersionMatch", "string", "How resourceVersion is applied to a list: NotOlderThan or Exact."),
     ("sendInitialEvents", "boolean", "Whether a watch begins with the objects there are."),
     ("shardSelector", "string", "Restricts the objects to a range of hashes. Trireme ignores it."),
@@ -61,7 +61,7 @@ const PARAMETERS: &[(&str, &str, &str)] = &[
     ("timeoutSeconds", "integer", "The timeout of the call in seconds, however active it is."),
     ("timestamps", "boolean", "Whether each line begins with its time."),
     ("tty", "boolean", "Whether the process gets a terminal."),
-    ("watch", "boolean", "Watch for changes and answer with a stream of them."),
+    ("watch", "boolean", "Watch for changes and return them as a stream."),
 ];
 
 pub fn type_and_description(name: &str) -> (&'static str, &'static str) {

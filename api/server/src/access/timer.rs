@@ -29,7 +29,7 @@ impl AccessTimer {
         let timer = Self { durations: histogram(), processor_times: histogram(), checks: AtomicU32::new(0) };
         let help = "Time to authenticate and authorize a request, except with a certificate of system:masters";
         registry.register("trireme_access_check_duration_seconds", help, timer.durations.clone());
-        let help = "Processor time to authenticate and authorize a request, for a sample of the same requests";
+        let help = "CPU time to authenticate and authorize a request, for a sample of the same requests";
         registry.register("trireme_access_check_cpu_seconds", help, timer.processor_times.clone());
         timer
     }

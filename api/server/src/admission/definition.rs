@@ -22,10 +22,7 @@ impl Plugin for DefinitionLifecycle {
         let name = resource.qualified_plural();
         let definition = catalogue.definition(&name).ok_or_else(Status::unknown_path)?;
         if !resource.has_definition_of(&definition.versions.stored) {
-            return Err(Status::too_many_requests(
-                format!("the definition of {name} has changed during the request; try again"),
-                1,
-            ));
+            return Err(Status::too_many_requests(format!("the CRD of {name} changed during the request; try again"), 1));
         }
         if definition.is_terminating && draft.old.is_none() {
             let why = "create not allowed while custom resource definition is terminating";

@@ -210,7 +210,7 @@ impl Admission {
         let disabled = needed.filter(|name| !self.switches.is_on(name));
         draft
             .warnings
-            .extend(disabled.map(|name| format!("this {} has no effect: the plug-in {name} is disabled", resource.kind)));
+            .extend(disabled.map(|name| format!("this {} has no effect: the plugin {name} is disabled", resource.kind)));
         for plugin in self.plugins(write) {
             plugin.allocate(write, draft).await?;
         }

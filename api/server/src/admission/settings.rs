@@ -26,9 +26,9 @@ pub struct AdmissionSettings {
 pub enum AdmissionSettingsError {
     #[error(transparent)]
     File(#[from] FileError),
-    #[error("the admission plug-in {0} needs settings; add an entry for it to --admission-control-config-file")]
+    #[error("the admission plugin {0} needs settings; add an entry for it to --admission-control-config-file")]
     Missing(&'static str),
-    #[error("--admission-control-config-file has settings for {0}, which is off; add it to --enable-admission-plugins")]
+    #[error("--admission-control-config-file has settings for {0}, which is disabled; add it to --enable-admission-plugins")]
     Unused(&'static str),
 }
 

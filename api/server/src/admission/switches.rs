@@ -34,7 +34,7 @@ impl PluginSwitches {
         for name in disabled {
             let why = match known(name) {
                 Ok("NodeRestriction") => {
-                    "without NodeRestriction, one stolen node could take the cluster; leave it out".to_owned()
+                    "without NodeRestriction, one compromised node could take over the cluster; keep it enabled".to_owned()
                 }
                 Ok(_) if enabled.contains(name) => format!("{name} is also in --enable-admission-plugins; remove it from one"),
                 Ok(name) => {
@@ -57,9 +57,7 @@ impl PluginSwitches {
 fn known(name: &str) -> Result<&'static str, String> {
     let all = || OFF_BY_DEFAULT.split(' ').chain(ON_BY_DEFAULT.split(' '));
     let listed = || Vec::from_iter(BTreeSet::from_iter(all())).join(", ");
-    all()
-        .find(|known| *known == name.trim())
-        .ok_or_else(|| format!("there is no plug-in `{name}`; the plug-ins are {}", listed()))
+    all().find(|known| *known == name.trim()).ok_or_else(|| format!("there is no plugin `{name}`; the plugins are {}", listed()))
 }
 
 #[cfg(test)]
@@ -76,8 +74,8 @@ mod tests {
         let changed = switches("AlwaysPullImages NodeRestriction", "PodSecurity AlwaysDeny").unwrap();
         assert_eq!(["AlwaysPullImages", "PodSecurity", "LimitRanger"].map(|name| changed.is_on(name)), [true, false, true]);
         for (enabled, disabled, why) in [
-            ("PodSecurityPolicy", "", "--enable-admission-plugins: there is no plug-in `PodSecurityPolicy`"),
-            ("", "NodeRestriction", "leave it out"),
+            ("PodSecurityPolicy", "", "--enable-admission-plugins: there is no plugin `PodSecurityPolicy`"),
+            ("", "NodeRestriction", "keep it enabled"),
             ("Priority", "Priority", "also in --enable"),
         ] {
             assert!(switches(enabled, disabled).unwrap_err().contains(why), "{why}");

@@ -33,7 +33,7 @@ struct Listed {
 /// The resources of an APIResourceList, in the form of aggregated discovery.
 pub fn aggregated_resources(list: &[u8], link: &Link) -> Result<Bytes, BoxError> {
     let list: ResourceList =
-        serde_json::from_slice(list).map_err(|error| format!("the answer is no APIResourceList: {error}"))?;
+        serde_json::from_slice(list).map_err(|error| format!("the response is not an APIResourceList: {error}"))?;
     let mut resources = BTreeMap::<String, Value>::new();
     for listed in list.resources.unwrap_or_default() {
         let (name, subresource) = listed.name.split_once('/').unwrap_or((&listed.name, ""));

@@ -62,7 +62,7 @@ impl Aggregation {
 
         let waiting = link.client.admit(forwarded.body().len());
         let _waiting =
-            waiting.ok_or_else(|| Status::too_many_requests(format!("too many requests wait for {}", link.name()), 1))?;
+            waiting.ok_or_else(|| Status::too_many_requests(format!("too many requests are waiting for {}", link.name()), 1))?;
         let sending = seat.hold_during(give_up_seat_if_slow(self.send(link, forwarded)));
         let mut answer = timeout_at(deadline, sending).await.map_err(|_| timed_out())?.map_err(unreachable)?;
         if answer.status().is_redirection() && answer.headers().contains_key(header::LOCATION) {

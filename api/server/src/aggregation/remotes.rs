@@ -114,8 +114,16 @@ impl ApiServices {
         let groups = builtin.iter().map(|versions| versions.stored.group.clone());
         let builtin_groups = groups.filter(|group| !is_metrics_group(group)).collect();
         let (unavailable, failures) = (Family::default(), Family::default());
-        registry.register("aggregator_unavailable_apiservice", "1 while this master's probes fail", unavailable.clone());
-        registry.register("aggregator_unavailable_apiservice_total", "How often they began to fail", failures.clone());
+        registry.register(
+            "aggregator_unavailable_apiservice",
+            "1 while this master's probes of the APIService fail",
+            unavailable.clone(),
+        );
+        registry.register(
+            "aggregator_unavailable_apiservice_total",
+            "Number of times that the APIService became unavailable",
+            failures.clone(),
+        );
         Self { builtin_groups, current: watch::Sender::default(), unavailable, failures }
     }
 

@@ -52,7 +52,7 @@ impl FairnessMetrics {
         };
         let registry = registry.sub_registry_with_prefix("apiserver_flowcontrol");
         registry.register("dispatched_requests", "Requests that got a seat", metrics.dispatched.clone());
-        registry.register("rejected_requests", "Requests that got none, by reason", metrics.rejected.clone());
+        registry.register("rejected_requests", "Requests that were rejected without a seat, by reason", metrics.rejected.clone());
         registry.register("current_inqueue_requests", "Requests that wait for a seat", metrics.waiting.clone());
         registry.register("current_executing_requests", "Requests that have a seat", metrics.running.clone());
         registry.register("current_executing_seats", "Seats in use", metrics.seats.clone());

@@ -65,7 +65,7 @@ pub fn until(body: ResponseBody, limit: impl Future<Output = ()> + Send + 'stati
     let frames = futures::stream::try_unfold((body, Box::pin(limit)), |(mut body, mut limit)| async move {
         tokio::select! {
             frame = body.frame() => Ok(frame.transpose()?.map(|frame| (frame, (body, limit)))),
-            () = &mut limit => Err(BodyError::new("the answer did not end in time")),
+            () = &mut limit => Err(BodyError::new("timed out while sending the response")),
         }
     });
     StreamBody::new(frames).boxed_unsync()

@@ -57,7 +57,7 @@ impl Exporter {
             pod: pod.clone(),
             uid: object.at("metadata.uid").text().to_owned(),
             is_ready: is_ready && !object.has("metadata.deletionTimestamp"),
-            scraped: Err("its node does not answer".to_owned()),
+            scraped: Err("its node is not responding".to_owned()),
         })
     }
 }

@@ -37,7 +37,7 @@ impl ReadBarrier {
             Vec::new()
         };
         self.waiting.lock().entry(Handle::current().id()).or_insert_with(start).push(caller);
-        result.await.unwrap_or_else(|_| Err(StoreError::Unavailable("the server shuts down".to_owned())))
+        result.await.unwrap_or_else(|_| Err(StoreError::Unavailable("the server is shutting down".to_owned())))
     }
 
     async fn serve(self: Arc<Self>) {

@@ -217,7 +217,8 @@ async fn the_status_says_why_a_server_is_not_available() {
     }
     add_endpoint(&server, backend(&authority, fault.clone()).await.port()).await;
     until_failure("tls: ").await;
-    for (garbage, cause) in [(b"<html>".to_vec(), "no APIResourceList"), (vec![b' '; 100 * 1024 * 1024], "length limit exceeded")]
+    for (garbage, cause) in
+        [(b"<html>".to_vec(), "not an APIResourceList"), (vec![b' '; 100 * 1024 * 1024], "length limit exceeded")]
     {
         *fault.lock() = Some(garbage);
         change(json!({ "caBundle": null, "insecureSkipTLSVerify": true })).await;

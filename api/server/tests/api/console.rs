@@ -107,7 +107,7 @@ async fn a_link_hands_over_its_token_once_and_for_five_minutes() {
 
     let late = link(&server, "anns-secret").await;
     server.clock.advance(301);
-    assert_eq!(log_in(&server, &late).await.message(), "this link is used or expired; run `trireme console` again");
+    assert_eq!(log_in(&server, &late).await.message(), "this link was already used or has expired; run `trireme console` again");
     let as_ann = [("authorization", "Bearer roots-secret"), ("impersonate-user", "ann")];
     assert_eq!(server.send_as(RequestContext::anonymous(), Method::POST, "/console/api/links", &as_ann, "").await.code, 400);
 }

@@ -139,6 +139,6 @@ mod tests {
         assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
         assert_eq!(verify(&target).unwrap().keys, 1);
         fs::write(&target, "something else").unwrap();
-        assert!(verify(&target).unwrap_err().to_string().contains("this is not a snapshot of trireme"));
+        assert!(verify(&target).unwrap_err().to_string().contains("this is not a Trireme snapshot"));
     }
 }

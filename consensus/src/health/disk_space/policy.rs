@@ -82,8 +82,11 @@ impl WritePolicy {
 
     /// Why the leader does not propose a command with this effect; `None` if it does.
     pub fn refuse(self, own: Space, effect: SpaceEffect) -> Option<ProposalOutcome> {
-        let retry_elsewhere =
-            || Some(ProposalOutcome::Refused("the disk of this leader is full; another member takes over".to_owned()));
+        let retry_elsewhere = || {
+            Some(ProposalOutcome::Refused(
+                "the disk of this leader is full; transferring leadership to another member".to_owned(),
+            ))
+        };
         match (effect, self, own) {
             (_, Self::Accept, Space::Enough) => None,
             (SpaceEffect::Compacts, Self::Accept | Self::HandOver | Self::RefuseConsuming, _) => None,

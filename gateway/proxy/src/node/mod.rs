@@ -183,7 +183,7 @@ impl Gateway {
         };
         let failures: BTreeSet<String> = child.update(update).await?.into_iter().collect();
         for failure in failures.difference(&self.failures) {
-            tracing::warn!(failure, "the gateway lacks a port; retrying");
+            tracing::warn!(failure, "failed to open a port of the gateway; retrying");
             self.recorder.event(&*object, EventKind::Warning, "GatewayPortUnavailable", format!("The gateway {failure}"));
         }
         self.failures = failures;

@@ -198,7 +198,7 @@ impl Body for ResponseBody {
         };
         match &frame {
             Some(Ok(frame)) => self.record.bytes += frame.data_ref().map_or(0, |data| data.len() as u64),
-            Some(Err(error)) => self.record.error = Some(format!("the response broke off: {error}")),
+            Some(Err(error)) => self.record.error = Some(format!("the response was interrupted: {error}")),
             None => {}
         }
         Poll::Ready(frame)

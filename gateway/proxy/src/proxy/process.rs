@@ -48,11 +48,11 @@ impl Proxy {
     pub fn prepare(folder: &Path) -> io::Result<Option<Proxy>> {
         let Some(line) = io::stdin().lines().next().transpose()? else { return Ok(None) };
         let Command::Update(first_update) = serde_json::from_str(&line)? else {
-            return Err(io::Error::other("the first command is no table"));
+            return Err(io::Error::other("the first command is not a routing table"));
         };
         env::set_current_dir(folder)?;
         let reserved = Reserved::bind(&first_update);
-        drop_privileges(Path::new(FOLDER)).map_err(|error| io::Error::other(format!("cannot give up root: {error}")))?;
+        drop_privileges(Path::new(FOLDER)).map_err(|error| io::Error::other(format!("cannot drop root privileges: {error}")))?;
         Ok(Some(Proxy { folder: env::current_dir()?, first_update, reserved }))
     }
 
@@ -118,7 +118,7 @@ fn next_state(state: State, server: &mut Server, file: &Path, id: &str) -> Optio
         },
         (_, Err(error)) if error.kind() == io::ErrorKind::NotFound => None,
         (State::Current, Ok(current)) if current != id.as_bytes() => {
-            tracing::info!("this proxy of the gateway takes no more connections, and finishes those that it has");
+            tracing::info!("this gateway proxy has stopped accepting connections and is draining the open ones");
             server.drain();
             Some(State::Draining)
         }

@@ -20,7 +20,7 @@ pub async fn relay(
     endpoint: &Endpoint,
 ) -> io::Result<u64> {
     let copied = endpoint.lost.run_until_cancelled(copy_bidirectional(&mut client, &mut backend)).await;
-    copied.unwrap_or_else(|| Err(io::Error::other("the endpoint's machine does not answer"))).map(|(_, to_client)| to_client)
+    copied.unwrap_or_else(|| Err(io::Error::other("the endpoint's machine is not responding"))).map(|(_, to_client)| to_client)
 }
 
 pub struct Passage<'a> {

@@ -42,7 +42,7 @@ impl Default for Metrics {
 impl Metrics {
     pub fn encode(&self) -> String {
         let mut registry = Registry::with_prefix("trireme_gateway");
-        registry.register("requests", "Requests by their route and the class of their code", self.requests.clone());
+        registry.register("requests", "Requests by route and status code class", self.requests.clone());
         registry.register("request_duration_seconds", "Time until a response has been sent", self.durations.clone());
         registry.register("connections", "Open connections of clients", self.connections.clone());
         registry.register("retries", "Requests that were sent again after an endpoint had failed", self.retries.clone());

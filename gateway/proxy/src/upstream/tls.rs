@@ -48,7 +48,7 @@ impl Connector {
         address: SocketAddr,
         protocol: Option<&str>,
     ) -> io::Result<TlsStream<TcpConnection>> {
-        let verifier = self.verifier.clone().ok_or_else(|| io::Error::other("there is no certificate of an authority"))?;
+        let verifier = self.verifier.clone().ok_or_else(|| io::Error::other("there is no CA certificate"))?;
         let mut config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
         config.alpn_protocols = protocol.into_iter().map(Vec::from).collect();
         config.resumption = rustls::client::Resumption::disabled();

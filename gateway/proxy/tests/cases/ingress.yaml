@@ -26,7 +26,7 @@ hosts, wildcards and default backends:
     - {Ingress: i, paths: [a.b.test/a Prefix v1, "*.b.test/ Prefix v2"]}
     - {Ingress: d, spec: {defaultBackend: {service: {name: v3, port: {name: http}}}}}
     - {Ingress: web/w, paths: [w.test/x Prefix missing], spec: {defaultBackend: {service: {name: w1, port: {number: 80}}}}}
-  status: ["Ingress w: InvalidBackend The path \"/x\" of w.test answers 503: the Service web/missing does not exist"]
+  status: ["Ingress w: InvalidBackend The path \"/x\" of w.test returns 503: the Service web/missing does not exist"]
   requests:
     - [ingress GET A.b.test./a, backend v1]
     - [ingress GET c.b.test/a, backend v2]
@@ -165,7 +165,7 @@ other annotations warn, and close the route if they restrict access:
     - {Ingress: d, paths: [/d Prefix v1], annotations: {traefik.ingress.kubernetes.io/router.middlewares: login}}
     - {Ingress: f, paths: [/f Prefix v1], annotations: {nginx.com/jwt-key: key}}
     - {Ingress: e, paths: [/e Prefix v1], annotations: {auth-type: digest, auth-secret: cert}}
-  status: ["Ingress a: UnsupportedAnnotation | proxy-buffering here. It has no effect | !cert-manager | auth-url here. The routes of this Ingress answer 503"]
+  status: ["Ingress a: UnsupportedAnnotation | proxy-buffering here. It has no effect | !cert-manager | auth-url here. The routes of this Ingress return 503"]
   requests: [[ingress GET /a, backend v1], [ingress GET /b, code 503], [ingress GET /c, code 503], [ingress GET /d, code 503], [ingress GET /e, code 503], [ingress GET /f, code 503]]
 
 passwords:

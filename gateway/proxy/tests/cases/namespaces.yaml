@@ -68,7 +68,7 @@ a protection of the whole host closes the paths of its namespace, and all paths 
     - {Ingress: sibling, paths: [a.test/b Prefix v1, b.test/ Prefix v1]}
     - {Ingress: web/guest, paths: [a.test/c Prefix w1]}
     - {Ingress: app/snippet, paths: [b.test/d Prefix a1], annotations: {server-snippet: "deny all;"}}
-  status: ["Ingress sibling: UnsupportedAnnotation The path \"/b\" of a.test answers 503: the Ingress infra/mutual"]
+  status: ["Ingress sibling: UnsupportedAnnotation The path \"/b\" of a.test returns 503: the Ingress infra/mutual"]
   requests: [[ingress GET a.test/b, code 503], [ingress GET a.test/c, code 503], [ingress GET b.test/, backend v1]]
 
 the classes of Ingresses share the ports of the nodes:

@@ -80,7 +80,7 @@ fn listeners_for(gateway: &Gateway<'_>, route: &dyn Object, parent: &Value, inpu
     };
     keep(&is_named, "NoMatchingParent", "the Gateway has no listener with this name and port")?;
     let allows = |listener: &Listener<'_>| listener.allows(route, gateway.object, inputs);
-    keep(&allows, "NotAllowedByListeners", "no listener takes routes of this kind from this namespace")?;
+    keep(&allows, "NotAllowedByListeners", "no listener allows routes of this kind from this namespace")?;
     let has_name = |listener: &Listener<'_>| !hostnames(route, listener).is_empty();
     keep(&has_name, "NoMatchingListenerHostname", "no listener has one of the route's host names")?;
     Ok(positions)

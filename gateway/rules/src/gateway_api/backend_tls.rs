@@ -113,9 +113,11 @@ impl<'a> Policy<'a> {
             }
         }
         let trust = match validation["wellKnownCACertificates"].as_str() {
-            _ if !object.spec()["options"].is_zero() => Err(fault("Invalid", "the gateway has no TLS options")),
+            _ if !object.spec()["options"].is_zero() => Err(fault("Invalid", "the gateway does not support TLS options")),
             Some("System") => Ok(Trust::System),
-            Some(other) => Err(fault("Invalid", format!("the gateway does not know the authorities {other:?}"))),
+            Some(other) => {
+                Err(fault("Invalid", format!("the gateway does not support the well-known CA certificates {other:?}")))
+            }
             None if authorities.is_empty() => Err(fault("NoValidCACertificate", "none of the caCertificateRefs can be used")),
             None => Ok(Trust::Authorities(authorities.into())),
         };
@@ -136,7 +138,7 @@ fn read_authorities<'a>(reference: &Value, namespace: &str, inputs: &'a Inputs) 
     } else if reference.is(SECRET) {
         inputs.secrets.get(&key).and_then(|secret| secret.texts().get("ca.crt"))
     } else {
-        return Err(fault("InvalidKind", "the certificates of authorities must be in a ConfigMap or a Secret"));
+        return Err(fault("InvalidKind", "CA certificates must be in a ConfigMap or a Secret"));
     };
     let is_usable =
         |text: &&String| trusted_tls::verifier(CertificateDer::pem_slice_iter(text.as_bytes()).flatten().collect()).is_some();

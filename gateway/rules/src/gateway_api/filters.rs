@@ -63,13 +63,13 @@ fn path_change(change: &Value) -> Result<Option<PathChange>, String> {
         let path = change[field].text();
         let is_valid =
             path.is_empty() || (path.starts_with('/') && PathAndQuery::try_from(path).is_ok_and(|parsed| parsed.path() == path));
-        if is_valid { Ok(path.to_owned()) } else { Err(format!("{path:?} is no path")) }
+        if is_valid { Ok(path.to_owned()) } else { Err(format!("{path:?} is not a valid path")) }
     };
     match change["type"].text() {
         "" => Ok(None),
         "ReplaceFullPath" => path("replaceFullPath").map(|path| Some(PathChange::Whole(path))),
         "ReplacePrefixMatch" => path("replacePrefixMatch").map(|path| Some(PathChange::Prefix(path))),
-        other => Err(format!("the gateway does not know the change of a path {other}")),
+        other => Err(format!("the gateway does not support the path modifier {other}")),
     }
 }
 

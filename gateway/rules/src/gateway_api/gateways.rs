@@ -151,7 +151,7 @@ fn missing_address(front: &Front, addresses: &[Address]) -> Option<Fault> {
     if let Some(missing) = requested.find(|wanted| !addresses.contains(&Address::Ip(wanted.trim().to_owned()))) {
         return Some(fault(
             "AddressNotUsable",
-            format!("the Service {} has not got {missing}; its events say why", front.service),
+            format!("the Service {} has not been assigned {missing}; its events say why", front.service),
         ));
     }
     let message = match front.host_ports {

@@ -81,7 +81,7 @@ impl<'a> Listener<'a> {
             let message = format!("the gateway supports HTTP, HTTPS, TLS and TCP, but not {}", spec["protocol"].text());
             listener.refusal = Some(fault("UnsupportedProtocol", message));
         } else if !spec.at("tls.options").is_zero() {
-            listener.refusal = Some(fault("UnsupportedValue", "the gateway has no TLS options"));
+            listener.refusal = Some(fault("UnsupportedValue", "the gateway does not support TLS options"));
         }
         listener.limit_kinds();
         if listener.terminates_tls() {
@@ -102,7 +102,8 @@ impl<'a> Listener<'a> {
         let names =
             |listed: &Value, kind: &str| listed["kind"] == kind && listed["group"].as_str().is_none_or(|group| group == GROUP);
         if let Some(invalid) = listed.iter().find(|listed| !self.kinds.iter().any(|kind| names(listed, kind))) {
-            self.unresolved = Some(fault("InvalidRouteKinds", format!("this listener cannot take a {}", invalid["kind"].text())));
+            self.unresolved =
+                Some(fault("InvalidRouteKinds", format!("this listener does not support the kind {}", invalid["kind"].text())));
         }
         self.kinds.retain(|kind| listed.iter().any(|listed| names(listed, kind)));
     }

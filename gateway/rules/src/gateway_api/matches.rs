@@ -48,7 +48,7 @@ pub fn http(matched: &Value) -> Result<(Rank, Match), String> {
         "Exact" => PathMatch::Exact(value.to_owned()),
         "" | "PathPrefix" => PathMatch::Prefix(value.to_owned()),
         "RegularExpression" => PathMatch::Regex(whole(value)?),
-        other => return Err(format!("the gateway does not know the type of path {other}")),
+        other => return Err(format!("the gateway does not support the path type {other}")),
     };
     let method = matched["method"].as_str().map(str::to_owned);
     let matches = Match { path, method, headers: headers(matched)?, query: named(&matched["queryParams"], str::to_owned)? };
@@ -88,14 +88,16 @@ pub fn enclosing(matched: &Value) -> (Rank, Match) {
 fn whole(pattern: &str) -> Result<String, String> {
     let anchored = format!("^(?:{pattern})$");
     // By itself too, so that `a)|(b` is refused.
-    table::regex(pattern).and(table::regex(&anchored)).map_err(|why| format!("{pattern:?} is no regular expression: {why}"))?;
+    table::regex(pattern)
+        .and(table::regex(&anchored))
+        .map_err(|why| format!("{pattern:?} is not a valid regular expression: {why}"))?;
     Ok(anchored)
 }
 
 fn headers(matched: &Value) -> Result<Vec<(String, TextMatch)>, String> {
     let headers = named(&matched["headers"], str::to_lowercase)?;
     match headers.iter().find(|(name, _)| HeaderName::try_from(name).is_err()) {
-        Some((name, _)) => Err(format!("{name:?} is no name of a header")),
+        Some((name, _)) => Err(format!("{name:?} is not a valid header name")),
         None => Ok(headers),
     }
 }
@@ -109,7 +111,7 @@ fn named(conditions: &Value, normalize: fn(&str) -> String) -> Result<Vec<(Strin
         let matched = match condition["type"].text() {
             "" | "Exact" => TextMatch::Exact(value.to_owned()),
             "RegularExpression" => TextMatch::Regex(whole(value)?),
-            other => return Err(format!("the gateway does not know the type of match {other}")),
+            other => return Err(format!("the gateway does not support the match type {other}")),
         };
         if !matches.iter().any(|(earlier, _)| *earlier == name) {
             matches.push((name, matched));

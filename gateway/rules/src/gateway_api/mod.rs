@@ -80,8 +80,7 @@ fn class_status(class: &dyn Object, inputs: &Inputs) -> Value {
     let has_parameters = class.spec().has("parametersRef");
     conditions.unless("Accepted", has_parameters.then(|| fault("InvalidParameters", "the gateway takes no parameters")).as_ref());
     let version = &inputs.bundle_version;
-    let message =
-        format!("the definitions have the version {version:?}; the gateway serves them, but is made for {SUPPORTED_VERSION}x");
+    let message = format!("the CRDs have the version {version:?}; the gateway serves them, but is made for {SUPPORTED_VERSION}x");
     conditions.unless(
         "SupportedVersion",
         (!version.starts_with(SUPPORTED_VERSION)).then(|| fault("UnsupportedVersion", message)).as_ref(),

@@ -143,8 +143,11 @@ impl Reader<'_> {
                 None if filter["type"] == "RequestMirror" => read.extend(self.mirror(&filter["requestMirror"])),
                 // It may be the one that keeps strangers out.
                 None => {
-                    let message =
-                        format!("the gateway has no filter {}; the rule answers {}", filter["type"].text(), self.failure());
+                    let message = format!(
+                        "the gateway does not support the filter {}; the rule returns {}",
+                        filter["type"].text(),
+                        self.failure()
+                    );
                     self.route.unresolved.get_or_insert(fault("InvalidKind", message));
                     return Ok(vec![Filter::Refuse(self.failure())]);
                 }
@@ -174,11 +177,11 @@ impl Reader<'_> {
 
     fn resolve(&self, reference: &Reference<'_>, port: i64, traffic: Traffic) -> Result<Upstream, Fault> {
         if !reference.is(SERVICE) {
-            return Err(fault("InvalidKind", format!("the gateway leads only to Services, not to a {}", reference.kind)));
+            return Err(fault("InvalidKind", format!("the gateway routes only to Services, not to a {}", reference.kind)));
         }
         self.grants.check(self.object, reference)?;
         if traffic != Traffic::Requests && is_front(self.inputs, &reference.key) {
-            let why = format!("the Service {} leads to the gateway itself, which could make an endless loop", reference.key);
+            let why = format!("the Service {} points to the gateway itself, which could cause an endless loop", reference.key);
             return Err(fault("RefNotPermitted", why));
         }
         upstream(self.inputs, &reference.key, PortReference::Number(port)).map_err(|why| fault("BackendNotFound", why))

@@ -122,7 +122,7 @@ impl<'a> Annotations<'a> {
     }
 
     fn note(&mut self, reason: &'static str, mut message: String, closes: bool) {
-        message += if closes { ". The routes of this Ingress answer 503 until that is corrected" } else { ". It has no effect" };
+        message += if closes { ". The routes of this Ingress return 503 until that is corrected" } else { ". It has no effect" };
         self.problems.push(Problem { reason, message, closes });
     }
 }

@@ -34,7 +34,7 @@ impl<'a> Reader<'a> {
         let (mut options, problems) = Options::of(ingress, inputs);
         if json_bytes(&(&options.filters, &options.affinity)).saturating_mul(entries_of(ingress).len()) > OBJECT_LIMIT_BYTES {
             let why = format!("its annotations and passwords, repeated for each path, have more than {OBJECT_LIMIT_BYTES} bytes");
-            plan.warn(&subject, "TooLarge", format!("The routes of this Ingress answer {UNAVAILABLE}: {why}"));
+            plan.warn(&subject, "TooLarge", format!("The routes of this Ingress return {UNAVAILABLE}: {why}"));
             options = Options { filters: Vec::new(), affinity: None, is_closed: true, ..options };
         }
         for problem in problems {
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
 
     /// `options` choose the protocol. For a canary, they are those of its main Ingress.
     pub fn target(&self, plan: &mut Plan, entry: &Entry<'_>, options: &Options) -> Target {
-        let service = entry.backend.service.as_ref().ok_or_else(|| "the gateway leads only to Services".to_owned());
+        let service = entry.backend.service.as_ref().ok_or_else(|| "the gateway routes only to Services".to_owned());
         let found = service.and_then(|service| {
             let port = match service.port.as_ref().and_then(|port| port.name.as_deref()).filter(|name| !name.is_empty()) {
                 Some(name) => PortReference::Name(name),
@@ -95,7 +95,7 @@ impl<'a> Reader<'a> {
         match found {
             Ok(found) => Target::Upstream(options.speak_to(found)),
             Err(why) => {
-                plan.warn(&self.subject, "InvalidBackend", format!("{} answers {UNAVAILABLE}: {why}", entry.describe()));
+                plan.warn(&self.subject, "InvalidBackend", format!("{} returns {UNAVAILABLE}: {why}", entry.describe()));
                 Target::Invalid(UNAVAILABLE)
             }
         }

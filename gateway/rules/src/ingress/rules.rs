@@ -118,7 +118,7 @@ impl<'a> Builder<'a> {
             if self.regex_hosts.contains(entry.host) {
                 paths.push((path_rank(entry, wider_tier), wider));
             } else {
-                let why = format!("the requests that it matches as one answer {UNAVAILABLE} until the Ingress has use-regex");
+                let why = format!("the requests that match the expression return {UNAVAILABLE} until the Ingress has use-regex");
                 let message = format!("{} looks like a regular expression: {why}", entry.describe());
                 plan.warn(&reader.subject, "InvalidPath", message);
                 self.add_barrier(reader, entry, wider_tier, wider);
@@ -126,9 +126,8 @@ impl<'a> Builder<'a> {
         }
         let mut rule = reader.rule(plan, entry);
         if let Some(closer) = self.host_closer(reader, entry) {
-            let why =
-                format!("the Ingress {} asks for a protection of the whole host that the gateway cannot give", name(closer));
-            plan.warn(&reader.subject, "UnsupportedAnnotation", format!("{} answers {UNAVAILABLE}: {why}", entry.describe()));
+            let why = format!("the Ingress {} requires host-wide protection that the gateway does not support", name(closer));
+            plan.warn(&reader.subject, "UnsupportedAnnotation", format!("{} returns {UNAVAILABLE}: {why}", entry.describe()));
             rule.filters = vec![Filter::Refuse(UNAVAILABLE)];
         }
         Some(Route {
@@ -185,9 +184,9 @@ impl<'a> Builder<'a> {
     }
 
     fn reject_regex(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'a>, tier: Tier, why: &str) {
-        let mut message = format!("{} is no regular expression of the gateway: {why}", entry.describe());
+        let mut message = format!("{} is not a regular expression that the gateway supports: {why}", entry.describe());
         if reader.options.is_protected() {
-            message += &format!(". Requests with its literal start answer {UNAVAILABLE}");
+            message += &format!(". Requests that start with its literal prefix return {UNAVAILABLE}");
             self.add_barrier(reader, entry, tier, PathMatch::Regex(enclosing_regex(entry.written())));
         }
         plan.warn(&reader.subject, "InvalidPath", message);
@@ -242,7 +241,7 @@ fn add_canary(plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'_>, main: Opt
     // The filters of the main Ingress count. If those of the canary would keep somebody out, it gets no requests.
     let is_shared = |filter: &Filter| main.rules[0].filters.contains(filter);
     if options.is_closed || (options.is_protected() && !options.filters.iter().all(is_shared)) {
-        let why = "a canary cannot have other restrictions than its main Ingress";
+        let why = "a canary cannot have different restrictions from its main Ingress";
         return plan.warn(&reader.subject, "Conflict", format!("{} is not used: {why}", entry.describe()));
     }
     main.rules = canary.split(&main.rules[0], &reader.target(plan, entry, &main.owner.options));

@@ -153,7 +153,7 @@ impl Masters {
         }
         let mut state = self.state.lock();
         if state.generation == generation && state.names[state.preferred] == master && state.names.len() > 1 {
-            tracing::warn!(master, "a master accepts no connection; trying the next one");
+            tracing::warn!(master, "failed to connect to a master; trying the next one");
             state.abandon_current();
         }
     }

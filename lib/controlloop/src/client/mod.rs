@@ -196,7 +196,9 @@ impl hyper::rt::Read for MasterStream {
             self.silence.on_read();
             return read;
         }
-        self.silence.poll_too_long(cx).map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, "the master does not answer pings")))
+        self.silence
+            .poll_too_long(cx)
+            .map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, "the master does not respond to pings")))
     }
 }
 

@@ -120,7 +120,7 @@ impl Authority {
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         let latest = Certificate::parse(&self.certificate)?.not_after;
-        ensure!(now < latest, "the authority's certificate expired at {latest}");
+        ensure!(now < latest, "the CA certificate expired at {latest}");
         set_validity(&mut params, now, lifetime, Some(latest))?;
         let der = self.replace_subject(params.signed_by(&request.key, &self.issuer)?.der(), request.encoded_subject())?;
         Ok(encode_pem(der))

@@ -190,7 +190,7 @@ pub fn create_private_folder(folder: &Path) -> Result<()> {
         .recursive(true)
         .mode(0o700)
         .create(folder)
-        .with_context(|| format!("cannot create the folder {}", folder.display()))
+        .with_context(|| format!("cannot create the directory {}", folder.display()))
 }
 
 /// Writes a file that only its owner can read, durably and atomically.

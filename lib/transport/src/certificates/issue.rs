@@ -53,7 +53,7 @@ impl CertificateIssuer<'_> {
         let Ok(certificate) = Certificate::parse(&credentials.certificate) else { return Some("it could not be read") };
         let Ok(own) = Certificate::parse(self.authority.certificate()) else { return Some("it could not be read") };
         if !certificate.is_signed_by(&own) {
-            Some("another authority had issued it")
+            Some("another CA had issued it")
         } else if certificate.subject != *subject {
             Some("its names or addresses have changed")
         } else if certificate.not_valid_yet(self.now).is_some() {

@@ -84,7 +84,7 @@ impl Renewal<'_> {
         let path = files.certificate(name);
         let text = trireme_text::read_file(&path).context("it cannot be read")?;
         let certificate = Certificate::parse(&text)?;
-        ensure!(certificate.is_signed_by(&own), "another authority issued it");
+        ensure!(certificate.is_signed_by(&own), "another CA issued it");
         // This certificate must not have the group `system:masters`, which release 0.1.0 gives it.
         let subject = if name == NODE_CLIENT { Subject::node_client() } else { certificate.subject.clone() };
         // A certificate that expires with its authority cannot be extended.
@@ -215,7 +215,7 @@ mod tests {
         let mut renewed = Renewed::default();
         let renewal = Renewal { authority: &authority, which: Which::All, lifetime: None, now };
         renewal.folder(folder.path(), &["api".to_owned()], &mut renewed);
-        assert!(renewed.failures[0].ends_with("api.crt: another authority issued it"), "{:?}", renewed.failures);
+        assert!(renewed.failures[0].ends_with("api.crt: another CA issued it"), "{:?}", renewed.failures);
         assert_eq!(files.read("api").unwrap().certificate, before.certificate);
     }
 }

@@ -176,7 +176,7 @@ async fn refusal(response: Response<Incoming>) -> io::Error {
     let status = response.status();
     let body = Limited::new(response.into_body(), MAX_ERROR_BYTES).collect().await;
     let text = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned()).unwrap_or_default();
-    io::Error::other(format!("the runtime's streaming server answered {status}: {text}"))
+    io::Error::other(format!("the runtime's streaming server responded with {status}: {text}"))
 }
 
 async fn send_sizes(terminal: Option<Stream>, mut sizes: mpsc::Receiver<TerminalSize>) {

@@ -111,7 +111,7 @@ impl<Stream: AsyncRead> Input<Stream> {
             }
             let later = self.progress.lock().unwrap_or_else(Instant::now) + SILENCE_LIMIT;
             if later <= deadline {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not answer"));
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "the client is not responding"));
             }
             deadline = later;
         }

@@ -38,7 +38,7 @@ impl Drop for TemporaryFolder {
         if let Err(error) = fs::remove_dir_all(&self.0)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            tracing::warn!(path = %self.0.display(), %error, "failed to remove a temporary folder");
+            tracing::warn!(path = %self.0.display(), %error, "failed to remove a temporary directory");
         }
     }
 }

@@ -113,7 +113,7 @@ fn encoded_bytes(batch: &WriteBatch) -> usize {
 
 fn remove_folder(path: &Path) {
     if let Err(error) = fs::remove_dir_all(path) {
-        tracing::warn!(path = %path.display(), %error, "failed to remove an old data folder");
+        tracing::warn!(path = %path.display(), %error, "failed to remove an old data directory");
     }
 }
 

@@ -49,7 +49,7 @@ pub fn current_data(root: &Path) -> Result<u64, EngineError> {
     };
     let content = String::from_utf8_lossy(&content);
     let number = content.trim_end().strip_prefix(DATA_PREFIX).and_then(|number| number.parse().ok());
-    number.ok_or_else(|| EngineError::Corruption(format!("{} names no data folder", path.display())))
+    number.ok_or_else(|| EngineError::Corruption(format!("{} names no data directory", path.display())))
 }
 
 /// Switches to another data folder.

@@ -37,7 +37,7 @@ impl RocksReader {
     /// [`EngineError::Io`] if there is no engine, or if its database cannot be opened.
     pub fn open(root: &Path, options: RocksOptions) -> Result<Self, EngineError> {
         let missing =
-            || EngineError::Io { context: root.display().to_string(), message: "there is no store in this folder".into() };
+            || EngineError::Io { context: root.display().to_string(), message: "there is no store in this directory".into() };
         if !folder::is_initialized(root)? {
             return Err(missing());
         }

@@ -142,7 +142,7 @@ async fn foreign_objects_stay_and_a_slow_member_holds_up_no_other(host: &Kubectl
     set_config_map(host, "taken", "red");
     until_has(b, "redb").await;
     until_has(c, "red").await;
-    host.until("get placement/settings", |it| it.contains("in a: an object with this name exists")).await;
+    host.until("get placement/settings", |it| it.contains("in a: an object with this name already exists")).await;
 
     kill(b.pid("master-1"), Signal::SIGSTOP).unwrap();
     set_config_map(host, "taken", "green");

@@ -34,7 +34,7 @@ async fn the_first_master_without_its_data_refuses_to_start_and_joins_again() {
     }
     // As a master with settings that were written by hand, on a machine that was installed again.
     let by_hand = "sed '/^managed:/d' /etc/trireme/master.yaml > by-hand.yaml; timeout 60 trireme master --config by-hand.yaml";
-    assert!(m1.run(&format!("{by_hand} 2>&1 || true")).contains("has another data folder than the one that the cluster knows"));
+    assert!(m1.run(&format!("{by_hand} 2>&1 || true")).contains("has a different data directory than the cluster has on record"));
     m1.run("rm -r /var/lib/trireme-master");
 
     m1.run(&join_line(&m2.run("trireme token"), "a"));

@@ -42,7 +42,7 @@ pub fn kind() -> Kind {
             cells::text("ServiceAccountName", "spec.serviceAccountName"),
             cells::text("NodeName", "spec.nodeName"),
             cells::text("SignerName", "spec.signerName"),
-            cells::column("State", "The signer's answer.", |request| result(request).unwrap_or("Pending").to_owned()),
+            cells::column("State", "The signer's response.", |request| result(request).unwrap_or("Pending").to_owned()),
             cells::column("UnverifiedUserAnnotations", "What the pod passes to the signer.", annotations),
         ])
 }

@@ -31,7 +31,7 @@ pub fn kind() -> Kind {
         .columns([
             cells::name(),
             cells::column("Service", "The server of this version.", server),
-            cells::column("Available", "Whether that server answers.", availability),
+            cells::column("Available", "Whether that server responds.", availability),
             cells::age(),
         ])
 }

@@ -33,8 +33,8 @@ pub fn kind() -> Kind {
             sum_column("Unavailable", |pool| pool["unavailableDevices"].int()),
             sum_column("Errors", |pool| pool.has("validationError").into()),
             cells::integer("Pools", "status.poolCount"),
-            cells::column("Status", "Whether the request is answered.", progress),
-            cells::timed("Completed", "Time since the request was answered.", completed),
+            cells::column("Status", "Whether the request has been processed.", progress),
+            cells::timed("Completed", "Time since the request was processed.", completed),
         ])
 }
 

@@ -37,7 +37,7 @@ use crate::{
 const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 /// These and watches have the stage `ResponseStarted`.
 const LONG_RUNNING_SUBRESOURCES: [&str; 5] = ["attach", "exec", "log", "portforward", "proxy"];
-const ABANDONED: &str = "the client went away before the answer; the request may or may not have been carried out";
+const ABANDONED: &str = "the client disconnected before the response; the request may or may not have been carried out";
 
 /// What the trails of all requests share.
 pub struct Audit {

@@ -182,7 +182,8 @@ impl Access {
     /// # Errors
     /// 401 for a link that is unknown, used or expired.
     pub async fn use_link(&self, code: &str) -> Result<String, Status> {
-        let refusal = || Status::new(401, Reason::Unauthorized, "this link is used or expired; run `trireme console` again");
+        let refusal =
+            || Status::new(401, Reason::Unauthorized, "this link was already used or has expired; run `trireme console` again");
         let link = Ticket::parse(LINK, code).ok_or_else(refusal)?;
         let record = self.find_login(&link).await?.ok_or_else(refusal)?;
         let compares = vec![Compare::mod_revision(link.key(), record.mod_revision)];

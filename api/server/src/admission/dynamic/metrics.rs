@@ -44,9 +44,13 @@ impl DynamicMetrics {
         let help = "Checks of policies that failed, by the action that followed";
         registry.register("apiserver_validating_admission_policy_check", help, metrics.violations.clone());
         let registry = registry.sub_registry_with_prefix("apiserver_admission_webhook");
-        registry.register("admission_duration_seconds", "Time of a call", metrics.durations.clone());
-        registry.register("request", "Calls by their result", metrics.requests.clone());
-        registry.register("rejection_count", "Requests that a webhook or its failure refused", metrics.rejections.clone());
+        registry.register("admission_duration_seconds", "Duration of webhook calls", metrics.durations.clone());
+        registry.register("request", "Webhook calls by result", metrics.requests.clone());
+        registry.register(
+            "rejection_count",
+            "Requests rejected by a webhook or because a webhook call failed",
+            metrics.rejections.clone(),
+        );
         registry.register("fail_open_count", "Failed calls that were ignored", metrics.failed_open.clone());
         metrics
     }

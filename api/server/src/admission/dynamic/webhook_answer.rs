@@ -41,7 +41,7 @@ struct Response {
 /// # Errors
 /// Why the answer counts as a failed call.
 pub fn read(webhook: &Webhook, uid: &str, body: &[u8]) -> Result<WebhookAnswer, String> {
-    let undecodable = |why: String| format!("failed to call webhook: the answer is no AdmissionReview: {why}");
+    let undecodable = |why: String| format!("failed to call webhook: the response is not an AdmissionReview: {why}");
     let parsed = parse_json(body).map_err(|error| undecodable(error.to_string()))?;
     let review = Review::deserialize(parsed.value).map_err(|error| undecodable(error.to_string()))?;
     let response = verify(webhook, uid, review).map_err(|why| format!("received invalid webhook response: {why}"))?;

@@ -100,7 +100,7 @@ impl Collector for Encryption {
             }
         }
 
-        let help = "The position of each key in force; the key at 0 encrypts";
+        let help = "The position of each active key; the key at 0 encrypts";
         let mut keys = encoder.encode_descriptor("apiserver_encryption_key_position", help, None, MetricType::Gauge)?;
         for (group, plurals) in &providers.0 {
             for (plural, providers) in plurals {

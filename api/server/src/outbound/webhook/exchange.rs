@@ -31,7 +31,7 @@ pub static CONFIGURED_SERVERS: LazyLock<WebhookClients> = LazyLock::new(WebhookC
 
 /// An answer other than 2xx.
 #[derive(Debug, thiserror::Error)]
-#[error("the webhook answered {status}: {body}")]
+#[error("the webhook responded with {status}: {body}")]
 pub struct Refused {
     pub status: StatusCode,
     /// How long the webhook asks callers to wait.
@@ -131,6 +131,6 @@ pub fn trusting(bundle: &[u8]) -> Result<ConfigBuilder<ClientConfig, WantsClient
         return Ok(builder.with_root_certificates(SYSTEM.clone()));
     }
     let verifier = trusted_tls::verifier(CertificateDer::pem_slice_iter(bundle).map_while(Result::ok).collect());
-    let verifier = verifier.ok_or("the certificate authority must be one or more certificates in PEM")?;
+    let verifier = verifier.ok_or("the CA bundle must be one or more certificates in PEM")?;
     Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
 }

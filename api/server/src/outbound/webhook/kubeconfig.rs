@@ -121,10 +121,10 @@ impl KubeconfigWebhook {
             }
             self.post_once(body.clone()).await
         };
-        let answer = timeout(CALL_TIMEOUT, tries).await.map_err(|_| "the webhook did not answer in time")?;
+        let answer = timeout(CALL_TIMEOUT, tries).await.map_err(|_| "the webhook did not respond in time")?;
         answer.map_err(|error| match error.downcast_ref::<Refused>() {
             // The body may repeat a token from the request.
-            Some(refused) => format!("the webhook answered {}", refused.status).into(),
+            Some(refused) => format!("the webhook responded with {}", refused.status).into(),
             None => error,
         })
     }

@@ -131,9 +131,10 @@ impl<S: ReviewStatus> ReviewWebhook<S> {
         }
         let body = self.settings.webhook.post(review.into()).await?;
         if body.len() > ANSWER_LIMIT_BYTES {
-            return Err("the answer is too large".into());
+            return Err("the response is too large".into());
         }
-        let Answer::<S> { status } = serde_json::from_slice(&body).map_err(|_| "the answer is no review with a valid status")?;
+        let Answer::<S> { status } =
+            serde_json::from_slice(&body).map_err(|_| "the response is not a review with a valid status")?;
         let after = |start: Timestamp, ttl: Duration| start.checked_add(ttl).unwrap_or(Timestamp::MAX);
         if status.is_accepted() {
             let renew_at = after(now, self.settings.accepted_ttl);

@@ -20,7 +20,7 @@ async fn a_disabled_plugin_does_not_act_and_says_so() {
     entry.set("rules", rules("*"));
     let configuration = json!({ "metadata": { "name": "a" }, "webhooks": [entry] });
     let created = server.post(&format!("{GROUP}/validatingwebhookconfigurations"), &configuration).await;
-    assert!(created.headers["warning"].to_str().unwrap().contains("the plug-in ValidatingAdmissionWebhook is disabled"));
+    assert!(created.headers["warning"].to_str().unwrap().contains("the plugin ValidatingAdmissionWebhook is disabled"));
     assert_eq!(server.post(MAPS, &named("a")).await.code, 201);
     let pod = json!({ "metadata": { "name": "a" }, "spec": { "containers": [{ "name": "a", "image": "i" }] } });
     let pod = server.post("/api/v1/namespaces/default/pods", &pod).await;
@@ -53,7 +53,7 @@ async fn an_image_policy_judges_pods_and_needs_both_its_switch_and_its_settings(
     let on = PluginSwitches::new(&["ImagePolicyWebhook".into()], &[]).unwrap();
     let load = |switches: &PluginSwitches, path| AdmissionSettings::load(switches.clone(), &WatchedFiles::default(), path);
     assert!(load(&on, None).err().unwrap().to_string().contains("needs settings"));
-    assert!(load(&PluginSwitches::default(), Some(&path)).err().unwrap().to_string().contains("which is off"));
+    assert!(load(&PluginSwitches::default(), Some(&path)).err().unwrap().to_string().contains("which is disabled"));
 
     let server =
         TestServer::configured(empty_store(), |config| config.security.admission = load(&on, Some(&path)).unwrap()).await;

@@ -153,7 +153,7 @@ async fn false_answers_are_refused_and_nothing_is_stored() {
         ("kind", json!("Pod"), "failed: expected webhook response of apiextensions.k8s.io/v1, Kind=ConversionReview, got"),
         ("padding", json!("x".repeat(4 << 20)), "length limit exceeded"),
         ("response", json!(null), "failed: no response provided"),
-        ("response", json!(7), "failed: the answer is not a ConversionReview"),
+        ("response", json!(7), "failed: the response is not a ConversionReview"),
         ("response.uid", json!("x"), "failed: expected response.uid="),
         ("response.result", json!({ "message": "not today" }), "failed: not today"),
         ("response.result.status", json!("Failure"), "failed: response.result.status was 'Failure', not 'Success'"),

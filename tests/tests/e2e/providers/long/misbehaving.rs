@@ -116,7 +116,7 @@ async fn faults_are_reported(kubectl: &Kubectl, files: &Files) {
     kubectl.line(r#"patch provider/files --type merge --patch {"spec":{"timeoutSeconds":2}}"#);
     let lists_none = r#"if [ "$1" = list-machines ]; then echo '{"machines": []}'; exit; fi"#;
     for (fault, reason, message) in [
-        ("sleep 600", "PluginFailed", "no answer within 2 s"),
+        ("sleep 600", "PluginFailed", "no response within 2 s"),
         (r#"echo "refused: $request" >&2; exit 1"#, "PluginFailed", r#""password":"[hidden]""#),
         (lists_none, "ImplausibleList", "3 of its 3 nodes"),
     ] {

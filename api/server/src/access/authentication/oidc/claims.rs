@@ -61,7 +61,7 @@ impl ClaimRules {
 
     pub fn user(&self, claims: &Value) -> Result<UserInfo, String> {
         if let Some((claim, _)) = self.required.iter().find(|(claim, value)| claims[claim] != *value) {
-            return Err(format!("required claim {claim} is missing or has another value"));
+            return Err(format!("required claim {claim} is missing or has a different value"));
         }
         self.claim_conditions.iter().try_for_each(|condition| condition.check(claims))?;
         let is_by_email = matches!(&self.username, Mapping::Claim { name, .. } if name == "email");

@@ -139,7 +139,7 @@ impl Provider {
     async fn fetch(&self) -> Result<Keys, BoxError> {
         let discovery = self.get(&self.discovery_url).await?;
         if discovery["issuer"] != self.fields.url {
-            return Err(format!("the provider calls itself {:.200}", discovery["issuer"].text()).into());
+            return Err(format!("the provider reports a different issuer: {:.200}", discovery["issuer"].text()).into());
         }
         let url = https_url(discovery["jwks_uri"].text()).ok_or("its jwks_uri is not an https URL")?;
         let set = self.get(&url).await?;
