@@ -59,7 +59,7 @@ pub async fn run(args: ConsoleArgs, shutdown: CancellationToken) -> Result<()> {
     }
     let Some(started) = shutdown.run_until_cancelled(start(&args)).await else { return Ok(()) };
     let Some((forwarder, listener)) = started? else { return Ok(()) };
-    remark!("The console works while this command runs. Ctrl-C ends it.");
+    remark!("The console works while this command runs. Press Ctrl-C to stop it.");
     forwarder.serve(listener, shutdown).await
 }
 
@@ -72,8 +72,9 @@ async fn start(args: &ConsoleArgs) -> Result<Option<(Forwarder, TcpListener)>> {
         show(args, server.trim_end_matches('/'), &code);
         return Ok(None);
     }
-    let forwarder =
-        Forwarder::connect(&config).await.with_context(|| format!("use --direct, or another server than {server}"))?;
+    let forwarder = Forwarder::connect(&config)
+        .await
+        .with_context(|| format!("failed to forward to {server}; use --direct or a different server"))?;
     let listener = listen(args.port)?;
     show(args, &format!("http://{}", listener.local_addr()?), &code);
     Ok(Some((forwarder, listener)))
@@ -83,10 +84,10 @@ async fn create_link(client: &Client) -> Result<String> {
     match client.request::<Link>(Request::post("/console/api/links").body(Vec::new())?).await {
         Ok(link) => Ok(link.code),
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => {
-            bail!("this cluster has no console; upgrade its masters, or take `console` out of their --disable")
+            bail!("this cluster has no console; upgrade its masters, or remove `console` from their --disable flag")
         }
-        Err(kube::Error::Api(status)) => bail!("the cluster gives no link to its console: {}", status.message),
-        Err(error) => Err(error).context("no master answers; see `trireme status`"),
+        Err(kube::Error::Api(status)) => bail!("failed to create a login link for the console: {}", status.message),
+        Err(error) => Err(error).context("no master is responding; see `trireme status`"),
     }
 }
 

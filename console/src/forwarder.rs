@@ -52,7 +52,7 @@ impl Forwarder {
     pub async fn connect(config: &Config) -> Result<Self> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(config.root_cert.iter().flatten().map(|der| der.as_slice().into()));
-        ensure!(!roots.is_empty(), "the kubeconfig does not name the cluster's authority");
+        ensure!(!roots.is_empty(), "the kubeconfig does not contain the cluster's CA certificate");
         let anonymous = speaking("http/1.1", ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
         let configured = address(&config.cluster_url.to_string()).await?;
         let for_probes = speaking("http/1.1", config.rustls_client_config()?);
@@ -96,7 +96,7 @@ impl Forwarder {
 }
 
 async fn address(url: &str) -> Result<SocketAddr> {
-    let parsed = Url::parse(url).with_context(|| format!("{url} is no URL"))?;
+    let parsed = Url::parse(url).with_context(|| format!("{url} is not a valid URL"))?;
     let place = format!("{}:{}", parsed.host_str().unwrap_or_default(), parsed.port_or_known_default().unwrap_or_default());
     let found = lookup_host(place).await.with_context(|| format!("cannot resolve {url}"))?;
     found.min().with_context(|| format!("{url} has no address"))

@@ -101,10 +101,10 @@ async fn send<T: DeserializeOwned>(api: &ApiArgs, method: Method, path: &str) ->
     match api.connect().await?.request(request).await {
         Ok(response) => Ok(response),
         Err(kube::Error::Api(status)) if matches!(status.code, 404 | 405) => {
-            bail!("this cluster does not list sessions; upgrade its masters, or take `console` out of their --disable")
+            bail!("this cluster does not list sessions; upgrade its masters, or remove `console` from their --disable flag")
         }
         Err(kube::Error::Api(status)) => bail!("{}", status.message),
-        Err(error) => Err(error).context("no master answers; see `trireme status`"),
+        Err(error) => Err(error).context("no master is responding; see `trireme status`"),
     }
 }
 

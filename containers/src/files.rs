@@ -108,7 +108,7 @@ pub(crate) fn enter(parent: &OwnedFd, name: &Path) -> io::Result<OwnedFd> {
     openat2(parent, name, OpenHow::new().flags(FOLDER).resolve(ResolveFlag::RESOLVE_NO_XDEV)).map_err(|error| match error {
         Errno::EXDEV => {
             let path = fs::read_link(descriptor(parent)).unwrap_or_default().join(name);
-            io::Error::new(io::ErrorKind::ResourceBusy, format!("{} is not removed: it is a mount", path.display()))
+            io::Error::new(io::ErrorKind::ResourceBusy, format!("{} was not removed because it is a mount", path.display()))
         }
         error => error.into(),
     })
@@ -183,7 +183,7 @@ mod tests {
         mount(Some(&data), &tree.join("volumes/photos"), None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
         let refused = remove_tree(&tree).unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ResourceBusy);
-        assert!(refused.to_string().ends_with("tree/volumes/photos is not removed: it is a mount"), "{refused}");
+        assert!(refused.to_string().ends_with("tree/volumes/photos was not removed because it is a mount"), "{refused}");
         assert!(data.join("photos").exists());
         umount2(&tree.join("volumes/photos"), MntFlags::MNT_DETACH).unwrap();
         remove_tree(&tree).unwrap();

@@ -159,7 +159,7 @@ async fn run(program: &str, arguments: &str) -> Result<Option<String>, NetworkEr
         Ok(Ok(output)) => Ok(output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())),
         Ok(Err(error)) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Ok(Err(error)) => Err(NetworkError::io(format!("cannot run {program}"))(error)),
-        Err(_) => Err(NetworkError::Invalid(format!("{program} did not end within {TIMEOUT:?}"))),
+        Err(_) => Err(NetworkError::Invalid(format!("{program} timed out after {TIMEOUT:?}"))),
     }
 }
 

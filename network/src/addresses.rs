@@ -64,7 +64,7 @@ pub async fn add_shared(handle: &Handle, interface: u32, address: IpAddr, second
 pub async fn remove_shared(handle: &Handle) -> Result<(), NetworkError> {
     for message in list(handle).await?.into_iter().filter(|message| message.attributes.contains(&SHARED_MARK)) {
         let removed = handle.address().del(message).execute().await;
-        removed.or_else(ignore(&[libc::EADDRNOTAVAIL])).map_err(netlink("cannot remove the masters' shared address"))?;
+        removed.or_else(ignore(&[libc::EADDRNOTAVAIL])).map_err(netlink("cannot remove the control plane's virtual IP"))?;
     }
     Ok(())
 }

@@ -23,13 +23,13 @@ pub async fn list(what: &[&str]) -> Result<Option<serde_json::Value>, NetworkErr
         Ok(Ok(output)) => output,
         Ok(Err(error)) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Ok(Err(error)) => return Err(NetworkError::io("cannot run nft")(error)),
-        Err(_) => return Err(NetworkError::Invalid(format!("nft did not end within {TIMEOUT:?}"))),
+        Err(_) => return Err(NetworkError::Invalid(format!("nft timed out after {TIMEOUT:?}"))),
     };
     if !output.status.success() {
         return Ok(None);
     }
     let parsed = serde_json::from_slice(&output.stdout);
-    parsed.map(Some).map_err(|error| NetworkError::Invalid(format!("nft has listed no JSON: {error}")))
+    parsed.map(Some).map_err(|error| NetworkError::Invalid(format!("the output of nft is not valid JSON: {error}")))
 }
 
 /// Applies the script as one transaction.
@@ -52,7 +52,7 @@ pub async fn run(script: &str) -> Result<Status, NetworkError> {
     };
     let output = tokio::time::timeout(TIMEOUT, conversation)
         .await
-        .map_err(|_| NetworkError::Invalid(format!("nft did not end within {TIMEOUT:?}")))??;
+        .map_err(|_| NetworkError::Invalid(format!("nft timed out after {TIMEOUT:?}")))??;
     if output.status.success() {
         return Ok(Status::Applied);
     }

@@ -45,7 +45,7 @@ pub async fn create(handle: &Handle, name: &str, namespace: RawFd, mtu: u32) -> 
     let peer = LinkUnspec::new_with_name(POD_INTERFACE).mtu(mtu).setns_by_fd(namespace).build();
     let message = LinkVeth::new(name, POD_INTERFACE).mtu(mtu).address(GATEWAY_HARDWARE_ADDRESS.to_vec());
     let message = message.set_info_data(InfoData::Veth(InfoVeth::Peer(peer))).build();
-    handle.link().add(message).execute().await.map_err(netlink(format!("cannot make interface {name}")))
+    handle.link().add(message).execute().await.map_err(netlink(format!("cannot create interface {name}")))
 }
 
 /// Configures the node's end, and takes it off a bridge if it is on one. Returns the interface.
@@ -88,20 +88,20 @@ async fn configure_pod_interface(handle: &Handle, addresses: &[IpAddr]) -> Resul
         let mut request = handle.address().add(index, *address, range.prefix_length());
         // Nobody else can have the address, so the pod need not wait for IPv6's search for duplicates.
         request.message_mut().header.flags = AddressHeaderFlags::Nodad;
-        request.execute().await.or_else(ignore(&[libc::EEXIST])).map_err(context("give an address to"))?;
+        request.execute().await.or_else(ignore(&[libc::EEXIST])).map_err(context("assign an address to"))?;
         let gateway = if address.is_ipv4() { IpAddr::V4(GATEWAY_V4) } else { IpAddr::V6(GATEWAY_V6) };
         set_neighbour(handle, index, gateway, GATEWAY_HARDWARE_ADDRESS.to_vec()).await?;
         let anywhere = if address.is_ipv4() { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { IpAddr::V6(Ipv6Addr::UNSPECIFIED) };
         let route = RouteMessageBuilder::<IpAddr>::new().destination_prefix(anywhere, 0);
         let route = route.and_then(|route| route.gateway(gateway));
         let route = route.map_err(|error| NetworkError::Invalid(error.to_string()))?.output_interface(index).onlink().build();
-        handle.route().add(route).replace().execute().await.map_err(context("make the default route over"))?;
+        handle.route().add(route).replace().execute().await.map_err(context("add the default route through"))?;
     }
     // A pod that was on the bridge has its address with the node's whole range.
     let known: Vec<AddressMessage> =
         handle.address().get().set_link_index_filter(index).execute().try_collect().await.map_err(context("read"))?;
     for stale in known.into_iter().filter(|message| has_one_of(message, addresses) && !is_single(message)) {
-        handle.address().del(stale).execute().await.map_err(context("take an address from"))?;
+        handle.address().del(stale).execute().await.map_err(context("remove an address from"))?;
     }
     Ok(())
 }

@@ -63,7 +63,7 @@ impl Route {
                 None => Ok(route.build()),
             }
         };
-        build().map_err(|error| NetworkError::Invalid(format!("a route to {} cannot be made: {error}", self.destination)))
+        build().map_err(|error| NetworkError::Invalid(format!("cannot create a route to {}: {error}", self.destination)))
     }
 
     /// Returns `None` for a route that this module does not make.

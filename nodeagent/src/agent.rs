@@ -48,7 +48,7 @@ use crate::{
 /// Why an agent could not start.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeAgentError {
-    #[error("the container runtime does not answer")]
+    #[error("the container runtime is not responding")]
     Runtime(#[source] RuntimeError),
     #[error("the capacity and the reservations leave no CPU or no memory for pods")]
     NothingAllocatable,
@@ -196,7 +196,7 @@ async fn run_agent(
     }
     for folder in &shared_folders {
         if let Err(error) = volume::shared_mount::release(folder) {
-            tracing::debug!(folder = %folder.display(), %error, "failed to unmount a shared folder");
+            tracing::debug!(folder = %folder.display(), %error, "failed to unmount a shared directory");
         }
     }
     Ok(())
@@ -252,7 +252,7 @@ fn share_folders(data_dir: &Path) -> Vec<PathBuf> {
         if let Err(error) = volume::shared_mount::share(folder) {
             tracing::warn!(
                 folder = %folder.display(), %error,
-                "failed to share a folder; pods cannot use CSI, volumes in memory and subPaths"
+                "failed to create a shared mount; pods cannot use CSI volumes, memory-backed volumes or subPaths"
             );
         }
     }

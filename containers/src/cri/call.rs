@@ -40,6 +40,6 @@ mod tests {
     #[test]
     fn a_timeout_error_has_the_time_limit_of_its_call() {
         let error = failed("sandbox", Duration::from_secs(240))(Status::deadline_exceeded("too late"));
-        assert_eq!(error.to_string(), "the container runtime did not answer within 240s");
+        assert_eq!(error.to_string(), "the container runtime did not respond within 240s");
     }
 }

@@ -193,7 +193,7 @@ impl CriRuntime {
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        Err(RuntimeError::Image { reason: ImageFailure::Pull, message: format!("the archive does not hold {name}") })
+        Err(RuntimeError::Image { reason: ImageFailure::Pull, message: format!("the archive does not contain {name}") })
     }
 
     async fn find_image(&self, name: &str) -> Result<Option<Image>, RuntimeError> {
@@ -230,7 +230,7 @@ impl Runtime for CriRuntime {
         for (name, subject) in [("RuntimeReady", "container runtime"), ("NetworkReady", "container runtime network")] {
             let condition = conditions.iter().find(|condition| condition.r#type == name);
             let Some(condition) = condition else {
-                return Err(RuntimeError::Unavailable(format!("{subject} is not ready: no status of it")));
+                return Err(RuntimeError::Unavailable(format!("{subject} is not ready: the runtime did not report its status")));
             };
             if !condition.status {
                 return Err(RuntimeError::Unavailable(format!(

@@ -114,7 +114,7 @@ pub async fn open(folder: &SandboxFolder, request: &Request, timeout: Duration) 
     };
     match time::timeout(timeout, exchange).await {
         Ok(result) => result,
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the sandbox process does not answer")),
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the sandbox process is not responding")),
     }
 }
 
@@ -136,7 +136,7 @@ async fn connect(folder: &SandboxFolder) -> io::Result<UnixStream> {
     let path = format!("/proc/self/fd/{}/shim.sock", descriptor.as_raw_fd());
     match time::timeout(CONNECT_TIMEOUT, UnixStream::connect(path)).await {
         Ok(result) => result,
-        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the sandbox process does not answer")),
+        Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the sandbox process is not responding")),
     }
 }
 

@@ -66,7 +66,7 @@ pub async fn receive_plain(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<
 async fn receive_body(stream: &mut (impl AsyncRead + Unpin), length: u32) -> io::Result<Response> {
     let length = length as usize;
     if length > MAX_MESSAGE_BYTES {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the answer is too large"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the response is too large"));
     }
     let mut body = vec![0; length];
     stream.read_exact(&mut body).await?;

@@ -26,7 +26,7 @@ pub fn resolve(
     }
     let shim: Option<ShimRecord> = state::load(&folder.shim_record()).map_err(|error| error.to_string())?;
     if shim.is_some_and(|shim| !shim.applies_device_edits) {
-        return Err("an earlier version has started this pod, so its containers cannot get devices; delete the pod".to_owned());
+        return Err("this pod was started by an earlier version, so its containers cannot get devices; delete the pod".to_owned());
     }
     if sandbox.handler_program.is_none() {
         check_hooks(&edits, sandbox)?;

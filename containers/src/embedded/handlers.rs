@@ -28,7 +28,7 @@ pub fn program(data_dir: &Path, handler: &str) -> Result<Option<PathBuf>, String
     let installed = PROGRAM_FOLDERS.split(':').filter(|_| WELL_KNOWN.contains(&handler)).map(|one| Path::new(one).join(handler));
     let found = std::iter::once(added.clone()).chain(installed).find(|path| !handler.contains('/') && path.is_file());
     if found.is_none() && handler != USUAL {
-        return Err(format!("no runtime for {handler:?} is configured; link its program to {}", added.display()));
+        return Err(format!("no runtime for {handler:?} is configured; link its binary to {}", added.display()));
     }
     Ok(found)
 }

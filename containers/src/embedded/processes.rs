@@ -249,10 +249,10 @@ fn exit_code(response: io::Result<Response>) -> Result<i32, RuntimeError> {
     match response {
         Ok(Response::Exited { exit_code }) => Ok(exit_code),
         Ok(other) => Err(unexpected(&other)),
-        Err(error) => Err(RuntimeError::Unavailable(format!("the sandbox process has ended: {error}"))),
+        Err(error) => Err(RuntimeError::Unavailable(format!("the sandbox process has exited: {error}"))),
     }
 }
 
 pub fn unexpected(response: &Response) -> RuntimeError {
-    RuntimeError::Unavailable(format!("unexpected answer of the sandbox process: {response:?}"))
+    RuntimeError::Unavailable(format!("unexpected response from the sandbox process: {response:?}"))
 }

@@ -245,7 +245,7 @@ impl Watcher {
             record_unknown_exits(&folder, &*clock)
         });
         if let Err(error) = ended.await {
-            tracing::warn!(sandbox = self.record.id, %error, "failed to end a sandbox without a shim");
+            tracing::warn!(sandbox = self.record.id, %error, "failed to stop a sandbox without a shim");
         }
         self.send_event();
     }

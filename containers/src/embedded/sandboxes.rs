@@ -147,7 +147,7 @@ impl Sandboxes {
         }
         // A CNI plugin may have to undo something inside the pod's network namespace, so it is kept until then.
         let namespace = network_namespace(&sandbox.folder)?.filter(|_| sandbox.is_alive()).and_then(|path| File::open(path).ok());
-        sandbox::end_processes(&sandbox.folder, &sandbox.record).await.map_err(RuntimeError::io("end the sandbox"))?;
+        sandbox::end_processes(&sandbox.folder, &sandbox.record).await.map_err(RuntimeError::io("stop the sandbox"))?;
         let folder = sandbox.folder.clone();
         let clock = self.config.clock.clone();
         let recorded = blocking(move || sandbox::record_unknown_exits(&folder, &*clock)).await;
@@ -266,7 +266,7 @@ impl Sandboxes {
 
     /// Ends the processes of a sandbox and removes its folder, its network and its uses of images.
     async fn destroy(&self, folder: &SandboxFolder, record: &SandboxRecord) -> Result<(), RuntimeError> {
-        sandbox::end_processes(folder, record).await.map_err(RuntimeError::io("end the sandbox"))?;
+        sandbox::end_processes(folder, record).await.map_err(RuntimeError::io("stop the sandbox"))?;
         self.disconnect(record, None).await?;
         self.remove_files(folder).await
     }

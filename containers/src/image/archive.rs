@@ -118,17 +118,17 @@ impl ImageStore {
 }
 
 fn no_name() -> ImageError {
-    ImageError::Invalid("no image in it has a name; give one with --name".to_owned())
+    ImageError::Invalid("no image in the archive has a name; set one with --name".to_owned())
 }
 
 fn no_archive() -> ImageError {
-    ImageError::Invalid("it is no image archive or OCI layout; make one with `docker save` or `podman save`".to_owned())
+    ImageError::Invalid("it is not an image archive or an OCI layout; create one with `docker save` or `podman save`".to_owned())
 }
 
 fn read_index(source: &dyn ImageFiles) -> Result<Vec<Descriptor>, ImageError> {
     match Document::parse(&read_document(source, "index.json")?)? {
         Document::Index(entries) => Ok(entries),
-        Document::Manifest(_) => Err(ImageError::Invalid("index.json is no image index".to_owned())),
+        Document::Manifest(_) => Err(ImageError::Invalid("index.json is not an image index".to_owned())),
     }
 }
 
@@ -218,7 +218,7 @@ impl ImageFiles for ArchiveFiles {
     }
 
     fn open(&self, name: &str) -> Result<File, ImageError> {
-        let path = self.find(name).ok_or_else(|| ImageError::Invalid(format!("{name} is missing in the archive")))?;
+        let path = self.find(name).ok_or_else(|| ImageError::Invalid(format!("{name} is missing from the archive")))?;
         File::open(path).map_err(ImageError::io_at("open", path))
     }
 }
@@ -293,7 +293,7 @@ fn parse<'a, T: Deserialize<'a>>(what: &str, bytes: &'a [u8]) -> Result<T, Image
 /// Returns the name without `.` components. Refuses an absolute name and one with `..`.
 fn relative_path(name: &Path) -> Result<PathBuf, ImageError> {
     if name.components().any(|component| !matches!(component, Component::Normal(_) | Component::CurDir)) {
-        return Err(ImageError::Invalid(format!("the name {name:?} in the archive leads out of it")));
+        return Err(ImageError::Invalid(format!("the name {name:?} points outside the archive")));
     }
     Ok(normalize(name))
 }

@@ -55,7 +55,7 @@ impl ImageStore {
         io::copy(&mut reader, &mut io::sink()).map_err(ImageError::io(format!("read layer {diff_id}")))?;
         let found = reader.digest();
         if found != diff_id {
-            return Err(ImageError::Invalid(format!("a layer has digest {found}, the image names {diff_id}")));
+            return Err(ImageError::Invalid(format!("a layer has digest {found}, but the image expects {diff_id}")));
         }
         write_beside(&path, SIZE, unpacked.content_bytes.to_string().as_bytes())?;
         if !unpacked.implicit_folders.is_empty() {
@@ -94,12 +94,12 @@ impl ImageStore {
             return Ok(());
         }
         let planned =
-            implicit_folders::plan_top_layer(layers).map_err(ImageError::io(format!("read the folders of {image_id}")))?;
+            implicit_folders::plan_top_layer(layers).map_err(ImageError::io(format!("read the directories of {image_id}")))?;
         if planned.is_empty() {
             return Ok(());
         }
         let (_folder, root) = self.empty_layer()?;
-        implicit_folders::write_top_layer(&planned, &root).map_err(ImageError::io_at("create folders in", &root))?;
+        implicit_folders::write_top_layer(&planned, &root).map_err(ImageError::io_at("create directories in", &root))?;
         put_into_place(&root, &path)
     }
 

@@ -54,7 +54,7 @@ impl Document {
         let invalid = |problem: &str| ImageError::Invalid(format!("failed to parse the image's manifest: {problem}"));
         match serde_json::from_slice(bytes).map_err(|error| invalid(&error.to_string()))? {
             AnyDocument { schema_version: Some(1), .. } => {
-                Err(invalid("it has Docker's obsolete schema 1; push the image again with a current program"))
+                Err(invalid("it has Docker's obsolete schema 1; push the image again with a current tool"))
             }
             AnyDocument { manifests: Some(entries), config: None, .. } => Ok(Document::Index(entries)),
             AnyDocument { manifests: None, config: Some(config), layers, .. } => {

@@ -119,7 +119,7 @@ impl Pull {
         let diff_ids = ImageConfiguration::parse(&configuration)?.rootfs.diff_ids;
         if diff_ids.len() != manifest.layers.len() {
             let counts = format!("its manifest names {} layers and its configuration {}", manifest.layers.len(), diff_ids.len());
-            return Err(ImageError::Invalid(format!("{} is no container image: {counts}", self.reference)));
+            return Err(ImageError::Invalid(format!("{} is not a container image: {counts}", self.reference)));
         }
         let mut seen = HashSet::new();
         let mut missing: Vec<_> = manifest.layers.iter().zip(&diff_ids).collect();
@@ -183,7 +183,7 @@ impl Pull {
 /// The chunks of a download. Only `None` ends them without an error, so a layer is not added before its blob is verified.
 fn until_end_mark(receiver: mpsc::Receiver<Option<Bytes>>) -> impl futures::Stream<Item = io::Result<Bytes>> {
     let chunks = futures::stream::unfold(receiver, |mut receiver| async {
-        let chunk = receiver.recv().await.ok_or_else(|| io::Error::other("the download has ended early"));
+        let chunk = receiver.recv().await.ok_or_else(|| io::Error::other("the download ended early"));
         chunk.transpose().map(|chunk| (chunk, receiver))
     });
     chunks.fuse()

@@ -366,7 +366,7 @@ pub(super) struct TemporaryFolder {
 impl Drop for TemporaryFolder {
     fn drop(&mut self) {
         if let Err(error) = remove_tree(&self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "failed to remove a temporary folder");
+            tracing::warn!(path = %self.path.display(), %error, "failed to remove a temporary directory");
         }
     }
 }

@@ -126,7 +126,7 @@ impl Unpacker {
 
     fn root_folder(&mut self, attributes: Attributes, kind: EntryType, raw: &Path) -> Result<(), UnpackError> {
         if kind != EntryType::Directory {
-            return Err(UnpackError::Refused { path: raw.to_owned(), problem: "the root can only be a folder" });
+            return Err(UnpackError::Refused { path: raw.to_owned(), problem: "the root must be a directory" });
         }
         let folder = self.reopen_folder(Path::new(""))?;
         attributes.apply(&folder).map_err(io_entry_error("set the attributes of", raw))?;
@@ -213,7 +213,7 @@ impl Unpacker {
 
     fn whiteout(&mut self, path: &Path, hidden: &OsStr) -> Result<(), UnpackError> {
         if matches!(hidden.as_bytes(), b"" | b"." | b"..") {
-            return Err(UnpackError::Refused { path: path.to_owned(), problem: "a whiteout of nothing" });
+            return Err(UnpackError::Refused { path: path.to_owned(), problem: "a whiteout without a valid file name" });
         }
         self.remove_existing(path, hidden)?;
         mknodat(self.parent_fd(), hidden, SFlag::S_IFCHR, Mode::empty(), makedev(0, 0)).map_err(entry_error("white out", path))
@@ -333,7 +333,7 @@ fn relative(raw: &Path) -> Result<PathBuf, UnpackError> {
             Component::Normal(part) => path.push(part),
             Component::RootDir | Component::CurDir => {}
             Component::ParentDir | Component::Prefix(_) => {
-                return Err(UnpackError::Refused { path: raw.to_owned(), problem: "its path leads out of the layer" });
+                return Err(UnpackError::Refused { path: raw.to_owned(), problem: "its path points outside the layer" });
             }
         }
     }

@@ -24,7 +24,7 @@ pub enum RuntimeError {
     Container(String),
     #[error("the pod's network could not be set up: {0}")]
     Network(String),
-    #[error("{0} did not answer within {1:?}")]
+    #[error("{0} did not respond within {1:?}")]
     Timeout(&'static str, Duration),
     #[error("the runtime is unavailable: {0}")]
     Unavailable(String),

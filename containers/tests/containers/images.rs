@@ -251,7 +251,7 @@ fn no_entry_of_an_archive_leads_out_of_its_layer() {
 
     let climbing = LayerBuilder::default().raw("../outside/new", header(EntryType::Regular), &[]).unwrap();
     let error = test.load_layers(vec![climbing]).unwrap_err();
-    assert!(error.to_string().contains("leads out of the layer"), "{error}");
+    assert!(error.to_string().contains("points outside the layer"), "{error}");
 
     let through_link = LayerBuilder::default().symbolic_link("way", target).unwrap().file("way/new", b"x", 0o644).unwrap();
     assert!(test.load_layers(vec![through_link]).is_err(), "a link to nowhere in the layer is not followed");
@@ -306,7 +306,7 @@ fn content_with_a_wrong_digest_is_refused() {
     assert!(test.store.list().unwrap().is_empty());
     std::fs::write(test.file("text"), "no archive at all").unwrap();
     let refused = test.store.load(&test.file("text"), "app").unwrap_err().to_string();
-    assert!(refused.starts_with("it is no image archive"), "{refused}");
+    assert!(refused.starts_with("it is not an image archive"), "{refused}");
     std::fs::write(test.file("empty"), "").unwrap();
     assert!(test.store.load(&test.file("empty"), "app").is_err());
     test.store.load(&test.file("layout"), "app").unwrap();

@@ -109,7 +109,7 @@ impl Controller {
                     &*secret,
                     EventKind::Warning,
                     "InvalidDNSZone",
-                    format!("The zone is not updated: {why}"),
+                    format!("The DNS zone was not updated: {why}"),
                 );
                 Ok(Next::After(REFRESH_INTERVAL))
             }
@@ -139,7 +139,7 @@ impl Controller {
             };
             if let Err(error) = &sent {
                 let is_of_server = matches!(error, UpdateError::Server(_));
-                let message = format!("The name {name} is not updated at {}: {error}", zone.server);
+                let message = format!("Failed to update the name {name} at {}: {error}", zone.server);
                 match wanted.get(name).filter(|_| !is_of_server) {
                     Some(wanted) => self.context.recorder.event_about(
                         wanted.owner.reference(),

@@ -114,16 +114,16 @@ impl Names {
             let Some(target) =
                 target.clone().filter(|_| is_dns1123_subdomain(name.strip_prefix("*.").unwrap_or(&name)).is_empty())
             else {
-                warn("InvalidDNSName", format!("The name {name:?} or its target is no DNS name, and gets no records"));
+                warn("InvalidDNSName", format!("No records for {name:?}: it or its target is not a valid DNS name"));
                 continue;
             };
             if ttl == Some(None) {
-                warn("InvalidDNSName", format!("The annotation {TTL} is no number of seconds; {name} gets the zone's"));
+                warn("InvalidDNSName", format!("The annotation {TTL} is not a number of seconds; {name} uses the zone's TTL"));
             }
             if !self.wanted.contains_key(&name) {
                 let of_namespace = self.bytes_by_namespace.entry(claim.owner.namespace.clone()).or_default();
                 if *of_namespace >= NAMESPACE_LIMIT_BYTES || self.bytes >= NAMES_LIMIT_BYTES {
-                    return warn("TooManyDNSNames", format!("{name} and the further names get no records: there are too many"));
+                    return warn("TooManyDNSNames", format!("Too many DNS names: no records for {name} and the names after it"));
                 }
                 *of_namespace += name.len() + 1;
                 self.bytes += name.len() + 1;

@@ -26,9 +26,9 @@ const OTHER_TYPES: [RecordType; 7] =
 
 #[derive(Debug, thiserror::Error)]
 pub enum UpdateError {
-    #[error("the name has records of somebody else")]
+    #[error("the name has records that belong to another owner")]
     Taken,
-    #[error("the server answers \"{0}\"")]
+    #[error("the server responded with \"{0}\"")]
     Refused(ResponseCode),
     #[error("the name cannot be written: {0}")]
     Invalid(String),
@@ -121,7 +121,7 @@ impl Updater<'_> {
         let request = message.to_vec().map_err(|error| UpdateError::Invalid(error.to_string()))?;
         let response = timeout(TIMEOUT, exchange(&self.zone.server, &request)).await.map_err(io::Error::from)??;
         let Some(Ok(verified)) = verifier.map(|mut verifier| verifier.verify(&response)) else {
-            let why = "the server's answer has no valid signature; check the key's name, secret and algorithm, and the clocks";
+            let why = "the server's response has no valid signature; check the key's name, secret and algorithm, and the clocks";
             return Err(io::Error::other(why).into());
         };
         match verified.response_code {

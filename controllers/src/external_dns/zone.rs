@@ -31,7 +31,7 @@ impl Zone {
         let optional = |key: &str| Some(trireme_text::decode(&data.get(key)?.0)?.trim().to_owned());
         let required =
             |key: &str| optional(key).filter(|text| !text.is_empty()).ok_or_else(|| format!("it needs the key {key:?}"));
-        let name = |key: &str| Name::from_ascii(required(key)?).map_err(|_| format!("{key:?} is no DNS name"));
+        let name = |key: &str| Name::from_ascii(required(key)?).map_err(|_| format!("{key:?} is not a valid DNS name"));
         let algorithm = match optional("key-algorithm").unwrap_or_default().to_lowercase().trim_end_matches('.') {
             "" | "hmac-sha256" => TsigAlgorithm::HmacSha256,
             "hmac-sha384" => TsigAlgorithm::HmacSha384,

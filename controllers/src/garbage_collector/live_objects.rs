@@ -68,7 +68,7 @@ impl LiveObjects {
         let name = name.filter(|name| self.deleted_definitions.lock().contains(name));
         let Some(name) = name.filter(|_| self.resource(api_version, kind).is_err()) else { return Ok(false) };
         let found = Api::<CustomResourceDefinition>::all(self.client.clone()).get_metadata_opt(&name).await;
-        Ok(found.doing(|| format!("reading the definition {name}"))?.is_none())
+        Ok(found.doing(|| format!("reading the CRD {name}"))?.is_none())
     }
 
     /// The resource of a kind, and its scope. An unknown kind is an error and does not mean that the object is gone: the resource
@@ -94,7 +94,7 @@ impl LiveObjects {
         match self.api(identity)?.get_metadata(&identity.name).await {
             Err(failure) if is_gone(&failure) => Ok(None),
             Err(failure) if is_not_found(&failure) => {
-                Err(ControllerError::NotReady(format!("{} is no longer served where it was", identity.kind)))
+                Err(ControllerError::NotReady(format!("{} is no longer served at its previous path", identity.kind)))
             }
             found => found.map(|object| Some(object.metadata)).doing(|| format!("reading {} {}", identity.kind, identity.name)),
         }

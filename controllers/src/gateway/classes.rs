@@ -47,7 +47,7 @@ pub async fn delete_ingress_class(client: &Client, classes: &[Arc<IngressClass>]
 }
 
 pub async fn create_gateway_class(client: &Client) -> Result<Next, ControllerError> {
-    let spec = json!({ "controllerName": CONTROLLER, "description": "The gateway on the nodes of Trireme" });
+    let spec = json!({ "controllerName": CONTROLLER, "description": "Trireme's built-in gateway, which runs on the nodes" });
     owned::create(&Api::<GatewayClass>::all(client.clone()), json!({ "metadata": { "name": CLASS }, "spec": spec })).await
 }
 

@@ -293,8 +293,7 @@ impl Controller {
                 }
             };
             let [kind, namespace, name] = [kind, namespace, name].map(|text| Some(text.to_owned()));
-            let message =
-                format!("{CONTROLLER} leaves out {what}: that part of its table would have more than {SHARD_LIMIT_BYTES} bytes");
+            let message = format!("{CONTROLLER} omits {what}: the routing table shard would exceed {SHARD_LIMIT_BYTES} bytes");
             recorder.event_about(
                 ObjectReference { kind, namespace, name, ..Default::default() },
                 EventKind::Warning,

@@ -13,7 +13,7 @@ use crate::common::address_pool::AddressPool;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AllocationError {
-    #[error("no {0} address of the pool is free")]
+    #[error("the pool has no free {0} address")]
     Exhausted(IpFamily),
     #[error("the pool has no {0} addresses")]
     NoSuchFamily(IpFamily),

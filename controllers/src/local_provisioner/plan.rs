@@ -160,7 +160,7 @@ pub fn expand(claim: &Claim, volume: &Volume) -> VolumeStep {
 pub fn reclaim(volume: &Volume) -> VolumeStep {
     if is_to_be_emptied(volume) {
         let node = volume.labels().get(NODE_LABEL).map_or("", String::as_str);
-        return VolumeStep::NONE.with_note("VolumeDelete", format!("waiting for node {node:?} to remove the volume's folder"));
+        return VolumeStep::NONE.with_note("VolumeDelete", format!("waiting for node {node:?} to remove the volume's directory"));
     }
     if is_deleting(&volume.metadata) {
         let has_claim = volume.claim_uid().is_some() && !matches!(volume.phase(), "Released" | "Failed");

@@ -85,8 +85,9 @@ impl Controller {
             self.pods_by_node.lock().keys().for_each(|node| self.queue.add(node.clone()));
         }
         if is_too_large(change.object()) && !matches!(change, Change::Deleted(_)) {
-            let message =
-                format!("This policy allows nothing: it has more than {MAX_POLICY_PARTS} rules and named ports. Split it");
+            let message = format!(
+                "This policy allows no traffic because it has more than {MAX_POLICY_PARTS} rules and named ports. Split it"
+            );
             self.recorder.event(&**change.object(), EventKind::Warning, "TooLarge", message);
         }
         if let Change::Added(policy) = change {
@@ -99,7 +100,7 @@ impl Controller {
         let mut open = nodes.iter().filter(|node| annotation(&node.metadata, ENFORCES_POLICIES).is_none());
         if let Some(first) = open.next() {
             let message = format!(
-                "Trireme enforces no policies on {} of {} nodes, such as {}. They need the built-in pod network, or a network plug-in \
+                "Trireme enforces no policies on {} of {} nodes, such as {}. They need the built-in pod network or a CNI plugin \
                  that enforces policies",
                 open.count() + 1,
                 nodes.len(),
@@ -138,7 +139,7 @@ impl Controller {
         let Groups { listed, left_out } = groups(keys.iter().filter_map(|key| self.pods.get(key)).collect());
         for pod in left_out {
             let message = format!(
-                "No selector of a NetworkPolicy on another node finds this pod: the labels of the pods on {node} have more than \
+                "NetworkPolicy selectors on other nodes do not match this pod: the labels of the pods on {node} exceed \
                  {GROUPS_LIMIT_BYTES} bytes"
             );
             self.recorder.event(&*pod, EventKind::Warning, "TooManyLabels", message);

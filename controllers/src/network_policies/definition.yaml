@@ -11,7 +11,7 @@
         schema:
           openAPIV3Schema:
             description: >-
-              The pods of the node with this name, as network policies see them. The leader writes these objects while the cluster
+              The pods on the node with this name, as network policies see them. The leader writes these objects while the cluster
               has a NetworkPolicy, and all nodes read them.
             type: object
             properties:

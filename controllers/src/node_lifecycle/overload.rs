@@ -36,9 +36,9 @@ impl Overload {
         let late_nodes = self.late_nodes.len();
         let was_present = std::mem::replace(&mut self.is_present, late_nodes >= MIN_LATE_NODES);
         if self.is_present && !was_present {
-            warn!(late_nodes, grace = ?self.extend(grace), "heartbeats come late; extending the grace period of all nodes");
+            warn!(late_nodes, grace = ?self.extend(grace), "heartbeats are delayed; extending the grace period of all nodes");
         } else if was_present && !self.is_present {
-            info!(?grace, "heartbeats come in time again");
+            info!(?grace, "heartbeats are on time again");
         }
     }
 

@@ -32,8 +32,8 @@ const KEEP_OPEN_SECONDS: i64 = 24 * 3600;
 const REPORT_UNSIGNED_AFTER_SECONDS: i64 = 10;
 /// Events expire long before the request does.
 const REPORT_INTERVAL_SECONDS: i64 = 600;
-const UNSIGNED: &str = "No master has signed this approved request. Start a master with --authority-dir, the folder with the \
-                        authority's key. If one has it, see its log.";
+const UNSIGNED: &str = "No master has signed this approved request. Start a master with --authority-dir, the directory with the \
+                        CA key. If a master already has that flag, check its log.";
 
 struct Controller {
     api: Api<CertificateSigningRequest>,
@@ -96,7 +96,7 @@ impl Controller {
         }
         tracing::warn!(
             request = request.name_any(),
-            "no master has signed an approved certificate request; one must have --authority-dir"
+            "no master has signed an approved certificate request; start a master with --authority-dir"
         );
         self.recorder.event(request, EventKind::Warning, "NotSigned", UNSIGNED);
         Some(plus_seconds(now, REPORT_INTERVAL_SECONDS))

@@ -95,7 +95,9 @@ impl Budget {
         controller.zones_known().await;
         loop {
             match self.update_lease(controller).await {
-                Err(error) if !error.is_conflict() => tracing::warn!(%error, "failed to write the budget for zones; retrying"),
+                Err(error) if !error.is_conflict() => {
+                    tracing::warn!(%error, "failed to write the zone disruption budget; retrying")
+                }
                 _ => {}
             }
             sleep(PASS_INTERVAL).await;
@@ -173,7 +175,7 @@ async fn delete_lease(client: &Client) -> Result<(), ControllerError> {
 /// Ends the budget. Returns when that has succeeded.
 pub async fn remove_lease(client: &Client) {
     while let Err(error) = delete_lease(client).await {
-        tracing::warn!(%error, "failed to end the budget for zones; retrying");
+        tracing::warn!(%error, "failed to release the zone disruption budget; retrying");
         sleep(PASS_INTERVAL).await;
     }
 }

@@ -35,14 +35,14 @@
                   nodes: {type: integer, minimum: 0, maximum: 4294967295}
                   readyNodes: {type: integer, minimum: 0, maximum: 4294967295}
                   pods: {type: integer, minimum: 0, maximum: 4294967295, description: The pods on its nodes that have not finished.}
-                  masters: {type: array, items: {type: string}, description: The masters in this zone that vote.}
+                  masters: {type: array, items: {type: string}, description: The voting masters in this zone.}
                   recentLosses:
-                    description: How often the zone was down with less than an hour in between. Each loss doubles the wait for its pods.
+                    description: The number of outages less than an hour apart. Each doubles the delay before pods move back.
                     type: integer
                     minimum: 0
                     maximum: 4294967295
                   lastLoss: {type: string, format: date-time}
-                  awaitsPods: {type: boolean, description: "The zone was down, and workloads have not spread over it again."}
+                  awaitsPods: {type: boolean, description: "The zone was down, and workloads have not been rebalanced to it yet."}
                   conditions:
                     description: FastFailover says whether the loss of this zone would be noticed within seconds, or why not.
                     type: array
@@ -132,7 +132,7 @@
           - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
         schema:
           openAPIV3Schema:
-            description: Cuts a zone off from the others for a while, and records what clients see. Deleting it ends the cut.
+            description: Cuts a zone off temporarily and records what clients see. Deleting it reconnects the zone.
             type: object
             required: [spec]
             properties:
@@ -156,12 +156,12 @@
                     default: false
                     x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
                   stop:
-                    description: Ends the cut, and keeps the report.
+                    description: Reconnects the zone and keeps the report.
                     type: boolean
                     default: false
                     x-kubernetes-validations: [{rule: self || !oldSelf, message: a drill that was stopped cannot go on}]
                   abortAfterFailingSeconds:
-                    description: The drill ends when calls have failed in this many seconds in a row.
+                    description: The drill ends when calls have failed for this many seconds in a row.
                     type: integer
                     default: 15
                     minimum: 1
@@ -192,7 +192,7 @@
                         address: {type: string}
                   observedSeconds: *count
                   failures:
-                    description: The seconds in which calls failed, how many did, and the positions of their targets.
+                    description: The seconds in which calls failed, the number of failed calls, and the indexes of their targets.
                     type: array
                     items:
                       type: object

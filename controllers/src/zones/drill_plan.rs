@@ -31,11 +31,11 @@ pub fn begin(spec: &DrillSpec, situation: Situation<'_>, now: Timestamp) -> Dril
         Err(message) => DrillStatus { phase: DrillPhase::Refused, message, ..DrillStatus::default() },
         Ok(_) if spec.stop => DrillStatus {
             phase: DrillPhase::Stopped,
-            message: "It was stopped before it began".to_owned(),
+            message: "The drill was stopped before it began".to_owned(),
             ..DrillStatus::default()
         },
         Ok(status) if spec.dry_run => {
-            DrillStatus { phase: DrillPhase::Checked, message: "It could run now".to_owned(), ..status }
+            DrillStatus { phase: DrillPhase::Checked, message: "The drill could run now".to_owned(), ..status }
         }
         Ok(status) => {
             let message = format!("The zone {} is cut off", spec.zone);
@@ -61,15 +61,15 @@ fn check(spec: &DrillSpec, situation: Situation<'_>) -> Result<DrillStatus, Stri
         ));
     }
     if let Some(other) = other_drill {
-        return Err(format!("The drill {other} is not over; stop it, or wait"));
+        return Err(format!("The drill {other} has not finished; stop it or wait"));
     }
     if let Some(down) = zones.values().find(|zone| zone.state.is_down()) {
-        return Err(format!("The zone {} is down already", down.label));
+        return Err(format!("The zone {} is already down", down.label));
     }
     if let Some(node) = absent_node {
-        return Err(format!("The node {node} cannot cut itself off; that needs a Trireme agent with real pods, and two zones"));
+        return Err(format!("The node {node} cannot isolate itself; drills need Trireme agents with real pods, and two zones"));
     }
-    let observer = observer.ok_or("No node in another zone can play the client")?;
+    let observer = observer.ok_or("No node in another zone can act as the client")?;
     let targets = targets.map_err(|service| format!("There is no Service {service} with a cluster IP and a TCP port"))?;
     Ok(DrillStatus { observer, targets, ..DrillStatus::default() })
 }
@@ -120,7 +120,7 @@ fn reason_to_end(spec: &DrillSpec, status: &DrillStatus, zones: &Zones, elapsed:
     let failing_seconds = latest_first.take_while(|(failure, second)| failure.second == *second).count();
     let other_down = zones.values().find(|zone| zone.label != spec.zone && zone.state.is_down());
     if spec.stop {
-        Some((DrillPhase::Stopped, "It was stopped".to_owned()))
+        Some((DrillPhase::Stopped, "The drill was stopped".to_owned()))
     } else if Some(Duration::from_secs(elapsed.into())) >= spec.duration() {
         Some((DrillPhase::Completed, format!("The zone {} was cut off for {}", spec.zone, spec.duration)))
     } else if let Some(other) = other_down {
@@ -168,7 +168,7 @@ mod tests {
             (DrillSpec { zone: "z".to_owned(), ..spec() }, &healthy, DrillPhase::Refused, "No node is in"),
             (DrillSpec { duration: "61m".to_owned(), ..spec() }, &healthy, DrillPhase::Refused, "between 1s and 60m"),
             (spec(), &zones(2, ZoneState::Healthy), DrillPhase::Refused, "2 of 4 masters"),
-            (spec(), &zones(1, ZoneState::Lost), DrillPhase::Refused, "c is down already"),
+            (spec(), &zones(1, ZoneState::Lost), DrillPhase::Refused, "c is already down"),
         ] {
             let status = begun(&spec, zones);
             assert!(status.phase == phase && status.message.contains(message), "{status:?}");

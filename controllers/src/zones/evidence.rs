@@ -145,8 +145,8 @@ impl Evidence {
         let zones = by_zone(nodes);
         let condition = |label: &str| {
             let (status, reason, message) = match self.obstacle(nodes, &zones, label) {
-                Some((reason, why)) => ("False", reason, format!("{why} Kubernetes' times apply.")),
-                None => ("True", "Active", "Nodes in other zones probe this one.".to_owned()),
+                Some((reason, why)) => ("False", reason, format!("{why} The standard Kubernetes timeouts apply.")),
+                None => ("True", "Active", "Nodes in other zones probe this zone.".to_owned()),
             };
             ZoneCondition { type_: "FastFailover".to_owned(), status: status.to_owned(), reason: reason.to_owned(), message }
         };
@@ -173,7 +173,7 @@ impl Evidence {
         let ready: BTreeSet<&str> = members.iter().filter(|node| node.is_ready).map(|node| node.name).collect();
         let is_blind = |report: &ProbeReport| report.isolated || report.blocked.iter().any(|node| ready.contains(node.as_str()));
         let blind = outside.iter().filter(|report| is_blind(report)).count();
-        let why = "Probes get no answer from this zone. Allow ICMP echo between the nodes.";
+        let why = "This zone does not respond to probes. Allow ICMP echo between the nodes.";
         (blind * 2 >= outside.len()).then(|| ("ProbesBlocked", why.to_owned()))
     }
 }

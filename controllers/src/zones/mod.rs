@@ -97,7 +97,7 @@ pub fn clean_up(context: ControllerContext) -> BoxFuture<'static, ()> {
             pods.synced().await;
             for pod in pods.list().iter().filter(|pod| MoveStep::of(pod).is_some()) {
                 if let Err(error) = one_move::set_step(&context.client, pod, None).await {
-                    tracing::warn!(%error, "failed to end the move of a pod");
+                    tracing::warn!(%error, "failed to finish moving a pod");
                 }
             }
         };

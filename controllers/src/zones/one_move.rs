@@ -60,12 +60,14 @@ pub async fn carry_out(controller: &Controller, pod: Arc<PodSummary>) -> Outcome
             _ if MoveStep::of(&pod).is_none() && is_late => return Outcome::Failed,
             _ if MoveStep::of(&pod).is_none() => set_step(client, &pod, Some(MoveStep::Replacing)).await.map(|()| None),
             Replacement::Misplaced(new) => {
-                give_up(controller, &pod, Some(&new), "the new pod got no node in a better zone").await
+                give_up(controller, &pod, Some(&new), "the new pod was not scheduled to a better zone").await
             }
-            Replacement::Missing if is_late => give_up(controller, &pod, None, "its owner has started no new pod").await,
+            Replacement::Missing if is_late => {
+                give_up(controller, &pod, None, "its owner did not create a replacement pod").await
+            }
             Replacement::Starting(new) if is_late => give_up(controller, &pod, Some(&new), "the new pod is not ready").await,
             Replacement::Available(new) if is_late => {
-                give_up(controller, &pod, Some(&new), "a budget forbids its eviction").await
+                give_up(controller, &pod, Some(&new), "a disruption budget blocks its eviction").await
             }
             Replacement::Available(new) => drain_and_evict(controller, &pod, &new).await,
             Replacement::Missing | Replacement::Starting(_) if MoveStep::of(&pod) == Some(MoveStep::Draining) => {

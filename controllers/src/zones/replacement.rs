@@ -136,7 +136,7 @@ async fn replace(controller: &Controller, Candidate { pod, zone, .. }: Candidate
     let key = ObjectKey::of(&*pod);
     let current = controller.pods.get(&key).filter(|current| current.metadata.uid == pod.metadata.uid);
     let Some(pod) = current.filter(|pod| is_lost && pod_status::is_active(pod)) else { return };
-    let message = format!("The zone {zone} is lost; replacing the pod in another one");
+    let message = format!("The zone {zone} is lost; replacing the pod in another zone");
     let mut conditions = vec![disruption_target("ZoneLost", &message, controller.now())];
     if pod_status::is_ready(&pod) {
         conditions.push(not_ready(controller.now()));
@@ -147,6 +147,6 @@ async fn replace(controller: &Controller, Candidate { pod, zone, .. }: Candidate
             controller.context.config.zone_metrics.replaced_pods.inc();
         }
         Err(error) if error.is_conflict() => tracing::debug!(pod = %key, "the pod has changed; retrying"),
-        Err(error) => tracing::warn!(%error, "failed to delete a pod of a lost zone; retrying"),
+        Err(error) => tracing::warn!(%error, "failed to delete a pod in a lost zone; retrying"),
     }
 }

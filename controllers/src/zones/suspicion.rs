@@ -113,7 +113,7 @@ impl Suspicion {
     async fn suspect(&self, node: &Node) {
         let ControllerContext { client, recorder, clock, config, .. } = &self.context;
         if mark_unknown(client, recorder, node, clock.now()).await {
-            tracing::info!(node = name(&node.metadata), "other nodes no longer reach this node's machine");
+            tracing::info!(node = name(&node.metadata), "other nodes can no longer reach this node's machine");
             config.zone_metrics.suspected_nodes.inc();
         }
     }

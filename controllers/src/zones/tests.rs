@@ -203,7 +203,7 @@ async fn policies_claims_and_own_tolerations_keep_pods_in_a_lost_zone() {
     let metadata = json!({ "name": "once", "namespace": "n", "annotations": { "trireme.io/on-zone-loss": "hold" } });
     world.api.add(json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata }));
     world.pass(2).await;
-    assert!(world.events("InvalidZonePolicy").iter().any(|message| message.ends_with("set it in the template of the pods")));
+    assert!(world.events("InvalidZonePolicy").iter().any(|message| message.ends_with("set it in the pod template")));
     world.running.stop().await;
 }
 
@@ -240,7 +240,7 @@ async fn a_move_that_does_not_help_is_tried_once_and_keeps_the_old_pods() {
     let before = names(&world);
     world.pass(60).await;
     assert_eq!((names(&world), world.state("c")), (before, "Healthy".to_owned()));
-    assert_eq!(world.events("NotMoved"), ["The pod stays in its zone: the new pod got no node in a better zone"]);
+    assert_eq!(world.events("NotMoved"), ["The pod stays in its zone: the new pod was not scheduled to a better zone"]);
     world.running.stop().await;
 }
 

@@ -158,11 +158,11 @@ fn announce(controller: &Controller, objects: &Informer<Zone>, before: &Zones, z
         metrics.show(zone);
         let Some(former) = before.get(label).filter(|former| former.state != zone.state) else { continue };
         let (kind, reason, message) = match zone.state {
-            ZoneState::Lost => (EventKind::Warning, "ZoneLost", "Nodes in the other zones no longer reach it"),
+            ZoneState::Lost => (EventKind::Warning, "ZoneLost", "Nodes in the other zones can no longer reach it"),
             ZoneState::Unreachable => (EventKind::Warning, "ZoneUnreachable", "None of its nodes sends heartbeats"),
             ZoneState::Recovering => (EventKind::Normal, "ZoneReturned", "Most of its nodes are ready again"),
             _ if former.state == ZoneState::Recovering && !zone.awaits_pods => {
-                (EventKind::Normal, "ZoneRecovered", "Workloads have spread over it again, as far as they can")
+                (EventKind::Normal, "ZoneRecovered", "Workloads have been rebalanced to it as far as possible")
             }
             ZoneState::Healthy | ZoneState::Degraded => continue,
         };

@@ -215,7 +215,7 @@ fn warn_of_unread_annotations<K: Watched>(informer: &Informer<K>, recorder: &Rec
         };
         let object = change.object();
         for key in policy_annotations(object.meta()).into_iter().filter(|key| !known.contains(key)) {
-            let message = format!("The annotation {key} has no effect here: set it in the template of the pods");
+            let message = format!("The annotation {key} has no effect here: set it in the pod template");
             recorder.event(&**object, EventKind::Warning, "InvalidZonePolicy", message);
         }
     });

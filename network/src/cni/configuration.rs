@@ -51,7 +51,7 @@ impl NetworkList {
     /// # Errors
     /// When the configuration is invalid, with the reason.
     pub fn parse(bytes: &[u8]) -> Result<NetworkList, String> {
-        let document: Value = serde_json::from_slice(bytes).map_err(|error| format!("it is no JSON: {error}"))?;
+        let document: Value = serde_json::from_slice(bytes).map_err(|error| format!("it is not valid JSON: {error}"))?;
         NetworkList::try_from(document)
     }
 
@@ -112,7 +112,7 @@ impl TryFrom<Value> for NetworkList {
         let plugins = match document.get("plugins") {
             Some(Value::Array(plugins)) if plugins.is_empty() => return Err("it has no plugins".to_owned()),
             Some(Value::Array(plugins)) => plugins.iter().map(plugin).collect::<Result<_, _>>()?,
-            Some(_) => return Err("\"plugins\" is no list".to_owned()),
+            Some(_) => return Err("\"plugins\" is not a list".to_owned()),
             None => vec![plugin(&document)?],
         };
         let name = text("name");
@@ -133,12 +133,12 @@ impl From<NetworkList> for Value {
 }
 
 fn plugin(value: &Value) -> Result<Plugin, String> {
-    let configuration = value.as_object().cloned().ok_or_else(|| "a plugin's configuration is no object".to_owned())?;
+    let configuration = value.as_object().cloned().ok_or_else(|| "a plugin's configuration is not an object".to_owned())?;
     let kind = configuration.get("type").and_then(Value::as_str).unwrap_or_default().to_owned();
     match kind.as_str() {
         "" => Err("a plugin has no type".to_owned()),
-        "." | ".." => Err(format!("{kind:?} is no plugin's name")),
-        other if other.contains('/') => Err(format!("{kind:?} is no plugin's name")),
+        "." | ".." => Err(format!("{kind:?} is not a valid plugin name")),
+        other if other.contains('/') => Err(format!("{kind:?} is not a valid plugin name")),
         _ => Ok(Plugin { kind, configuration }),
     }
 }
@@ -277,8 +277,8 @@ mod tests {
             (json!({ "name": "n", "plugins": [] }), "it has no plugins"),
             (json!({ "name": "n" }), "a plugin has no type"),
             (json!({ "type": "bridge" }), "it has no name"),
-            (json!({ "name": "n", "type": "../../bin/sh" }), "\"../../bin/sh\" is no plugin's name"),
-            (json!({ "name": "n", "plugins": [7] }), "a plugin's configuration is no object"),
+            (json!({ "name": "n", "type": "../../bin/sh" }), "\"../../bin/sh\" is not a valid plugin name"),
+            (json!({ "name": "n", "plugins": [7] }), "a plugin's configuration is not an object"),
         ] {
             assert_eq!(list(document).unwrap_err(), expected);
         }

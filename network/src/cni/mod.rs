@@ -221,7 +221,7 @@ impl PodNetwork for CniNetwork {
             }
         }
         if let Err(error) = self.collect_garbage(sandbox_ids).await {
-            tracing::warn!(%error, "failed to collect the garbage of the CNI plugins");
+            tracing::warn!(%error, "failed to run garbage collection in the CNI plugins");
         }
         Ok(())
     }

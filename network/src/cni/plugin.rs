@@ -146,7 +146,7 @@ impl Plugins {
                     // It may have ended just now. Then there is nothing to kill.
                     let _ = killpg(Pid::from_raw(group), Signal::SIGKILL);
                 }
-                Err(failed(format!("it did not end within {:?}", self.timeout)))
+                Err(failed(format!("it timed out after {:?}", self.timeout)))
             }
         }
     }

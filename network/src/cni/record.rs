@@ -86,7 +86,7 @@ impl Records {
     fn path(&self, sandbox_id: &str) -> Result<PathBuf, NetworkError> {
         let allowed = |letter: char| letter.is_ascii_alphanumeric() || "_.-".contains(letter);
         if !sandbox_id.starts_with(|first: char| first.is_ascii_alphanumeric()) || !sandbox_id.chars().all(allowed) {
-            return Err(NetworkError::Invalid(format!("{sandbox_id:?} is no container id")));
+            return Err(NetworkError::Invalid(format!("{sandbox_id:?} is not a valid container ID")));
         }
         Ok(Path::new(&self.folder).join(format!("{sandbox_id}.{FILE_EXTENSION}")))
     }
@@ -105,7 +105,8 @@ pub fn addresses(result: &Value) -> Result<Vec<IpAddr>, NetworkError> {
     for text in listed.chain(early) {
         let text = text.and_then(Value::as_str).unwrap_or_default();
         let address = text.split('/').next().unwrap_or_default().parse();
-        let address = address.map_err(|_| NetworkError::Plugin(format!("{text:?} in the plugins' result is no address")))?;
+        let address =
+            address.map_err(|_| NetworkError::Plugin(format!("{text:?} in the plugins' result is not an IP address")))?;
         if !found.contains(&address) {
             found.push(address);
         }

@@ -103,7 +103,9 @@ pub fn serve_dns(
 async fn follow_and_serve(config: DnsConfig, informers: &Informers, clock: Arc<dyn Clock>, shutdown: CancellationToken) {
     let domain = match Domain::new(&config.domain) {
         Ok(domain) => domain,
-        Err(error) => return tracing::error!(config.domain, %error, "the cluster's domain is no domain name; there is no DNS"),
+        Err(error) => {
+            return tracing::error!(config.domain, %error, "the cluster domain is invalid; cluster DNS is disabled");
+        }
     };
     let (published, zone) = watch::channel(store::load(&config.state_file).map(Arc::new));
     let forwarder = Forwarder::new(config.random_seed);

@@ -39,7 +39,7 @@ pub fn load(path: &Path) -> Option<Zone> {
         Ok(text) => text,
         Err(error) => {
             if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(path = %path.display(), %error, "failed to read the names of the cluster; waiting for a master");
+                tracing::warn!(path = %path.display(), %error, "failed to read the saved DNS records; waiting for a master");
             }
             return None;
         }
@@ -55,7 +55,7 @@ pub fn load(path: &Path) -> Option<Zone> {
     match stored {
         Ok(stored) => stored.map(|stored| stored.zone.into()),
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "the file with the names of the cluster is damaged; waiting for a master");
+            tracing::warn!(path = %path.display(), %error, "the saved DNS records are corrupt; waiting for a master");
             None
         }
     }
@@ -79,7 +79,7 @@ pub async fn keep_saved(path: PathBuf, mut zone: watch::Receiver<Option<Arc<Zone
         let started = Instant::now();
         let written = tokio::task::spawn_blocking(move || save(&target, &current)).await;
         if let Err(error) = written.unwrap_or_else(|error| Err(io::Error::other(error))) {
-            tracing::warn!(path = %path.display(), %error, "failed to save the names of the cluster; retrying after the next change");
+            tracing::warn!(path = %path.display(), %error, "failed to save the DNS records; retrying after the next change");
         }
         let pause = (started.elapsed() * PAUSES_PER_WRITE).clamp(MIN_WRITE_PAUSE, MAX_WRITE_PAUSE);
         shutdown.run_until_cancelled(sleep(pause)).await;

@@ -47,7 +47,7 @@ pub async fn isolate(config: &DrillConfig, drill: &Drill, nodes: &Informer<Node>
         Err(error) => tracing::warn!(drill = drill_name, %error, "leaving the drill"),
     }
     if let Err(error) = end_isolation().await {
-        tracing::warn!(%error, "failed to end the cut; the kernel ends it within {CUT_LIFETIME:?}");
+        tracing::warn!(%error, "failed to reconnect this node; the isolation expires within {CUT_LIFETIME:?}");
     }
 }
 
@@ -62,7 +62,7 @@ async fn keep_isolated(config: &DrillConfig, drill: &Drill, nodes: &Informer<Nod
     let mut confirmed = Instant::now();
     while Instant::now() < end {
         if masters.is_empty() || confirmed.elapsed() >= CUT_LIFETIME {
-            return Err(NetworkError::Invalid("no master confirms that it goes on".to_owned()));
+            return Err(NetworkError::Invalid("no master confirms that the drill is still running".to_owned()));
         }
         match timeout(ANSWER_TIMEOUT, goes_on(drill, masters[0], &tls)).await {
             Ok(Ok(false)) => break,
@@ -72,7 +72,7 @@ async fn keep_isolated(config: &DrillConfig, drill: &Drill, nodes: &Informer<Nod
                 sleep(RENEW_INTERVAL).await;
             }
             failed => {
-                tracing::debug!(master = %masters[0], ?failed, "failed to ask whether the drill goes on; trying the next master");
+                tracing::debug!(master = %masters[0], ?failed, "failed to check the state of the drill; trying the next master");
                 masters.rotate_left(1);
             }
         }
@@ -94,7 +94,7 @@ async fn goes_on(drill: &Drill, master: SocketAddr, tls: &Arc<ClientConfig>) -> 
             let current: Drill = serde_json::from_slice(&response.into_body().collect().await?.to_bytes())?;
             Ok(current.metadata.uid == drill.metadata.uid && current.is_cutting())
         }
-        status => Err(format!("the master answers {status}").into()),
+        status => Err(format!("the master responded with {status}").into()),
     }
 }
 

@@ -20,6 +20,6 @@ pub fn own_key(file: &Path) -> Result<PublicKey, NetworkError> {
     }
     let key = File::open(file).map_err(NetworkError::io(format!("cannot read {}", file.display())))?;
     let public = wg::printed(Command::new("wg").arg("pubkey").stdin(key).output()).ok();
-    let invalid = || NetworkError::Invalid(format!("{} is no key of WireGuard; delete it to get a new one", file.display()));
+    let invalid = || NetworkError::Invalid(format!("{} is not a WireGuard key; delete it to generate a new key", file.display()));
     public.and_then(|key| PublicKey::parse(key.trim())).ok_or_else(invalid)
 }

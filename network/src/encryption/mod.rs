@@ -74,10 +74,10 @@ impl Encryption {
         if interfaces::find(handle, name).await?.is_none() {
             match handle.link().add(LinkWireguard::new(name).build()).execute().await {
                 Err(error) if errno_of(&error) == Some(libc::EOPNOTSUPP) => {
-                    tracing::info!("this kernel has no WireGuard: a process encrypts the traffic of pods");
+                    tracing::info!("this kernel has no WireGuard; encrypting pod traffic in user space");
                     user_space::start(&self.program, name, &self.key_file.with_file_name("wireguard.log")).await?;
                 }
-                created => created.map_err(netlink(format!("cannot make interface {name}")))?,
+                created => created.map_err(netlink(format!("cannot create interface {name}")))?,
             }
         }
         let vanished = || NetworkError::Invalid(format!("interface {name} vanished"));

@@ -73,7 +73,7 @@ async fn run_device(interface: &str) -> Result<(), NetworkError> {
     wait_for_port().await?;
     let control = UapiServer::default_unix_socket(interface, None, None).map_err(failed("listen for wg"))?;
     let builder = DeviceBuilder::new().with_uapi(control).with_default_udp();
-    let builder = builder.create_tun(interface).map_err(failed("make the interface"))?;
+    let builder = builder.create_tun(interface).map_err(failed("create the interface"))?;
     let mut device = builder.build().await.map_err(failed("start WireGuard"))?;
     let socket = format!("/var/run/wireguard/{interface}.sock");
     let identity = || std::fs::metadata(&socket).map(|metadata| metadata.ino()).ok();

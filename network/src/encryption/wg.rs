@@ -78,7 +78,7 @@ async fn run(arguments: Vec<OsString>) -> Result<String, NetworkError> {
     let mut command = Command::new("wg");
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     let ended = tokio::time::timeout(TIMEOUT, command.output()).await;
-    printed(ended.map_err(|_| NetworkError::Invalid(format!("wg did not end within {TIMEOUT:?}")))?)
+    printed(ended.map_err(|_| NetworkError::Invalid(format!("wg timed out after {TIMEOUT:?}")))?)
 }
 
 /// What `wg` has printed.
@@ -86,13 +86,13 @@ pub(super) fn printed(ended: io::Result<Output>) -> Result<String, NetworkError>
     let output = match ended {
         Ok(output) => output,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let message = "wg is not installed, so the traffic of pods cannot be encrypted; install the package wireguard-tools";
+            let message = "wg is not installed, so pod traffic cannot be encrypted; install the package wireguard-tools";
             return Err(NetworkError::Invalid(message.to_owned()));
         }
         Err(error) => return Err(NetworkError::io("cannot run wg")(error)),
     };
     if !output.status.success() {
-        return Err(NetworkError::Invalid(format!("wg has failed: {}", String::from_utf8_lossy(&output.stderr).trim())));
+        return Err(NetworkError::Invalid(format!("wg failed: {}", String::from_utf8_lossy(&output.stderr).trim())));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -149,7 +149,7 @@ pub async fn announce(own: IpAddr, mut ranks: watch::Receiver<Ranks>, shutdown: 
                 Ok(()) => return,
                 Err(error) if error.to_string() == last_failure => {}
                 Err(error) => {
-                    warn!(%error, "failed to answer for load balancer addresses; retrying");
+                    warn!(%error, "failed to announce load balancer addresses; retrying");
                     last_failure = error.to_string();
                 }
             }
@@ -243,7 +243,7 @@ impl Announcer {
         let addresses: BTreeSet<IpAddr> = ranks.keys().copied().collect();
         if self.protected.as_ref() != Some(&addresses) {
             if protect_node(&addresses).await? == nft::Status::NotInstalled {
-                warn!("nft is not installed: load balancer addresses lead to this node's own ports, too");
+                warn!("nft is not installed: this node's own ports are exposed on load balancer addresses");
             }
             self.protected = Some(addresses);
         }
@@ -291,7 +291,7 @@ impl Announcer {
                 Action::Announce => self.neighbours.announce(address),
                 Action::Take => {
                     self.interface.add(address).await?;
-                    info!(%address, "answering for a load balancer address");
+                    info!(%address, "announcing a load balancer address");
                 }
                 Action::GiveUp => self.give_up(address).await?,
             }
@@ -301,7 +301,7 @@ impl Announcer {
 
     async fn give_up(&self, address: IpAddr) -> Result<(), NetworkError> {
         self.interface.remove(address).await?;
-        info!(%address, "no longer answering for a load balancer address");
+        info!(%address, "no longer announcing a load balancer address");
         Ok(())
     }
 }

@@ -27,7 +27,7 @@ impl SharedAddress {
         let interface = Interface::with_address(own).await?;
         if address == own || !interface.subnet.contains(address) {
             let subnet = interface.subnet;
-            return Err(NetworkError::Invalid(format!("the shared address {address} must be an unused one in {subnet}")));
+            return Err(NetworkError::Invalid(format!("the virtual IP {address} must be an unused address in {subnet}")));
         }
         Ok(Self { address, interface })
     }

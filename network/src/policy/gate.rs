@@ -72,7 +72,7 @@ impl Gate {
         };
         timeout(ADMISSION_TIMEOUT, passing).await.map_err(|_| {
             let why = self.admitted.borrow().failure.clone().unwrap_or_else(|| "the masters have not sent them".to_owned());
-            NetworkError::Invalid(format!("the pod's network policies are not in force yet: {why}"))
+            NetworkError::Invalid(format!("the pod's network policies are not enforced yet: {why}"))
         })
     }
 }

@@ -134,6 +134,6 @@ fn log(avoided: &Avoided) {
     let returning = avoided.returning.names.len();
     match avoided.silent.names.first() {
         Some(first) => tracing::warn!(silent, first, returning, "machines do not answer; new connections avoid them"),
-        None => tracing::info!(returning, "no machine is silent"),
+        None => tracing::info!(returning, "all machines are responding again"),
     }
 }

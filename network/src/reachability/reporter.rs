@@ -58,7 +58,7 @@ pub async fn report(client: Client, node_name: &str, clock: Arc<dyn Clock>, mut 
             Ok(Ok(())) => current.is_some_and(|current| current.is_repeated).then_some(REPEAT_INTERVAL),
             // The agent's heartbeats warn of masters that do not answer.
             failed => {
-                tracing::debug!(error = ?failed.map(Result::err), "failed to report what the probes have found; retrying");
+                tracing::debug!(error = ?failed.map(Result::err), "failed to report the probe results; retrying");
                 Some(RETRY_PAUSE)
             }
         };

@@ -73,7 +73,7 @@ impl Kernel {
         }
         if let Err(error) = replaced {
             // Another version of this program may have written the table.
-            tracing::warn!(%error, "failed to keep the clients' endpoints; replacing the whole table");
+            tracing::warn!(%error, "failed to preserve session affinity; replacing the whole table");
             let deletion: String = versions.iter().map(|is_ipv4| delete_table(*is_ipv4)).collect();
             let script = script::replace_all(node, versions, &Existing::default(), ruleset.all(), &mut self.choices);
             run(&(deletion + &script.text)).await?;

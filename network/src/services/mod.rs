@@ -253,10 +253,10 @@ impl Services {
         match tokio::task::spawn_blocking(move || end_silent_flows(&steered, &avoided.silent.addresses)).await {
             Ok(Ok(ended)) => {
                 self.has_flows_to_silent = false;
-                tracing::debug!(ended, "ended connections to machines that do not answer");
+                tracing::debug!(ended, "closed connections to unreachable machines");
             }
-            Ok(Err(error)) => tracing::warn!(%error, "failed to end connections to machines that do not answer; retrying"),
-            Err(panicked) => tracing::error!(%panicked, "ending connections panicked"),
+            Ok(Err(error)) => tracing::warn!(%error, "failed to close connections to unreachable machines; retrying"),
+            Err(panicked) => tracing::error!(%panicked, "panic while closing connections"),
         }
     }
 
@@ -268,10 +268,10 @@ impl Services {
         match tokio::task::spawn_blocking(move || end_stale_flows(&serving)).await {
             Ok(Ok(ended)) => {
                 self.unchecked_flows.clear();
-                tracing::debug!(ended, "ended UDP flows to endpoints that no longer answer");
+                tracing::debug!(ended, "cleared UDP flows to stale endpoints");
             }
-            Ok(Err(error)) => tracing::warn!(%error, "failed to end UDP flows to endpoints that no longer answer; retrying"),
-            Err(panicked) => tracing::error!(%panicked, "ending UDP flows panicked"),
+            Ok(Err(error)) => tracing::warn!(%error, "failed to clear UDP flows to stale endpoints; retrying"),
+            Err(panicked) => tracing::error!(%panicked, "panic while clearing UDP flows"),
         }
     }
 }

@@ -177,7 +177,7 @@ async fn a_plugin_that_hangs_is_killed_with_its_children() {
     place.write("bin/first.ADD.wait", "");
     let began = tokio::time::Instant::now();
     let error = network.attach(&place.attachment()).await.unwrap_err().to_string();
-    assert_eq!(error, "plugin type=\"first\" failed (add): it did not end within 3s");
+    assert_eq!(error, "plugin type=\"first\" failed (add): it timed out after 3s");
     assert!(began.elapsed() < Duration::from_secs(20));
     assert_eq!(place.calls(), ["ADD first", "DEL second", "DEL first"]);
     let own_group = |stat: &str| stat.contains("(sleep)");

@@ -84,7 +84,7 @@ impl FromStr for ResourceAmounts {
                 "cpu" => amounts.cpu_millis = Some(parse_amount(amount, Quantity::millis)?),
                 "memory" => amounts.memory_bytes = Some(parse_amount(amount, Quantity::value)?),
                 "ephemeral-storage" => amounts.ephemeral_storage_bytes = Some(parse_amount(amount, Quantity::value)?),
-                _ => return Err(format!("there is no resource `{name}`; there are cpu, memory, ephemeral-storage")),
+                _ => return Err(format!("unknown resource `{name}`; valid resources are cpu, memory, ephemeral-storage")),
             }
         }
         Ok(amounts)

@@ -61,7 +61,7 @@ impl FromStr for Signal {
 
     fn from_str(name: &str) -> Result<Self, String> {
         let known = SIGNALS.into_iter().find(|known| known.name() == name);
-        known.ok_or_else(|| format!("there is no signal `{name}`; there are {}", SIGNALS.map(Signal::name).join(", ")))
+        known.ok_or_else(|| format!("unknown signal `{name}`; valid signals are {}", SIGNALS.map(Signal::name).join(", ")))
     }
 }
 
@@ -245,7 +245,7 @@ mod tests {
         for (text, reason) in [
             ("nodefs.available", "is not of the form signal<quantity"),
             ("nodefs.available>5%", "is not of the form signal<quantity"),
-            ("swap.available<5%", "there is no signal `swap.available`; there are memory.available, "),
+            ("swap.available<5%", "unknown signal `swap.available`; valid signals are memory.available, "),
             ("nodefs.available<5%,nodefs.available<1Gi", "nodefs.available has two thresholds"),
             ("nodefs.available<101%", "is not a percentage from 0% to 100%"),
             ("nodefs.available<NaN%", "is not a percentage from 0% to 100%"),

@@ -133,7 +133,8 @@ impl Allocator<'_> {
             container_requests: vec![ContainerAllocateRequest { devices_ids: allocation.ids.iter().cloned().collect() }],
         };
         let answer = answer_of(&want.resource, "Allocate", CALL_TIMEOUT, plugin.client.clone().allocate(request)).await?;
-        let no_container = || DriverError::Refused(format!("Allocate of driver {} has answered for no container", want.resource));
+        let no_container =
+            || DriverError::Refused(format!("Allocate of driver {} returned no container response", want.resource));
         allocation.edits = Some(edits(answer.container_responses.into_iter().next().ok_or_else(no_container)?, self.data_dir));
         allocation.needs_pre_start = plugin.options.pre_start_required;
         allocation.is_current = true;
@@ -181,7 +182,7 @@ impl Allocator<'_> {
 
 fn plugin_of(plugins: &DevicePlugins, resource: &str) -> Result<Arc<Plugin>, DriverError> {
     let plugin = plugins.resources.borrow().get(resource).and_then(|resource| resource.plugin.clone());
-    plugin.ok_or_else(|| DriverError::Refused(format!("the device plug-in for {resource} is not registered")))
+    plugin.ok_or_else(|| DriverError::Refused(format!("the device plugin for {resource} is not registered")))
 }
 
 /// Some plug-ins reset their devices before each start of a container.

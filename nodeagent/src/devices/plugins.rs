@@ -130,7 +130,7 @@ impl DevicePlugins {
         }
         let resources = self.resources.borrow();
         if resources.len() >= MAX_RESOURCES && !resources.contains_key(resource) {
-            return refuse(format!("a node can have at most {MAX_RESOURCES} resources of device plug-ins"));
+            return refuse(format!("a node can have at most {MAX_RESOURCES} device plugin resources"));
         }
         Ok(())
     }
@@ -144,7 +144,7 @@ impl DevicePlugins {
             connection.number = resource.connection;
         });
         if let Err(error) = connection.read_lists(&endpoint).await {
-            tracing::warn!(resource = name, %error, "lost a device plug-in; waiting for it to register again");
+            tracing::warn!(resource = name, %error, "lost a device plugin; waiting for it to register again");
         }
     }
 
@@ -159,7 +159,7 @@ impl DevicePlugins {
             if after != before
                 && let Err(error) = save(&self.host.data_dir.join(KNOWN_FILE), &after)
             {
-                tracing::warn!(%error, "failed to save the node's resources of device plug-ins");
+                tracing::warn!(%error, "failed to save the node's device plugin resources");
             }
         });
         self.host.status_changed.notify_one();

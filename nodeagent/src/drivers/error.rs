@@ -70,7 +70,7 @@ pub async fn answer_of<T>(
     timeout: Duration,
     response: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, DriverError> {
-    let too_late = |_| Err(Status::deadline_exceeded(format!("no answer within {} s", timeout.as_secs())));
+    let too_late = |_| Err(Status::deadline_exceeded(format!("no response within {} s", timeout.as_secs())));
     let status = match tokio::time::timeout(timeout, response).await.unwrap_or_else(too_late) {
         Ok(response) => return Ok(response.into_inner()),
         Err(status) => status,
@@ -88,7 +88,7 @@ pub async fn from_api<T>(action: &str, response: impl Future<Output = kube::Resu
     let cause = match tokio::time::timeout(REQUEST_TIMEOUT, Box::pin(response)).await {
         Ok(Ok(answer)) => return Ok(answer),
         Ok(Err(error)) => message(&error),
-        Err(_) => "the API server did not answer in time".to_owned(),
+        Err(_) => "the API server did not respond in time".to_owned(),
     };
     Err(DriverError::Refused(format!("failed to {action}: {cause}")))
 }
@@ -101,7 +101,8 @@ mod tests {
     async fn a_call_without_an_answer_may_have_had_its_effect() {
         let silence = std::future::pending::<Result<Response<()>, Status>>();
         let error = answer_of("disks", "NodeStageVolume", Duration::from_secs(120), silence).await.unwrap_err();
-        let expected = "NodeStageVolume of driver disks failed: rpc error: code = DeadlineExceeded desc = no answer within 120 s";
+        let expected =
+            "NodeStageVolume of driver disks failed: rpc error: code = DeadlineExceeded desc = no response within 120 s";
         assert_eq!((error.to_string().as_str(), error.is_final()), (expected, false));
     }
 

@@ -44,7 +44,7 @@ pub async fn run(agent: Arc<AgentContext>, shutdown: CancellationToken) {
                 // Their containers may still use volumes and devices.
                 tracing::warn!(%error, "failed to remove sandboxes without a pod; retrying later");
             } else if let Err(error) = remove_orphaned_folders(&agent, &data_dir, &mut removals) {
-                tracing::warn!(%error, "failed to remove folders without a pod; retrying later");
+                tracing::warn!(%error, "failed to remove orphaned pod directories; retrying later");
             }
         }
     }

@@ -92,7 +92,7 @@ async fn renew_lease(agent: &AgentContext, changed: &Notify) {
             }
             failed => {
                 let reason = failed.map_or_else(
-                    |_| "no answer".to_owned(),
+                    |_| "no response".to_owned(),
                     |refused| refused.err().map_or_else(String::new, |error| error.to_string()),
                 );
                 tracing::warn!(node = config.name, reason, "failed to renew the node's Lease; retrying");

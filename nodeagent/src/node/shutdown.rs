@@ -31,7 +31,7 @@ pub async fn run(agent: &AgentContext, shutdown: &CancellationToken) {
 }
 
 async fn stop_all_pods(agent: &AgentContext) {
-    tracing::info!("the machine shuts down; stopping the pods");
+    tracing::info!("the machine is shutting down; stopping the pods");
     agent.recorder.node(&agent.config.name, EventKind::Normal, "Shutdown", "Shutdown manager detected shutdown event");
     let grace = agent.config.shutdown_grace;
     let mut ordinary = agent.ledger.active();
@@ -48,7 +48,7 @@ async fn stop_all_pods(agent: &AgentContext) {
         }
     };
     if timeout(REPORT_TIMEOUT, reported).await.is_err() {
-        tracing::warn!("failed to report the end of all pods before the shutdown");
+        tracing::warn!("failed to report the final status of all pods before the shutdown");
     }
 }
 

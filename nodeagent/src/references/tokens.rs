@@ -65,7 +65,7 @@ async fn request(client: &Client, pod: &Pod, key: &TokenKey, now: Timestamp) -> 
     let answer = issue(client, pod, key).await?;
     // The server may shorten the lifetime. Unlike the time of expiry, it does not depend on the server's clock.
     let seconds = answer.spec.and_then(|spec| spec.expiration_seconds).unwrap_or(key.seconds);
-    Ok(Token::new(answer.status.and_then(|status| status.token).ok_or("the answer has no token")?, now, seconds))
+    Ok(Token::new(answer.status.and_then(|status| status.token).ok_or("the response has no token")?, now, seconds))
 }
 
 /// Asks the API server for a new token that ends with the pod.
@@ -90,7 +90,7 @@ pub async fn issue(client: &Client, pod: &Pod, key: &TokenKey) -> Result<TokenRe
         ..TokenRequest::default()
     };
     let requesting = accounts.create_token_request(spec.service_account_name.as_deref().unwrap_or("default"), &options, &request);
-    let answer = tokio::time::timeout(REQUEST_TIMEOUT, requesting).await.map_err(|_| "the API server did not answer in time")?;
+    let answer = tokio::time::timeout(REQUEST_TIMEOUT, requesting).await.map_err(|_| "the API server did not respond in time")?;
     answer.map_err(|error| error.to_string())
 }
 

@@ -116,7 +116,7 @@ impl ProviderConfig {
             (!self.name.contains('/'), "the name must not contain '/'"),
             (
                 fs::metadata(programs.join(&self.name)).is_ok_and(is_program),
-                "the folder of providers has no program of this name",
+                "the provider directory has no executable with this name",
             ),
             (!self.match_images.is_empty(), "matchImages must not be empty"),
             (is_version_of(&self.api_version, "credentialprovider.kubelet.k8s.io/"), "the apiVersion is not supported"),

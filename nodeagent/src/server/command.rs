@@ -119,7 +119,7 @@ where
     let shutdown = slot.shutdown.clone();
     let run = async move |client| {
         let outcome = shutdown.run_until_cancelled(run(client)).await;
-        outcome.unwrap_or_else(|| Outcome::Failed("the agent of the node stops".to_owned()))
+        outcome.unwrap_or_else(|| Outcome::Failed("the node agent is stopping".to_owned()))
     };
     slot.spawn(path, session.serve(run));
     Ok(response.map(|()| Body::empty()))

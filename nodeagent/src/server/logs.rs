@@ -70,7 +70,7 @@ async fn open_logs(
     // An error breaks the response off, so that the client does not take the log for complete.
     let is_cut_off = shutdown.clone();
     let end = stream::poll_fn(move |_| {
-        let error = is_cut_off.is_cancelled().then(|| Err(io::Error::other("the node agent stops")));
+        let error = is_cut_off.is_cancelled().then(|| Err(io::Error::other("the node agent is stopping")));
         Poll::Ready(error)
     });
     slot.spawn(path, async move {

@@ -88,7 +88,7 @@ pub(super) async fn probes(State(agent): State<Arc<AgentContext>>) -> Response {
 /// `/healthz` has one check: that the agent answers.
 pub(super) async fn health_checks() -> Response {
     let mut registry = Registry::default();
-    add_labels(&mut registry, "kubernetes_healthcheck", "1 while a check passes", [("name", "ping"), ("type", "healthz")]);
+    add_labels(&mut registry, "kubernetes_healthcheck", "1 if the health check passes", [("name", "ping"), ("type", "healthz")]);
     respond(&registry)
 }
 
@@ -112,7 +112,11 @@ async fn add_certificate(registry: &mut Registry, agent: &AgentContext) {
         }
     }
     for name in ["kubelet_certificate_manager_client_expiration_renew_errors", "kubelet_server_expiration_renew_errors"] {
-        registry.register(name, "Renewals that failed", ConstGauge::new(renew::FAILURES.load(Ordering::Relaxed)));
+        registry.register(
+            name,
+            "Number of failed certificate renewals",
+            ConstGauge::new(renew::FAILURES.load(Ordering::Relaxed)),
+        );
     }
 }
 

@@ -70,7 +70,7 @@ fn open(folders: &LogFolders, path: &str) -> io::Result<Entry> {
     let how = OpenHow::new().flags(OFlag::O_PATH | OFlag::O_CLOEXEC).resolve(ResolveFlag::RESOLVE_BENEATH);
     let refuse = |why| Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
     let found = match openat2(File::open(root)?, &relative, how) {
-        Err(Errno::EXDEV) => return refuse("the path leads out of /var/log"),
+        Err(Errno::EXDEV) => return refuse("the path points outside /var/log"),
         found => File::from(found?),
     };
     match found.metadata()? {

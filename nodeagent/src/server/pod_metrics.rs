@@ -47,7 +47,7 @@ async fn sample(agent: &AgentContext, scraper: &Scraper, uid: &str, metric: &Met
     let pod = agent.pods.read().get(uid).cloned().ok_or("the pod is not on this node")?;
     let (sandboxes, containers) = agent.runtime.pod_state(&model::identity(&pod)).await?;
     let observed = ObservedPod::new(sandboxes, containers);
-    let sandbox = observed.ready_sandbox().ok_or("the pod does not run")?;
+    let sandbox = observed.ready_sandbox().ok_or("the pod is not running")?;
     let address = if model::host_network(&pod) { agent.facts.node_ips.first() } else { sandbox.addresses.first() };
     let target = Target::of(&pod, *address.ok_or("the pod has no address")?)?;
     scraper.sample(uid, &target, metric).await

@@ -27,7 +27,7 @@ const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) enum ReviewError {
     #[error(transparent)]
     Api(#[from] Box<kube::Error>),
-    #[error("no answer in time")]
+    #[error("timed out waiting for a response")]
     Timeout(#[from] tokio::time::error::Elapsed),
 }
 

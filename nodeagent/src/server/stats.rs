@@ -67,7 +67,7 @@ pub(super) async fn claim_metrics(agent: &AgentContext) -> Registry {
     add("capacity_bytes", "The size of the volume", |volume| volume.capacity_bytes);
     add("available_bytes", "The free space of the volume", |volume| volume.available_bytes);
     add("used_bytes", "The used space of the volume", |volume| volume.used_bytes);
-    add("inodes", "All inodes of the volume", |volume| volume.inodes);
+    add("inodes", "The total number of inodes in the volume", |volume| volume.inodes);
     add("inodes_free", "The free inodes of the volume", |volume| volume.inodes_free);
     add("inodes_used", "The used inodes of the volume", |volume| volume.inodes_used);
     registry

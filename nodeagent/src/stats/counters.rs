@@ -93,8 +93,8 @@ impl Counters {
             "Cumulative number of container terminations",
             self.terminations.clone(),
         );
-        registry.register("kubelet_evictions", "Pods that were evicted, by the signal", self.evictions.clone());
-        let help = "Time for the steps that bring a pod closer to its spec";
+        registry.register("kubelet_evictions", "Number of evicted pods, by eviction signal", self.evictions.clone());
+        let help = "Time taken to sync a pod";
         registry.register("kubelet_pod_worker_duration_seconds", help, self.steps.clone());
         registry.register(
             "kubelet_pod_start_duration_seconds",
@@ -104,7 +104,7 @@ impl Counters {
     }
 
     pub fn register_probes(&self, registry: &mut Registry) {
-        registry.register("prober_probe", "Probes by their result", self.probes.clone());
+        registry.register("prober_probe", "Number of probes, by result", self.probes.clone());
     }
 }
 

@@ -50,7 +50,7 @@ impl Claims<'_> {
                 _ if found.len() >= MAX_CLAIMS => Err(format!("a pod can have at most {MAX_CLAIMS} claims")),
                 _ => timeout_at(deadline, Box::pin(self.fetch(volume, &name)))
                     .await
-                    .unwrap_or_else(|_| Err("the API server did not answer in time".to_owned())),
+                    .unwrap_or_else(|_| Err("the API server did not respond in time".to_owned())),
             };
             let explain = |why| format!("error processing PVC {}/{name}: {why}", self.pod.namespace().unwrap_or_default());
             found.insert(volume.name.clone(), claimed.map_err(explain));

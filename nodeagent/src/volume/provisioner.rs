@@ -80,7 +80,7 @@ impl Provisioner {
         let created = volume.annotations().get(CREATED);
         if created.is_some() && !folder.try_exists().map_err(failed)? {
             return Err(format!(
-                "the volume's folder {} is missing; restore it, or delete the claim to start with an empty one",
+                "the volume's directory {} is missing; restore it, or delete the claim to start with an empty one",
                 folder.display()
             ));
         }
@@ -170,7 +170,7 @@ impl Provisioner {
         if let Err(error) = blocking(move || VolumeFile(&path).grow(bytes)).await
             && let Some(claim) = volume.spec.as_ref().and_then(|spec| spec.claim_ref.clone())
         {
-            let text = format!("The volume keeps its old size; its next pod tries again: {error}");
+            let text = format!("The volume keeps its old size; the resize is retried for its next pod: {error}");
             self.recorder.event_about(claim, EventKind::Warning, "FileSystemResizeFailed", text);
         }
     }
@@ -235,7 +235,7 @@ fn create(all: &Path, path: &Path, limit: Option<u64>) -> io::Result<Option<Stri
     let _lock = CREATING.lock();
     DirBuilder::new().recursive(true).mode(0o700).create(all.join(CLAIMS))?;
     if path.try_exists()? {
-        return Ok(limit.filter(|_| path.is_dir()).map(|_| "the volume was created as a folder".to_owned()));
+        return Ok(limit.filter(|_| path.is_dir()).map(|_| "the volume was created as a directory".to_owned()));
     }
     fs::set_permissions(all, fs::Permissions::from_mode(0o700))?;
     let unfinished = all.join(CLAIMS).join(".new");

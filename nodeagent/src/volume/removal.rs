@@ -39,7 +39,7 @@ pub(super) fn unmount_volume(record: &VolumeRecord) -> io::Result<()> {
 pub fn release(data_dir: &Path, uid: &str) -> io::Result<()> {
     let records = VolumeRecord::of_pod(data_dir, uid)?;
     if let Some(record) = records.iter().find(|record| record.remote.is_some()) {
-        return Err(io::Error::other(format!("the volume {:?} must first be removed by its plug-in", record.name)));
+        return Err(io::Error::other(format!("the volume {:?} must first be removed by its plugin", record.name)));
     }
     let pod = pod_directory(data_dir, uid);
     let volumes = pod.join("volumes");

@@ -58,7 +58,7 @@ fn open_in_volume(volume: &Path, subpath: &str) -> Result<OwnedFd, String> {
     verify(subpath)?;
     let failed = |error: io::Error| format!("subPath {subpath:?}: {error}");
     let errno = |error: Errno| match error {
-        Errno::EXDEV | Errno::ELOOP => format!("subPath {subpath:?} leads out of the volume"),
+        Errno::EXDEV | Errno::ELOOP => format!("subPath {subpath:?} points outside the volume"),
         error => failed(error.into()),
     };
     let flags = OFlag::O_PATH | OFlag::O_CLOEXEC;
@@ -130,7 +130,7 @@ mod tests {
             symlink(target, &link).unwrap();
             for subpath in ["out", "out/passwd"] {
                 let refused = leads_to(&volume, subpath).unwrap_err();
-                assert_eq!(refused, format!("subPath {subpath:?} leads out of the volume"), "{target}");
+                assert_eq!(refused, format!("subPath {subpath:?} points outside the volume"), "{target}");
             }
             fs::remove_file(link).unwrap();
         }

@@ -80,7 +80,7 @@ impl Hooks<'_> {
         };
         // A server may send its headers first and end the body when it has drained.
         if let Err(error) = response.body().await {
-            tracing::debug!(container = self.target.container.name, error, "failed to read the answer to a hook");
+            tracing::debug!(container = self.target.container.name, error, "failed to read the response to a hook");
         }
         Ok(())
     }

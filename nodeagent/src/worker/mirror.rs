@@ -25,7 +25,7 @@ pub fn delete(client: Client, pod: &Pod) -> impl Future<Output = ()> + use<> {
     async move {
         loop {
             match pods.delete(&name, &options).await {
-                Ok(_) => return tracing::warn!(pod = name, "deleted a mirror pod that this agent has not created"),
+                Ok(_) => return tracing::warn!(pod = name, "deleted a mirror pod that this agent did not create"),
                 // The pod is gone. Another one may have its name, also on another node.
                 Err(kube::Error::Api(refusal)) if matches!(refusal.code, 403 | 404 | 409) => return,
                 Err(error) => tracing::warn!(pod = name, %error, "failed to delete a mirror pod; retrying"),

@@ -86,7 +86,7 @@ impl SchedulerConfig {
             let profile =
                 entry.profile(file.percentage_of_nodes_to_score).map_err(|why| format!("profiles[{position}].{why}"))?;
             if profile.name.is_empty() || !names.insert(profile.name.clone()) {
-                return Err(format!("profiles[{position}].schedulerName: each profile needs a name of its own"));
+                return Err(format!("profiles[{position}].schedulerName: each profile needs a unique name"));
             }
             profiles.push(Arc::new(profile));
         }
@@ -161,7 +161,7 @@ mod tests {
             ("profile: []".to_owned(), "profile: unknown field"),
             ("extenders: [{urlPrefix: x}]".to_owned(), "extenders are not supported"),
             ("podInitialBackoffSeconds: 11".to_owned(), "podInitialBackoffSeconds must be"),
-            ("profiles: [{}, {}]".to_owned(), "profiles[1].schedulerName: each profile needs a name"),
+            ("profiles: [{}, {}]".to_owned(), "profiles[1].schedulerName: each profile needs a unique name"),
             ("profiles: [{plugins: {scores: {}}}]".to_owned(), "profiles[0].plugins.scores: there is no such extension point"),
             ("profiles: [{plugins: {score: {enabled: [{name: X}]}}}]".to_owned(), "plugins.score: there is no plugin X"),
             ("profiles: [{plugins: {bind: {disabled: [{name: '*'}]}}}]".to_owned(), "DefaultBinder cannot be disabled"),

@@ -38,7 +38,7 @@ fn people_find_and_repair_faults_in_the_console_also_while_zones_and_masters_fai
 fn a_cluster_without_the_console_says_so() {
     let cluster = Cluster::start_with(Pods::Hollow, 1, &["--masters", "1", "--disable", "console"]);
     let refusal = cluster.try_trireme(&["console", "--print"]);
-    let line = "trireme: this cluster has no console; upgrade its masters, or take `console` out of their --disable\n";
+    let line = "trireme: this cluster has no console; upgrade its masters, or remove `console` from their --disable flag\n";
     assert_eq!((refusal.status.code(), String::from_utf8_lossy(&refusal.stderr).as_ref()), (Some(1), line));
 }
 

@@ -149,7 +149,7 @@ mod tests {
     fn errors_name_the_flag() {
         for (flags, expected) in [
             ("--eviction-soft memory.available<1Gi", "add --eviction-soft-grace-period memory.available=90s"),
-            ("--eviction-soft-grace-period memory=1s", "--eviction-soft-grace-period: there is no signal `memory`"),
+            ("--eviction-soft-grace-period memory=1s", "--eviction-soft-grace-period: unknown signal `memory`"),
             ("--eviction-minimum-reclaim pid.available=many", "--eviction-minimum-reclaim: `many`"),
             ("--image-gc-high-threshold 50", "--image-gc-low-threshold must be below"),
             ("--image-maximum-gc-age 1m", "--image-maximum-gc-age must be longer"),

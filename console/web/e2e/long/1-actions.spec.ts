@@ -63,7 +63,7 @@ test("while no master answers, the page says so and keeps its data", async ({ ad
   await expect(page.getByRole("link", { name: "checkout" })).toBeVisible();
   await Promise.all(masters.map((master) => trireme("pause", master)));
   try {
-    await expect(page.getByText("Disconnected: no master answers")).toBeVisible();
+    await expect(page.getByText("Disconnected: no master is responding")).toBeVisible();
     await expect(page.getByRole("link", { name: "checkout" })).toBeVisible();
   } finally {
     await Promise.all(masters.map((master) => trireme("resume", master)));

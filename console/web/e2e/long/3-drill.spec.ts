@@ -28,7 +28,7 @@ test("a drill is checked, confirmed, watched and stopped", async ({ admin: page 
   await page.getByRole("link", { name: "Drills" }).click();
   await expect(page.getByRole("table", { name: "Drills" })).toContainText("Stopped");
   await page.getByRole("link", { name: /^drill-/ }).click();
-  await expect(page.getByRole("table", { name: "Seconds" })).toContainText("connected again");
+  await expect(page.getByRole("table", { name: "Seconds" })).toContainText("reconnected");
   await expectAccessible(page, "drill");
   await photograph(page, "drill");
   await page.getByRole("link", { name: "Last incident" }).click();

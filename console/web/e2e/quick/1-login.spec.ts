@@ -47,7 +47,7 @@ test("a user who may only view one namespace is offered only that", async ({ pag
 
   await open(page, "/list/pods");
   await page.getByRole("button", { name: "Namespace: shop" }).click();
-  await page.getByLabel("Name of a namespace").fill("default");
+  await page.getByLabel("Namespace name").fill("default");
   await page.keyboard.press("Enter");
   await expect(page.getByText("Your roles do not allow this")).toBeVisible();
   await expect(page.getByText('in the namespace "default"')).toBeVisible();

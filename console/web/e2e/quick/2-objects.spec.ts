@@ -48,9 +48,9 @@ test("a Deployment is edited through a conflict and a diff, and rolled back", as
 
   await kubectl("-n", "shop", "label", "deployment/web", "team=other");
   await button(page, "Review changes").click();
-  await expect(page.getByText("The object has changed since you began")).toBeVisible();
+  await expect(page.getByText("The object has changed since you started editing")).toBeVisible();
   await expect(page.getByRole("textbox", { name: "Changes" })).toContainText("team: other");
-  await button(page, "Back to my text").click();
+  await button(page, "Back to editor").click();
   await page.getByRole("textbox", { name: "YAML" }).press("Control+End");
   await expect(page.getByRole("textbox", { name: "YAML" })).toContainText("terminationGracePeriodSeconds: 2 # mine");
 

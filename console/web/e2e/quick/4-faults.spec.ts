@@ -32,7 +32,7 @@ test("the page goes on at another master when its own dies", async ({ page, requ
     await expect(page.getByRole("link", { name: /^after-/ }).first()).toBeVisible();
     await expect(page.getByLabel("Filter by any text")).toHaveValue("after");
     await page.getByRole("link", { name: "Raft group" }).click();
-    await expect(page.getByRole("table", { name: "Members" }).getByRole("row", { name: first })).toContainText("does not answer");
+    await expect(page.getByRole("table", { name: "Members" }).getByRole("row", { name: first })).toContainText("not responding");
   } finally {
     await trireme("start", first);
   }

@@ -36,7 +36,9 @@ export async function tokenOf(namespace: string, account: string): Promise<strin
 }
 
 export async function applySamples(): Promise<void> {
-  const files = ["../../../../docs/getting-started/demo.yaml", "samples.yaml"].map((file) => fileURLToPath(new URL(file, import.meta.url)));
+  const files = ["../../../../docs/getting-started/demo.yaml", "samples.yaml"].map((file) =>
+    fileURLToPath(new URL(file, import.meta.url)),
+  );
   await kubectl("apply", "--validate=false", ...files.flatMap((file) => ["-f", file]));
 }
 

@@ -61,8 +61,8 @@ export function NamespacePicker(): ReactElement {
       <MenuSearch>
         <MenuSearchInput>
           <SearchInput
-            aria-label="Name of a namespace"
-            placeholder={mayList ? "Find a namespace" : "Type a name, then Enter"}
+            aria-label="Namespace name"
+            placeholder={mayList ? "Find a namespace" : "Type a name and press Enter"}
             value={typed}
             onChange={(_event, value) => setTyped(value)}
             inputProps={{ autoFocus: true }}

@@ -79,7 +79,9 @@ export function DrainDialog({ resource, object, onClose }: ActionProps): ReactEl
       isLeft(pod) ? (progress[keyOf(pod)] ?? { text: "Evicting", tone: "neutral" }) : { text: "Gone", tone: "success" };
     const isDone = !started.some(isLeft);
     const latecomers =
-      plan.evicted.length > 0 ? ` It has ${counted(plan.evicted.length, "pod")} that arrived meanwhile, so drain it again.` : "";
+      plan.evicted.length > 0
+        ? ` It has ${counted(plan.evicted.length, "pod")} that arrived during the drain, so drain it again.`
+        : "";
     return (
       <Dialog title={`Draining ${name}`} cancel={isDone ? "Close" : "Stop draining"} isWide onConfirm={drain} onClose={onClose}>
         <Alert
@@ -112,13 +114,17 @@ export function DrainDialog({ resource, object, onClose }: ActionProps): ReactEl
       <WhenLoaded loaded={pods}>
         {() => (
           <p>
-            This cordons the node and evicts {counted(plan.evicted.length, "pod")}, as disruption budgets allow.
-            {plan.staying.length > 0 && ` Static pods and those of DaemonSets stay (${plan.staying.length}).`}
+            This cordons the node and evicts {counted(plan.evicted.length, "pod")}, respecting disruption budgets.
+            {plan.staying.length > 0 && ` Static pods and DaemonSet pods are not evicted (${plan.staying.length}).`}
           </p>
         )}
       </WhenLoaded>
-      {plan.unmanaged.length > 0 && <p>Nothing will replace: {plan.unmanaged.map(keyOf).join(", ")}.</p>}
-      {plan.withLocalData.length > 0 && <p>These lose the data of an emptyDir: {plan.withLocalData.map(keyOf).join(", ")}.</p>}
+      {plan.unmanaged.length > 0 && (
+        <p>These pods have no controller and will not be replaced: {plan.unmanaged.map(keyOf).join(", ")}.</p>
+      )}
+      {plan.withLocalData.length > 0 && (
+        <p>These pods will lose their emptyDir data: {plan.withLocalData.map(keyOf).join(", ")}.</p>
+      )}
       {losesSomething && <Toggle label="Evict these too" value={isLossAccepted} onChange={setLossAccepted} />}
     </Dialog>
   );

@@ -13,7 +13,10 @@ const FIXED_WARNINGS = new Map([
   ["snapshot.storage.k8s.io/VolumeSnapshot", "The snapshot's data is deleted too, unless its deletion policy is Retain."],
   ["snapshot.storage.k8s.io/VolumeSnapshotContent", "The snapshot's data is deleted too, unless its deletion policy is Retain."],
   ["trireme.io/MachineGroup", "Its machines are drained and destroyed, with their disks. A machine with a claimed volume stays."],
-  ["trireme.io/Placement", "Its copies in the members are deleted, unless they have data or the Placement has keepCopies."],
+  [
+    "trireme.io/Placement",
+    "Its copies in the member clusters are deleted, unless they have data or the Placement has keepCopies.",
+  ],
 ]);
 
 function reclaimPolicy(volume: KubeObject): string | undefined {
@@ -29,7 +32,7 @@ function claimWarning(claim: KubeObject, volume: KubeObject | null | undefined):
     return `All data in its volume ${volumeName} is deleted too, unless the volume's reclaim policy is Retain.`;
   }
   return reclaimPolicy(volume) === "Retain"
-    ? `Its volume ${volumeName} and the data stay, because the reclaim policy is Retain. A new claim does not get them by itself.`
+    ? `Its volume ${volumeName} and the data stay, because the reclaim policy is Retain. A new claim does not bind to the volume automatically.`
     : `All data in its volume ${volumeName} is deleted too, because the reclaim policy is ${reclaimPolicy(volume)}.`;
 }
 

@@ -76,7 +76,7 @@ export function RestartDialog({ resource, object, onClose }: ActionProps): React
   };
   return (
     <Dialog title={`Restart ${object.metadata.name}?`} confirm="Restart" onConfirm={restart} onClose={onClose}>
-      <p>Its pods are replaced by new ones, as its update strategy says.</p>
+      <p>Its pods are replaced according to its update strategy.</p>
     </Dialog>
   );
 }
@@ -132,7 +132,11 @@ export function CordonDialog({ resource, object, onClose }: ActionProps): ReactE
   };
   return (
     <Dialog title={`${verb} ${object.metadata.name}?`} confirm={verb} onConfirm={change} onClose={onClose}>
-      <p>{unschedulable ? "The node gets no new pods. Those that it has keep running." : "The node gets new pods again."}</p>
+      <p>
+        {unschedulable
+          ? "No new pods are scheduled to the node. Existing pods keep running."
+          : "Pods can be scheduled to the node again."}
+      </p>
     </Dialog>
   );
 }
@@ -164,7 +168,7 @@ export function DeleteDialog({ resource, object, onClose }: ActionProps): ReactE
     >
       <p>
         This deletes the {resource.kind} <strong>{name}</strong>
-        {namespace && ` in ${namespace}`}, and all that belongs to it. It cannot be undone.
+        {namespace && ` in ${namespace}`} and everything that it owns. It cannot be undone.
       </p>
       {warning && <Alert variant="warning" isInline component="p" title={warning} />}
       {mustType && (

@@ -17,7 +17,7 @@ export class ApiError extends Error {
     } catch {
       message = body.trim().slice(0, 500);
     }
-    return new ApiError(code, message || `The server answered with the status ${code}.`);
+    return new ApiError(code, message || `The server responded with status ${code}.`);
   }
 }
 

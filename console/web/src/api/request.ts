@@ -6,7 +6,7 @@ import { renewOrEndSession, session } from "./session";
 
 const DEFAULT_TIME_LIMIT_MS = 20_000;
 
-const NO_ANSWER = "The master does not answer.";
+const NO_ANSWER = "The master is not responding.";
 const UNKNOWN_OUTCOME = `${NO_ANSWER} The change may or may not have been made, so check before you try again.`;
 
 export const MERGE_PATCH = "application/merge-patch+json";

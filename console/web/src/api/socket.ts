@@ -43,7 +43,7 @@ export function runSocket(path: string, { protocol, signal, onOpen, onMessage }:
       if (hasOpened || signal.aborted) {
         resolve();
       } else {
-        reject(new SocketRefusedError("The master does not open the connection."));
+        reject(new SocketRefusedError("Failed to open a connection to the master."));
       }
     };
     const openTimer = setTimeout(finish, OPEN_TIME_LIMIT_MS);

@@ -46,7 +46,7 @@ export function RiskList({ zone }: { zone: ZoneRisks }): ReactElement {
           </Button>
         </li>
       )}
-      {zone.slowFailover && <li className="status tone-warning">Fail-over would be slow: {zone.slowFailover}</li>}
+      {zone.slowFailover && <li className="status tone-warning">Failover would be slow: {zone.slowFailover}</li>}
     </ul>
   );
 }

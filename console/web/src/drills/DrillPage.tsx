@@ -30,14 +30,14 @@ function Seconds({ status }: { status: DrillStatus }): ReactElement {
   }, [status]);
   return (
     <>
-      <Plot title="Failed calls in each second" data={data} format={formatCount} minTop={CALLS_PER_SECOND} isPerSecond />
+      <Plot title="Failed calls per second" data={data} format={formatCount} minTop={CALLS_PER_SECOND} isPerSecond />
       <SmallTable
         label="Seconds"
         rows={stretchesOf(status)}
         rowKey={(stretch) => stretch.seconds}
         columns={{
           Second: (stretch) => stretch.seconds,
-          Zone: (stretch) => (stretch.isCut ? "cut off" : "connected again"),
+          Zone: (stretch) => (stretch.isCut ? "cut off" : "reconnected"),
           "Failed calls": ({ failed }) => (
             <Status text={failed > 0 ? `${failed}` : "none"} tone={failed > 0 ? "danger" : "success"} />
           ),

@@ -49,7 +49,7 @@ function Create({ resource }: { resource: ServedResource }): ReactElement {
         </Button>
         {preview && (
           <Button variant="secondary" onClick={() => setPreview(undefined)}>
-            Back to my text
+            Back to editor
           </Button>
         )}
         <Button variant="link" onClick={() => leave(listAddress(resource, chosen))}>

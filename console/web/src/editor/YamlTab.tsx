@@ -62,13 +62,13 @@ function Edit({ resource, object, draft, setDraft }: EditProps): ReactElement {
         {outcome?.kind === "conflict" && action("Merge and review", () => merge(outcome.newest))}
         {outcome && (
           <Button variant="secondary" onClick={() => setOutcome(undefined)}>
-            Back to my text
+            Back to editor
           </Button>
         )}
         <Button variant="link" onClick={() => setDraft(undefined)}>
           Discard
         </Button>
-        {!outcome && <span className="subtle">Ctrl+Space completes a field. Point at one to read about it.</span>}
+        {!outcome && <span className="subtle">Ctrl+Space completes a field. Hover over a field to see its description.</span>}
         {outcome?.kind === "accepted" && <span className="subtle">{reviewHint}</span>}
       </div>
       <Problem error={task.error} />
@@ -78,9 +78,9 @@ function Edit({ resource, object, draft, setDraft }: EditProps): ReactElement {
           isInline
           component="p"
           role="alert"
-          title="The object has changed since you began. Your text is kept."
+          title="The object has changed since you started editing. Your edits are kept."
         >
-          These are the other changes. A merge puts yours on top of them. Where both changed the same field or list, yours wins.
+          These are the other changes. Merging applies your edits on top. If both change the same field or list, your edit wins.
         </Alert>
       )}
       {outcome && (

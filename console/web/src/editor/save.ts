@@ -21,7 +21,7 @@ export async function saveDraft(
 ): Promise<Outcome> {
   const changes = createMergePatch(draft.base, fromYaml(draft.text));
   if (resource.subresources.includes("status") && "status" in changes) {
-    throw new Error("The cluster writes the status. Remove it from your text.");
+    throw new Error("The status is managed by the cluster. Remove it from the YAML.");
   }
   const path = objectPath(resource, target);
   const stored = await request<KubeObject>(path);
@@ -43,7 +43,7 @@ export async function saveDraft(
     return { kind: "accepted", result: editablePart(saved, resource.subresources) };
   } catch (error) {
     throw hasCode(error, 409)
-      ? new Error("The object changed just now, so nothing was applied. Your text is kept. Try again.")
+      ? new Error("The object changed just now, so nothing was applied. Your edits are kept. Try again.")
       : error;
   }
 }

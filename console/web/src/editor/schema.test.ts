@@ -33,7 +33,7 @@ test("references are followed", () => {
 test.each([
   ["{labels: {a: b}, free: {x: 1}, ports: [{port: 1}]}", []],
   ["ports: [{port: 1}, {prot: 2}]", ['ports.1.prot: There is no field "prot" here.']],
-  ["labels: {a: yes}", ["labels.a: This must be of the type string."]],
+  ["labels: {a: yes}", ["labels.a: This must be of type string."]],
   ["constructor: 1", ['constructor: There is no field "constructor" here.']],
 ])("the mistakes in %s", (text, mistakes) => {
   expect(findMistakes(fromYaml(text), KIND).map(({ path, message }) => `${path.join(".")}: ${message}`)).toEqual(mistakes);

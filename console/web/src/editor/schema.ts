@@ -105,7 +105,7 @@ export function findMistakes(value: unknown, kind: KindSchema, path: Path = [], 
     return [];
   }
   if (!hasType(value, schema)) {
-    return [{ path, message: `This must be of the type ${schema.type}.` }];
+    return [{ path, message: `This must be of type ${schema.type}.` }];
   }
   const entries = Array.isArray(value) ? [...value.entries()] : Object.entries(isObject(value) ? value : {});
   const isClosed = schema.properties && !schema.additionalProperties && !schema["x-kubernetes-preserve-unknown-fields"];

@@ -19,8 +19,8 @@ const isWide = matchMedia("(min-width: 75rem)");
 function ConnectionBanner(): ReactElement {
   const { state, config } = useStore(connection);
   const texts = {
-    disconnected: "Disconnected: no master answers. This is the last known state, and the console keeps trying.",
-    notReady: `${config?.master} answers but is not ready. It may have lost its quorum, so what you see may be out of date.`,
+    disconnected: "Disconnected: no master is responding. This is the last known state, and the console keeps trying.",
+    notReady: `${config?.master} responds but is not ready. It may have lost its quorum, so what you see may be out of date.`,
   };
   return (
     <div role="alert" className="connection-banner">
@@ -55,7 +55,7 @@ function Frame(): ReactElement {
     <Page
       masthead={<Header isSidebarOpen={isSidebarOpen} onToggleSidebar={() => setSidebarOpen(!isSidebarOpen)} />}
       sidebar={sidebar}
-      skipToContent={<SkipToContent href="#content">Skip to the content</SkipToContent>}
+      skipToContent={<SkipToContent href="#content">Skip to content</SkipToContent>}
       mainContainerId="content"
       mainTabIndex={0}
       isContentFilled

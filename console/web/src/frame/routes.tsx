@@ -28,7 +28,7 @@ function UnknownPage(): ReactElement {
   return (
     <View title="Not found">
       <Empty title="The console has no page at this address">
-        <Link to="/">Go to the first page</Link>
+        <Link to="/">Go to the home page</Link>
       </Empty>
     </View>
   );

@@ -85,7 +85,7 @@ function Timeline({ incident }: { incident: Incident }): ReactElement {
         </div>
       </div>
       <div className="columns">
-        <Plot title="Log entries applied in each second" data={entries} format={formatCount} minTop={5} isPerSecond />
+        <Plot title="Log entries applied per second" data={entries} format={formatCount} minTop={5} isPerSecond />
         <Plot title="Pods in each zone" data={pods} format={formatCount} minTop={5} isPerSecond />
       </div>
       <Section title="What changed">
@@ -114,8 +114,8 @@ export function IncidentPage(): ReactElement {
   return (
     <View
       title="Last incident"
-      badge={found && <StatusLabel text={found.isOver ? "Over" : "Going on"} tone={found.isOver ? "neutral" : "warning"} />}
-      description={found && `The fail-over or outage of ${formatDate(found.began)}.`}
+      badge={found && <StatusLabel text={found.isOver ? "Ended" : "Ongoing"} tone={found.isOver ? "neutral" : "warning"} />}
+      description={found && `The failover or outage that began on ${formatDate(found.began)}.`}
     >
       <WhenLoaded loaded={{ data: found, error }}>
         {(data) =>
@@ -123,7 +123,7 @@ export function IncidentPage(): ReactElement {
             <Timeline incident={data} />
           ) : (
             <Empty title="No incident" icon={CheckCircleIcon}>
-              The cluster has recorded no fail-over and no outage.
+              The cluster has recorded no failovers or outages.
             </Empty>
           )
         }

@@ -28,8 +28,8 @@ test("the changes are told in words", () => {
   expect(
     changesOf({ observer: "m1", began: at(10), isOver: false, seconds }).map((change) => `${change.second} ${change.text}`),
   ).toEqual([
-    "0 m2 no longer leads, and there is no leader.",
-    "1 m1 leads, in term 2.",
+    "0 m2 is no longer the leader, and no new leader is elected yet.",
+    "1 m1 becomes the leader, in term 2.",
     "3 m3 takes over from m1, in term 3.",
     "3 b is lost: the other zones confirm that its machines are gone.",
     "3 b has 0 of 1 node ready.",

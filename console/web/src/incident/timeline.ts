@@ -32,12 +32,14 @@ export function secondOf(incident: Incident, time: string): number {
 
 function leaderChanges(before: IncidentSecond, after: IncidentSecond): Sentence[] {
   if (after.leader === null) {
-    return before.leader === null ? [] : [{ text: `${before.leader} no longer leads, and there is no leader.`, tone: "danger" }];
+    return before.leader === null
+      ? []
+      : [{ text: `${before.leader} is no longer the leader, and no new leader is elected yet.`, tone: "danger" }];
   }
   if (after.leader === before.leader) {
     return after.term === before.term ? [] : [{ text: `${after.leader} is elected again, in term ${after.term}.`, tone: "info" }];
   }
-  const verb = before.leader === null ? "leads" : `takes over from ${before.leader}`;
+  const verb = before.leader === null ? "becomes the leader" : `takes over from ${before.leader}`;
   return [{ text: `${after.leader} ${verb}, in term ${after.term}.`, tone: "success" }];
 }
 

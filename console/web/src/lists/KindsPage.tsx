@@ -17,7 +17,7 @@ import { Section, View } from "../ui/View";
 function Groups({ resources, namespace }: { resources: ServedResource[]; namespace: string | undefined }): ReactElement {
   const groups = groupBy(resources, (resource) => resource.group);
   if (groups.size === 0) {
-    return <Empty title="No kind that you may list matches" />;
+    return <Empty title="No matching kinds that you can list" />;
   }
   return (
     <div className="kind-groups">

@@ -16,7 +16,7 @@ export function TableSection({ source }: { source: Source }): ReactElement {
   const [order, setOrder] = useState("");
   const title = pluralTitle(resource);
   const address = listAddress(resource, namespace, { labels: labelSelector, fields: fieldSelector });
-  const link = table.data && <Link to={address}>{`${formatCount(table.data.items.length)} in all: open the list`}</Link>;
+  const link = table.data && <Link to={address}>{`${formatCount(table.data.items.length)} in total: open the list`}</Link>;
   return (
     <Section title={title} aside={table.data?.items.length ? link : undefined}>
       <WhenLoaded loaded={table}>

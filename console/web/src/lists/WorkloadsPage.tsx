@@ -33,7 +33,7 @@ function Workloads({ sources, namespace }: { sources: Source[]; namespace: strin
     return tables.some(({ data, error }) => !data && !error) ? (
       <Loading />
     ) : (
-      <Empty title={`Nothing runs ${place}`} icon={CubesIcon} />
+      <Empty title={`No workloads ${place}`} icon={CubesIcon} />
     );
   }
   return (

@@ -152,7 +152,7 @@ export class LiveList<T extends Item> {
       onMessage: (data) => {
         const event: WatchEvent = JSON.parse(String(data));
         if (event.type === "ERROR") {
-          failure = new ApiError(event.object.code ?? 500, event.object.message ?? "The watch has failed.");
+          failure = new ApiError(event.object.code ?? 500, event.object.message ?? "The watch failed.");
         } else {
           this.applyEvent(event);
         }

@@ -11,7 +11,7 @@ const LOGOUT_TIME_LIMIT_MS = 5000;
 /** Checks the token before the page keeps it. */
 export async function logInWithToken(token: string, issuer?: Issuer): Promise<void> {
   if (!/^[\x21-\x7e]+$/.test(token)) {
-    throw new Error("This is not a token: it has spaces or other characters that no token has.");
+    throw new Error("This is not a valid token: it contains spaces or other invalid characters.");
   }
   try {
     await reviewIdentity({ token });
@@ -83,7 +83,7 @@ export async function logOut(): Promise<void> {
     await requestText(`${BASE}/api/logout`, { method: "POST", timeLimitMs: LOGOUT_TIME_LIMIT_MS });
   } catch (error) {
     if (!hasCode(error, 401)) {
-      problem = "This tab has forgotten your login, but no master confirmed its end. It stays valid until it expires.";
+      problem = "You are logged out in this tab, but no master confirmed the logout. The session is valid until it expires.";
     }
   }
   endSession(problem);

@@ -123,7 +123,7 @@ function Lines({
         </span>
         <div className="row">
           <Toggle label="Follow" value={isFollowing} onChange={setFollowing} />
-          <Toggle label="Times" value={hasTimes} onChange={setTimes} />
+          <Toggle label="Timestamps" value={hasTimes} onChange={setTimes} />
           <Toggle label="Wrap" value={isWrapped} onChange={setWrapped} />
           <Button variant="link" isInline onClick={() => download(name, shown.map((line) => `${format(line)}\n`).join(""))}>
             Download

@@ -31,7 +31,7 @@ function figuresOf(map: ClusterMap, totals: Totals, raft: RaftGroup | undefined)
     figures.push(share("Zones healthy", zones.filter((zone) => zone.state === "Healthy").length, zones.length));
   }
   if (raft) {
-    figures.push(share("Masters that answer", raft.members.filter((member) => member.answers).length, raft.members.length));
+    figures.push(share("Masters responding", raft.members.filter((member) => member.answers).length, raft.members.length));
   }
   const waiting = <Link to={listAddress(PODS, "", { fields: "spec.nodeName=" })}>{formatCount(map.unscheduled)}</Link>;
   return [

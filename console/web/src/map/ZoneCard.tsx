@@ -17,7 +17,7 @@ const ZONE_LABEL = "topology.kubernetes.io/zone";
 
 function Master({ name, raft }: { name: string; raft: RaftGroup | undefined }): ReactElement {
   if (raft?.members.some((member) => member.name === name && !member.answers)) {
-    return <Label status="danger" variant="outline">{`${name} does not answer`}</Label>;
+    return <Label status="danger" variant="outline">{`${name} is not responding`}</Label>;
   }
   if (raft?.leader === name) {
     return <Label color="blue" icon={<CrownIcon />}>{`${name} leads`}</Label>;

@@ -29,7 +29,7 @@ export function MetricsTab({ source }: { source: UsageSource }): ReactElement {
       {() =>
         cpu.times.length === 0 ? (
           <Empty title="No measurements yet" icon={ChartLineIcon}>
-            Nodes measure only pods that run, and need a moment after their start.
+            Metrics are collected only for running pods, and appear shortly after a pod starts.
           </Empty>
         ) : (
           <>

@@ -11,7 +11,7 @@ function decode(base64: string): string {
   try {
     return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
   } catch {
-    return `${formatBytes(bytes.length)} that are not text. In base64:\n${base64}`;
+    return `${formatBytes(bytes.length)} of binary data. In base64:\n${base64}`;
   }
 }
 

@@ -45,7 +45,8 @@ function Annotations({ object }: { object: KubeObject }): ReactElement {
     <ExpandableSection toggleText={counted(annotations.length, "annotation")}>
       {annotations.map(([key, value]) => (
         <p key={key}>
-          <span className="subtle">{key}:</span> {isSecret && key === LAST_APPLIED ? "hidden, since it has the values" : value}
+          <span className="subtle">{key}:</span>{" "}
+          {isSecret && key === LAST_APPLIED ? "hidden because it contains the Secret's values" : value}
         </p>
       ))}
     </ExpandableSection>

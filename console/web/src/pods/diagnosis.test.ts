@@ -115,20 +115,20 @@ const CASES: [Situation, string | undefined][] = [
   ],
   [
     { spec: { nodeName: undefined, schedulerName: "mine" } },
-    "The pod is Pending because the scheduler mine has not looked at it yet.",
+    "The pod is Pending because the scheduler mine has not processed it yet.",
   ],
   [
     { container: { ready: false }, events: [["Warning", "Unhealthy", "Readiness probe failed: 503"]] },
-    "The container app runs but is not ready: Readiness probe failed: 503.",
+    "The container app is running but not ready: Readiness probe failed: 503.",
   ],
-  [{ node: SILENT_NODE }, "The state of the pod is not known, because its node node-1 does not answer."],
+  [{ node: SILENT_NODE }, "The state of the pod is not known, because its node node-1 is not responding."],
   [
     { metadata: { deletionTimestamp: "2030-01-01T12:00:20Z" } },
     "The pod is shutting down, and has 20s of its grace period left.",
   ],
   [
     { metadata: OVERDUE, node: SILENT_NODE },
-    "The pod stays Terminating because its node node-1 does not answer, and cannot confirm that it has stopped.",
+    "The pod stays Terminating because its node node-1 is not responding, and cannot confirm that it has stopped.",
   ],
   [{ metadata: OVERDUE }, "The pod stays Terminating because the node node-1 has not confirmed that it has stopped."],
   [

@@ -59,7 +59,7 @@ function whyTerminating({ pod, events, node, now }: Evidence, deadline: string):
   if (node === null || isNodeSilent(node)) {
     return say(
       "warning",
-      `The pod stays Terminating because its node ${nodeName} ${node ? "does not answer" : "is gone"}, and cannot confirm that it has stopped`,
+      `The pod stays Terminating because its node ${nodeName} ${node ? "is not responding" : "is gone"}, and cannot confirm that it has stopped`,
     );
   }
   if (overdue < 0) {
@@ -80,7 +80,7 @@ function whyUnscheduled({ pod }: Evidence): Diagnosis {
   }
   return say(
     "info",
-    `The pod is Pending because the scheduler ${pod.spec?.schedulerName ?? "default-scheduler"} has not looked at it yet`,
+    `The pod is Pending because the scheduler ${pod.spec?.schedulerName ?? "default-scheduler"} has not processed it yet`,
   );
 }
 
@@ -172,7 +172,7 @@ export function diagnose(evidence: Evidence): Diagnosis | null {
     return whyUnscheduled(evidence);
   }
   if (phase !== "Failed" && isNodeSilent(node)) {
-    return say("warning", `The state of the pod is not known, because its node ${pod.spec.nodeName} does not answer`);
+    return say("warning", `The state of the pod is not known, because its node ${pod.spec.nodeName} is not responding`);
   }
   const containers = containersOf(pod).filter(({ role }) => role !== "ephemeral");
   const problems = containers.flatMap((container) => whyBlocked(container, evidence) ?? whyCrashing(container, evidence) ?? []);
@@ -185,6 +185,6 @@ export function diagnose(evidence: Evidence): Diagnosis | null {
   }
   const unready = containers.find(({ status }) => status?.state?.running && !status.ready);
   return unready
-    ? say("warning", `The container ${unready.name} runs but is not ready`, warning(events, /Unhealthy/, unready.name))
+    ? say("warning", `The container ${unready.name} is running but not ready`, warning(events, /Unhealthy/, unready.name))
     : null;
 }

@@ -24,22 +24,22 @@ function figuresOf({ leader, term, members }: RaftGroup): Figure[] {
     { label: "Leader", value: leader ?? "none", tone: leader ? "success" : "danger" },
     { label: "Term", value: formatCount(term) },
     {
-      label: "Voters that answer",
+      label: "Voters responding",
       value: `${answering} of ${voters.length}`,
       tone: answering === voters.length ? "success" : "warning",
     },
     spare < 0
       ? { label: "Quorum", value: "lost", tone: "danger" }
-      : { label: "Masters that may fail", value: spare, tone: spare > 0 ? "success" : "warning" },
+      : { label: "Failures tolerated", value: spare, tone: spare > 0 ? "success" : "warning" },
   ];
 }
 
 function MemberState({ member }: { member: Member }): ReactElement {
-  const role = member.answers ? (member.role ?? "answers") : "does not answer";
+  const role = member.answers ? (member.role ?? "responding") : "not responding";
   const tone = member.problem ? "warning" : "success";
   return (
     <>
-      <Status text={member.voter ? role : `${role}, no vote`} tone={member.answers ? tone : "danger"} />
+      <Status text={member.voter ? role : `${role}, non-voting`} tone={member.answers ? tone : "danger"} />
       {member.problem && <p className="subtle">{member.problem}</p>}
     </>
   );
@@ -88,7 +88,7 @@ function Group({ group, isFresh }: { group: RaftGroup; isFresh: boolean }): Reac
 export function RaftPage(): ReactElement {
   const group = useRaftGroup();
   return (
-    <View title="Raft group" description="A write counts once a majority of the masters has synced it to disk.">
+    <View title="Raft group" description="A write is committed once a majority of the masters has synced it to disk.">
       <WhenLoaded loaded={group}>{(data) => <Group group={data} isFresh={!group.error} />}</WhenLoaded>
     </View>
   );

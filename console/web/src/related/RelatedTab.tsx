@@ -160,7 +160,7 @@ function Diagram({ object, sources }: { object: KubeObject; sources: Source[] })
         </ReactFlow>
       </section>
       <p className="subtle">
-        A solid arrow leads from an owner, a dashed one to what an object selects or uses.
+        Solid arrows point from an owner to what it owns. Dashed arrows point to what an object selects or uses.
         {graph.omitted > 0 && ` Not shown: ${counted(graph.omitted, "more object")}.`}
       </p>
     </>

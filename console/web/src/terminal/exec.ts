@@ -58,7 +58,7 @@ export async function runShell(terminal: Terminal, target: ShellTarget, signal: 
     const message = textAt(JSON.parse(status), "message");
     return message ? `The shell has ended: ${message}` : "The shell has ended.";
   } catch {
-    return "Failed to open a shell. The container must run, and its node must answer.";
+    return "Failed to open a shell. The container must be running, and its node must be reachable.";
   } finally {
     for (const listener of listeners) {
       listener.dispose();

@@ -39,7 +39,7 @@ export function Failure({ error }: { error: Error }): ReactElement {
   if (error instanceof NoAnswerError) {
     return (
       <Empty title="Disconnected" icon={DisconnectedIcon}>
-        No master answers. The console keeps trying.
+        No master is responding. The console keeps trying.
       </Empty>
     );
   }

@@ -57,7 +57,7 @@ fn run(hook: &Hook, state: &str, root: &Path) -> io::Result<()> {
     let cause = match wait(&mut child, &mut output, &mut printed, seconds)? {
         Some(status) if status.success() => return Ok(()),
         Some(status) => status.to_string(),
-        None => format!("it did not end within {seconds}s"),
+        None => format!("it timed out after {seconds}s"),
     };
     let printed = String::from_utf8_lossy(&printed);
     Err(io::Error::other(if printed.trim().is_empty() { cause } else { format!("{cause}: {}", printed.trim()) }))

@@ -116,15 +116,15 @@ enum Processes {
 fn fork_among(processes: &Processes, work: impl FnOnce(&mut Report) -> Result<(), Failure>) -> Result<Pid, Failure> {
     let own = open_namespace(Path::new("/proc/self/ns/pid"))?;
     // The container's processes see the child from its first moment. They must not reach its files through `/proc`.
-    prctl::set_dumpable(false).step("hide the process")?;
+    prctl::set_dumpable(false).step("make the process non-dumpable")?;
     let chosen = match processes {
         Processes::New => unshare(CloneFlags::CLONE_NEWPID),
         Processes::Of(namespace) => setns(namespace, CloneFlags::CLONE_NEWPID),
         Processes::OfMachine => Ok(()),
     };
-    let child = chosen.step("enter the container's process namespace").and_then(|()| child::fork(work));
-    setns(&own, CloneFlags::CLONE_NEWPID).step("return to the shim's process namespace")?;
-    prctl::set_dumpable(true).step("show the shim again")?;
+    let child = chosen.step("enter the container's PID namespace").and_then(|()| child::fork(work));
+    setns(&own, CloneFlags::CLONE_NEWPID).step("return to the shim's PID namespace")?;
+    prctl::set_dumpable(true).step("make the shim dumpable again")?;
     child?.succeeded()
 }
 

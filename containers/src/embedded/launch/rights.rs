@@ -39,7 +39,7 @@ pub fn reduce(process: &Process, installs_filters: bool) -> Result<(), Failure> 
     setresgid(gid, gid, gid).step(format_args!("set the group {gid}"))?;
     setresuid(uid, uid, uid).step(format_args!("set the user {uid}"))?;
     // A change of the user may have reset it.
-    prctl::set_dumpable(false).step("hide the process")?;
+    prctl::set_dumpable(false).step("make the process non-dumpable")?;
 
     if process.no_new_privileges {
         prctl::set_no_new_privs().step("forbid new privileges")?;

@@ -94,8 +94,8 @@ fn mount_point(root: &Root, path: &Path, kind: Kind) -> io::Result<OwnedFd> {
         return Err(io::Error::other("nothing can be mounted over the container's root"));
     }
     match (kind, Kind::of(&target)?) {
-        (Kind::File, Kind::Folder) => Err(io::Error::other("not a directory: a file cannot be mounted over a folder")),
-        (Kind::Folder, Kind::File) => Err(io::Error::other("not a directory: a folder cannot be mounted over a file")),
+        (Kind::File, Kind::Folder) => Err(io::Error::other("not a directory: a file cannot be mounted over a directory")),
+        (Kind::Folder, Kind::File) => Err(io::Error::other("not a directory: a directory cannot be mounted over a file")),
         _ => Ok(target),
     }
 }
@@ -111,7 +111,7 @@ fn mount_file_system(configuration: &Configuration, root: &Root, wanted: &Mount,
     // A volume could redirect a link later, and the paths that are hidden would no longer be the real ones (CVE-2019-19921).
     let has_masks = wanted.kind == "proc" || wanted.kind == "sysfs";
     if has_masks && root.open(&wanted.destination, OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_DIRECTORY).is_err() {
-        return Err(io::Error::other("the image has a link there, and it must be a folder"));
+        return Err(io::Error::other("the path is a symbolic link in the image, but must be a directory"));
     }
     let on_machine = |option: &String| match option.strip_prefix("gid=").and_then(|group| group.parse().ok()) {
         Some(group) => format!("gid={}", configuration.id_on_machine(group)),

@@ -142,7 +142,7 @@ impl<'a> ContainerFiles<'a> {
         }
         if let Some(users) = &self.pod.users {
             kernel::map_owners(tree.as_fd(), users.as_fd()).map_err(|error| {
-                io::Error::other(format!("its file system cannot map owners, as hostUsers: false needs: {error}"))
+                io::Error::other(format!("hostUsers: false requires a file system with idmapped mounts: {error}"))
             })?;
         }
         self.stage(&tree)

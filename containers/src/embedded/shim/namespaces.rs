@@ -91,7 +91,7 @@ fn configure(config: &SandboxConfig) -> Result<(), Failure> {
             None => false,
         };
         if !is_own || sysctl::file(&name).contains("..") {
-            return Err(Failure(format!("sysctl {name} is not the pod's own")));
+            return Err(Failure(format!("sysctl {name} is not namespaced for this pod")));
         }
         set_parameter(&name, value)?;
     }

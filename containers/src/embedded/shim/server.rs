@@ -327,7 +327,7 @@ impl Server {
     fn exec(&mut self, id: &str, command: &[String], options: StreamOptions, timeout_ms: Option<u64>, mut client: UnixStream) {
         let Some(container) = self.containers.get(id) else { return respond(client, &Response::NotRunning) };
         if self.commands.is_full() {
-            let message = "too many commands run in the pod's containers".to_owned();
+            let message = "too many commands are running in the pod's containers".to_owned();
             return respond(client, &Response::Failed { message });
         }
         match container::exec(&self.pod, id, container.process, command, options) {

@@ -80,7 +80,7 @@ pub fn verify(security: &ContainerSecurity, filters_devices: bool) -> Result<(),
     }
     for text in security.add_capabilities.iter().filter(|text| !text.eq_ignore_ascii_case("ALL")) {
         if parse(text)? == CREATE_DEVICE_NODES && !filters_devices {
-            return Err("capability MKNOD cannot be added: this kernel filters no devices (CONFIG_CGROUP_BPF), so only a \
+            return Err("capability MKNOD cannot be added: this kernel cannot filter devices (CONFIG_CGROUP_BPF), so only a \
                         privileged container may make device nodes"
                 .to_owned());
         }

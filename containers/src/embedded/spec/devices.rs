@@ -39,7 +39,7 @@ fn add_nodes(configuration: &mut Value, nodes: &[DeviceNode], host: &HostInfo) -
     {
         let path = node.path.display();
         return Err(format!(
-            "this kernel filters no devices (CONFIG_CGROUP_BPF), so the device {path} must be writable and in /dev"
+            "this kernel cannot filter devices (CONFIG_CGROUP_BPF), so the device {path} must be writable and in /dev"
         ));
     }
     let user = configuration["process"]["user"].clone();

@@ -179,9 +179,9 @@ fn authority_advice(options: &RegistryOptions, registry: &str) -> String {
     let folder = options.config_folders.first().map(|folder| folder.join(registry));
     match folder {
         Some(folder) if folder.join("hosts.toml").exists() => {
-            format!("name the authority as `ca` in {}/hosts.toml", folder.display())
+            format!("set `ca` to the CA certificate in {}/hosts.toml", folder.display())
         }
-        Some(folder) => format!("save the authority as {}/ca.crt on the node", folder.display()),
-        None => "add the authority to those of the machine".to_owned(),
+        Some(folder) => format!("save the CA certificate as {}/ca.crt on the node", folder.display()),
+        None => "add the CA certificate to the machine's trust store".to_owned(),
     }
 }

@@ -80,7 +80,7 @@ impl Body {
     async fn next_new_chunk(&mut self) -> Result<Bytes, Failure> {
         loop {
             let chunk = self.response.chunk().await.map_err(|error| Failure::of_transport(self.response.url(), None, error))?;
-            let mut chunk = chunk.ok_or_else(|| Failure::interrupted(self.response.url(), "the answer is too short"))?;
+            let mut chunk = chunk.ok_or_else(|| Failure::interrupted(self.response.url(), "the response is too short"))?;
             let known = usize::try_from(self.known_bytes).unwrap_or(usize::MAX).min(chunk.len());
             chunk.advance(known);
             self.known_bytes -= known as u64;

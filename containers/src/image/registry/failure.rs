@@ -38,14 +38,15 @@ impl Failure {
     }
 
     pub fn interrupted(url: &Url, cause: &str) -> Failure {
-        let message = format!("the connection to {} has failed: {cause}", host_and_port(url));
+        let message = format!("the connection to {} failed: {cause}", host_and_port(url));
         Failure { kind: FailureKind::Interrupted, message, retry_after: None }
     }
 
     /// `proxy` is the one that the request went through.
     pub fn of_transport(url: &Url, proxy: Option<String>, error: reqwest::Error) -> Failure {
         let is_connect = error.is_connect();
-        let cause = if error.is_timeout() { "no answer in time".to_owned() } else { first_cause(&error.without_url()) };
+        let cause =
+            if error.is_timeout() { "timed out waiting for a response".to_owned() } else { first_cause(&error.without_url()) };
         if !is_connect {
             return Failure::interrupted(url, &cause);
         }

@@ -40,7 +40,7 @@ struct HostSettings {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "expected a text or a list")]
+#[serde(untagged, expecting = "expected a string or a list")]
 enum OneOrMany<T> {
     Many(Vec<T>),
     One(T),
@@ -105,7 +105,7 @@ fn capabilities(names: &[String]) -> Result<Capabilities, String> {
             "pull" => capabilities.pull = true,
             "resolve" => capabilities.resolve = true,
             "push" | "referrers" => {}
-            _ => return Err(format!("{name:?} is no capability; use \"pull\" and \"resolve\"")),
+            _ => return Err(format!("{name:?} is not a capability; use \"pull\" and \"resolve\"")),
         }
     }
     Ok(capabilities)
@@ -173,7 +173,7 @@ mod tests {
             ("\nserver = https://r.example", "line 2: "),
             ("server = 'ftp://r.example'", "is not an HTTP or HTTPS URL"),
             ("[host.'m.example']\nskip_verify = 'yes'", "host \"m.example\": invalid type"),
-            ("capabilities = ['get']", "\"get\" is no capability"),
+            ("capabilities = ['get']", "\"get\" is not a capability"),
             ("dial_timeout = '5'", "is not a duration"),
             ("header = { x = \"a\\nb\" }", "the header \"x\""),
         ] {

@@ -59,7 +59,8 @@ impl Login<'_> {
             challenge.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.to_unescaped())
         };
         let realm = parameter("realm").and_then(|realm| Url::parse(&realm).ok());
-        let realm = realm.ok_or_else(|| Failure::protocol("the challenge names no token service".to_owned()))?;
+        let realm =
+            realm.ok_or_else(|| Failure::protocol("the authentication challenge does not name a token service".to_owned()))?;
         let service = parameter("service").map(|service| ("service", service));
         let scopes = parameter("scope").filter(|scopes| !scopes.is_empty()).unwrap_or_else(|| self.default_scope.to_owned());
 

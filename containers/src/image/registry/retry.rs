@@ -31,7 +31,7 @@ impl Attempts {
         if self.failed >= MAX_ATTEMPTS {
             return Err(failure.followed_by(&format!("gave up after {MAX_ATTEMPTS} attempts")));
         }
-        tracing::debug!(%failure, ?pause, "a request to a registry has failed; retrying");
+        tracing::debug!(%failure, ?pause, "a request to a registry failed; retrying");
         tokio::time::sleep(pause).await;
         Ok(())
     }

@@ -109,7 +109,7 @@ impl Verifier {
     fn unknown_authority(&self) -> Error {
         let mut message = "its certificate is signed by an unknown authority; ".to_owned();
         if self.trusted().machine_has_none {
-            message.push_str("this machine trusts none, so install the package ca-certificates, or ");
+            message.push_str("this machine has no trusted CAs, so install the package ca-certificates, or ");
         }
         Error::General(message + &self.advice)
     }

@@ -113,7 +113,7 @@ async fn a_device_that_cannot_be_added_is_named() {
     for (hook, expected) in [
         (hook("createContainer", "seq 100000; echo no driver >&2; exit 3"), "100000\nno driver"),
         (hook("createContainer", "exit 3"), "failed to run the createContainer hook /bin/sh: exit status: 3"),
-        (slow, "hook /bin/sh: it did not end within 1s"),
+        (slow, "hook /bin/sh: it timed out after 1s"),
         (hook("poststop", "true"), "has the poststop hook /bin/sh, and the embedded runtime runs only createContainer hooks"),
     ] {
         define(&pod, &json!({ "hooks": [hook] }));
@@ -146,7 +146,7 @@ async fn the_shim_of_an_earlier_version_is_not_given_devices() {
     written.as_object_mut().unwrap().remove("applies_device_edits").unwrap();
     fs::write(record, written.to_string()).unwrap();
     let failure = pod.failure(&with_device("true")).await;
-    assert!(failure.contains("an earlier version has started this pod"), "{failure}");
+    assert!(failure.contains("this pod was started by an earlier version"), "{failure}");
     assert_eq!(pod.run(&container("plain", "echo ran")).await, "ran\n");
     pod.end().await;
 }

@@ -95,7 +95,7 @@ async fn an_image_whose_proc_is_a_link_is_refused() {
     let layer = LayerBuilder::default().symbolic_link("proc", "/tmp").unwrap().finish().unwrap();
     let image = pod.image(|image| image.layer(layer)).await;
     let failure = pod.failure(&ContainerConfig { image, ..container("main", "true") }).await;
-    assert!(failure.contains("at \"/proc\": the image has a link there"), "{failure}");
+    assert!(failure.contains("at \"/proc\": the path is a symbolic link in the image"), "{failure}");
     pod.end().await;
 }
 

@@ -75,7 +75,7 @@ async fn a_failed_start_names_the_mount_the_folder_or_the_variable() {
     let mut with_nul = container("main", "true");
     with_nul.environment = vec![("KEY".to_owned(), "se\0cret".to_owned())];
     for (wanted, expected) in [
-        (over_file, "at \"/etc/passwd\": not a directory: a folder cannot be mounted over a file"),
+        (over_file, "at \"/etc/passwd\": not a directory: a directory cannot be mounted over a file"),
         (in_read_only, "at \"/v/inner\": read-only file system"),
         (in_file, "the working directory \"/etc/passwd/work\": not a directory"),
         (with_nul, "invalid environment variable \"KEY\": contains nul byte"),

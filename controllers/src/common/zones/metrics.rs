@@ -26,7 +26,7 @@ impl ZoneMetrics {
         registry.register("trireme_zone_nodes", "Nodes by zone", self.nodes.clone());
         registry.register("trireme_zone_ready_nodes", "Ready nodes by zone", self.ready_nodes.clone());
         registry.register("trireme_zone_pods", "Pods by zone", self.pods.clone());
-        let help = "Nodes that became Unknown on the evidence of probes";
+        let help = "Nodes that were marked Unknown because probes failed";
         registry.register("trireme_zone_suspected_nodes", help, self.suspected_nodes.clone());
         registry.register("trireme_zone_replaced_pods", "Pods deleted because their zone was lost", self.replaced_pods.clone());
         registry.register("trireme_zone_moved_pods", "Pods moved because a zone has returned", self.moved_pods.clone());

@@ -45,7 +45,7 @@ async fn ask_with(server: SocketAddr, question: &Question, id: u16, extensions: 
     match complete.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(complete) => Ok(complete),
         Err(error) => {
-            tracing::debug!(%server, %error, "failed to get a long response over TCP; a part of it must do");
+            tracing::debug!(%server, %error, "failed to get a long response over TCP; using the truncated response");
             response
         }
     }

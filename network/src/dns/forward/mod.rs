@@ -140,10 +140,10 @@ impl Forwarder {
         let listed = servers.len();
         servers.retain(|server| !own.contains(&server.ip()));
         match text {
-            Err(error) => tracing::warn!(%path, error, "failed to read the node's DNS servers; only names of the cluster work"),
-            Ok(_) if listed == 0 => tracing::warn!(%path, "the node has no DNS servers; only names of the cluster work"),
+            Err(error) => tracing::warn!(%path, error, "failed to read the node's DNS servers; only cluster names will resolve"),
+            Ok(_) if listed == 0 => tracing::warn!(%path, "the node has no DNS servers; only cluster names will resolve"),
             Ok(_) if servers.is_empty() => {
-                tracing::warn!(%path, "the node's only DNS server is this one; only names of the cluster work");
+                tracing::warn!(%path, "the node's only DNS server is this one; only cluster names will resolve");
             }
             Ok(_) => tracing::info!(%path, ?servers, "forwarding names outside of the cluster"),
         }

@@ -110,7 +110,7 @@ impl Server {
             // It works. Perhaps the servers for this one name do not.
             State::Working { last_response } if last_response > asked => return,
             State::New | State::Working { .. } => {
-                tracing::warn!(server = %self.address, %error, "a DNS server of this node does not answer; asking the others first");
+                tracing::warn!(server = %self.address, %error, "an upstream DNS server is not responding; trying others first");
             }
             State::Failing { .. } => {}
         }

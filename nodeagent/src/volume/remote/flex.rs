@@ -166,7 +166,7 @@ impl Flex {
             Ok(reply) if reply.status == "Success" && finished.status.success() => Ok(Some(reply)),
             Ok(reply) => Err(failed(&reply.message)),
             // The output could quote the Secret in the arguments.
-            Err(_) => Err(failed(&format!("it ended with {}, and printed no JSON", finished.status))),
+            Err(_) => Err(failed(&format!("it exited with {} and printed no JSON", finished.status))),
         }
     }
 }

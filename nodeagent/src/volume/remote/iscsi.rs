@@ -68,8 +68,7 @@ impl RemotePlugin for Iscsi {
         }
         let ISCSIPersistentVolumeSource { iqn, lun, fs_type, .. } = target.source;
         let device = scsi::wait_for_device(|| disks(Path::new(SYSFS), iqn, &portals, Some(*lun))).await;
-        let device =
-            device.ok_or_else(|| DriverError::Uncertain(format!("the iSCSI target {iqn} shows no disk as LUN {lun}")))?;
+        let device = device.ok_or_else(|| DriverError::Uncertain(format!("the iSCSI target {iqn} has no disk at LUN {lun}")))?;
         scsi::stage(volume, &target.staging, device, fs_type.as_deref()).await
     }
 

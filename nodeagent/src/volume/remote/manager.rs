@@ -167,7 +167,8 @@ impl RemoteVolumes {
             self.set_up(pod, mounted).await
         } else {
             // A CSI volume's folder has the name of its PersistentVolume, or else its name in the pod.
-            let text = format!("two different volumes of the pod need the folder {:?}; rename one", mounted.volume.volume_name());
+            let text =
+                format!("two different volumes of the pod need the directory {:?}; rename one", mounted.volume.volume_name());
             Err(DriverError::Refused(text))
         };
         names.iter().map(|located| (located.volume.name.clone(), result.clone().map(|()| located.record(true)))).collect()

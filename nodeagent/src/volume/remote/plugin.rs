@@ -161,5 +161,5 @@ pub async fn unmount(path: &Path) -> io::Result<()> {
 
 /// For a plug-in that is called with a volume that it has not located.
 pub fn wrong_plugin() -> DriverError {
-    DriverError::Refused("the volume has another type than its record says".to_owned())
+    DriverError::Refused("the volume's type differs from its recorded type".to_owned())
 }

@@ -41,7 +41,7 @@ impl Program<'_> {
             let (output, complaints) = tokio::join!(read(child.stdout.take()), read(child.stderr.take()));
             Ok(Finished { status: child.wait().await?, output: output?, complaints: complaints? })
         };
-        let too_late = |_| Err(DriverError::Uncertain(format!("{name} did not end within {} s", TIMEOUT.as_secs())));
+        let too_late = |_| Err(DriverError::Uncertain(format!("{name} timed out after {} s", TIMEOUT.as_secs())));
         tokio::time::timeout(TIMEOUT, finishing).await.unwrap_or_else(too_late)
     }
 

@@ -50,6 +50,6 @@ async fn an_inline_volume_never_takes_the_place_of_a_persistent_one() {
     spec["volumes"] = json!([{ "name": "twin", "csi": { "driver": "absent" } }, claimed]);
     spec["containers"][0]["volumeMounts"].as_array_mut().unwrap().push(json!({ "name": "twin", "mountPath": "/scratch" }));
     let event = node.run("twins", spec).await;
-    assert!(event.contains("two different volumes of the pod need the folder"), "{event}");
+    assert!(event.contains("two different volumes of the pod need the directory"), "{event}");
     node.finish().await;
 }

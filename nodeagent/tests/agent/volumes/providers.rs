@@ -88,7 +88,7 @@ async fn the_credentials_of_a_service_account_are_not_shared() {
 fn a_wrong_configuration_is_refused() {
     for (config, expected) in [
         (json!({ "name": "/bin/sh" }), "must not contain '/'"),
-        (json!({ "name": "absent" }), "no program of this name"),
+        (json!({ "name": "absent" }), "no executable with this name"),
         (json!({ "matchImages": [] }), "must not be empty"),
         (json!({ "defaultCacheDuration": "-1h" }), "not a duration"),
         (json!({ "apiVersion": "v1" }), "not supported"),

@@ -86,12 +86,16 @@ pub async fn names_follow_their_objects(cluster: &Cluster, address: &str) {
     for record in [format!("shop 60 IN A {address}"), format!("edge 60 IN A {gateway}"), "*.any 60 IN A 192.0.2.8".to_owned()] {
         expect(&record, records).await;
     }
-    expect("theirs.example.test is not updated at 127.0.0.1:5300: the name has records of somebody else", events).await;
+    expect(
+        "Failed to update the name theirs.example.test at 127.0.0.1:5300: the name has records that belong to another owner",
+        events,
+    )
+    .await;
 
     let annotate =
         |change: &str| cluster.kubectl().ok(&["annotate", "ingress/shop", &format!("external-dns.alpha.kubernetes.io/{change}")]);
     annotate("target=ns.example.test");
-    expect("shop.example.test is not updated", events).await;
+    expect("Failed to update the name shop.example.test", events).await;
     assert!(records().contains("shop 60 IN A"), "an alias cannot stand beside its MX record");
     annotate("target-");
 
