@@ -2,6 +2,8 @@
 
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
+# Cargo uses all cores by itself, and steps that install packages or start clusters must not overlap.
+.NOTPARALLEL:
 
 # What is costly to make and belongs to no one clone lies here.
 CACHE := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/trireme
@@ -298,4 +300,5 @@ bench-dns: dist packages-bench ## Measure the DNS server side by side with dnsma
 
 .PHONY: packages-build packages-up packages-bench packages-check packages-test packages-bench-store packages-bench-gateway packages-test-packages
 packages-build packages-up packages-bench packages-check packages-test packages-bench-store packages-bench-gateway packages-test-packages: packages-%:
+	@tools/check-build-environment.sh
 	@cargo xtask packages $*

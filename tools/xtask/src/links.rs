@@ -44,10 +44,8 @@ fn pages() -> Vec<(String, String)> {
     let root = workspace::root();
     let mut pages = Vec::new();
     for name in project_files(&root).into_iter().filter(|name| name.ends_with(".md")) {
-        // A deleted file can still be in git's index.
-        if let Ok(text) = fs::read_to_string(root.join(&name)) {
-            pages.push((name, text));
-        }
+        let text = fs::read_to_string(root.join(&name)).unwrap();
+        pages.push((name, text));
     }
     assert!(pages.len() > 50, "only {} pages were found", pages.len());
     pages

@@ -7,6 +7,8 @@
 #![forbid(unsafe_code)]
 
 #[cfg(test)]
+mod build_environment;
+#[cfg(test)]
 mod circles;
 mod clients;
 mod console;

@@ -45,17 +45,20 @@ fn phrases(text: &str) -> Vec<(usize, &'static str, &'static str)> {
     found
 }
 
-/// The files that git tracks or would add.
+/// The files that git does not ignore. A source tarball has no repository, so git gets an empty one.
 pub fn project_files(root: &Path) -> Vec<String> {
-    let arguments = ["ls-files", "--cached", "--others", "--exclude-standard", "-z"];
-    let listed = process::output(Command::new("git").args(arguments).current_dir(root)).unwrap();
+    let repository = tempfile::tempdir().unwrap();
+    process::output(Command::new("git").args(["init", "--quiet", "--bare"]).arg(repository.path())).unwrap();
+    let mut list = Command::new("git");
+    list.arg("--git-dir").arg(repository.path()).args(["--work-tree=.", "ls-files", "--others", "--exclude-standard", "-z"]);
+    let listed = process::output(list.current_dir(root)).unwrap();
     listed.split('\0').filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
 mod tests {
     use super::*;
 
-    /// Every text file of the project, with its name. Leaves out files that are deleted but still in the index.
+    /// Every text file of the project, with its name.
     fn texts() -> Vec<(String, String)> {
         let root = workspace::root();
         let read = |name: String| std::fs::read_to_string(root.join(&name)).ok().map(|text| (name, text));
