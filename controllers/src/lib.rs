@@ -23,7 +23,6 @@
 #![forbid(unsafe_code)]
 
 pub mod attach_detach;
-pub mod autoscaler;
 pub mod bootstrap_token;
 mod common;
 mod context;
@@ -46,6 +45,7 @@ pub mod namespace;
 pub mod network_policies;
 pub mod node_ipam;
 pub mod node_lifecycle;
+pub mod pod_autoscaler;
 mod pod_control;
 pub mod pod_gc;
 pub mod replica_set;
@@ -101,7 +101,7 @@ const CONTROLLERS: &[ControllerEntry] = &[
     ControllerEntry { name: zones::NAME, account: "zone-failover", start: zones::start },
     ControllerEntry { name: stateful_set::NAME, account: "statefulset-controller", start: stateful_set::start },
     ControllerEntry { name: daemon_set::NAME, account: "daemon-set-controller", start: daemon_set::start },
-    ControllerEntry { name: autoscaler::NAME, account: "horizontal-pod-autoscaler", start: autoscaler::start },
+    ControllerEntry { name: pod_autoscaler::NAME, account: "horizontal-pod-autoscaler", start: pod_autoscaler::start },
     ControllerEntry { name: deployment::NAME, account: "deployment-controller", start: deployment::start },
     ControllerEntry { name: endpoint_slice::NAME, account: "endpointslice-controller", start: endpoint_slice::start },
     ControllerEntry {

@@ -5,9 +5,9 @@
 //! [`handler`] decides for each query, [`udp`] and [`tcp`] have the sockets.
 
 mod address;
-mod answer;
 #[cfg(test)]
 mod answer_tests;
+mod dispatch;
 mod domain;
 mod follow;
 mod forward;

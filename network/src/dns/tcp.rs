@@ -12,7 +12,7 @@ use tokio::{
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
 use super::{
-    answer::{Answer, answer},
+    dispatch::{Answer, answer},
     handler::Handler,
     quota::Quota,
     request::{MAX_QUERY_BYTES, Transport},

@@ -15,7 +15,7 @@ use nix::sys::socket::{setsockopt, sockopt::RcvBufForce};
 use tokio::runtime::Handle;
 
 use super::{
-    answer::{Answer, answer},
+    dispatch::{Answer, answer},
     handler::{Handler, Reuse},
     quota::Quota,
     recent::RecentResponses,

@@ -61,7 +61,7 @@ pub struct JoinArgs {
 pub async fn run(args: JoinArgs, names: &SettingNames, interrupt: CancellationToken) -> Result<()> {
     let token: Token = args.token.parse()?;
     let found = Description::load()?;
-    let (master, greeting) = meet(&args.master, &token, found.as_ref()).await?;
+    let (master, greeting) = connect_and_verify(&args.master, &token, found.as_ref()).await?;
     let wants_master = token.role.has_master() && greeting.masters < WANTED_MASTERS;
     let role = args.role.or(found.as_ref().map(|found| found.machine.role));
     let role = role.unwrap_or(if wants_master { Role::Both } else { Role::Node });
@@ -89,7 +89,7 @@ pub async fn run(args: JoinArgs, names: &SettingNames, interrupt: CancellationTo
 }
 
 /// Connects to the master, and checks that it belongs to the token's cluster.
-async fn meet(name: &str, token: &Token, found: Option<&Description>) -> Result<(Server, Greeting)> {
+async fn connect_and_verify(name: &str, token: &Token, found: Option<&Description>) -> Result<(Server, Greeting)> {
     let address = resolve(name).await?;
     let greeting = client::unverified_greeting(address).await?;
     let pinned = token.pinned(&greeting.authorities);

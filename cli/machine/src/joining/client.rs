@@ -1,4 +1,4 @@
-//! A machine's side of joining.
+//! The requests of a machine that joins. `commands/join.rs` sends them, and checks the master's CA against the token.
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
