@@ -1,7 +1,7 @@
 //! TLS to servers whose authorities a user has configured. As in Go, a server may also have one of these certificates itself,
 //! which is how `openssl req -x509` makes them. rustls alone refuses that, because the certificate is an authority's.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
@@ -13,7 +13,7 @@ use rustls::{
     pki_types::{CertificateDer, ServerName, UnixTime},
     server::ParsedCertificate,
 };
-use x509_parser::{certificate::X509Certificate, prelude::FromDer};
+use x509_parser::{certificate::X509Certificate, prelude::FromDer, time::ASN1Time};
 
 /// `None` if none of the certificates can be an authority's.
 pub fn verifier(trusted: Vec<CertificateDer<'static>>) -> Option<Arc<dyn ServerCertVerifier>> {
@@ -30,6 +30,10 @@ struct TrustedOrSigned {
     chains: Arc<WebPkiServerVerifier>,
 }
 
+fn unix_time(time: ASN1Time) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_secs(time.timestamp().try_into().unwrap_or(0)))
+}
+
 impl ServerCertVerifier for TrustedOrSigned {
     fn verify_server_cert(
         &self,
@@ -43,12 +47,13 @@ impl ServerCertVerifier for TrustedOrSigned {
             return self.chains.verify_server_cert(server, intermediates, name, ocsp, now);
         }
         let (_, parsed) = X509Certificate::from_der(server).map_err(|_| CertificateError::BadEncoding)?;
-        let now = now.as_secs().cast_signed();
-        if now < parsed.validity().not_before.timestamp() {
-            return Err(CertificateError::NotValidYet.into());
+        let not_before = unix_time(parsed.validity().not_before);
+        let not_after = unix_time(parsed.validity().not_after);
+        if now < not_before {
+            return Err(CertificateError::NotValidYetContext { time: now, not_before }.into());
         }
-        if now > parsed.validity().not_after.timestamp() {
-            return Err(CertificateError::Expired.into());
+        if now > not_after {
+            return Err(CertificateError::ExpiredContext { time: now, not_after }.into());
         }
         verify_server_name(&ParsedCertificate::try_from(server)?, name)?;
         Ok(ServerCertVerified::assertion())
@@ -79,8 +84,6 @@ impl ServerCertVerifier for TrustedOrSigned {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 
     use super::*;
