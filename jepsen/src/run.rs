@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     changes::Changes,
     checkers::Finding,
-    cluster::{Cluster, FailPoints},
+    cluster::{Cluster, FailPoints, Software},
     fault::Fault,
     history::{HistoryWriter, Record, Run},
     nemeses,
@@ -137,6 +137,7 @@ async fn round(
     }
     history.write(Record::Round { number, began_us: history.now_us(), prefix: prefix.clone() });
     let changes = Arc::new(Changes::begin(cluster.access.clone(), history.clone()).await?);
+    let first_revision = changes.read().await?;
     let stop = CancellationToken::new();
     let shared = Round {
         access: cluster.access.clone(),
@@ -176,8 +177,18 @@ async fn round(
     findings.extend(find_panics(cluster));
     if findings.is_empty() {
         findings.extend(clean_up(&shared, &kubernetes).await);
+        compact_earlier_rounds(cluster, first_revision).await;
     }
     Ok(findings)
+}
+
+/// A master compacts the history only after it has run for five minutes, and the faults restart every master sooner. Without this, the
+/// state grows until a member's disk cannot hold a snapshot beside it.
+async fn compact_earlier_rounds(cluster: &Cluster, first_revision: i64) {
+    if cluster.software != Software::Elsewhere {
+        // This fails if a fault has compacted further already. After any other failure, the next round covers it.
+        let _ = cluster.client(0).compact(first_revision).await;
+    }
 }
 
 fn start(workloads: &[Workload], round: &Round, cluster: &Arc<Cluster>) -> JoinSet<(Workload, Result<()>)> {
