@@ -24,6 +24,8 @@ use crate::{
 
 /// How long this member may take to apply what others have applied.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long another member may take to reach a revision at which the rest disagree, before the alarm is raised without it.
+const LAGGING_MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 
 /// Finds out whether this member, or another one, has diverged.
@@ -81,13 +83,7 @@ impl HashMonitor {
         }
         let (comparison, revision) = match different.last().copied() {
             // The newest revision at which a member differs: compare all of them there.
-            Some(revision) => {
-                let reports = self.hashes.fetch_all(&others, &[revision]).await;
-                let mut values: BTreeMap<MemberId, u64> = BTreeMap::new();
-                values.extend(context.state_machine.hash_at(revision).map(|hash| (context.id, hash)));
-                values.extend(reports.iter().filter_map(|(id, report)| Some((*id, report.at(revision)?))));
-                (compare_hashes(context.id, &voters, &values), revision)
-            }
+            Some(revision) => (self.compare_at(revision).await, revision),
             // Members that have applied the same entries are at the same revision, with the same hash.
             None => {
                 let mut level: BTreeMap<MemberId, (Revision, u64)> = BTreeMap::from([(context.id, own.newest)]);
@@ -99,6 +95,25 @@ impl HashMonitor {
         self.compared.inc_by(equal);
         self.act_on(comparison, revision, shutdown).await;
         Ok(())
+    }
+
+    /// Compares all members at `revision`. If the majority depends on members that have not applied it yet, waits for them.
+    async fn compare_at(&self, revision: Revision) -> HashComparison {
+        let context = &self.hashes.context;
+        let (voters, others) = context.voters_and_others();
+        let deadline = Instant::now() + LAGGING_MEMBER_TIMEOUT;
+        loop {
+            let reports = self.hashes.fetch_all(&others, &[revision]).await;
+            let mut values: BTreeMap<MemberId, u64> = BTreeMap::new();
+            values.extend(context.state_machine.hash_at(revision).map(|hash| (context.id, hash)));
+            values.extend(reports.iter().filter_map(|(id, report)| Some((*id, report.at(revision)?))));
+            let comparison = compare_hashes(context.id, &voters, &values);
+            let has_lagging_member = reports.values().any(|report| report.newest.0 < revision);
+            if comparison != HashComparison::NoMajority || !has_lagging_member || Instant::now() >= deadline {
+                return comparison;
+            }
+            tokio::time::sleep(CATCH_UP_POLL).await;
+        }
     }
 
     /// Stops serving if this member differs from the majority. Raises or clears the alarm if there is no majority.

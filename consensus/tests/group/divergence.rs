@@ -95,6 +95,29 @@ async fn a_member_with_other_data_is_found_by_its_hash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_healthy_member_raises_no_alarm_while_its_majority_lags() {
+    let interval = Duration::from_millis(200);
+    let mut cluster = Cluster::start_with(5, timing(interval, NEVER), Limits::default(), |_| Disk::in_memory()).await;
+    let (leader, _) = cluster.leader().await;
+    write(&cluster.members[&leader], "key", "value").await.unwrap();
+    converge(&cluster).await;
+    let odd = cluster.followers(leader)[0];
+    cluster.kill(odd).await;
+    corrupt_value(&cluster.disks[&odd], "key");
+    cluster.restart(odd).await.unwrap();
+    let (leader, _) = cluster.leader().await;
+    let followers: Vec<_> = cluster.followers(leader).into_iter().filter(|id| *id != odd).collect();
+    let (healthy, lagging) = (followers[0], &followers[1..3]);
+    cluster.links.isolate(leader, lagging);
+    write(&cluster.members[&leader], "key", "another value").await.unwrap();
+    tokio::time::sleep(interval * 5).await;
+    assert_eq!(cluster.members[&healthy].status().corrupt, None);
+    cluster.links.heal();
+    wait_for_divergence(&cluster, odd).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_a_corrupt_disk_notices_it_and_hands_over() {
     let timing = timing(NEVER, Duration::from_millis(1500));
     let mut cluster = Cluster::start_with(3, timing, Limits::default(), |_| Disk::in_memory()).await;
