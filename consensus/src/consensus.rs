@@ -50,7 +50,7 @@ use crate::{
     status::{DiskUse, MemberStatus, fetch_disk_use, fetch_status},
     status_reporter::StatusReporter,
     threads::Threads,
-    transport::{Channels, PeerTls, TlsError},
+    transport::{Addressee, Channels, PeerTls, TlsError},
 };
 
 /// How long the background tasks may take to end.
@@ -246,7 +246,7 @@ impl Consensus {
         if id == self.context.id {
             return Ok(self.status());
         }
-        fetch_status(&self.context.channels, id, &self.address_of(id)?).await
+        fetch_status(&self.context.channels, Addressee::new(id, &self.peer(id)?)).await
     }
 
     /// The size and the sync times of this member, or of another one.
@@ -254,12 +254,11 @@ impl Consensus {
         if id == self.context.id {
             return Ok(DiskUse::of(&self.context.state_machine).await);
         }
-        fetch_disk_use(&self.context.channels, id, &self.address_of(id)?).await
+        fetch_disk_use(&self.context.channels, Addressee::new(id, &self.peer(id)?)).await
     }
 
-    fn address_of(&self, id: MemberId) -> Result<String, Refusal> {
-        let peer = self.status().members.into_iter().find(|one| one.member_id == id);
-        peer.map(|peer| peer.member.address).ok_or(Refusal::NotMember(id))
+    fn peer(&self, id: MemberId) -> Result<Member, Refusal> {
+        self.context.membership().get_node(&id).cloned().ok_or(Refusal::NotMember(id))
     }
 
     /// Registers the metrics of this member and of its storage, under etcd's names.

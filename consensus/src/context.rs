@@ -15,7 +15,7 @@ use crate::{
         Raft,
         types::{Membership, StoredMembership},
     },
-    transport::Channels,
+    transport::{Addressee, Channels},
 };
 
 /// Handles of one running member. Clones share them.
@@ -34,6 +34,13 @@ pub struct KnownLeader {
     pub id: MemberId,
     /// Empty if the membership does not have the leader.
     pub address: String,
+    pub folder: Option<u64>,
+}
+
+impl KnownLeader {
+    pub fn addressee(&self) -> Addressee<'_> {
+        Addressee { id: self.id, address: &self.address, folder: self.folder }
+    }
 }
 
 impl MemberContext {
@@ -65,6 +72,7 @@ impl MemberContext {
         let metrics = server.borrow_watched();
         let id = metrics.current_leader?;
         let member = metrics.membership_config.membership().get_node(&id);
-        Some(KnownLeader { id, address: member.map(|member| member.address.clone()).unwrap_or_default() })
+        let address = member.map(|member| member.address.clone()).unwrap_or_default();
+        Some(KnownLeader { id, address, folder: member.and_then(|member| member.folder) })
     }
 }

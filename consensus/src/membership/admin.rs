@@ -57,7 +57,7 @@ impl GroupAdmin {
         if leader.id == self.context.id {
             return self.execute(action).await;
         }
-        let mut client = self.context.channels.client(leader.id, &leader.address, Lane::Control);
+        let mut client = self.context.channels.client(leader.addressee(), Lane::Control);
         let response = client.administer(AdministerRequest { action: Some(action) }).await;
         parse_answer(response.map_err(|status| ConsensusError::Unreachable(status.to_string()))?.into_inner())
     }

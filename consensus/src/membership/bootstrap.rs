@@ -24,6 +24,7 @@ use crate::{
     membership::folder::{FolderContent, FolderRecord},
     raft::Raft,
     status::{MemberStatus, fetch_status},
+    transport::Addressee,
 };
 
 /// How long one member may take to answer.
@@ -92,7 +93,7 @@ impl Bootstrap {
         let mut logged_at = Instant::now();
         while !missing.is_empty() {
             let fetching = missing.iter().map(|(id, member)| async move {
-                let fetching = fetch_status(&context.channels, *id, &member.address);
+                let fetching = fetch_status(&context.channels, Addressee::new(*id, member));
                 let status = tokio::time::timeout(ANSWER_TIMEOUT, fetching).await.ok()?.ok()?;
                 Some((*id, status))
             });
@@ -129,7 +130,7 @@ impl Bootstrap {
     ) -> Result<bool, ConsensusError> {
         let Some(member) = members.get(&status.member_id) else { return Ok(true) };
         let own = self.hashes.own(&[])?;
-        let fetching = self.hashes.fetch(status.member_id, &member.address, &[]);
+        let fetching = self.hashes.fetch(Addressee::new(status.member_id, member), &[]);
         let Ok(Ok(theirs)) = tokio::time::timeout(ANSWER_TIMEOUT, fetching).await else { return Ok(false) };
         let is_initial = |applied: Option<u64>| applied.unwrap_or(0) == 0;
         if is_initial(own.applied) && is_initial(theirs.applied) && own.newest != theirs.newest {

@@ -12,6 +12,7 @@ use crate::{
     group_rules::{Group, PROMOTION_LAG},
     leadership::Leadership,
     status::fetch_status,
+    transport::Addressee,
 };
 
 /// A member that does not answer within this time does not count as alive.
@@ -43,7 +44,7 @@ impl GroupObserver {
         let membership = self.context.membership();
         let others = membership.nodes().filter(|(id, _)| **id != self.context.id);
         let probes = others.map(|(id, member)| async move {
-            let answered = timeout(PROBE_TIMEOUT, fetch_status(&self.context.channels, *id, &member.address)).await;
+            let answered = timeout(PROBE_TIMEOUT, fetch_status(&self.context.channels, Addressee::new(*id, member))).await;
             if !matches!(answered, Ok(Ok(_))) {
                 return None;
             }

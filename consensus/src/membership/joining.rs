@@ -6,7 +6,7 @@
 //! ends. **Invariant**: a member that was not in the initial list votes and takes entries only when the group knows it by its
 //! folder.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,11 @@ use crate::{
         folder::FolderRecord,
         removal::RemovalReason,
     },
-    raft::wire::proto::{JoinRequest, administer_request::Action},
+    raft::{
+        types::StoredMembership,
+        wire::proto::{JoinRequest, administer_request::Action},
+    },
+    transport::{Addressee, Lane},
 };
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -103,11 +107,8 @@ impl Registration {
                 Err(_) => {}
             }
         }
-        let members = stored.membership().nodes().filter(|(id, _)| **id != self.context.id);
-        let known: BTreeSet<String> =
-            members.map(|(_, member)| member.address.clone()).chain(self.join.iter().cloned()).collect();
-        for address in known.iter().filter(|address| **address != self.member.address) {
-            let mut client = self.context.channels.client_at(address);
+        for addressee in self.members_to_ask(&stored) {
+            let mut client = self.context.channels.client(addressee, Lane::Control);
             let Ok(Ok(answer)) = timeout(ANSWER_TIMEOUT, client.join(request.clone())).await else { continue };
             match parse_answer(answer.into_inner()) {
                 Err(error) if !is_final(&error) => failure = error,
@@ -115,6 +116,17 @@ impl Registration {
             }
         }
         Err(failure)
+    }
+
+    /// An answer can end this member for good. So once it knows its group, it asks only members of that group.
+    fn members_to_ask<'a>(&'a self, stored: &'a StoredMembership) -> Vec<Addressee<'a>> {
+        let members = stored.membership().nodes().filter(|(id, _)| **id != self.context.id);
+        let mut addressees: Vec<_> = members.map(|(id, member)| Addressee::new(*id, member)).collect();
+        if stored.log_id().is_none() {
+            addressees.extend(self.join.iter().map(|address| Addressee::any_at(address)));
+        }
+        addressees.retain(|addressee| addressee.address != self.member.address);
+        addressees
     }
 }
 

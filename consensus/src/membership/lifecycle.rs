@@ -81,6 +81,8 @@ pub struct MemberLifecycle {
 
 impl MemberLifecycle {
     async fn wait_for_removal(&self) -> RemovalReason {
+        // Until the core has started, openraft reports an empty membership. It answers requests only after that.
+        let _has_stopped = self.registration.context.raft.is_initialized().await;
         loop {
             let delay = match self.registration.register_with_leader().await {
                 Ok(()) => REGISTRATION_INTERVAL,

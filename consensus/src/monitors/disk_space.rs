@@ -16,6 +16,7 @@ use crate::{
     membership::transfer::LeadershipTransfer,
     raft::snapshot::SnapshotReceiver,
     status::fetch_status,
+    transport::Addressee,
 };
 
 /// How often the disks are measured.
@@ -82,7 +83,7 @@ impl DiskSpaceMonitor {
         }
         let (voters, others) = self.context.voters_and_others();
         let asked = others.iter().filter(|(id, _)| voters.contains(*id)).map(|(id, member)| async move {
-            let fetching = fetch_status(&self.context.channels, *id, &member.address);
+            let fetching = fetch_status(&self.context.channels, Addressee::new(*id, member));
             let answered = tokio::time::timeout(ANSWER_TIMEOUT, fetching).await;
             (*id, answered.ok().and_then(Result::ok).map(|status| status.space))
         });

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::{context::MemberContext, health::size_limit::SizeLimit, status::fetch_status};
+use crate::{context::MemberContext, health::size_limit::SizeLimit, status::fetch_status, transport::Addressee};
 
 /// Limits change only when a member starts, joins or leaves.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -53,7 +53,9 @@ impl SizeLimitMonitor {
         let (_, others) = self.context.voters_and_others();
         self.size_limit.retain_members(|id| others.contains_key(id));
         let requests = others.iter().map(|(id, member)| async move {
-            if let Ok(Ok(status)) = timeout(ANSWER_TIMEOUT, fetch_status(&self.context.channels, *id, &member.address)).await {
+            if let Ok(Ok(status)) =
+                timeout(ANSWER_TIMEOUT, fetch_status(&self.context.channels, Addressee::new(*id, member))).await
+            {
                 self.size_limit.set_limit_of(*id, status.own_size_limit_bytes);
             }
         });

@@ -12,11 +12,10 @@ use tokio::{
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
-use trireme_primitives::member::MemberId;
 use trireme_storage::{codec, fail_point, planted_bug};
 
 use crate::{
-    context::MemberContext,
+    context::{KnownLeader, MemberContext},
     proposal::{PendingProposal, ProposalOutcome},
     raft::{
         applied::Applied,
@@ -35,13 +34,6 @@ const MAX_UNANSWERED: usize = 8192;
 const SILENT_LEADER_POLL: Duration = Duration::from_millis(20);
 /// How long the answers in one message wait together until this member has applied their entries.
 const SHARED_APPLY_WAIT: Duration = Duration::from_millis(100);
-
-/// The leader that this member follows, and where it listens.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Target {
-    leader: MemberId,
-    address: String,
-}
 
 /// Forwards proposals to the leader.
 pub struct Forwarder {
@@ -91,7 +83,7 @@ impl Forwarder {
                 SessionEnd::Broken(reason) => {
                     let reconnect = backoff.on_disconnect(started, Instant::now());
                     if let Some(times) = reconnect.log {
-                        tracing::info!(peer = %target.leader, reason, times, "the stream to the leader broke; reconnecting");
+                        tracing::info!(peer = %target.id, reason, times, "the stream to the leader broke; reconnecting");
                     }
                     self.expire_dead_leader(&target, &mut expired_term).await;
                     tokio::select! {
@@ -105,25 +97,21 @@ impl Forwarder {
     }
 
     /// Waits until this member follows another leader than `target`, or none.
-    async fn leader_changes(&self, target: &Target) {
+    async fn leader_changes(&self, target: &KnownLeader) {
         let mut server = self.context.raft.server_metrics();
         while self.target().as_ref() == Some(target) && server.changed().await.is_ok() {}
     }
 
     /// The leader, unless it is this member or unknown.
-    fn target(&self) -> Option<Target> {
-        let server = self.context.raft.server_metrics();
-        let metrics = server.borrow_watched();
-        let leader = metrics.current_leader.filter(|leader| *leader != self.context.id)?;
-        let address = metrics.membership_config.membership().get_node(&leader)?.address.clone();
-        Some(Target { leader, address })
+    fn target(&self) -> Option<KnownLeader> {
+        self.context.leader().filter(|leader| leader.id != self.context.id && !leader.address.is_empty())
     }
 
     /// Forwards proposals to one leader for as long as it leads and the stream lasts.
-    async fn session(&mut self, target: &Target, shutdown: &CancellationToken) -> SessionEnd {
+    async fn session(&mut self, target: &KnownLeader, shutdown: &CancellationToken) -> SessionEnd {
         let mut server = self.context.raft.server_metrics();
         let (outgoing, requests) = mpsc::unbounded_channel();
-        let mut client = self.context.channels.client(target.leader, &target.address, Lane::Forward);
+        let mut client = self.context.channels.client(target.addressee(), Lane::Forward);
         let opening = client.forward(UnboundedReceiverStream::new(requests));
         let opened = tokio::select! {
             () = shutdown.cancelled() => return SessionEnd::ShuttingDown,
@@ -143,7 +131,7 @@ impl Forwarder {
         let applied = self.applied.clone();
         let mut stream = ForwardStream { outgoing, answers, unanswered: HashMap::new(), next_id: 0, applied };
         loop {
-            let is_silent = self.contact.is_silent(target.leader);
+            let is_silent = self.contact.is_silent(target.id);
             if self.target().as_ref() != Some(target) {
                 // The old leader still answers what it was sent, unless it is cut off.
                 if !is_silent {
@@ -176,18 +164,18 @@ impl Forwarder {
 
     /// If the leader's machine refuses connections, its process is dead, and its lease need not run out before an election. This
     /// affects liveness only; elections stay as they are. `expired_term` is the term for which this was last logged.
-    async fn expire_dead_leader(&self, target: &Target, expired_term: &mut Option<u64>) {
-        if !self.context.channels.is_refused(target.leader, &target.address).await || self.target().as_ref() != Some(target) {
+    async fn expire_dead_leader(&self, target: &KnownLeader, expired_term: &mut Option<u64>) {
+        if !self.context.channels.is_refused(target.id, &target.address).await || self.target().as_ref() != Some(target) {
             return;
         }
         let vote = self.context.raft.server_metrics().borrow_watched().vote;
-        if vote.leader_id.voted_for != target.leader {
+        if vote.leader_id.voted_for != target.id {
             return;
         }
         if expired_term.replace(vote.leader_id.term) != Some(vote.leader_id.term) {
-            tracing::info!(peer = %target.leader, term = vote.leader_id.term, "the leader's process and its lease have ended");
+            tracing::info!(peer = %target.id, term = vote.leader_id.term, "the leader's process and its lease have ended");
         }
-        let expire = TransferLeaderRequest::new(vote, target.leader, None);
+        let expire = TransferLeaderRequest::new(vote, target.id, None);
         if let Err(error) = self.context.raft.handle_transfer_leader(expire).await {
             tracing::warn!(%error, "failed to end the lease of the dead leader");
         }

@@ -16,7 +16,7 @@ use crate::{
         wire::proto::{ReadIndexRequest, Reader, read_index_response},
     },
     requests::read_index::OwnReadIndex,
-    transport::questions::{Addressee, Questions},
+    transport::questions::Questions,
 };
 
 /// The pause before the leader is asked again.
@@ -83,10 +83,9 @@ impl ReadBarrier {
         if leader.id == self.context.id {
             return self.own_read_index.get().await;
         }
-        let leader = Addressee { id: leader.id, address: &leader.address, folder: None };
         let reader = Some(Reader { member: self.context.id.0, folder: self.folder, voted_term: self.log.voted_term() });
-        let response = self.read_indexes.ask(leader, ReadIndexRequest { reader }).await.map_err(|status| status.to_string())?;
-        match response.outcome {
+        let response = self.read_indexes.ask(leader.addressee(), ReadIndexRequest { reader }).await;
+        match response.map_err(|status| status.to_string())?.outcome {
             Some(read_index_response::Outcome::Index(index)) => Ok(index),
             Some(read_index_response::Outcome::Refused(reason)) => Err(reason),
             None => Err("the leader's response is empty".to_owned()),

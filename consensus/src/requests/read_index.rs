@@ -20,7 +20,7 @@ use crate::{
         wire::proto::{Reader, VotedTermRequest},
     },
     requests::shared_call::SharedCall,
-    transport::questions::{Addressee, Questions},
+    transport::{Addressee, questions::Questions},
 };
 
 const NO_QUORUM: &str = "no quorum confirmed that this member is the leader";
@@ -129,8 +129,7 @@ impl ReadIndexConfirmer {
 
     /// Returns the member's id if it answers that it has not voted in a term after `term`.
     async fn confirmation(&self, id: MemberId, member: &Member, term: u64) -> Option<MemberId> {
-        let addressee = Addressee { id, address: &member.address, folder: member.folder };
-        let answer = self.voted_terms.ask(addressee, VotedTermRequest {}).await.ok()?;
+        let answer = self.voted_terms.ask(Addressee::new(id, member), VotedTermRequest {}).await.ok()?;
         (answer.term <= term).then_some(id)
     }
 }

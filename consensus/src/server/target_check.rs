@@ -14,7 +14,7 @@ use tonic::{
 };
 use tower::Service;
 
-use crate::transport::protocol::{CLUSTER_HEADER, FOLDER_HEADER, TARGET_HEADER};
+use crate::transport::protocol::{ANY_MEMBER, CLUSTER_HEADER, FOLDER_HEADER, TARGET_HEADER};
 
 /// The member that requests must be for, as the headers name it.
 pub struct ExpectedTarget {
@@ -31,8 +31,7 @@ impl ExpectedTarget {
         if header(CLUSTER_HEADER) != Some(self.cluster.as_encoded_bytes()) {
             return Err("this is a member of another cluster");
         }
-        // A member that joins does not know yet which member has which address.
-        if request.uri().path().ends_with("/Join") {
+        if request.uri().path().ends_with("/Join") && header(TARGET_HEADER) == Some(ANY_MEMBER.0.to_string().as_bytes()) {
             return Ok(());
         }
         if header(TARGET_HEADER) != Some(self.member.as_bytes()) {

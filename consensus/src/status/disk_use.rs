@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use trireme_primitives::member::MemberId;
 use trireme_storage::state_machine::StateMachine;
 
 use crate::{
     error::ConsensusError,
     raft::wire::proto::{DiskUseRequest, DiskUseResponse},
-    transport::{Channels, Lane},
+    transport::{Addressee, Channels, Lane},
 };
 
 /// The times are `None` before the first sync.
@@ -42,8 +41,8 @@ impl DiskUse {
 }
 
 /// Asks another member. That of a release without this call answers with an error.
-pub async fn fetch_disk_use(channels: &Channels, id: MemberId, address: &str) -> Result<DiskUse, ConsensusError> {
-    let response = channels.client(id, address, Lane::Control).disk_use(DiskUseRequest {}).await;
+pub async fn fetch_disk_use(channels: &Channels, member: Addressee<'_>) -> Result<DiskUse, ConsensusError> {
+    let response = channels.client(member, Lane::Control).disk_use(DiskUseRequest {}).await;
     let DiskUseResponse { size_bytes, sync_mean_seconds, sync_p99_seconds } =
         response.map_err(|status| ConsensusError::Unreachable(status.to_string()))?.into_inner();
     Ok(DiskUse { size_bytes, sync_mean_seconds, sync_p99_seconds })

@@ -15,7 +15,7 @@ use crate::{
         self,
         proto::{self, StatusRequest},
     },
-    transport::{Channels, Lane},
+    transport::{Addressee, Channels, Lane},
 };
 
 /// The status of one member, as it reports it.
@@ -88,8 +88,8 @@ fn as_optional_number<S: Serializer>(id: &Option<MemberId>, serializer: S) -> Re
 }
 
 /// Asks another member for its status.
-pub async fn fetch_status(channels: &Channels, id: MemberId, address: &str) -> Result<MemberStatus, ConsensusError> {
-    let mut client = channels.client(id, address, Lane::Control);
+pub async fn fetch_status(channels: &Channels, member: Addressee<'_>) -> Result<MemberStatus, ConsensusError> {
+    let mut client = channels.client(member, Lane::Control);
     let response = client.status(StatusRequest {}).await;
     Ok(response.map_err(|status| ConsensusError::Unreachable(status.to_string()))?.into_inner().into())
 }

@@ -19,7 +19,7 @@ use trireme_primitives::member::MemberId;
 use super::{
     dialer::{Dialer, PeerStream},
     peer_metrics::PeerMetrics,
-    protocol::{CLUSTER_HEADER, FOLDER_HEADER, MAX_MESSAGE_BYTES, TARGET_HEADER},
+    protocol::{ANY_MEMBER, CLUSTER_HEADER, FOLDER_HEADER, MAX_MESSAGE_BYTES, TARGET_HEADER},
     tls::{PeerTls, TlsEnds, TlsError},
 };
 use crate::{member::Member, raft::wire::proto::peer_client::PeerClient, timing::Timing};
@@ -34,6 +34,27 @@ pub enum Lane {
     /// Proposals for the leader.
     Forward,
     Snapshot,
+}
+
+/// The member that a request is for. Any other member at its address refuses the request, and so does the same member with
+/// another data folder: after losing its data, it may lead a second group.
+#[derive(Clone, Copy)]
+pub struct Addressee<'a> {
+    pub id: MemberId,
+    pub address: &'a str,
+    /// `None` for a member that has not registered yet.
+    pub folder: Option<u64>,
+}
+
+impl<'a> Addressee<'a> {
+    pub fn new(id: MemberId, member: &'a Member) -> Self {
+        Self { id, address: &member.address, folder: member.folder }
+    }
+
+    /// Whichever member listens at `address`. Only [`PeerClient::join`] is served that way.
+    pub fn any_at(address: &'a str) -> Self {
+        Self { id: ANY_MEMBER, address, folder: None }
+    }
 }
 
 /// A client of one other member.
@@ -123,22 +144,8 @@ impl Channels {
         &self.shared.cluster
     }
 
-    /// A client of any member at `address`, for [`PeerClient::join`] only.
-    pub fn client_at(&self, address: &str) -> Client {
-        self.client(MemberId::default(), address, Lane::Control)
-    }
-
-    /// A client of `target`, with any data folder. It connects when it is first used.
-    pub fn client(&self, target: MemberId, address: &str, lane: Lane) -> Client {
-        self.addressed_client(target, address, None, lane)
-    }
-
-    /// A client of `target` with the data folder that the group knows it by.
-    pub fn client_of(&self, target: MemberId, member: &Member, lane: Lane) -> Client {
-        self.addressed_client(target, &member.address, member.folder, lane)
-    }
-
-    pub(super) fn addressed_client(&self, target: MemberId, address: &str, folder: Option<u64>, lane: Lane) -> Client {
+    /// A client that connects when it is first used.
+    pub fn client(&self, Addressee { id: target, address, folder }: Addressee<'_>, lane: Lane) -> Client {
         let key = (target, address.to_owned(), lane);
         let channel = self.shared.open.lock().entry(key).or_insert_with(|| self.channel(target, address)).clone();
         let addressing = Addressing {

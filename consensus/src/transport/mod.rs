@@ -13,7 +13,7 @@ pub mod snapshot_sender;
 pub mod tls;
 
 pub use backoff::ReconnectBackoff;
-pub use channel::{Channels, Lane};
+pub use channel::{Addressee, Channels, Lane};
 pub use dialer::{Dialer, PeerStream, TcpDialer};
 pub use network::NetworkFactory;
 pub use protocol::FORWARD_MESSAGE_BYTES;

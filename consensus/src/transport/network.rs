@@ -28,7 +28,7 @@ use trireme_primitives::member::MemberId;
 use super::{
     answer_deadline::Unanswered,
     backoff,
-    channel::{Channels, Client, Lane},
+    channel::{Addressee, Channels, Client, Lane},
     snapshot_sender,
 };
 use crate::{
@@ -116,7 +116,7 @@ impl Network {
     fn client(&self, lane: Lane) -> Client {
         let server = self.membership.get().map(|server| server.borrow_watched());
         let member = server.as_ref().and_then(|metrics| metrics.membership_config.membership().get_node(&self.target));
-        self.channels.client_of(self.target, member.unwrap_or(&self.member), lane)
+        self.channels.client(Addressee::new(self.target, member.unwrap_or(&self.member)), lane)
     }
 
     fn timed_out(&self, action: RPCTypes, timeout: Duration) -> RPCError<TypeConfig> {

@@ -1,5 +1,6 @@
 //! Limits and metadata that both ends of a connection use.
 
+use trireme_primitives::member::MemberId;
 use trireme_storage::codec;
 
 /// A message takes waiting proposals, or their outcomes, up to this many bytes, and one more.
@@ -10,5 +11,7 @@ pub const MAX_MESSAGE_BYTES: usize = codec::LIMIT_BYTES + 2 * FORWARD_MESSAGE_BY
 /// Request metadata that names the cluster and the member that a request is for. The server refuses requests for others.
 pub const CLUSTER_HEADER: &str = "trireme-cluster";
 pub const TARGET_HEADER: &str = "trireme-target";
+/// The target of a member that joins, which does not know yet which member has which address.
+pub const ANY_MEMBER: MemberId = MemberId(0);
 /// The data folder of the target, if the sender knows it: by mistake, an id may come back with another folder.
 pub const FOLDER_HEADER: &str = "trireme-folder";

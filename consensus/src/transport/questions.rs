@@ -15,7 +15,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Code, Response, Status, Streaming};
 use trireme_primitives::member::MemberId;
 
-use super::channel::{Channels, Client, Lane};
+use super::channel::{Addressee, Channels, Client, Lane};
 use crate::raft::wire::proto::{ReadIndexRequest, ReadIndexResponse, VotedTermRequest, VotedTermResponse};
 
 /// How many questions to one member may wait for their answers. As many may wait to be sent; further ones fail at once.
@@ -59,15 +59,6 @@ impl Question for VotedTermRequest {
     }
 }
 
-/// Who is asked.
-#[derive(Clone, Copy)]
-pub struct Addressee<'a> {
-    pub id: MemberId,
-    pub address: &'a str,
-    /// `None` for any data folder.
-    pub folder: Option<u64>,
-}
-
 type Caller<Q> = oneshot::Sender<Result<<Q as Question>::Answer, Status>>;
 
 /// The task that asks one member. It ends when its stream breaks, or when this is dropped.
@@ -99,14 +90,15 @@ impl<Q: Question> Questions<Q> {
         answer.await.unwrap_or_else(|_| Err(Status::unavailable("the stream to the member broke")))
     }
 
-    fn queue_of(&self, Addressee { id, address, folder }: Addressee<'_>) -> mpsc::Sender<(Q, Caller<Q>)> {
+    fn queue_of(&self, addressee: Addressee<'_>) -> mpsc::Sender<(Q, Caller<Q>)> {
+        let Addressee { id, address, folder } = addressee;
         let mut askers = self.askers.lock();
         let is_usable = |asker: &&Asker<Q>| asker.address == address && asker.folder == folder && !asker.queue.is_closed();
         if let Some(asker) = askers.get(&id).filter(is_usable) {
             return asker.queue.clone();
         }
         let (queue, waiting) = mpsc::channel(MAX_UNANSWERED);
-        tokio::spawn(ask_all(self.channels.addressed_client(id, address, folder, Lane::Control), waiting));
+        tokio::spawn(ask_all(self.channels.client(addressee, Lane::Control), waiting));
         askers.insert(id, Asker { address: address.to_owned(), folder, queue: queue.clone() });
         queue
     }

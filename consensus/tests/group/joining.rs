@@ -1,9 +1,12 @@
 //! Registration: members that join, that were removed, and that come back with another data folder.
 
+use std::time::Duration;
+
 use tokio::net::TcpListener;
 use trireme_consensus::{Consensus, ConsensusError, Limits, Member, Refusal, Role};
+use trireme_storage::store::Store;
 
-use crate::cluster::{Cluster, Disk, PATIENCE, converge, eventually, id, read, test_timing, write};
+use crate::cluster::{Cluster, Disk, PATIENCE, converge, eventually, id, put, read, test_timing, write};
 
 async fn start_one() -> Cluster {
     Cluster::start_with(1, test_timing(), Limits::default(), |_| Disk::in_memory()).await
@@ -210,6 +213,35 @@ async fn an_emptied_first_member_ends_its_second_group_when_the_real_one_returns
     cluster.kill(id(1)).await;
     assert!(matches!(cluster.restart(id(1)).await, Err(ConsensusError::RolledBack(_))));
     let (leader, _) = cluster.leader().await;
+    assert_eq!(read(&cluster.members[&leader], "key").await.unwrap().as_deref(), Some("acknowledged"));
+    cluster.shutdown().await;
+}
+
+/// The second group has grown, so it does not end by itself, and its log is the longer one. Its leader has the id and the address
+/// of the leader that the real members remember.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_real_member_takes_no_answer_from_a_second_group() {
+    let mut cluster = grow_and_empty_the_first_member().await;
+    let real = [id(7), id(8)];
+    for member in real {
+        cluster.kill(member).await;
+    }
+    cluster.restart(id(1)).await.unwrap();
+    for member in [id(11), id(12), id(13)] {
+        cluster.grow(member).await;
+    }
+    cluster.timing.request_timeout = Duration::from_secs(1);
+    cluster.restart(id(7)).await.unwrap();
+
+    let alone = &cluster.members[&id(7)];
+    let (written, was_read) = tokio::join!(alone.transact(put("key", "lost")), alone.read_barrier());
+    assert!(written.is_err() && was_read.is_err(), "{written:?} {was_read:?}");
+    assert!(alone.remove(id(13)).await.is_err());
+    assert!(alone.removal().is_none(), "{:?}", alone.removal());
+    assert_eq!(read(&cluster.members[&id(1)], "key").await.unwrap(), None);
+
+    cluster.restart(id(8)).await.unwrap();
+    let (leader, _) = cluster.leader_among(&real).await;
     assert_eq!(read(&cluster.members[&leader], "key").await.unwrap().as_deref(), Some("acknowledged"));
     cluster.shutdown().await;
 }

@@ -11,7 +11,7 @@ use crate::{
     health::corruption::alarm::CorruptionRecord,
     member::Member,
     raft::{records, wire::proto},
-    transport::Lane,
+    transport::{Addressee, Lane},
 };
 
 /// How long another member may take to answer.
@@ -85,8 +85,8 @@ impl StateHashes {
     }
 
     /// The hashes of another member.
-    pub async fn fetch(&self, id: MemberId, address: &str, revisions: &[Revision]) -> Result<HashReport, ConsensusError> {
-        let mut client = self.context.channels.client(id, address, Lane::Control);
+    pub async fn fetch(&self, member: Addressee<'_>, revisions: &[Revision]) -> Result<HashReport, ConsensusError> {
+        let mut client = self.context.channels.client(member, Lane::Control);
         let request = proto::HashesRequest { revisions: revisions.iter().map(|revision| revision.0).collect() };
         let response = client.hashes(request).await;
         Ok(response.map_err(|status| ConsensusError::Unreachable(status.to_string()))?.into_inner().into())
@@ -95,7 +95,7 @@ impl StateHashes {
     /// The hashes of those of `others` that answer in time.
     pub async fn fetch_all(&self, others: &BTreeMap<MemberId, Member>, revisions: &[Revision]) -> BTreeMap<MemberId, HashReport> {
         let fetching = others.iter().map(|(id, member)| async move {
-            let fetched = tokio::time::timeout(ANSWER_TIMEOUT, self.fetch(*id, &member.address, revisions)).await;
+            let fetched = tokio::time::timeout(ANSWER_TIMEOUT, self.fetch(Addressee::new(*id, member), revisions)).await;
             Some((*id, fetched.ok()?.ok()?))
         });
         futures::future::join_all(fetching).await.into_iter().flatten().collect()
@@ -105,7 +105,7 @@ impl StateHashes {
     pub async fn check_not_corrupt(&self, id: MemberId) -> Result<(), ConsensusError> {
         let (_, others) = self.context.voters_and_others();
         let Some(member) = others.get(&id) else { return Ok(()) };
-        let fetched = tokio::time::timeout(ANSWER_TIMEOUT, self.fetch(id, &member.address, &[])).await;
+        let fetched = tokio::time::timeout(ANSWER_TIMEOUT, self.fetch(Addressee::new(id, member), &[])).await;
         if matches!(fetched, Ok(Ok(HashReport { diverged: true, .. }))) {
             return Err(ConsensusError::RefusedByLeader(format!("the data of {id} have diverged from the group's")));
         }
