@@ -1,5 +1,5 @@
 //! Limits how many streams are open: watches, and commands, logs and proxied requests. They are not limited with other
-//! requests (see [`seats`](crate::limits::seats)), because each can take hours and is hardly any work, but each needs
+//! requests (see [`fairness`](crate::fairness)), because each can take hours and is hardly any work, but each needs
 //! memory and connections.
 
 use std::{collections::HashMap, sync::Arc};
