@@ -7,7 +7,7 @@ set -eu
 
 if [ $# -gt 0 ]; then
   [ "$EUID" = 0 ] || exec "$@"
-  exec unshare --net --mount bash -ec '"$0"; exec "$@"' "$0" "$@"
+  exec unshare --net --mount bash -ec '"$0"; setsid --fork "${0%/*}/end-leftovers.sh" $$ <&- &>/dev/null; exec "$@"' "$0" "$@"
 fi
 
 if [ -n "$(ip link show up)" ]; then

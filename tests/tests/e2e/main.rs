@@ -22,6 +22,7 @@ mod host_network;
 mod images;
 mod kube_rs;
 mod kubectl;
+mod leftovers;
 mod local_nodes;
 mod membership;
 mod monitoring;
