@@ -389,11 +389,15 @@ async fn a_group_is_formed_despite_a_power_loss() {
     for (point, _) in points(Trigger::Initialization) {
         let mut group = PoweredGroup::new();
         let mut starting = Vec::new();
+        // If the others formed the group first, the victim would not initialize Raft.
+        let others = group.others(victim);
+        group.cluster.links.isolate(others[0], &others[1..]);
         let (_, power_loss) = group.power_on(victim, Some(point)).await;
-        for member_id in group.others(victim) {
+        for member_id in others {
             starting.push((member_id, group.power_on(member_id, None).await.0));
         }
         power_loss.expect("the point is armed").wait(point).await;
+        group.cluster.links.heal();
         group.stop_after_power_loss(victim).await;
         check_formed(group, victim, starting).await;
     }
