@@ -118,7 +118,7 @@ impl Registration {
         Err(failure)
     }
 
-    /// An answer can end this member for good. So once it knows its group, it asks only members of that group.
+    /// An answer can end this member permanently. So once it knows its group, it asks only members of that group.
     fn members_to_ask<'a>(&'a self, stored: &'a StoredMembership) -> Vec<Addressee<'a>> {
         let members = stored.membership().nodes().filter(|(id, _)| **id != self.context.id);
         let mut addressees: Vec<_> = members.map(|(id, member)| Addressee::new(*id, member)).collect();
