@@ -68,6 +68,8 @@ async fn checks(server: &ApiServer, endpoint: &str) -> Vec<Check> {
     let is_synced = server.is_ready() && server.first_catch_up.is_done();
     let caches = (!is_synced).then(|| "the watch caches are not filled yet".to_owned());
     checks.push(Check { name: "informer-sync", failure: caches });
+    let first_objects = (!server.is_bootstrapped()).then(|| "the leader has not created the first objects yet".to_owned());
+    checks.push(Check { name: "poststarthook/bootstrap-controller", failure: first_objects });
     let stopping = server.metrics.is_stopping.load(Ordering::Relaxed);
     checks.push(Check { name: "shutdown", failure: stopping.then(|| "process is shutting down".to_owned()) });
     checks

@@ -207,7 +207,7 @@ impl Leader {
     async fn ensure_roles(&self, term: Term) {
         let context = RequestContext::master("system:trireme").fenced(term);
         for _ in 0..ROLE_ATTEMPTS {
-            let Err(error) = self.api_server.bootstrap_roles(&context).await else { return };
+            let Err(error) = self.api_server.bootstrap_essentials(&context).await else { return };
             warn!(%error, "failed to write the roles of the control loops; retrying");
             sleep(RETRY_PAUSE).await;
         }

@@ -22,7 +22,10 @@ use crate::{
     write::Write,
 };
 
-const NAMESPACES: &[&str] = &["default", "kube-system", "kube-public", "kube-node-lease"];
+const SYSTEM_NAMESPACES: &[&str] = &["kube-system", "kube-public", "kube-node-lease"];
+/// This namespace cannot be deleted, and is created after the other namespaces, the roles and the priority classes. So a cluster that
+/// has it was bootstrapped.
+const DEFAULT_NAMESPACE: &str = "default";
 
 #[derive(Clone, Debug, thiserror::Error, PartialEq)]
 #[error("failed to create {what}: {status}")]
@@ -51,8 +54,50 @@ impl ApiServer {
         context: &RequestContext,
         masters: &[SocketAddr],
     ) -> Result<(), BootstrapError> {
+        // One role that cannot be written must not keep the Services from being updated.
+        let essentials = self.bootstrap_essentials(context).await;
+        self.create_dns_service(context).await?;
+        self.update_kubernetes_service(context, masters).await?;
+        self.publish_service_ranges(context)
+            .await
+            .map_err(|status| BootstrapError { what: "servicecidrs/kubernetes".into(), status })?;
+        ip_addresses::repair(&self.objects, context)
+            .await
+            .map_err(|status| BootstrapError { what: "ipaddresses".into(), status })?;
+        essentials
+    }
+
+    /// The part of [`ApiServer::bootstrap`] that control loops and the first clients need: the namespaces, the default roles and the
+    /// system's priority classes.
+    ///
+    /// # Errors
+    /// When a write fails. The call can be repeated.
+    pub fn bootstrap_essentials<'a>(&'a self, context: &'a RequestContext) -> BoxFuture<'a, Result<(), BootstrapError>> {
+        Box::pin(self.write_essentials(context))
+    }
+
+    /// Whether [`ApiServer::bootstrap_essentials`] has ever run to its end in this cluster.
+    pub(crate) fn is_bootstrapped(&self) -> bool {
+        self.objects.cached(BuiltIn::Namespaces, DEFAULT_NAMESPACE).is_some()
+    }
+
+    async fn write_essentials(&self, context: &RequestContext) -> Result<(), BootstrapError> {
+        for name in SYSTEM_NAMESPACES {
+            self.create_namespace(context, name).await?;
+        }
         // The other objects do not depend on the roles.
-        let roles = self.bootstrap_roles(context).await;
+        let roles = self.restore_default_roles(context).await;
+        self.create_priority_classes(context).await?;
+        self.create_namespace(context, DEFAULT_NAMESPACE).await?;
+        roles.map_err(|status| BootstrapError { what: "the default roles".into(), status })
+    }
+
+    async fn create_namespace(&self, context: &RequestContext, name: &str) -> Result<(), BootstrapError> {
+        let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
+        self.create_if_missing(context, BuiltIn::Namespaces, None, namespace).await
+    }
+
+    async fn create_priority_classes(&self, context: &RequestContext) -> Result<(), BootstrapError> {
         for (name, value, description) in [
             (
                 "system-cluster-critical",
@@ -71,31 +116,7 @@ impl ApiServer {
             });
             self.create_if_missing(context, BuiltIn::PriorityClasses, None, class).await?;
         }
-        self.create_dns_service(context).await?;
-        self.update_kubernetes_service(context, masters).await?;
-        self.publish_service_ranges(context)
-            .await
-            .map_err(|status| BootstrapError { what: "servicecidrs/kubernetes".into(), status })?;
-        ip_addresses::repair(&self.objects, context)
-            .await
-            .map_err(|status| BootstrapError { what: "ipaddresses".into(), status })?;
-        roles
-    }
-
-    /// The part of [`ApiServer::bootstrap`] that control loops need: the default roles, and their namespaces.
-    ///
-    /// # Errors
-    /// When a write fails. The call can be repeated.
-    pub fn bootstrap_roles<'a>(&'a self, context: &'a RequestContext) -> BoxFuture<'a, Result<(), BootstrapError>> {
-        Box::pin(self.write_default_roles(context))
-    }
-
-    async fn write_default_roles(&self, context: &RequestContext) -> Result<(), BootstrapError> {
-        for name in NAMESPACES {
-            let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
-            self.create_if_missing(context, BuiltIn::Namespaces, None, namespace).await?;
-        }
-        self.restore_default_roles(context).await.map_err(|status| BootstrapError { what: "the default roles".into(), status })
+        Ok(())
     }
 
     /// The ServiceCIDR `kubernetes` shows the configured ranges. The only change that it allows is a second family.

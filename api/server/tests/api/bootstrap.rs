@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 
 use serde_json::{Value, json};
+use tokio::runtime::Handle;
 use trireme_apiserver::RequestContext;
 
-use crate::support::TestServer;
+use crate::support::{TestServer, empty_store};
 
 /// `address:port` of all endpoints in the Endpoints and in the slices, and the names of the slices.
 async fn masters(server: &TestServer) -> (Vec<String>, Vec<String>, Vec<String>) {
@@ -66,5 +67,28 @@ async fn the_api_service_of_a_version_that_is_switched_off_is_removed() {
     assert_eq!(events.summary().await.0, "DELETED");
     for kept in ["v1.apps", "v2.apps"] {
         assert_eq!(server.get(&format!("{path}/{kept}")).await.code, 200);
+    }
+}
+
+#[tokio::test]
+async fn a_new_cluster_is_ready_only_when_it_has_its_namespaces_roles_and_priority_classes() {
+    let server = TestServer::without_first_objects(empty_store(), &Handle::current(), |_| ());
+    server.until("/api/v1/namespaces", |list| list["kind"] == "NamespaceList").await;
+    assert_eq!([server.get("/readyz").await.code, server.get("/livez").await.code], [500, 200]);
+    assert_eq!(server.get("/readyz?exclude=poststarthook/bootstrap-controller").await.code, 200);
+
+    server.api.bootstrap_essentials(&RequestContext::master("bootstrap")).await.unwrap();
+    let version_of = async |path: &str| -> u64 {
+        server.get(path).await.json()["metadata"]["resourceVersion"].as_str().expect(path).parse().unwrap()
+    };
+    // A read waits for the watch cache.
+    let ready_since = version_of("/api/v1/namespaces/default").await;
+    assert_eq!(server.get("/readyz").await.code, 200);
+    for path in [
+        "/api/v1/namespaces/kube-node-lease",
+        "/apis/rbac.authorization.k8s.io/v1/clusterroles/view",
+        "/apis/scheduling.k8s.io/v1/priorityclasses/system-node-critical",
+    ] {
+        assert!(version_of(path).await < ready_since, "{path}");
     }
 }

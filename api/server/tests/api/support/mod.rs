@@ -155,6 +155,13 @@ impl TestServer {
         thread: &Handle,
         configure: impl FnOnce(&mut ApiServerConfig),
     ) -> Self {
+        let server = Self::without_first_objects(store, thread, configure);
+        let masters = [SocketAddr::from(([192, 0, 2, 101], 6443))];
+        server.api.bootstrap(&RequestContext::master("bootstrap"), &masters).await.expect("the first objects");
+        server
+    }
+
+    pub fn without_first_objects(store: Arc<LocalStore>, thread: &Handle, configure: impl FnOnce(&mut ApiServerConfig)) -> Self {
         let clock = Arc::new(MovedClock::default());
         let mut config = ApiServerConfig {
             store: store.clone(),
@@ -184,10 +191,7 @@ impl TestServer {
         let api = ApiServer::new(config);
         let shutdown = CancellationToken::new();
         tokio::spawn(api.clone().run(thread.clone(), shutdown.clone()));
-        let server = Self { api, store, clock, shutdown };
-        let masters = [SocketAddr::from(([192, 0, 2, 101], 6443))];
-        server.api.bootstrap(&RequestContext::master("bootstrap"), &masters).await.expect("the first objects");
-        server
+        Self { api, store, clock, shutdown }
     }
 
     pub fn client(&self) -> kube::Client {
