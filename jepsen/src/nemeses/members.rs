@@ -63,6 +63,8 @@ async fn join(cluster: &Cluster, member: &Member, position: Option<usize>) -> Re
     let url = member.peer_url(&cluster.software);
     let url = url.as_str();
     let id = ask_members(cluster, position, |client| async move { client.add_learner(url).await }).await?;
+    // The end of another fault may have started it meanwhile, with its former id and no data. It has refused that, and exited.
+    member.process.kill().await?;
     let arguments = cluster.joining_arguments(id, member);
     member.process.relaunch_with(|launch| launch.arguments.extend(arguments));
     member.process.start(FailPoints::None)
