@@ -82,7 +82,7 @@ impl CrashTest {
         let writers = Writers::start(&keys, self.cluster.clients(WRITERS_PER_MASTER));
         writers.wait_for_acknowledged(ACKNOWLEDGED_WRITES).await?;
         let (victim, cleanup) = self.crash_at(point, role, leader, &writers).await?;
-        let is_reached = self.wait_for_death(point, role, victim).await?;
+        let is_reached = self.wait_for_death(point.name, role, victim).await?;
         writers.resume();
         writers.wait_for_acknowledged(ACKNOWLEDGED_WRITES).await?;
         self.cluster.members[victim].process.start(FailPoints::Later)?;
@@ -97,19 +97,19 @@ impl CrashTest {
     }
 
     /// Waits for the victim's death, or kills it after a timeout. Returns whether it died at its fail point.
-    async fn wait_for_death(&self, point: &FailPoint, role: Role, victim: usize) -> Result<bool> {
+    async fn wait_for_death(&self, point: &str, role: Role, victim: usize) -> Result<bool> {
         let master = &self.cluster.members[victim].process;
         let deadline = Instant::now() + REACH_TIMEOUT;
         while !master.has_ended() {
             if Instant::now() >= deadline {
-                println!("{} did not reach {} as {role:?}; killing it elsewhere", master.name, point.name);
+                println!("{} did not reach {point} as {role:?}; killing it elsewhere", master.name);
                 master.kill().await?;
                 return Ok(false);
             }
             tokio::time::sleep(REQUEST_INTERVAL).await;
         }
         let death = master.death().await?;
-        ensure!(death.is_at(point.name), "{} as {role:?} should die at {}: {death:?}", master.name, point.name);
+        ensure!(death.is_at(point), "{} as {role:?} should die at {point}: {death:?}", master.name);
         Ok(true)
     }
 
@@ -220,8 +220,8 @@ impl CrashTest {
         let isolated = self.cluster.client(leader).clone();
         let key = format!("uncommitted/{}", self.run);
         let write = tokio::spawn(async move { isolated.put_all(vec![(key, String::new())]).await });
-        let death = members[leader].process.death().await?;
-        ensure!(death.is_at("log/append/after"), "{death:?}");
+        // It may already have stopped appending for lack of a quorum. If it then has nothing to delete, the caller tries again.
+        self.wait_for_death("log/append/after", Role::Leader, leader).await?;
         let answer = write.await?;
         ensure!(answer.is_err(), "one of three members has acknowledged a write");
         // Pause the writers, so that the log still contains all entries that the victim misses, and it needs no snapshot.
