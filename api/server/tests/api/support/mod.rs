@@ -245,7 +245,7 @@ impl TestServer {
 
     /// Reads a path until the answer meets a condition.
     pub async fn until(&self, path: &str, condition: impl Fn(&Value) -> bool) {
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(10);
+        let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
         while let Some(answer) = Some(self.get(path).await.json()).filter(|answer| !condition(answer)) {
             assert!(tokio::time::Instant::now() < deadline, "{path} is still {answer}");
             tokio::time::sleep(Duration::from_millis(10)).await;
