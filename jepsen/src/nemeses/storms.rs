@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures::future::join_all;
 use rand::RngExt;
 use tokio::time::{Instant, sleep};
 use trireme_etcd::proto::etcdserverpb::PutRequest;
@@ -16,6 +17,8 @@ const COMPACTION_PERIOD: Duration = Duration::from_millis(400);
 const SNAPSHOT_PERIOD: Duration = Duration::from_millis(500);
 /// More entries than the log keeps after a snapshot.
 const MISSED_WRITES: usize = 400;
+/// Concurrent writes share their syncs. One writer alone needs a minute for [`MISSED_WRITES`] on a busy machine.
+const WRITERS: usize = 4;
 
 impl ActiveFault<'_> {
     /// Returns a function that tells whether the fault's duration is over.
@@ -78,11 +81,14 @@ pub async fn snapshot(fault: &ActiveFault<'_>) -> Result<()> {
 }
 
 /// Writes until a member that is away needs a snapshot, or until `is_over`. Returns the number of writes.
-pub async fn write_past_log(client: &Client, is_over: impl Fn() -> bool) -> usize {
-    let mut missed = 0;
-    while missed < MISSED_WRITES && !is_over() {
-        let put = PutRequest { key: "missed".into(), ..PutRequest::default() };
-        missed += usize::from(client.put(put).await.is_ok());
-    }
-    missed
+pub async fn write_past_log(client: &Client, is_over: impl Fn() -> bool + Sync) -> usize {
+    let write_share = || async {
+        let mut missed = 0;
+        while missed < MISSED_WRITES / WRITERS && !is_over() {
+            let put = PutRequest { key: "missed".into(), ..PutRequest::default() };
+            missed += usize::from(client.put(put).await.is_ok());
+        }
+        missed
+    };
+    join_all((0..WRITERS).map(|_| write_share())).await.into_iter().sum()
 }
