@@ -44,6 +44,8 @@ const WORKLOADS_TIMEOUT: Duration = Duration::from_secs(150);
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for deleting a namespace with its pods.
 const NAMESPACE_DELETION_TIMEOUT: Duration = Duration::from_secs(90);
+/// A slow machine may need more rounds than fit into the time of a run to acknowledge enough operations.
+const MAX_EXTRA_ROUNDS: u32 = 4;
 /// Members log this when a thread panics.
 const PANIC_TEXT: &str = "panicked at";
 
@@ -53,7 +55,7 @@ pub struct RunConfig {
     pub run: Run,
     pub faults: Vec<Fault>,
     pub workloads: Vec<Workload>,
-    /// No round starts after this time.
+    /// No round starts after this time, unless too few operations have been acknowledged.
     pub time: Duration,
     pub round: Duration,
     /// A factor for the duration of faults and pauses.
@@ -75,6 +77,7 @@ pub async fn run(config: &RunConfig, cluster: Cluster, interrupt: CancellationTo
     let mut schedule = Schedule::new(config.faults.clone(), config.pace, StdRng::seed_from_u64(config.run.seed));
     let work = async {
         cluster.start(FailPoints::None).await?;
+        let mut extra_rounds = 0;
         for number in 1.. {
             let steps = schedule.round(config.round);
             let checked = round(config, &cluster, &history, number, steps).await;
@@ -83,8 +86,15 @@ pub async fn run(config: &RunConfig, cluster: Cluster, interrupt: CancellationTo
             let records = history.end_round()?;
             report.add(&records, findings);
             eprintln!("round {number}: {}", report.last_round());
-            if report.has_findings() || history.origin().elapsed() + config.round > config.time {
+            if report.has_findings() {
                 break;
+            }
+            if history.origin().elapsed() + config.round > config.time {
+                if report.has_enough_operations() || extra_rounds == MAX_EXTRA_ROUNDS {
+                    break;
+                }
+                extra_rounds += 1;
+                eprintln!("Too few operations were acknowledged so far; adding a round.");
             }
         }
         anyhow::Ok(())

@@ -86,6 +86,10 @@ impl Report {
         !self.findings.is_empty()
     }
 
+    pub fn has_enough_operations(&self) -> bool {
+        self.acknowledged >= MIN_OPERATIONS
+    }
+
     /// The run was interrupted, so a short run is no finding.
     pub fn interrupt(&mut self) {
         self.was_interrupted = true;
@@ -96,7 +100,7 @@ impl Report {
         if self.was_interrupted {
             return;
         }
-        if self.acknowledged < MIN_OPERATIONS {
+        if !self.has_enough_operations() {
             let what = format!("only {} operations were acknowledged: too few to prove anything", self.acknowledged);
             self.findings.push(Finding::new("effort", what));
         }

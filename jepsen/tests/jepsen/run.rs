@@ -100,6 +100,14 @@ fn a_broken_promise_is_found_and_the_run_fails() {
 }
 
 #[test]
+fn a_run_with_too_few_operations_adds_rounds() {
+    // The clients pause between their operations, so one round of a second is too short on any machine.
+    let (folder, output) = run("short", "--no-faults --workloads sets --time 1s --seed 1");
+    assert!(output_text(&output).contains("round 2: "), "{}", output_text(&output));
+    std::fs::remove_dir_all(folder).expect("it was made by the run");
+}
+
+#[test]
 fn an_interrupted_run_leaves_its_history_and_nothing_else() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let child = jepsen(folder.path(), "--time 10m --faults kill")
