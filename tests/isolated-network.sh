@@ -2,12 +2,13 @@
 # isolated-network.sh COMMAND...   runs a command in new network and mount namespaces, so that cluster tests can run side by side.
 # isolated-network.sh              sets up the new namespaces that the caller has entered.
 #
-# The default gateway does not exist, so nothing that a test sends leaves the machine. Without root, the command runs as it is.
+# The default gateway does not exist, so nothing that a test sends leaves the machine. When the command or the caller ends, everything
+# else in the new network is stopped. Without root, the command runs as it is.
 set -eu
 
 if [ $# -gt 0 ]; then
   [ "$EUID" = 0 ] || exec "$@"
-  exec unshare --net --mount bash -ec '"$0"; setsid --fork "${0%/*}/end-leftovers.sh" $$ <&- &>/dev/null; exec "$@"' "$0" "$@"
+  exec unshare --net --mount bash -ec '"$0"; exec "$@"' "$0" "$@"
 fi
 
 if [ -n "$(ip link show up)" ]; then
@@ -38,3 +39,5 @@ link set lan up
 neigh add 192.0.2.1 lladdr 02:00:00:00:00:01 dev lan
 route add default via 192.0.2.1
 END
+
+setsid --fork "${0%/*}/end-leftovers.sh" "$PPID" <&- &>/dev/null

@@ -11,7 +11,8 @@ use nix::sched::{CloneFlags, unshare};
 /// When the caller is not root, or iproute2 is missing.
 pub fn enter() {
     unshare(CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS).expect("a new network needs root");
-    configure("./isolated-network.sh");
+    // The script watches its parent, which must be this process and not a shell.
+    configure("exec ./isolated-network.sh");
 }
 
 /// Runs a script that changes the network or the mounts of this test, after [`enter`].

@@ -89,7 +89,9 @@ pub struct Host<'a> {
 impl Host<'_> {
     pub fn power_on(&mut self) {
         let Host { name, address, .. } = &*self;
-        let mut command = Command::new("unshare");
+        // The machine has a network of its own, so nothing else would stop it if the test is killed.
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig", "KILL", "unshare"]);
         command.args(["--net", "--mount", "--uts", "--pid", "--mount-proc", "--kill-child", "sh", "-c", BOOT]);
         command.env("NAME", name).env("DISK", self.lab.path(name)).stdin(Stdio::null()).stdout(Stdio::piped());
         // unshare complains when its child is killed.
