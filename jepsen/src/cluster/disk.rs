@@ -13,9 +13,11 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use nix::fcntl::{FallocateFlags, fallocate};
 use trireme_localcluster::harness::run;
 
 const DISK_BYTES: u64 = 400 << 20;
+const ALLOCATION_BYTES: i64 = 1 << 20;
 /// How often a [`Filler`] takes the space that others have freed.
 const REFILL_PERIOD: Duration = Duration::from_millis(20);
 
@@ -78,7 +80,13 @@ impl Filler {
     /// # Errors
     /// When the file cannot be created.
     pub fn start(path: PathBuf) -> Result<Self> {
-        let mut file = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
+        let file = File::options().create(true).append(true).open(&path);
+        let mut file = file.with_context(|| format!("cannot create {}", path.display()))?;
+        // Writing all of it would take longer than the fault lasts, and delay the syncs of everything else on the machine.
+        let mut length = 0;
+        while fallocate(&file, FallocateFlags::empty(), length, ALLOCATION_BYTES).is_ok() {
+            length += ALLOCATION_BYTES;
+        }
         let mut fill = move || {
             for size in [1 << 20, 1 << 16, 1 << 10, 1] {
                 while file.write_all(&vec![0; size]).is_ok() {}
