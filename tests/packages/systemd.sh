@@ -57,6 +57,8 @@ after_the_reboot() {
   trireme reset --yes
   dpkg --purge trireme
   ! pgrep --list-full --full '^[^ ]*trireme|^sleep 4242' || fail 'processes are left'
+  compgen -G '/var/lib/trireme-snapshots/*.snapshot' || fail 'the last master has saved no final snapshot'
+  rm -r /var/lib/trireme-snapshots
   ! find /etc /usr /var/lib -xdev -name '*trireme*' | grep . || fail 'files are left'
 }
 
