@@ -2,7 +2,9 @@
 //! connection, whether or not the earlier ones have ended.
 
 use std::{
+    io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    ops::Range,
     pin::pin,
     sync::Arc,
     time::Duration,
@@ -16,7 +18,7 @@ use hickory_proto::{
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::{TcpStream, UdpSocket},
+    net::{TcpSocket, TcpStream, UdpSocket},
     time::{Instant, MissedTickBehavior, interval, timeout},
 };
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -30,6 +32,21 @@ const REQUEST_TIMEOUT: Duration = Duration::from_millis(900);
 const LATE_ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Where each node of a local cluster serves its DNS.
 const NAME_SERVER: (Ipv4Addr, u16) = (Ipv4Addr::new(10, 96, 0, 10), 53);
+/// Above the ports of a node, and below its NodePorts. They last for three minutes, and TIME_WAIT for one.
+const SEQUENTIAL_PORTS: Range<u16> = 11_000..30_000;
+
+/// Who chooses the source port of each connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SourcePorts {
+    /// The kernel, as for most clients. At this rate it starts to reuse ports after half a minute.
+    Ephemeral,
+    /// The caller, which reuses no port while the server may still have a socket in TIME_WAIT.
+    ///
+    /// When a client reuses a port, conntrack forgets the earlier connection, and source NAT may give that connection's port to a new
+    /// one. The server's old socket then rejects the SYN. If the retransmitted SYN meets another such socket, the client waits a
+    /// second, although no packet was lost. This happens behind any random source NAT, and has nothing to do with a fault.
+    Sequential,
+}
 
 #[derive(Clone, Debug)]
 pub enum Destination {
@@ -76,13 +93,13 @@ impl Caller {
     ///
     /// # Errors
     /// When the cluster or the node has no such network.
-    pub fn start(layout: &Layout, node: Option<&str>, destination: Destination) -> Result<Caller> {
+    pub fn start(layout: &Layout, node: Option<&str>, destination: Destination, ports: SourcePorts) -> Result<Caller> {
         let spec = ClusterSpec::load_existing(layout)?;
         let namespace =
             node.map(|node| namespaces::path(&spec, node).context("the node has no network of its own")).transpose()?;
         let calls: Arc<Mutex<Calls>> = Arc::default();
         let stop = CancellationToken::new();
-        let calling = stop.clone().run_until_cancelled_owned(keep_calling(destination.clone(), calls.clone()));
+        let calling = stop.clone().run_until_cancelled_owned(keep_calling(destination.clone(), ports, calls.clone()));
         let (entered, has_entered) = std::sync::mpsc::channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         std::thread::spawn(move || {
@@ -110,18 +127,19 @@ impl Caller {
     }
 }
 
-async fn keep_calling(destination: Destination, calls: Arc<Mutex<Calls>>) {
+async fn keep_calling(destination: Destination, ports: SourcePorts, calls: Arc<Mutex<Calls>>) {
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    loop {
+    for next_port in SEQUENTIAL_PORTS.cycle() {
         ticks.tick().await;
-        tokio::spawn(call_and_count(destination.clone(), calls.clone()));
+        let source_port = (ports == SourcePorts::Sequential).then_some(next_port);
+        tokio::spawn(call_and_count(destination.clone(), source_port, calls.clone()));
     }
 }
 
-async fn call_and_count(destination: Destination, calls: Arc<Mutex<Calls>>) {
+async fn call_and_count(destination: Destination, source_port: Option<u16>, calls: Arc<Mutex<Calls>>) {
     let began = Instant::now();
-    let mut calling = pin!(call(&destination));
+    let mut calling = pin!(call(&destination, source_port));
     if let Ok(result) = timeout(REQUEST_TIMEOUT, &mut calling).await {
         return calls.lock().count(began, result);
     }
@@ -131,17 +149,26 @@ async fn call_and_count(destination: Destination, calls: Arc<Mutex<Calls>>) {
     }
 }
 
-async fn call(destination: &Destination) -> Result<()> {
+async fn call(destination: &Destination, source_port: Option<u16>) -> Result<()> {
     let address = match destination {
         Destination::Address(address) => *address,
         Destination::Name(name, port) => SocketAddr::new(resolve(name).await?, *port),
     };
-    let mut connection = timeout(REQUEST_TIMEOUT, TcpStream::connect(address)).await.context("no connection")??;
+    let mut connection = timeout(REQUEST_TIMEOUT, connect(address, source_port)).await.context("no connection")??;
     connection.write_all(b"GET / HTTP/1.0\r\n\r\n").await?;
     let mut answer = Vec::new();
     connection.read_to_end(&mut answer).await?;
     ensure!(answer.starts_with(b"HTTP/"), "the response is not HTTP");
     Ok(())
+}
+
+async fn connect(address: SocketAddr, source_port: Option<u16>) -> io::Result<TcpStream> {
+    let Some(port) = source_port else { return TcpStream::connect(address).await };
+    let socket = TcpSocket::new_v4()?;
+    // Another caller on the same node may use this port for its own destination.
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::UNSPECIFIED, port).into())?;
+    socket.connect(address).await
 }
 
 async fn resolve(name: &str) -> Result<IpAddr> {
@@ -177,7 +204,7 @@ mod tests {
                 }
                 connection.write_all(answer.as_bytes()).await.unwrap();
             };
-            tokio::join!(serving, call_and_count(destination.clone(), calls.clone()));
+            tokio::join!(serving, call_and_count(destination.clone(), None, calls.clone()));
             let calls = calls.lock();
             assert_eq!((calls.failed, calls.late), (1, late), "{answer:?}");
         }

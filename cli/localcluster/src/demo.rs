@@ -8,7 +8,7 @@ use kube::{Api, Client, ResourceExt, api::ListParams};
 use trireme_primitives::zones::ZONE_LABEL;
 
 use crate::{
-    caller::{Caller, Destination},
+    caller::{Caller, Destination, SourcePorts},
     layout::Layout,
 };
 
@@ -36,7 +36,7 @@ pub async fn ready_by_zone(client: &Client) -> Result<BTreeMap<String, usize>> {
 ///
 /// # Errors
 /// While the Service has no such addresses.
-pub async fn callers(client: &Client, layout: &Layout, node: &str) -> Result<[(&'static str, Caller); 3]> {
+pub async fn callers(client: &Client, layout: &Layout, node: &str, ports: SourcePorts) -> Result<[(&'static str, Caller); 3]> {
     let service = Api::<Service>::default_namespaced(client.clone()).get("demo").await?;
     let cluster_ip = service.spec.and_then(|spec| spec.cluster_ip);
     let balanced = service.status.and_then(|status| status.load_balancer?.ingress?.pop()?.ip);
@@ -46,8 +46,8 @@ pub async fn callers(client: &Client, layout: &Layout, node: &str) -> Result<[(&
     let balanced = at(balanced)?;
     let headless = Destination::Name("demo-pods.default.svc.cluster.local".to_owned(), 8080);
     Ok([
-        ("cluster IP", Caller::start(layout, Some(node), at(cluster_ip)?)?),
-        ("headless name", Caller::start(layout, Some(node), headless)?),
-        ("load balancer", Caller::start(layout, None, balanced)?),
+        ("cluster IP", Caller::start(layout, Some(node), at(cluster_ip)?, ports)?),
+        ("headless name", Caller::start(layout, Some(node), headless, ports)?),
+        ("load balancer", Caller::start(layout, None, balanced, ports)?),
     ])
 }

@@ -5,7 +5,10 @@ use std::{fs, path::Path, time::Duration};
 
 use kube::Client;
 use tokio::time::sleep;
-use trireme_localcluster::{caller::Caller, demo};
+use trireme_localcluster::{
+    caller::{Caller, SourcePorts},
+    demo,
+};
 use trireme_tests::{
     cluster::{Cluster, Pods},
     image, isolated_network,
@@ -39,8 +42,8 @@ impl Demo {
     }
 
     async fn callers(&self, node: &str) -> [(&'static str, Caller); 3] {
-        let callers =
-            until("the Service has its addresses", TIMEOUT, || demo::callers(&self.client, self.cluster.layout(), node)).await;
+        let start = || demo::callers(&self.client, self.cluster.layout(), node, SourcePorts::Sequential);
+        let callers = until("the Service has its addresses", TIMEOUT, start).await;
         wait_until_served(&callers).await;
         callers
     }
@@ -159,8 +162,9 @@ async fn only_a_broken_network_raises_the_alarm_and_nodes_need_no_master_for_it(
     sleep(FAULT_TIME).await;
     assert!(!demo.has_any_node_steered());
 
+    let cluster_ip = callers[0].1.destination().clone();
     let in_cut_zone =
-        Caller::start(cluster.layout(), Some("node-3"), callers[0].1.destination().clone()).expect("a caller starts");
+        Caller::start(cluster.layout(), Some("node-3"), cluster_ip, SourcePorts::Sequential).expect("a caller starts");
     cluster.trireme(&["cut", "zone-c", "--one-way", "in"]);
     wait_until_served(&callers).await;
     wait_until_served(&[("cluster IP in the zone that is cut off", in_cut_zone)]).await;

@@ -18,7 +18,11 @@ use kube::{
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use trireme_containers::image::build::busybox_image;
-use trireme_localcluster::{caller::Caller, demo, spec::ClusterSpec};
+use trireme_localcluster::{
+    caller::{Caller, SourcePorts},
+    demo,
+    spec::ClusterSpec,
+};
 use trireme_output::{remark, say};
 use trireme_placement::zones::ZonePolicy;
 use trireme_primitives::zones::FAILOVER_PART;
@@ -136,7 +140,7 @@ impl Testbed {
             Api::default_namespaced_with(client.clone(), &resource).create(&PostParams::default(), &object).await?;
         }
         wait_for_pods(&client, 2).await?;
-        let callers = demo::callers(&client, cluster.local.layout(), CALLING_NODE).await?;
+        let callers = demo::callers(&client, cluster.local.layout(), CALLING_NODE, SourcePorts::Ephemeral).await?;
         let testbed = Testbed { cluster, client, callers, times: BTreeMap::new(), failed_on_return: 0 };
         testbed.rest().await;
         Ok(testbed)
