@@ -1,6 +1,7 @@
 //! The rarer events in the life of a cluster.
 
 mod ec2;
+mod maintenance;
 
 use std::{fs, process::Stdio, time::Duration};
 
