@@ -68,6 +68,8 @@ pub async fn run(args: &ResetArgs) -> Result<()> {
     if !args.yes {
         confirm(&warning(name))?;
     }
+    // `trireme node remove` returns while this machine may still be stopping its pods.
+    switch::wait_for_running_change()?;
     let mut snapshots = Snapshots::Delete;
     if depart(name, args).await? == Departure::MayBeLast && description.machine.role.has_master() {
         save_what_is_left(args).await?;

@@ -61,6 +61,14 @@ pub async fn run(id: &str) -> Result<()> {
     write_private(&file, &serde_json::to_vec(&outcome)?)
 }
 
+/// Blocks until a change that is in progress has ended.
+pub(crate) fn wait_for_running_change() -> Result<()> {
+    if Path::new(FOLDER).exists() {
+        drop(KeyFolder::new(Path::new(FOLDER)).lock()?);
+    }
+    Ok(())
+}
+
 async fn make(change: Change) -> Result<()> {
     let machine = Description::load_existing()?.machine;
     match change {
