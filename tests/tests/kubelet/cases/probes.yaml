@@ -141,7 +141,7 @@ probe-https:
   <<: &outside { run: exec pause, steps: *ready, show: [status] }
   container: { readinessProbe: { <<: *often, httpGet: { scheme: HTTPS, host: 192.0.2.2, port: 8102 } } }
 probe-https-version-1-certificate:
-  prepare: openssl req -new -nodes -subj /CN=app -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout key | openssl x509 -req -signkey key -out cert
+  prepare: openssl req -new -nodes -subj /CN=app -newkey ec -pkeyopt ec_paramgen_curve:P-256 -keyout key -out request && openssl x509 -req -in request -signkey key -out cert
   server: exec openssl s_server -quiet -www -accept 8103 -cert cert -key key
   <<: *outside
   container: { readinessProbe: { <<: *often, httpGet: { scheme: HTTPS, host: 192.0.2.2, port: 8103 } } }
