@@ -87,7 +87,10 @@ impl Writers {
             histories.extend(task.await.unwrap());
         }
         for (member_id, member) in members {
-            member.read_barrier().await.unwrap();
+            if let Err(error) = member.read_barrier().await {
+                let statuses: Vec<_> = members.values().map(|member| member.status()).collect();
+                panic!("{member_id} cannot read: {error}\n{statuses:#?}");
+            }
             for (key, result) in &histories {
                 let [left, right] = [stored(member, key, "left").await, stored(member, key, "right").await];
                 assert_eq!(left, right, "{member_id} has one half of {key}");
