@@ -32,7 +32,6 @@ pub struct MemberContext {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KnownLeader {
     pub id: MemberId,
-    /// Empty if the membership does not have the leader.
     pub address: String,
     pub folder: Option<u64>,
 }
@@ -66,13 +65,16 @@ impl MemberContext {
         (membership.voter_ids().collect(), others.map(|(id, member)| (*id, member.clone())).collect())
     }
 
-    /// The leader, as far as this member knows; this member itself if it leads.
+    /// The leader, as far as this member knows; this member itself if it leads. A new member hears from the leader before its log has
+    /// the leader's address, and cannot reach it until then.
     pub fn leader(&self) -> Option<KnownLeader> {
         let server = self.raft.server_metrics();
         let metrics = server.borrow_watched();
         let id = metrics.current_leader?;
-        let member = metrics.membership_config.membership().get_node(&id);
-        let address = member.map(|member| member.address.clone()).unwrap_or_default();
-        Some(KnownLeader { id, address, folder: member.and_then(|member| member.folder) })
+        match metrics.membership_config.membership().get_node(&id) {
+            Some(member) => Some(KnownLeader { id, address: member.address.clone(), folder: member.folder }),
+            // It has removed itself, and leads until that is committed.
+            None => (id == self.id).then(|| KnownLeader { id, address: String::new(), folder: None }),
+        }
     }
 }

@@ -104,7 +104,7 @@ impl Forwarder {
 
     /// The leader, unless it is this member or unknown.
     fn target(&self) -> Option<KnownLeader> {
-        self.context.leader().filter(|leader| leader.id != self.context.id && !leader.address.is_empty())
+        self.context.leader().filter(|leader| leader.id != self.context.id)
     }
 
     /// Forwards proposals to one leader for as long as it leads and the stream lasts.
