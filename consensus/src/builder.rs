@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use tokio::{net::TcpListener, sync::watch};
+use tokio::sync::watch;
 use trireme_storage::store::StoreError;
+use trireme_transport::tcp::Listener;
 
 use crate::{
     background::BackgroundTasks,
@@ -252,7 +253,7 @@ impl MemberBuilder {
     /// Starts the server for other members.
     pub fn serve_peers(
         &self,
-        listener: TcpListener,
+        listener: Listener,
         requests: &Requests,
         admin: &Arc<GroupAdmin>,
         status: &Arc<StatusReporter>,

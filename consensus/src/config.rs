@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use tokio::net::TcpListener;
 use trireme_primitives::member::MemberId;
 use trireme_storage::{
     command::{COMMAND_VERSION, Command},
     engine::Engine,
 };
+use trireme_transport::tcp::Listener;
 
 use crate::{
     error::ConsensusError,
@@ -31,7 +31,7 @@ pub struct MasterConfig {
     /// clusters are refused.
     pub cluster_id: String,
     /// The socket for the other members, already bound.
-    pub listener: TcpListener,
+    pub listener: Listener,
     /// `host:port` at which the other members reach this one.
     pub advertise: String,
     /// URLs at which clients reach this member. Part of its status.

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prometheus_client::registry::Registry;
-use tokio::{net::TcpListener, sync::watch};
+use tokio::sync::watch;
 use trireme_primitives::member::MemberId;
 use trireme_storage::{
     command::{Command, CommandReply},
@@ -71,20 +71,16 @@ pub struct Consensus {
     now_ms: WallClock,
     tasks: BackgroundTasks,
     writer: Writer,
-    /// Set by [`Consensus::start_on_own_threads`].
+    /// Set by [`Consensus::start_on`].
     threads: OnceLock<Threads>,
 }
 
 impl Consensus {
-    /// As [`Consensus::start`], on threads that nothing else uses. So this member sends heartbeats, votes and takes entries in
-    /// time, however busy the caller's runtime is.
-    pub async fn start_on_own_threads(config: MasterConfig) -> Result<Arc<Self>, ConsensusError> {
-        let threads = Threads::start()?;
-        let MasterConfig { listener, .. } = config;
-        // A listener is woken by the runtime in which it was created.
-        let listener = listener.into_std()?;
+    /// As [`Consensus::start`], on `threads`. With those of [`Threads::for_member`], this member sends heartbeats, votes and takes
+    /// entries in time, however busy the caller's runtime is.
+    pub async fn start_on(threads: Threads, config: MasterConfig) -> Result<Arc<Self>, ConsensusError> {
         let starting = threads.handle().spawn(async move {
-            let listener = TcpListener::from_std(listener)?;
+            let listener = config.listener.move_to_current_runtime()?;
             Self::start(MasterConfig { listener, ..config }).await
         });
         let consensus = starting.await.map_err(std::io::Error::other)??;
@@ -350,7 +346,7 @@ impl Consensus {
         read: impl FnOnce(&StateMachine) -> Result<T, StoreError> + Send + 'static,
     ) -> Result<T, StoreError> {
         let state_machine = self.context.state_machine.clone();
-        let read = tokio::task::spawn_blocking(move || read(&state_machine)).await;
+        let read = trireme_system::spawn_blocking(move || read(&state_machine)).await;
         read.map_err(|error| StoreError::Failed(error.to_string()))?
     }
 }

@@ -57,6 +57,6 @@ impl MemberData {
             let folder = FolderRecord::open(log, member_id, new_folder_id, content, &initial_members)?;
             Ok(Self { log: store, state_machine, folder: Arc::new(folder), content, corruption: Arc::new(corruption), metrics })
         };
-        tokio::task::spawn_blocking(opening).await.map_err(std::io::Error::other)?
+        trireme_system::spawn_blocking(opening).await.map_err(std::io::Error::other)?
     }
 }

@@ -70,7 +70,7 @@ impl LogPurger {
                 _ = ticks.tick() => {}
             }
             let purger = self.clone();
-            let plan = tokio::task::spawn_blocking(move || purger.plan()).await.unwrap_or_default();
+            let plan = trireme_system::spawn_blocking(move || purger.plan()).await.unwrap_or_default();
             if let Err(error) = self.execute(plan).await {
                 // Consensus has stopped, and logs the reason itself.
                 tracing::debug!(%error, "log purging stopped");

@@ -16,14 +16,17 @@ const NICENESS: i32 = -10;
 
 /// A tokio runtime that may be dropped anywhere. The drop cancels its tasks, and does not wait for them.
 pub struct Threads {
-    /// `None` only during the drop.
+    /// `None` during the drop, and for a runtime that belongs to someone else.
     runtime: Option<Runtime>,
     handle: Handle,
 }
 
 impl Threads {
     /// Starts the threads of a member.
-    pub(crate) fn start() -> io::Result<Self> {
+    ///
+    /// # Errors
+    /// When the process cannot start threads.
+    pub fn for_member() -> io::Result<Self> {
         Self::with_niceness(Builder::new_multi_thread().thread_name("raft").enable_all(), worker_threads(), NICENESS)
     }
 
@@ -67,6 +70,12 @@ impl From<Runtime> for Threads {
     }
 }
 
+impl From<Handle> for Threads {
+    fn from(handle: Handle) -> Self {
+        Self { handle, runtime: None }
+    }
+}
+
 impl Drop for Threads {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
@@ -78,7 +87,7 @@ impl Drop for Threads {
 /// A second thread keeps a long computation, such as decoding large entries, from delaying heartbeats. On a small machine it rarely
 /// has a processor of its own, and waking it costs 8% of each write.
 fn worker_threads() -> usize {
-    if std::thread::available_parallelism().is_ok_and(|processors| processors.get() > 2) { 2 } else { 1 }
+    if trireme_system::processors() > 2 { 2 } else { 1 }
 }
 
 /// Raises the priority of the calling thread, if this process may do that.
@@ -105,7 +114,7 @@ mod tests {
     fn only_workers_have_a_higher_priority() {
         let usual = niceness();
         let may_raise = std::thread::spawn(|| rustix::process::setpriority_process(None, NICENESS).is_ok()).join().unwrap();
-        let threads = Threads::start().unwrap();
+        let threads = Threads::for_member().unwrap();
         let worker = threads.handle().spawn(async { niceness() });
         let other = threads.handle().spawn_blocking(niceness);
         let (worker, other) = futures::executor::block_on(async { (worker.await.unwrap(), other.await.unwrap()) });
@@ -118,7 +127,7 @@ mod tests {
         const STARTS: usize = 1_000;
         let (started, starts) = std::sync::mpsc::channel();
         for started in vec![started; STARTERS] {
-            std::thread::spawn(move || (0..STARTS).try_for_each(|_| started.send(Threads::start().is_ok())));
+            std::thread::spawn(move || (0..STARTS).try_for_each(|_| started.send(Threads::for_member().is_ok())));
         }
         for _ in 0..STARTERS * STARTS {
             assert_eq!(starts.recv_timeout(std::time::Duration::from_secs(20)), Ok(true));

@@ -11,7 +11,7 @@ use tokio::{net::TcpListener, process::Command};
 use tokio_util::sync::CancellationToken;
 use trireme_admin::api_args::ApiArgs;
 use trireme_output::{remark, say};
-use trireme_transport::serve;
+use trireme_transport::tcp;
 
 use crate::{
     forwarder::Forwarder,
@@ -92,7 +92,7 @@ async fn create_link(client: &Client) -> Result<String> {
 }
 
 fn listen(port: Option<u16>) -> Result<TcpListener> {
-    let on = |port: u16| serve::listen((Ipv4Addr::LOCALHOST, port).into());
+    let on = |port: u16| tcp::listen((Ipv4Addr::LOCALHOST, port).into());
     match (on(port.unwrap_or(DEFAULT_PORT)), port) {
         (Err(error), None) if error.kind() == io::ErrorKind::AddrInUse => Ok(on(0)?),
         (listener, _) => listener.context("cannot listen; choose another --port"),

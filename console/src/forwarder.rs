@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use trireme_localcluster::{balancer, probe};
 use trireme_transport::{
     dial::{MASTER, dial, speaking},
-    serve,
+    serve, tcp,
     tcp::TcpConnection,
 };
 use url::Url;
@@ -76,7 +76,7 @@ impl Forwarder {
 
     /// Forwards each connection to a master that answers, until `shutdown`.
     pub async fn serve(self, listener: TcpListener, shutdown: CancellationToken) -> Result<()> {
-        let balancer_listener = serve::listen((Ipv4Addr::LOCALHOST, 0).into())?;
+        let balancer_listener = tcp::listen((Ipv4Addr::LOCALHOST, 0).into())?;
         let balancer = balancer_listener.local_addr()?;
         let balancing = balancer::serve(balancer_listener, self.masters.subscribe(), self.for_probes.clone(), shutdown.clone());
         let accepting = serve::accept(listener, &shutdown, |browser, _| forward(browser, balancer, self.anonymous.clone()));

@@ -124,7 +124,7 @@ fn update<T>(summaries: &mut Summaries<T>, objects: &[Arc<CachedObject>], summar
 }
 
 async fn on_own_thread(make: impl FnOnce() -> Result<Bytes, Status> + Send + 'static) -> Result<Bytes, Status> {
-    tokio::task::spawn_blocking(make).await.map_err(Status::internal_error)?
+    trireme_system::spawn_blocking(make).await.map_err(Status::internal_error)?
 }
 
 async fn require_map(view: &ConsoleView, user: &UserInfo) -> Result<(), Status> {

@@ -24,7 +24,7 @@ const MAX_DEPTH: usize = 32;
 /// # Errors
 /// If the work fails or panics.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await?
+    trireme_system::spawn_blocking(work).await?
 }
 
 /// Replaces a file atomically: after a crash it has the old content or the new, never a part.

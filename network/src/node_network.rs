@@ -412,7 +412,7 @@ async fn end_flows_to_former_pods(endpoints: Serving) {
     if endpoints.is_empty() {
         return;
     }
-    match tokio::task::spawn_blocking(move || end_stale_flows(&endpoints)).await {
+    match trireme_system::spawn_blocking(move || end_stale_flows(&endpoints)).await {
         Ok(Ok(ended)) => tracing::debug!(ended, "cleared UDP flows to former pods of a host port"),
         Ok(Err(error)) => tracing::warn!(%error, "failed to clear UDP flows to former pods of a host port"),
         Err(panicked) => tracing::error!(%panicked, "panic while clearing UDP flows"),

@@ -96,7 +96,7 @@ async fn run_agent(
         allocatable.memory_bytes = allocatable.memory_bytes.saturating_sub(facts.huge_pages.values().sum());
     }
     let volumes = config.data_dir.as_deref().map(|folder| provisioner::directory(folder).to_string_lossy().into_owned());
-    config.annotations.insert(local_volumes::DIRECTORY.to_owned(), volumes);
+    config.annotations.entry(local_volumes::DIRECTORY.to_owned()).or_insert(volumes);
     let listener = match &config.serving_tls {
         None => None,
         Some(tls) => Some((listen(&config).await?, Arc::clone(tls))),

@@ -1,9 +1,10 @@
-//! The async runtimes of this process, and how many threads each has. Consensus starts its own.
+//! The async runtimes of this process, and how many threads each has.
 
 use std::io;
 
 use tokio::runtime::Builder;
 use trireme_consensus::Threads;
+use trireme_system::processors;
 
 /// The threads of a master for work that must keep up however many requests there are, and must not delay them.
 pub struct MasterThreads {
@@ -13,6 +14,8 @@ pub struct MasterThreads {
 }
 
 impl MasterThreads {
+    /// # Errors
+    /// When the process cannot start threads.
     pub fn start() -> io::Result<Self> {
         Ok(Self {
             // Every read waits for the first, and every heartbeat for the second. On a busy machine, new pods wait instead.
@@ -39,8 +42,4 @@ pub fn of_master() -> Builder {
 /// Half of the processors. Moving a request from one thread to another costs more than it gains.
 fn workers() -> usize {
     processors().div_ceil(2)
-}
-
-fn processors() -> usize {
-    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
 }

@@ -131,7 +131,7 @@ impl EtcdServer {
         let header = self.header_at(snapshot.revision());
         let mut remaining = snapshot.size_bytes();
         loop {
-            let read = tokio::task::spawn_blocking(move || (snapshot.read(SNAPSHOT_CHUNK_BYTES), snapshot));
+            let read = trireme_system::spawn_blocking(move || (snapshot.read(SNAPSHOT_CHUNK_BYTES), snapshot));
             let (chunk, rest) = read.map_err(failed).await?;
             snapshot = rest;
             let Some(blob) = chunk? else { return Ok(()) };

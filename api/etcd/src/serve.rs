@@ -10,7 +10,6 @@ use hyper_util::{
     server::conn::auto,
     service::TowerToHyperService,
 };
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body};
 use tower::{BoxError, Service};
@@ -18,7 +17,7 @@ use trireme_transport::{
     identity::Identity,
     joined_writes::JoinedWrites,
     serve::{accept, handshake},
-    tcp::TcpConnection,
+    tcp::{Listener, TcpConnection},
 };
 
 use crate::{
@@ -65,16 +64,16 @@ impl EtcdServer {
     /// If the listener has no address.
     pub fn serve(
         self,
-        listener: TcpListener,
+        listener: impl Into<Listener>,
         tls: Arc<rustls::ServerConfig>,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<(), ServeError>> {
-        Box::pin(self.accept_connections(listener, tls, shutdown))
+        Box::pin(self.accept_connections(listener.into(), tls, shutdown))
     }
 
     async fn accept_connections(
         self,
-        listener: TcpListener,
+        listener: Listener,
         tls: Arc<rustls::ServerConfig>,
         shutdown: CancellationToken,
     ) -> Result<(), ServeError> {

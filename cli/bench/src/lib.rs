@@ -98,5 +98,5 @@ async fn dispatch(args: BenchArgs) -> anyhow::Result<()> {
             BenchCommand::Store(args) => runtime.block_on(store::run(*args)),
         }
     };
-    tokio::task::spawn_blocking(benchmark).await?
+    trireme_system::spawn_blocking(benchmark).await?
 }

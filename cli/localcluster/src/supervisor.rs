@@ -254,7 +254,7 @@ impl Supervisor {
     async fn cut_power(&self, spec: &ClusterSpec, names: &[String]) -> Result<()> {
         let nodes: Vec<String> = spec.nodes.iter().map(|node| node.name.clone()).filter(|name| names.contains(name)).collect();
         let layout = self.cluster.layout.clone();
-        tokio::task::spawn_blocking(move || nodes.iter().try_for_each(|name| power::cut(&layout, name))).await?
+        trireme_system::spawn_blocking(move || nodes.iter().try_for_each(|name| power::cut(&layout, name))).await?
     }
 }
 

@@ -41,7 +41,7 @@ pub fn is_upgrade_pending() -> bool {
 pub async fn digest(path: impl AsRef<Path>) -> Result<String> {
     let path = path.as_ref().to_owned();
     let hashing = move || File::open(&path).and_then(hash).with_context(|| format!("cannot read {}", path.display()));
-    tokio::task::spawn_blocking(hashing).await?
+    trireme_system::spawn_blocking(hashing).await?
 }
 
 /// With ring, whose assembly is fast also where the processor has no instructions for SHA. A status request waits for this.

@@ -82,7 +82,7 @@ impl Registration {
     /// Records the admission, and starts consensus.
     async fn admit(&self) -> Result<(), ConsensusError> {
         let folder = self.folder.clone();
-        tokio::task::spawn_blocking(move || folder.admit()).await.map_err(std::io::Error::other)??;
+        trireme_system::spawn_blocking(move || folder.admit()).await.map_err(std::io::Error::other)??;
         self.context.raft.run();
         tracing::info!(member = %self.context.id, "admitted to the cluster");
         Ok(())

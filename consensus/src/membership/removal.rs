@@ -54,7 +54,7 @@ impl Removal {
     /// Records the reason in the data folder if the folder cannot be used again, and shuts this member down.
     pub async fn end_member(&self, reason: RemovalReason) {
         let folder = self.folder.clone();
-        let recording = tokio::task::spawn_blocking(move || match reason {
+        let recording = trireme_system::spawn_blocking(move || match reason {
             RemovalReason::Removed(_) => folder.record_removed(),
             RemovalReason::RolledBack(_) => folder.record_rolled_back(),
             RemovalReason::OtherFolder(_) | RemovalReason::TooOld { .. } => Ok(()),

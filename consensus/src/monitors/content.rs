@@ -39,7 +39,7 @@ impl ContentMonitor {
             }
             let state_machine = self.hashes.context.state_machine.clone();
             let stop = shutdown.clone();
-            let checking = tokio::task::spawn_blocking(move || {
+            let checking = trireme_system::spawn_blocking(move || {
                 let resumed = Cell::new(Instant::now());
                 state_machine.check_content(&|| {
                     // The check must not slow anything else down.

@@ -54,7 +54,7 @@ impl DiskSpaceMonitor {
             self.disks.measure().await;
             let snapshots = self.snapshots.clone();
             // Fails only while the runtime stops.
-            let _ = tokio::task::spawn_blocking(move || snapshots.drop_stalled(SNAPSHOT_STALL_TIMEOUT)).await;
+            let _ = trireme_system::spawn_blocking(move || snapshots.drop_stalled(SNAPSHOT_STALL_TIMEOUT)).await;
             if self.disks.space() == Space::Enough {
                 checks_when_full = 0;
             } else {

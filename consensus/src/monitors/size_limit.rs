@@ -43,7 +43,7 @@ impl SizeLimitMonitor {
             return;
         }
         let shutdown = shutdown.clone();
-        let measured = tokio::task::spawn_blocking(move || state_machine.measure_data(&|| !shutdown.is_cancelled())).await;
+        let measured = trireme_system::spawn_blocking(move || state_machine.measure_data(&|| !shutdown.is_cancelled())).await;
         if let Ok(Err(error)) = measured {
             tracing::warn!(%error, "failed to measure the size of the store; retrying");
         }

@@ -191,7 +191,7 @@ impl LogStore {
             };
             let log = self.log.clone();
             let budget = max_bytes.saturating_sub(bytes);
-            let records = tokio::task::spawn_blocking(move || log.read(next..stored_until, budget))
+            let records = trireme_system::spawn_blocking(move || log.read(next..stored_until, budget))
                 .await
                 .map_err(io::Error::other)?
                 .map_err(io::Error::other)?;

@@ -6,21 +6,23 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
-        mpsc::{Receiver, Sender, channel},
     },
-    thread,
     time::Duration,
 };
 
 use bytes::Bytes;
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{
+    mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
+    oneshot,
+};
 use trireme_storage::{
     engine::EngineError,
     fail_point,
     log::{LogError, LogRecord, RaftLog},
 };
+use trireme_system::thread::{self, DiskThread};
 
 use crate::{raft::types::TypeConfig, threads::raise_thread_priority};
 
@@ -76,8 +78,8 @@ pub struct Writer {
 /// The thread, and the queue that feeds it.
 struct Running {
     /// `None` only during the drop.
-    operations: Option<Sender<Operation>>,
-    handle: Option<thread::JoinHandle<()>>,
+    operations: Option<UnboundedSender<Operation>>,
+    handle: Option<DiskThread>,
     state: Arc<WriterState>,
 }
 
@@ -86,7 +88,6 @@ impl Drop for Running {
         self.state.closing.store(true, Ordering::Relaxed);
         self.operations = None;
         if let Some(handle) = self.handle.take()
-            && handle.thread().id() != thread::current().id()
             && handle.join().is_err()
         {
             tracing::error!("the log writer panicked");
@@ -97,15 +98,15 @@ impl Drop for Running {
 impl Writer {
     /// Starts the thread. `flushed` is called with the last index of each append that has become durable.
     pub fn start(log: RaftLog, flushed: impl Fn(u64) + Send + 'static) -> io::Result<Self> {
-        let (operations, queue) = channel();
+        let (operations, queue) = unbounded_channel();
         let state = Arc::new(WriterState::default());
-        let thread_state = state.clone();
         let owner = fail_point::owner();
-        let handle = thread::Builder::new().name("raft-log-writer".to_owned()).spawn(move || {
+        let prepare = move || {
             fail_point::set_owner(owner);
             raise_thread_priority();
-            Thread { log, queue, state: thread_state, flushed, failure: None }.run();
-        })?;
+        };
+        let writing = Thread { log, queue, state: state.clone(), flushed, failure: None }.run();
+        let handle = DiskThread::spawn("raft-log-writer", prepare, writing)?;
         let thread = Running { operations: Some(operations), handle: Some(handle), state: state.clone() };
         Ok(Self { thread: Arc::new(thread), state })
     }
@@ -141,7 +142,7 @@ impl Writer {
 
 struct Thread<F> {
     log: RaftLog,
-    queue: Receiver<Operation>,
+    queue: UnboundedReceiver<Operation>,
     state: Arc<WriterState>,
     flushed: F,
     /// Why an earlier write failed. Nothing may be written after it, or the log would have a gap.
@@ -149,19 +150,19 @@ struct Thread<F> {
 }
 
 impl<F: Fn(u64)> Thread<F> {
-    fn run(mut self) {
-        while let Ok(first) = self.queue.recv() {
+    async fn run(mut self) {
+        while let Some(first) = self.queue.recv().await {
             let mut batch = vec![first];
             while batch.len() < BATCH_OPERATIONS
                 && let Ok(next) = self.queue.try_recv()
             {
                 batch.push(next);
             }
-            self.write_batch(batch);
+            self.write_batch(batch).await;
         }
     }
 
-    fn write_batch(&mut self, batch: Vec<Operation>) {
+    async fn write_batch(&mut self, batch: Vec<Operation>) {
         let mut records = Vec::new();
         let mut waiting = Vec::new();
         for operation in batch {
@@ -171,17 +172,17 @@ impl<F: Fn(u64)> Thread<F> {
                     waiting.push(done);
                 }
                 other => {
-                    self.append(&std::mem::take(&mut records), std::mem::take(&mut waiting));
-                    self.execute(other);
+                    self.append(&std::mem::take(&mut records), std::mem::take(&mut waiting)).await;
+                    self.execute(other).await;
                 }
             }
         }
-        self.append(&records, waiting);
+        self.append(&records, waiting).await;
     }
 
-    fn append(&mut self, records: &[LogRecord], waiting: Vec<IOFlushed<TypeConfig>>) {
+    async fn append(&mut self, records: &[LogRecord], waiting: Vec<IOFlushed<TypeConfig>>) {
         let last = records.last().map(|record| record.index);
-        let result = self.write(|log| log.append(records));
+        let result = self.write(|log| log.append(records)).await;
         if let (Ok(()), Some(last)) = (&result, last) {
             (self.flushed)(last);
         }
@@ -190,33 +191,29 @@ impl<F: Fn(u64)> Thread<F> {
         }
     }
 
-    fn execute(&mut self, operation: Operation) {
+    async fn execute(&mut self, operation: Operation) {
         let (result, done) = match operation {
-            Operation::Append { records, done } => return self.append(&records, vec![done]),
-            Operation::SaveMeta { key, value, done } => (self.write(|log| log.save_meta(key, value.clone())), done),
-            Operation::TruncateFrom { index, done } => (self.write(|log| log.truncate_from(index)), done),
-            Operation::PurgeThrough { index, marker, done } => (self.write(|log| log.purge_through(index, marker.clone())), done),
+            Operation::Append { records, done } => return self.append(&records, vec![done]).await,
+            Operation::SaveMeta { key, value, done } => (self.write(|log| log.save_meta(key, value.clone())).await, done),
+            Operation::TruncateFrom { index, done } => (self.write(|log| log.truncate_from(index)).await, done),
+            Operation::PurgeThrough { index, marker, done } => {
+                (self.write(|log| log.purge_through(index, marker.clone())).await, done)
+            }
         };
         // The caller may no longer wait.
         let _ = done.send(result);
     }
 
-    fn write(&mut self, attempt: impl Fn(&RaftLog) -> Result<(), LogError>) -> io::Result<()> {
+    async fn write(&mut self, attempt: impl Fn(&RaftLog) -> Result<(), LogError>) -> io::Result<()> {
         if let Some(failure) = &self.failure {
             return Err(io::Error::other(failure.clone()));
         }
         loop {
-            let attempted = {
-                let stopped = self.state.stopped.lock();
-                if *stopped {
-                    return Err(io::Error::other("the log writer has stopped"));
-                }
-                self.state.writing.store(true, Ordering::Relaxed);
-                let attempted = attempt(&self.log);
-                self.state.writing.store(false, Ordering::Relaxed);
-                attempted
-            };
-            let error = match attempted {
+            self.state.writing.store(true, Ordering::Relaxed);
+            thread::wait_for_disk().await;
+            let attempted = self.unless_stopped(&attempt);
+            self.state.writing.store(false, Ordering::Relaxed);
+            let error = match attempted? {
                 Ok(()) => {
                     self.state.no_space.store(false, Ordering::Relaxed);
                     return Ok(());
@@ -232,8 +229,17 @@ impl<F: Fn(u64)> Thread<F> {
             if !self.state.no_space.swap(true, Ordering::Relaxed) {
                 tracing::error!("no space left on the disk of the raft log; retrying");
             }
-            thread::sleep(NO_SPACE_RETRY_DELAY);
+            thread::sleep(NO_SPACE_RETRY_DELAY).await;
         }
+    }
+
+    /// Holds the lock for which [`Writer::stop`] waits.
+    fn unless_stopped<T>(&self, attempt: impl Fn(&RaftLog) -> T) -> io::Result<T> {
+        let stopped = self.state.stopped.lock();
+        if *stopped {
+            return Err(io::Error::other("the log writer has stopped"));
+        }
+        Ok(attempt(&self.log))
     }
 }
 

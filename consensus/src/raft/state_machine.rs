@@ -147,7 +147,7 @@ async fn retry_without_space<T: Send + 'static>(
     let work = Arc::new(work);
     loop {
         let attempt = work.clone();
-        match tokio::task::spawn_blocking(move || attempt()).await.map_err(io::Error::other)? {
+        match trireme_system::spawn_blocking(move || attempt()).await.map_err(io::Error::other)? {
             Ok(done) => return Ok(done),
             Err(StoreError::NoSpace) => tracing::error!(consequence, "no space left on the disk of the store; retrying"),
             Err(error) => return Err(io::Error::other(error)),
@@ -199,7 +199,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
             }
             SnapshotData::Own(from) => {
                 let state_machine = self.state_machine.clone();
-                let copying = tokio::task::spawn_blocking(move || snapshot::copy(&from, &state_machine));
+                let copying = trireme_system::spawn_blocking(move || snapshot::copy(&from, &state_machine));
                 copying.await.map_err(io::Error::other)??
             }
         };

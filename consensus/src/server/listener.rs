@@ -7,12 +7,11 @@ use hyper_util::{
     server::conn::auto,
     service::TowerToHyperService,
 };
-use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use trireme_primitives::member::MemberId;
 use trireme_transport::{
     serve::{accept, handshake},
-    tcp::TcpConnection,
+    tcp::{Listener, TcpConnection},
 };
 
 use super::{
@@ -36,7 +35,7 @@ pub struct PeerListener {
 
 impl PeerListener {
     /// Serves other members on `listener` until `shutdown`, then closes every connection.
-    pub async fn run(self, listener: TcpListener, shutdown: CancellationToken) {
+    pub async fn run(self, listener: Listener, shutdown: CancellationToken) {
         // Dropping the connections closes them.
         let _closed = accept(listener, &shutdown, |stream, peer| {
             let this = self.clone();

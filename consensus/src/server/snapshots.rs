@@ -73,7 +73,7 @@ fn check_snapshot_term(manifest: &SnapshotManifest, vote: &Vote) -> Result<Appli
 }
 
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, ReceiveError> + Send + 'static) -> Result<T, Status> {
-    let done = tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))?;
+    let done = trireme_system::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))?;
     done.map_err(|error| status_of(&error))
 }
 

@@ -25,7 +25,7 @@ impl DiskUse {
     pub(crate) async fn of(state_machine: &StateMachine) -> Self {
         let state_machine = state_machine.clone();
         let measure = move || Self::new(state_machine.size_bytes(), state_machine.metrics().wal_fsync.recent());
-        tokio::task::spawn_blocking(measure).await.unwrap_or_default()
+        trireme_system::spawn_blocking(measure).await.unwrap_or_default()
     }
 
     fn new(size_bytes: u64, mut syncs: Vec<Duration>) -> Self {

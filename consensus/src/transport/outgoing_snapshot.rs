@@ -29,6 +29,7 @@ impl Deref for OutgoingSnapshot {
 impl Drop for OutgoingSnapshot {
     fn drop(&mut self) {
         let source = self.source.take();
-        self.runtime.spawn_blocking(move || drop(source));
+        let _entered = self.runtime.enter();
+        trireme_system::spawn_blocking(move || drop(source));
     }
 }

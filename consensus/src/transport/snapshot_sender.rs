@@ -38,7 +38,7 @@ pub async fn send(
     let SnapshotData::Own(machine) = snapshot.snapshot else {
         return Err(NetworkError::from_string("a received snapshot cannot be sent").into());
     };
-    let source = tokio::task::spawn_blocking(move || machine.begin_snapshot().map(OutgoingSnapshot::new))
+    let source = trireme_system::spawn_blocking(move || machine.begin_snapshot().map(OutgoingSnapshot::new))
         .await
         .map_err(|error| NetworkError::new(&error))?
         .map_err(|error| NetworkError::new(&error))?;
@@ -83,7 +83,7 @@ pub async fn wait_until_answering(client: &Client, answer_timeout: Duration) {
 
 /// Keeps damage from spreading to the receiver. A storage error stops this member, and a sound one then sends its snapshot.
 async fn verify(source: Arc<OutgoingSnapshot>) -> Result<(), StreamingError<TypeConfig>> {
-    match tokio::task::spawn_blocking(move || source.verify()).await.map_err(|error| NetworkError::new(&error))? {
+    match trireme_system::spawn_blocking(move || source.verify()).await.map_err(|error| NetworkError::new(&error))? {
         Ok(()) => Ok(()),
         Err(error @ EngineError::Corruption(_)) => {
             Err(StorageError::from_io_error(ErrorSubject::Snapshot(None), ErrorVerb::Read, std::io::Error::other(error)).into())
@@ -159,7 +159,7 @@ fn chunks(
             }
             let reader = source.clone();
             let read = move || reader.read_at(&reader.files()[file].name, offset, CHUNK_BYTES);
-            let data = match tokio::task::spawn_blocking(read).await {
+            let data = match trireme_system::spawn_blocking(read).await {
                 Ok(Ok(data)) if !data.is_empty() => data,
                 Ok(Ok(_)) => return None,
                 Ok(Err(error)) => {

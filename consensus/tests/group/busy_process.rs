@@ -14,7 +14,10 @@ fn a_group_works_while_everything_else_in_the_process_is_blocked() {
     let cluster = busy.block_on(async {
         let (mut cluster, configs) = Cluster::prepare(3, test_timing(), Limits::default(), |_| Disk::in_memory()).await;
         let ids: Vec<_> = configs.iter().map(|config| config.member_id).collect();
-        let members = futures::future::join_all(configs.into_iter().map(Consensus::start_on_own_threads)).await;
+        let members = futures::future::join_all(
+            configs.into_iter().map(|config| Consensus::start_on(trireme_consensus::Threads::for_member().unwrap(), config)),
+        )
+        .await;
         cluster.members = ids.into_iter().zip(members.into_iter().map(Result::unwrap)).collect();
         cluster
     });

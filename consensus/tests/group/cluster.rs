@@ -134,7 +134,7 @@ impl Cluster {
             advertise: listener.local_addr().unwrap().to_string(),
             client_urls: vec![format!("https://master-{member_id}:2379")],
             now_ms: Arc::new(|| 1_000),
-            listener,
+            listener: listener.into(),
             tls: self.keys(),
             dialer,
             members,

@@ -289,7 +289,7 @@ impl ImageStore {
         work: impl FnOnce(&ImageStore) -> Result<T, ImageError> + Send + 'static,
     ) -> Result<T, ImageError> {
         let store = self.clone();
-        match tokio::task::spawn_blocking(move || work(&store)).await {
+        match trireme_system::spawn_blocking(move || work(&store)).await {
             Ok(result) => result,
             Err(error) => Err(ImageError::Io { context: "image store".to_owned(), cause: io::Error::other(error) }),
         }

@@ -293,7 +293,7 @@ async fn an_incomplete_sandbox_is_removed_at_the_start() {
 async fn only_one_process_can_use_a_data_folder() {
     let fixture = RuntimeFixture::without_network();
     let _runtime = fixture.open().await;
-    let second = tokio::task::spawn_blocking({
+    let second = trireme_system::spawn_blocking({
         let lock = fixture.folder.path().join("runtime/lock");
         move || std::fs::File::options().write(true).open(lock).unwrap().try_lock()
     });

@@ -147,7 +147,7 @@ impl Controller {
             .await;
         let old = stored.clone();
         // Thousands of routes take long enough to delay the other controllers.
-        let planning = tokio::task::spawn_blocking(move || {
+        let planning = trireme_system::spawn_blocking(move || {
             inputs.claims = table::stored_claims(&old);
             let mut plan = trireme_gateway_rules::plan(&inputs);
             let encoded = table::encode(std::mem::take(&mut plan.items));

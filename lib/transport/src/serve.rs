@@ -6,31 +6,16 @@ use rustls::ServerConfig;
 use socket2::{SockFilter, SockRef, Socket};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpSocket},
     task::{JoinError, JoinSet},
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
 
-use crate::tcp::TcpConnection;
+use crate::tcp::{Listener, TcpConnection};
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause after a failed accept, which usually means that the process has no free file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// How many connections may wait to be accepted: the nodes of a zone reconnect at the same moment. Linux lowers it to
-/// `net.core.somaxconn`.
-const BACKLOG: u32 = 16_384;
-
-/// Like [`TcpListener::bind`], which lets only 128 connections wait. Each further client would try again a second later.
-///
-/// # Errors
-/// When the address is in use, or is not one of this machine.
-pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    socket.listen(BACKLOG)
-}
 
 /// Keeps the port of a listener open until it is dropped, and can make it silent.
 pub struct Gate(Socket);
@@ -38,7 +23,8 @@ pub struct Gate(Socket);
 impl Gate {
     /// # Errors
     /// When the process has no free file descriptor.
-    pub fn of(listener: &TcpListener) -> io::Result<Self> {
+    pub fn of(listener: &Listener) -> io::Result<Self> {
+        let Listener::Kernel(listener) = listener else { return Err(io::ErrorKind::Unsupported.into()) };
         SockRef::from(listener).try_clone().map(Self)
     }
 
@@ -69,20 +55,21 @@ pub struct Connections(JoinSet<()>);
 
 /// Accepts connections until `shutdown` is cancelled. Runs `serve` for each connection, in a new task.
 pub async fn accept<Serving>(
-    listener: TcpListener,
+    listener: impl Into<Listener>,
     shutdown: &CancellationToken,
     mut serve: impl FnMut(TcpConnection, SocketAddr) -> Serving,
 ) -> Connections
 where
     Serving: Future<Output = ()> + Send + 'static,
 {
+    let listener = listener.into();
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return Connections(connections),
             accepted = listener.accept() => match accepted {
                 Ok((stream, peer)) => {
-                    connections.spawn(serve(TcpConnection::new(stream), peer));
+                    connections.spawn(serve(stream, peer));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a connection; retrying");
@@ -139,14 +126,14 @@ mod tests {
 
     use tokio::{
         io::{AsyncReadExt, AsyncWriteExt},
-        net::TcpStream,
+        net::{TcpListener, TcpStream},
     };
 
     use super::*;
 
     #[tokio::test]
     async fn many_clients_connect_while_the_server_is_busy() {
-        let listener = listen((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        let listener = crate::tcp::listen((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         let mut clients = Vec::new();
         for _ in 0..300 {
             let connecting = TcpStream::connect(listener.local_addr().unwrap());

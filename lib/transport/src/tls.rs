@@ -210,7 +210,7 @@ pub async fn reload_changed(mut files: Vec<WatchedFiles>, shutdown: Cancellation
             () = shutdown.cancelled() => return,
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
-        let checking = tokio::task::spawn_blocking(move || {
+        let checking = trireme_system::spawn_blocking(move || {
             files.iter_mut().for_each(WatchedFiles::check);
             files
         });

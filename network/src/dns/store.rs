@@ -77,7 +77,7 @@ pub async fn keep_saved(path: PathBuf, mut zone: watch::Receiver<Option<Arc<Zone
         let Some(current) = zone.borrow_and_update().clone() else { continue };
         let target = path.clone();
         let started = Instant::now();
-        let written = tokio::task::spawn_blocking(move || save(&target, &current)).await;
+        let written = trireme_system::spawn_blocking(move || save(&target, &current)).await;
         if let Err(error) = written.unwrap_or_else(|error| Err(io::Error::other(error))) {
             tracing::warn!(path = %path.display(), %error, "failed to save the DNS records; retrying after the next change");
         }

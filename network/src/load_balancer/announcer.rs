@@ -26,11 +26,12 @@ use super::{
     arp::MacAddress,
     candidates::{Cluster, is_node_relevant, is_service_relevant, is_slice_relevant},
     claim::{Action, Claim, Place, TICK},
-    interface::{Interface, node_is_protected, protect_node},
-    neighbours::{Holder, Neighbours},
+    interface::{Interface, protect_node},
+    link::{KernelLink, Link},
+    neighbours::Holder,
     readiness::{self, Readiness},
 };
-use crate::{addresses, avoided::AvoidedReceiver, netlink::Netlink, nft};
+use crate::{addresses, avoided::AvoidedReceiver, netlink::Netlink};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// How long an address or rule that another program has removed may be missing.
@@ -68,6 +69,26 @@ pub async fn follow_services(
     tokio::select! {
         () = ranking => {}
         () = announce(own, ranks, shutdown.clone()) => {}
+    }
+}
+
+/// As [`follow_services`], on a link that the caller provides. Runs until it is dropped.
+///
+/// # Errors
+/// Those of the link.
+pub async fn follow_services_on(
+    link: &dyn Link,
+    subnet: IpCidr,
+    informers: &Informers,
+    client: &Client,
+    node: &str,
+    avoided: AvoidedReceiver,
+) -> Result<(), NetworkError> {
+    let (sender, mut ranks) = watch::channel(None);
+    let mut announcer = Announcer::new(link);
+    tokio::select! {
+        () = rank_nodes(informers, client, node, subnet, avoided, &sender) => Ok(()),
+        ended = announcer.run(&mut ranks) => ended,
     }
 }
 
@@ -140,8 +161,8 @@ pub async fn announce(own: IpAddr, mut ranks: watch::Receiver<Ranks>, shutdown: 
     let mut last_failure = String::new();
     loop {
         let announcing = async {
-            let mut announcer = Announcer::start(own).await?;
-            announcer.run(&mut ranks).await
+            let link = KernelLink::open(own).await?;
+            Announcer::new(&link).run(&mut ranks).await
         };
         tokio::select! {
             () = shutdown.cancelled() => return,
@@ -176,20 +197,17 @@ pub async fn withdraw_all(own: IpAddr) -> Result<(), NetworkError> {
     protect_node(&BTreeSet::new()).await.map(drop)
 }
 
-struct Announcer {
-    interface: Interface,
-    neighbours: Neighbours,
+struct Announcer<'a> {
+    link: &'a dyn Link,
     claims: BTreeMap<IpAddr, Claim>,
-    /// The addresses that [`protect_node`] knows.
+    /// The addresses that [`Link::protect`] knows.
     protected: Option<BTreeSet<IpAddr>>,
     started: Instant,
 }
 
-impl Announcer {
-    async fn start(own: IpAddr) -> Result<Self, NetworkError> {
-        let interface = Interface::with_address(own).await?;
-        let neighbours = Neighbours::open(interface.index, interface.mac).map_err(NetworkError::io("cannot open raw sockets"))?;
-        Ok(Self { interface, neighbours, claims: BTreeMap::new(), protected: None, started: Instant::now() })
+impl<'a> Announcer<'a> {
+    fn new(link: &'a dyn Link) -> Self {
+        Self { link, claims: BTreeMap::new(), protected: None, started: Instant::now() }
     }
 
     /// Runs until `ranks` is closed.
@@ -214,8 +232,8 @@ impl Announcer {
                         self.set_ranks(&known).await?;
                     }
                 }
-                received = self.neighbours.receive() => {
-                    if let Some(holder) = received.map_err(NetworkError::io("cannot receive packets from neighbours"))? {
+                received = self.link.receive() => {
+                    if let Some(holder) = received? {
                         self.hear(holder).await?;
                     }
                 }
@@ -226,13 +244,13 @@ impl Announcer {
     }
 
     async fn set_ranks(&mut self, ranks: &BTreeMap<IpAddr, Place>) -> Result<(), NetworkError> {
-        let held = self.interface.service_addresses().await?;
+        let held = self.link.addresses().await?;
         for address in held.iter().filter(|address| !ranks.contains_key(address)) {
             self.give_up(*address).await?;
         }
         self.claims.retain(|address, _| ranks.contains_key(address));
         for (address, place) in ranks {
-            let own = self.interface.mac;
+            let own = self.link.hardware_address();
             let now = self.started.elapsed();
             let claim = self.claims.entry(*address).or_insert_with(|| {
                 if held.contains(address) { Claim::resumed(own, place.clone(), now) } else { Claim::new(own, place.clone()) }
@@ -242,9 +260,7 @@ impl Announcer {
         // The rules contain every address that this node may ever take, so that taking one needs no other program.
         let addresses: BTreeSet<IpAddr> = ranks.keys().copied().collect();
         if self.protected.as_ref() != Some(&addresses) {
-            if protect_node(&addresses).await? == nft::Status::NotInstalled {
-                warn!("nft is not installed: this node's own ports are exposed on load balancer addresses");
-            }
+            self.link.protect(&addresses).await?;
             self.protected = Some(addresses);
         }
         Ok(())
@@ -252,18 +268,18 @@ impl Announcer {
 
     /// Restores what other programs have removed: addresses, for example when systemd-networkd starts, and rules, when a firewall does.
     async fn repair(&self) -> Result<(), NetworkError> {
-        let present = self.interface.service_addresses().await?;
+        let present = self.link.addresses().await?;
         for (address, _) in self.claims.iter().filter(|(address, claim)| claim.is_holding() && !present.contains(address)) {
-            self.interface.add(*address).await?;
+            self.link.add(*address).await?;
         }
         match &self.protected {
-            Some(addresses) if !addresses.is_empty() && !node_is_protected().await => protect_node(addresses).await.map(drop),
+            Some(addresses) if !addresses.is_empty() && !self.link.is_protected().await => self.link.protect(addresses).await,
             _ => Ok(()),
         }
     }
 
     async fn hear(&mut self, (from, address): Holder) -> Result<(), NetworkError> {
-        if from == self.interface.mac {
+        if from == self.link.hardware_address() {
             return Ok(());
         }
         let now = self.started.elapsed();
@@ -273,7 +289,7 @@ impl Announcer {
 
     async fn tick(&mut self) -> Result<(), NetworkError> {
         // If this process was paused, the answers to its probes wait in the socket.
-        for holder in self.neighbours.receive_waiting() {
+        for holder in self.link.receive_waiting() {
             self.hear(holder).await?;
         }
         let now = self.started.elapsed();
@@ -287,10 +303,10 @@ impl Announcer {
     async fn act(&mut self, address: IpAddr, actions: Vec<Action>) -> Result<(), NetworkError> {
         for action in actions {
             match action {
-                Action::Probe(holder) => self.neighbours.probe(address, holder),
-                Action::Announce => self.neighbours.announce(address),
+                Action::Probe(holder) => self.link.probe(address, holder),
+                Action::Announce => self.link.announce(address),
                 Action::Take => {
-                    self.interface.add(address).await?;
+                    self.link.add(address).await?;
                     info!(%address, "announcing a load balancer address");
                 }
                 Action::GiveUp => self.give_up(address).await?,
@@ -300,7 +316,7 @@ impl Announcer {
     }
 
     async fn give_up(&self, address: IpAddr) -> Result<(), NetworkError> {
-        self.interface.remove(address).await?;
+        self.link.remove(address).await?;
         info!(%address, "no longer announcing a load balancer address");
         Ok(())
     }

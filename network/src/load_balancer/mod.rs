@@ -11,13 +11,16 @@ mod arp;
 mod candidates;
 mod claim;
 mod interface;
+mod link;
 mod ndp;
 mod neighbours;
 mod readiness;
 mod shared_address;
 
-pub use announcer::{announce, follow_services, hardware_address, withdraw_all};
+pub use announcer::{announce, follow_services, follow_services_on, hardware_address, withdraw_all};
 pub use arp::MacAddress;
 pub use candidates::HARDWARE_ADDRESS;
 pub use claim::{Place, Rank};
+pub use link::Link;
+pub use neighbours::Holder;
 pub use shared_address::SharedAddress;

@@ -104,7 +104,7 @@ impl Enforcer {
         let began = Instant::now();
         let (inputs, admitted) = self.inputs(self.policies.list(), &selectable, pods);
         // In a large cluster this takes long enough to delay the node's probes.
-        let wanted = tokio::task::spawn_blocking(move || ruleset::build(&inputs)).await;
+        let wanted = trireme_system::spawn_blocking(move || ruleset::build(&inputs)).await;
         let wanted = wanted.map_err(|panicked| NetworkError::Invalid(panicked.to_string()))?;
         self.kernel.apply(Some(wanted)).await?;
         self.gate.admitted.send_modify(|earlier| earlier.numbers.clone_from(&admitted));

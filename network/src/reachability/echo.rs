@@ -15,6 +15,15 @@ const SEND_BUFFER_BYTES: usize = 4 << 20;
 /// More than the probes of one round have.
 const MAX_ANSWERS_PER_ROUND: usize = 1024;
 
+/// Sends echo requests, and collects their answers.
+pub trait Echoes: Send + Sync {
+    /// A request that cannot be sent gets no answer, which is all that the caller needs to know.
+    fn send(&self, to: IpAddr);
+
+    /// The senders of the answers that have arrived since the last call.
+    fn take_answers(&self) -> Vec<IpAddr>;
+}
+
 pub struct EchoSocket {
     socket: Socket,
     request: [u8; 8],
@@ -30,23 +39,23 @@ impl EchoSocket {
         setsockopt(&socket, SndBufForce, &SEND_BUFFER_BYTES)?;
         Ok(EchoSocket { socket, request: request(is_ipv4, token) })
     }
+}
 
-    /// A request that cannot be sent gets no answer, which is all that the caller needs to know.
-    pub fn send(&self, to: IpAddr) {
+impl Echoes for EchoSocket {
+    fn send(&self, to: IpAddr) {
         if let Err(error) = self.socket.send_to(&self.request, &SocketAddr::new(to, 0).into()) {
             tracing::debug!(%to, %error, "failed to send a probe");
         }
     }
 
-    /// The senders of the answers that have arrived since the last call.
-    pub fn take_answers(&self) -> impl Iterator<Item = IpAddr> {
+    fn take_answers(&self) -> Vec<IpAddr> {
         let receive = || {
             let (_, sender) = recvfrom::<SockaddrStorage>(self.socket.as_raw_fd(), &mut [0; 1]).ok()?;
             let sender = sender?;
             let ipv4 = sender.as_sockaddr_in().map(|sender| IpAddr::V4(sender.ip()));
             ipv4.or_else(|| sender.as_sockaddr_in6().map(|sender| IpAddr::V6(sender.ip())))
         };
-        std::iter::from_fn(receive).take(MAX_ANSWERS_PER_ROUND)
+        std::iter::from_fn(receive).take(MAX_ANSWERS_PER_ROUND).collect()
     }
 }
 
@@ -97,10 +106,10 @@ mod tests {
             sender.send(loopback);
             let answer = (0..500).find_map(|_| {
                 std::thread::sleep(std::time::Duration::from_millis(10));
-                sender.take_answers().next()
+                sender.take_answers().pop()
             });
             assert_eq!(answer, Some(loopback));
-            assert_eq!((sender.take_answers().count(), other.take_answers().count()), (0, 0));
+            assert_eq!((sender.take_answers().len(), other.take_answers().len()), (0, 0));
         }
     }
 }

@@ -20,16 +20,17 @@ use futures::future::OptionFuture;
 use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use tokio::{
-    net::TcpStream,
     sync::watch,
     task::JoinSet,
     time::{sleep, timeout},
 };
 use trireme_controlloop::Informer;
 use trireme_primitives::clock::Clock;
+use trireme_transport::tcp::TcpConnection;
 
 pub use self::{
     crossing::{crossing_counters, remove_crossing_rules},
+    echo::Echoes,
     reporter::write_report,
 };
 use self::{echo::EchoSocket, machines::Machines, observer::Observer, reporter::Testimony, steering::Steering};
@@ -44,8 +45,6 @@ pub struct ReachabilityConfig {
     pub node_name: String,
     /// Whether the nodes reach each other over IPv4.
     pub is_ipv4: bool,
-    /// A random number, by which this node knows the answers to its own probes.
-    pub token: u32,
     /// A node with simulated pods is a witness like any other, but changes nothing in its kernel.
     pub is_hollow: bool,
 }
@@ -53,6 +52,7 @@ pub struct ReachabilityConfig {
 /// Probes, publishes the machines to avoid, and reports to the masters. Runs until it is dropped.
 pub async fn run(
     config: ReachabilityConfig,
+    echoes: &dyn Echoes,
     nodes: Arc<Informer<Node>>,
     client: Client,
     clock: Arc<dyn Clock>,
@@ -64,24 +64,24 @@ pub async fn run(
     tokio::join!(
         machines::follow(nodes, &config.node_name, config.is_ipv4, found),
         counting,
-        probe(&config, machines, avoided, testify),
+        probe(&config, echoes, machines, avoided, testify),
         reporter::report(client, &config.node_name, clock, testimony),
     );
 }
 
 async fn probe(
     config: &ReachabilityConfig,
+    echoes: &dyn Echoes,
     mut machines: watch::Receiver<Arc<Machines>>,
     avoided: watch::Sender<Arc<Avoided>>,
     testimony: watch::Sender<Option<Testimony>>,
 ) {
-    let socket = open_socket(config).await;
     let mut observer = Observer::default();
     let mut steering = Steering::default();
     let mut handshakes: JoinSet<Option<SocketAddr>> = JoinSet::new();
     loop {
         let known = machines.borrow_and_update().clone();
-        for address in socket.take_answers() {
+        for address in echoes.take_answers() {
             observer.hear_echo(address);
         }
         while let Some(ended) = handshakes.try_join_next() {
@@ -91,7 +91,7 @@ async fn probe(
         }
         let round = observer.next_round(&known);
         for address in round.echoes {
-            socket.send(address);
+            echoes.send(address);
         }
         for address in round.handshakes {
             handshakes.spawn(shake_hands(address));
@@ -111,9 +111,10 @@ async fn probe(
     }
 }
 
-async fn open_socket(config: &ReachabilityConfig) -> EchoSocket {
+/// Opens a raw socket, and retries until that works. `token` is a random number, by which the socket knows the answers to its probes.
+pub async fn open_socket(is_ipv4: bool, token: u32) -> impl Echoes {
     loop {
-        match EchoSocket::open(config.is_ipv4, config.token) {
+        match EchoSocket::open(is_ipv4, token) {
             Ok(socket) => return socket,
             Err(error) => tracing::warn!(%error, "failed to open a socket for probes, which needs CAP_NET_RAW; retrying"),
         }
@@ -123,7 +124,7 @@ async fn open_socket(config: &ReachabilityConfig) -> EchoSocket {
 
 /// Returns the address if its machine is there. A refusal shows that as well as a connection does.
 async fn shake_hands(address: SocketAddr) -> Option<SocketAddr> {
-    match timeout(HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await.ok()? {
+    match timeout(HANDSHAKE_TIMEOUT, TcpConnection::connect(address)).await.ok()? {
         Ok(_) => Some(address),
         Err(error) => (error.kind() == io::ErrorKind::ConnectionRefused).then_some(address),
     }

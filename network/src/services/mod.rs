@@ -19,25 +19,27 @@ mod node_health;
 mod objects;
 #[cfg(test)]
 mod plan_tests;
+mod planner;
 mod ruleset;
 mod script;
 mod service_plan;
 mod this_node;
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{EventKind, Informers, ObjectKey, Recorder};
-use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
+use trireme_primitives::clock::Clock;
 
 pub(crate) use self::conntrack::{Serving, end_stale_flows};
 pub use self::{
     backends::{Backends, backends},
     kernel::remove_rules,
-    service_plan::{Answer, Frontend, FrontendKind, HealthCheck, PortPlan, TrafficPolicy, plan},
+    planner::{Planner, ServicesConfig, Update},
+    service_plan::{Answer, Frontend, FrontendKind, HealthCheck, PortPlan, ServicePlan, TrafficPolicy, plan},
     this_node::ThisNode,
 };
 use self::{
@@ -45,32 +47,18 @@ use self::{
     health_checks::HealthChecks,
     kernel::Kernel,
     node_health::NodeHealth,
-    objects::{Changed, Objects},
     ruleset::Ruleset,
-    service_plan::ServicePlan,
 };
-use crate::{avoided::AvoidedReceiver, interfaces::set_parameter};
+use crate::interfaces::set_parameter;
 
 /// The least time between two transactions. Changes that come faster share one.
-const MIN_PAUSE: Duration = Duration::from_millis(200);
+pub const MIN_PAUSE: Duration = Duration::from_millis(200);
 /// The pause after a failed transaction.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// How often to check that no other program has deleted the rules.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// kube-proxy's. With the kernel's minute in CLOSE_WAIT, a client that has closed its sending side loses a late answer.
 const CONNTRACK_TIMEOUTS_SECONDS: [(&str, &str); 2] = [("established", "86400"), ("close_wait", "3600")];
-
-#[derive(Clone, Debug)]
-pub struct ServicesConfig {
-    pub node_name: String,
-    /// Services that a server on this node answers itself, such as the cluster's DNS.
-    pub answered_here: Vec<ObjectKey>,
-    /// How the names of pods' interfaces start; `None` if another program connects the pods.
-    pub pod_interface_prefix: Option<String>,
-    /// Where this node reaches the masters. No Service may take these addresses.
-    pub masters: Vec<IpAddr>,
-    pub avoided: AvoidedReceiver,
-}
 
 /// Keeps the rules up to date until `shutdown`. They stay after that.
 pub fn run(
@@ -90,40 +78,26 @@ async fn keep_rules(
     clock: Arc<dyn Clock>,
     shutdown: CancellationToken,
 ) {
-    let objects = Objects::watch(informers, &config.node_name);
-    let mut services = Services {
-        node: ThisNode {
-            name: config.node_name,
-            answered_here: config.answered_here.into_iter().collect(),
-            pod_interface_prefix: config.pod_interface_prefix,
-            ..ThisNode::default()
-        },
-        masters: config.masters,
-        avoided: config.avoided,
-        has_flows_to_silent: false,
-        ruleset: Ruleset::default(),
-        kernel: Kernel::default(),
-        health_checks: HealthChecks::new(),
-        node_health: NodeHealth::new(clock),
-        last_failure: None,
-        has_set_timeouts: false,
-        unchecked_flows: Serving::new(),
-        recorder,
+    let following = async {
+        let mut services = Services {
+            planner: Planner::start(informers, config).await,
+            has_flows_to_silent: false,
+            ruleset: Ruleset::default(),
+            kernel: Kernel::default(),
+            health_checks: HealthChecks::new(),
+            node_health: NodeHealth::new(clock),
+            last_failure: None,
+            has_set_timeouts: false,
+            unchecked_flows: Serving::new(),
+            recorder,
+        };
+        services.follow().await;
     };
-    tokio::select! {
-        () = shutdown.cancelled() => {}
-        () = async {
-            // With a part of the objects, Services would lose endpoints that they still have.
-            objects.synced().await;
-            services.follow(&objects).await;
-        } => {}
-    }
+    shutdown.run_until_cancelled(following).await;
 }
 
 struct Services {
-    node: ThisNode,
-    masters: Vec<IpAddr>,
-    avoided: AvoidedReceiver,
+    planner: Planner,
     /// Machines have become silent, and the connections to them have not been ended yet.
     has_flows_to_silent: bool,
     ruleset: Ruleset,
@@ -139,10 +113,10 @@ struct Services {
 }
 
 impl Services {
-    async fn follow(&mut self, objects: &Objects) {
+    async fn follow(&mut self) {
         let mut next_check = Instant::now() + CHECK_INTERVAL;
         loop {
-            let succeeded = self.update(objects).await;
+            let succeeded = self.update().await;
             let pause = if succeeded { MIN_PAUSE } else { RETRY_PAUSE };
             tokio::time::sleep(pause).await;
             if !succeeded {
@@ -150,8 +124,7 @@ impl Services {
             }
             let next_deletion = self.kernel.next_deletion();
             tokio::select! {
-                () = objects.changed() => {}
-                Ok(()) = self.avoided.changed() => {}
+                () = self.planner.changed() => {}
                 () = sleep_until(next_deletion.unwrap_or(next_check)), if next_deletion.is_some() => {
                     if let Err(error) = self.kernel.delete_unused_chains().await {
                         tracing::debug!(%error, "failed to delete unused chains; retrying");
@@ -166,39 +139,26 @@ impl Services {
     }
 
     /// Brings the kernel up to date. Returns whether that succeeded.
-    async fn update(&mut self, objects: &Objects) -> bool {
-        let Changed { mut services, node, has_other_ranges } = objects.take_changed();
-        if has_other_ranges {
-            let masters = self.masters.iter().copied().map(IpCidr::single);
-            self.node.protected = objects.ranges_of_pods_and_masters().into_iter().chain(masters).collect();
-            services.extend(objects.services_with_external_ips());
-        }
+    async fn update(&mut self) -> bool {
+        let Update { plans, node, has_node_moved, has_more_silent_machines } = self.planner.update();
         if let Some(node) = &node {
             self.node_health.note_node(node);
         }
-        if node.is_some_and(|node| self.node.update(&node)) {
-            services.extend(objects.all_services());
+        if has_node_moved {
             self.kernel.distrust();
         }
-        let avoided = self.avoided.borrow_and_update().clone();
-        if !Arc::ptr_eq(&avoided, &self.node.avoided) {
-            self.has_flows_to_silent |= !avoided.silent.names.is_subset(&self.node.avoided.silent.names);
-            self.node.avoided = avoided;
-            services.extend(objects.all_services());
-        }
-        let plans: Vec<(String, ServicePlan)> =
-            services.iter().map(|service| (service.to_string(), objects.plan(service, &self.node))).collect();
+        self.has_flows_to_silent |= has_more_silent_machines;
         let former = plans.iter().filter_map(|(service, _)| self.ruleset.plan(service));
         self.unchecked_flows.extend(former.flat_map(former_addresses));
         self.unchecked_flows.extend(plans.iter().flat_map(|(_, plan)| serving_endpoints(plan)));
         let changes = self.ruleset.update(plans);
-        let applied = self.kernel.apply(&self.node, &self.ruleset, &changes).await;
+        let applied = self.kernel.apply(self.planner.node(), &self.ruleset, &changes).await;
         match &applied {
             Ok(()) => self.note_success(),
             Err(error) => self.note_failure(error),
         }
-        self.node_health.listen(&self.node.addresses).await;
-        self.update_health_checks(objects).await;
+        self.node_health.listen(&self.planner.node().addresses).await;
+        self.update_health_checks().await;
         if applied.is_ok() {
             self.end_flows_to_silent_machines().await;
             self.end_stale_flows().await;
@@ -230,15 +190,19 @@ impl Services {
         }
     }
 
-    async fn update_health_checks(&mut self, objects: &Objects) {
+    async fn update_health_checks(&mut self) {
         let wanted: BTreeMap<String, HealthCheck> =
             self.ruleset.plans().filter_map(|(service, plan)| Some((service.to_owned(), plan.health_check?))).collect();
-        for (service, error) in self.health_checks.update(&wanted, &self.node.addresses, self.kernel.is_complete()).await {
+        for (service, error) in
+            self.health_checks.update(&wanted, &self.planner.node().addresses, self.kernel.is_complete()).await
+        {
             tracing::warn!(%error, service, "failed to open the health check port of a Service");
-            let object = service.split_once('/').and_then(|(namespace, name)| objects.service(&ObjectKey::new(namespace, name)));
+            let object =
+                service.split_once('/').and_then(|(namespace, name)| self.planner.service(&ObjectKey::new(namespace, name)));
             if let Some((object, HealthCheck { port, .. })) = object.zip(wanted.get(&service)) {
                 // The reason and the message of kube-proxy.
-                let message = format!("node {} failed to start healthcheck {service:?} on port {port}: {error}", self.node.name);
+                let message =
+                    format!("node {} failed to start healthcheck {service:?} on port {port}: {error}", self.planner.node().name);
                 self.recorder.event(&*object, EventKind::Warning, "FailedToStartServiceHealthcheck", message);
             }
         }
@@ -248,9 +212,9 @@ impl Services {
         if !self.has_flows_to_silent {
             return;
         }
-        let avoided = self.node.avoided.clone();
+        let avoided = self.planner.node().avoided.clone();
         let steered = steered_addresses(self.ruleset.plans().map(|(_, plan)| plan), &avoided.silent.addresses);
-        match tokio::task::spawn_blocking(move || end_silent_flows(&steered, &avoided.silent.addresses)).await {
+        match trireme_system::spawn_blocking(move || end_silent_flows(&steered, &avoided.silent.addresses)).await {
             Ok(Ok(ended)) => {
                 self.has_flows_to_silent = false;
                 tracing::debug!(ended, "closed connections to unreachable machines");
@@ -265,7 +229,7 @@ impl Services {
             return;
         }
         let serving = self.unchecked_flows.clone();
-        match tokio::task::spawn_blocking(move || end_stale_flows(&serving)).await {
+        match trireme_system::spawn_blocking(move || end_stale_flows(&serving)).await {
             Ok(Ok(ended)) => {
                 self.unchecked_flows.clear();
                 tracing::debug!(ended, "cleared UDP flows to stale endpoints");

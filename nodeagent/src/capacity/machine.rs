@@ -1,10 +1,11 @@
 //! Reads facts about the machine from `/proc` and `/etc`.
 
-use std::{fs, path::Path, time::Duration};
+use std::{path::Path, time::Duration};
 
 use k8s_openapi::api::core::v1::NodeSystemInfo;
 use nix::time::ClockId;
 use trireme_containers::usage::{Memory, file_system};
+use trireme_system::{processors, read_system_file};
 
 use super::{allocatable::Capacity, eviction_thresholds::Availability};
 
@@ -18,7 +19,7 @@ pub enum Machine {
 
 /// The machine's resources.
 pub fn capacity(data_dir: Option<&Path>) -> Capacity {
-    let cpus = std::thread::available_parallelism().map_or(1, |count| count.get() as u64);
+    let cpus = processors() as u64;
     let memory_bytes = meminfo_bytes("MemTotal").unwrap_or(1 << 30);
     let ephemeral_storage_bytes = file_system(data_dir.unwrap_or(Path::new("/"))).map_or(0, |disk| disk.capacity_bytes);
     Capacity { cpu_millis: cpus * 1000, memory_bytes, ephemeral_storage_bytes }
@@ -26,7 +27,7 @@ pub fn capacity(data_dir: Option<&Path>) -> Capacity {
 
 /// One line of `/proc/meminfo`, in bytes.
 fn meminfo_bytes(field: &str) -> Option<u64> {
-    meminfo_field(&fs::read_to_string("/proc/meminfo").ok()?, field)
+    meminfo_field(&read_system_file("/proc/meminfo")?, field)
 }
 
 fn meminfo_field(text: &str, field: &str) -> Option<u64> {
@@ -37,7 +38,7 @@ fn meminfo_field(text: &str, field: &str) -> Option<u64> {
 
 /// The memory that all programs of the machine use.
 pub fn used_memory() -> Memory {
-    let text = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let text = read_system_file("/proc/meminfo").unwrap_or_default();
     let [total, free, available, rss_bytes, cache_bytes] =
         ["MemTotal", "MemFree", "MemAvailable", "AnonPages", "Cached"].map(|field| meminfo_field(&text, field).unwrap_or(0));
     let usage_bytes = total.saturating_sub(free);
@@ -47,7 +48,7 @@ pub fn used_memory() -> Memory {
 
 /// The memory of this process.
 pub fn own_memory() -> Memory {
-    let text = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let text = read_system_file("/proc/self/status").unwrap_or_default();
     let [resident, rss_bytes] = ["VmRSS", "RssAnon"].map(|field| meminfo_field(&text, field).unwrap_or(0));
     Memory { usage_bytes: resident, working_set_bytes: resident, rss_bytes, ..Memory::default() }
 }
@@ -64,16 +65,16 @@ pub fn memory() -> Option<Availability> {
 
 /// The number of processes that may run, and how many more may start.
 pub fn processes() -> Option<Availability> {
-    let limit = |path: &str| fs::read_to_string(path).ok()?.trim().parse::<u64>().ok();
+    let limit = |path: &str| read_system_file(path)?.trim().parse::<u64>().ok();
     let total = limit("/proc/sys/kernel/pid_max")?.min(limit("/proc/sys/kernel/threads-max").unwrap_or(u64::MAX));
-    let load = fs::read_to_string("/proc/loadavg").ok()?;
+    let load = read_system_file("/proc/loadavg")?;
     let now: u64 = load.split_whitespace().nth(3)?.split_once('/')?.1.parse().ok()?;
     Some(Availability { available: total.saturating_sub(now), total })
 }
 
 /// `status.nodeInfo`. `runtime` is `name://version`.
 pub fn system_info(kubelet_version: &str, runtime: String) -> NodeSystemInfo {
-    let read = |path: &str| fs::read_to_string(path).map(|text| text.trim().to_owned()).unwrap_or_default();
+    let read = |path: &str| read_system_file(path).map(|text| text.trim().to_owned()).unwrap_or_default();
     let machine_id = read("/etc/machine-id");
     let product = read("/sys/class/dmi/id/product_uuid");
     NodeSystemInfo {

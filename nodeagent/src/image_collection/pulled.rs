@@ -59,7 +59,7 @@ impl PulledImages {
         let Some(file) = self.file.clone() else { return };
         let file = file.lock_owned().await;
         let text = serde_json::to_vec(&*self.images.lock()).unwrap_or_default();
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write_atomically(&file, &text)).await {
+        if let Ok(Err(error)) = trireme_system::spawn_blocking(move || write_atomically(&file, &text)).await {
             tracing::warn!(%error, "failed to record the pulled images");
         }
     }

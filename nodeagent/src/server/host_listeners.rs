@@ -20,7 +20,7 @@ pub(super) async fn belong_to_pods(agent: &AgentContext, port: u16) -> bool {
             first_processes.extend(agent.runtime.locate_container(&container.id).await.map(|(_, location)| location.process));
         }
     }
-    tokio::task::spawn_blocking(move || belong_to_containers(&first_processes, port)).await.unwrap_or(false)
+    trireme_system::spawn_blocking(move || belong_to_containers(&first_processes, port)).await.unwrap_or(false)
 }
 
 fn belong_to_containers(first_processes: &[u32], port: u16) -> bool {

@@ -45,7 +45,7 @@ pub(super) async fn entry(
     if decode_query(&query.unwrap_or_default()).iter().any(|(name, _)| name == "query") {
         return (StatusCode::BAD_REQUEST, "queries of the journal are not supported; name a file: /logs/FILE").into_response();
     }
-    let opening = tokio::task::spawn_blocking(move || open(agent.logs.as_ref().ok_or(io::ErrorKind::NotFound)?, &path));
+    let opening = trireme_system::spawn_blocking(move || open(agent.logs.as_ref().ok_or(io::ErrorKind::NotFound)?, &path));
     match opening.await.unwrap_or_else(|error| Err(error.into())) {
         Ok(Entry::Listing(text)) => ([(header::CONTENT_TYPE, "text/html; charset=utf-8")], text).into_response(),
         Ok(Entry::File(file)) => {

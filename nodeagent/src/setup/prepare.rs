@@ -161,7 +161,7 @@ pub async fn volumes(
     };
     let failure =
         |message| VolumeReport { failures: vec![VolumeError { volume: String::new(), message }], ..VolumeReport::default() };
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| failure(error.to_string()))
+    trireme_system::spawn_blocking(work).await.unwrap_or_else(|error| failure(error.to_string()))
 }
 
 /// What the configuration of a container instance is built from.

@@ -86,7 +86,7 @@ impl Sampler {
         }
         let clock = Arc::clone(&self.clock);
         let started_at = self.started_at;
-        let reading = tokio::task::spawn_blocking(move || state.read(detail, clock.now(), started_at));
+        let reading = trireme_system::spawn_blocking(move || state.read(detail, clock.now(), started_at));
         reading.await.map_err(|error| RuntimeError::Unavailable(error.to_string()))
     }
 

@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
-use tokio::task::spawn_blocking;
 use trireme_containers::{
     runtime::{PodIdentity, Runtime},
     usage::{FileSystem, TreeUsage, file_system, tree_usage},
 };
+use trireme_system::spawn_blocking;
 
 use super::cache::Cache;
 use crate::{

@@ -130,7 +130,7 @@ impl Worker {
         }
         let Some(data_dir) = self.agent.config.data_dir.clone() else { return true };
         let uid = self.identity.uid.clone();
-        let work = tokio::task::spawn_blocking(move || remove(&data_dir, &uid));
+        let work = trireme_system::spawn_blocking(move || remove(&data_dir, &uid));
         match work.await {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {

@@ -137,6 +137,10 @@ struct Inner {
     space: Space,
     /// The number of next views that will fail.
     failing_views: u32,
+    /// See [`MemoryEngine::write_back_every`].
+    write_back_interval: Option<u64>,
+    /// The number of writes so far.
+    writes: u64,
 }
 
 /// The engine in memory. Clones share their data.
@@ -181,6 +185,19 @@ impl MemoryEngine {
         }
     }
 
+    /// An independent engine with the data that would survive a crash.
+    pub fn copy_synced(&self) -> Self {
+        let inner = self.inner.lock();
+        let Inner { ref synced, write_back_interval, .. } = *inner;
+        let copy = Inner { live: synced.clone(), synced: synced.clone(), write_back_interval, ..Inner::default() };
+        Self { inner: Arc::new(Mutex::new(copy)), power_losses: 0 }
+    }
+
+    /// Makes the data durable at this interval of writes, as a kernel does by itself. A crash then keeps some of the unsynced writes.
+    pub fn write_back_every(&self, writes: u64) {
+        self.inner.lock().write_back_interval = Some(writes);
+    }
+
     /// Sets the size of the simulated disk. `None` means no limit.
     pub fn set_capacity_bytes(&self, capacity_bytes: Option<u64>) {
         self.inner.lock().capacity_bytes = capacity_bytes;
@@ -205,12 +222,18 @@ impl MemoryEngine {
 impl Engine for MemoryEngine {
     fn write(&self, batch: &WriteBatch, durability: Durability) -> Result<(), EngineError> {
         let mut inner = self.access()?;
-        let mut next = inner.live.clone();
-        next.apply(batch);
-        if inner.capacity_bytes.is_some_and(|capacity| next.size_bytes() > capacity) {
-            return Err(EngineError::NoSpace);
+        if let Some(capacity) = inner.capacity_bytes {
+            let mut next = inner.live.clone();
+            next.apply(batch);
+            if next.size_bytes() > capacity {
+                return Err(EngineError::NoSpace);
+            }
         }
-        inner.live = next;
+        inner.live.apply(batch);
+        inner.writes += 1;
+        if inner.write_back_interval.is_some_and(|interval| inner.writes.is_multiple_of(interval)) {
+            inner.synced = inner.live.clone();
+        }
         drop(inner);
         match durability {
             Durability::Sync => self.sync(),

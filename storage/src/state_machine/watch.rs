@@ -100,7 +100,7 @@ impl StateWatch {
         let reading = self.reading.get_or_insert_with(|| {
             let machine = self.machine.clone();
             let from = self.next;
-            tokio::task::spawn_blocking(move || machine.events_from(from, CATCH_UP_LIMITS))
+            trireme_system::spawn_blocking(move || machine.events_from(from, CATCH_UP_LIMITS))
         });
         let read = reading.await.map_err(|error| StoreError::Failed(error.to_string()));
         self.reading = None;

@@ -55,7 +55,7 @@ proptest! {
                 })
             }).collect();
             let writer = Arc::clone(&store);
-            tokio::task::spawn_blocking(move || {
+            trireme_system::spawn_blocking(move || {
                 for number in 200..last {
                     let value = format!("{number}{}", " ".repeat(size));
                     writer.apply(put(&format!("k{}", number % 7), &value)).unwrap();

@@ -426,7 +426,7 @@ async fn clients_without_a_valid_certificate_are_refused() {
     let address = endpoint.trim_start_matches("https://").to_owned();
     for greeting in [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".as_slice(), b"GET / HTTP/1.1\r\n\r\n", &[0; 300]] {
         let (address, greeting) = (address.clone(), greeting.to_vec());
-        let plain = tokio::task::spawn_blocking(move || {
+        let plain = trireme_system::spawn_blocking(move || {
             let mut stream = TcpStream::connect(address).expect("the port is open");
             stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout can be set");
             // The server may close the connection early, and may send a TLS alert first.

@@ -9,6 +9,7 @@ use serde_json::Value;
 /// The floor of every crate of the workspace. A crate may import only from lower floors.
 const FLOORS: &[(&str, u8)] = &[
     ("trireme-primitives", 0),
+    ("trireme-system", 0),
     ("trireme-text", 0),
     ("trireme-cel", 1),
     ("trireme-schema", 1),

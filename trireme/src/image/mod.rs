@@ -50,7 +50,7 @@ pub async fn load(args: ImageLoadArgs) -> Result<()> {
     let shared = open_store(&args.cluster)?;
     ensure!(args.file.exists(), "{} does not exist", args.file.display());
     let Some((store, nodes)) = shared else { return remote::load(&args).await };
-    let loading = tokio::task::spawn_blocking(move || {
+    let loading = trireme_system::spawn_blocking(move || {
         let loaded = match args.name {
             Some(name) => store.load(&args.file, &name).map(|image| vec![image]),
             None => store.load_all(&args.file),

@@ -102,7 +102,7 @@ impl Group for EtcdGroup {
     async fn progress(&self) -> Result<Progress, GroupError> {
         let status = self.consensus.status();
         let machine = self.consensus.state_machine().clone();
-        let size_bytes = tokio::task::spawn_blocking(move || machine.size_bytes()).await;
+        let size_bytes = trireme_system::spawn_blocking(move || machine.size_bytes()).await;
         let own = status.members.iter().find(|member| member.member_id == status.member_id);
         Ok(Progress {
             leader: status.leader.map(|leader| leader.0),
@@ -187,7 +187,7 @@ impl Group for EtcdGroup {
 
     async fn snapshot(&self) -> Result<SnapshotSource, StoreError> {
         let machine = self.consensus.state_machine().clone();
-        let started = tokio::task::spawn_blocking(move || machine.begin_snapshot()).await;
+        let started = trireme_system::spawn_blocking(move || machine.begin_snapshot()).await;
         started.map_err(|error| StoreError::Failed(error.to_string()))?
     }
 }

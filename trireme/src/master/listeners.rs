@@ -3,18 +3,17 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result};
-use tokio::net::TcpListener;
-use trireme_transport::serve;
+use trireme_transport::tcp::Listener;
 
 use crate::settings::MasterSettings;
 
 /// The sockets that a master listens on. They are bound before anything else starts, so that a port in use changes nothing.
 pub struct Listeners {
     /// The Kubernetes API.
-    pub api: Vec<TcpListener>,
-    pub etcd: TcpListener,
+    pub api: Vec<Listener>,
+    pub etcd: Listener,
     /// The other masters.
-    pub peer: TcpListener,
+    pub peer: Listener,
 }
 
 impl Listeners {
@@ -24,6 +23,6 @@ impl Listeners {
     }
 }
 
-fn listen(address: SocketAddr) -> Result<TcpListener> {
-    serve::listen(address).with_context(|| format!("cannot listen on {address}"))
+fn listen(address: SocketAddr) -> Result<Listener> {
+    Listener::bind(address).with_context(|| format!("cannot listen on {address}"))
 }

@@ -1,13 +1,9 @@
 //! Starts this master's member of the Raft group.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use tokio::{net::TcpListener, task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 use trireme_consensus::{
@@ -17,15 +13,18 @@ use trireme_primitives::{
     clock::{Clock, SystemClock},
     member::MemberId,
 };
-use trireme_storage::engine::{
-    Engine, EngineError,
-    rocks::{RocksEngine, RocksOptions},
-    segments::{self, SegmentEngine},
+use trireme_storage::{
+    engine::{Engine, EngineError},
+    format::Purpose,
 };
-use trireme_transport::certificates::create_private_folder;
+use trireme_system::spawn_blocking;
+use trireme_transport::{certificates::create_private_folder, tcp::Listener};
 use uuid::Uuid;
 
-use super::member_marker::MemberMarker;
+use super::{
+    member_marker::MemberMarker,
+    resources::{MemberResources, OpenEngine},
+};
 use crate::settings::{MasterSettings, store_size};
 
 /// How often a full disk is checked for space while the store waits to be opened.
@@ -38,14 +37,17 @@ const BOOTSTRAP_DELAY: Duration = Duration::from_secs(1);
 /// The other members connect to `listener`. They learn `etcd_port`, the port of this master's etcd API.
 pub async fn join_cluster(
     settings: &MasterSettings,
-    listener: TcpListener,
+    listener: Listener,
     etcd_port: u16,
     tls: PeerTls,
+    resources: MemberResources,
     shutdown: &CancellationToken,
 ) -> Result<Option<Arc<Consensus>>> {
     let marker = MemberMarker::new(settings, own_id(settings));
     marker.check_data_is_present()?;
-    let Some(started) = shutdown.run_until_cancelled(start(settings, listener, etcd_port, tls)).await else { return Ok(None) };
+    let Some(started) = shutdown.run_until_cancelled(start(settings, listener, etcd_port, tls, resources)).await else {
+        return Ok(None);
+    };
     let consensus = started?;
     match shutdown.run_until_cancelled(consensus.wait_until_admitted()).await {
         Some(Ok(())) => {
@@ -67,7 +69,13 @@ fn own_id(settings: &MasterSettings) -> MemberId {
     settings.member_id.unwrap_or_else(|| MemberId::of_initial_master(&settings.cluster_id, &settings.name))
 }
 
-async fn start(settings: &MasterSettings, listener: TcpListener, etcd_port: u16, tls: PeerTls) -> Result<Arc<Consensus>> {
+async fn start(
+    settings: &MasterSettings,
+    listener: Listener,
+    etcd_port: u16,
+    tls: PeerTls,
+    resources: MemberResources,
+) -> Result<Arc<Consensus>> {
     create_private_folder(&settings.data_dir)?;
     let initial_id = |name: &str| MemberId::of_initial_master(&settings.cluster_id, name);
     let initial_members = settings.initial_members.iter();
@@ -94,13 +102,13 @@ async fn start(settings: &MasterSettings, listener: TcpListener, etcd_port: u16,
                 .collect(),
         },
         join: initial_members.map(|member| member.peer_address.clone()).collect(),
-        log_engine: open_engine(settings.data_dir.join(LOG_FOLDER), open_log).await?,
-        state_engine: open_engine(settings.data_dir.join(STATE_FOLDER), open_state).await?,
+        log_engine: open_engine(settings.data_dir.join(LOG_FOLDER), Purpose::Log, &resources.open_engine).await?,
+        state_engine: open_engine(settings.data_dir.join(STATE_FOLDER), Purpose::State, &resources.open_engine).await?,
         commands: Commands::default(),
         timing: timing(settings),
         limits: limits(settings),
     };
-    Ok(Consensus::start_on_own_threads(config).await?)
+    Ok(Consensus::start_on(resources.threads, config).await?)
 }
 
 fn timing(settings: &MasterSettings) -> Timing {
@@ -122,25 +130,12 @@ fn limits(settings: &MasterSettings) -> Limits {
     }
 }
 
-type OpenedEngine = Result<Arc<dyn Engine>, EngineError>;
-
-fn open_log(folder: &Path) -> OpenedEngine {
-    // If this master does not become ready, the former binary takes its place again, and must be able to open the log.
-    if trireme_machine::is_upgrade_pending() && segments::is_in_rocksdb(folder)? {
-        return Ok(Arc::new(RocksEngine::open(folder, RocksOptions::for_log())?));
-    }
-    Ok(Arc::new(SegmentEngine::open(folder)?.with_room()?))
-}
-
-fn open_state(folder: &Path) -> OpenedEngine {
-    Ok(Arc::new(RocksEngine::open(folder, RocksOptions::for_state())?))
-}
-
 /// Opens an engine. On a full disk it waits for space.
-async fn open_engine(path: PathBuf, open: fn(&Path) -> OpenedEngine) -> Result<Arc<dyn Engine>> {
+async fn open_engine(path: PathBuf, purpose: Purpose, open: &OpenEngine) -> Result<Arc<dyn Engine>> {
     loop {
         let folder = path.clone();
-        match spawn_blocking(move || open(&folder)).await? {
+        let open = open.clone();
+        match spawn_blocking(move || open(&folder, purpose)).await? {
             Err(EngineError::NoSpace) => error!(path = %path.display(), "no space left on the disk to open the store; retrying"),
             opened => return opened.with_context(|| format!("cannot open the store in {}", path.display())),
         }

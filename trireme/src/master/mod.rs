@@ -9,6 +9,7 @@ mod listeners;
 mod master_leases;
 mod member;
 mod member_marker;
+mod resources;
 mod servers;
 mod shared_address;
 mod signer;
@@ -17,7 +18,7 @@ mod voters;
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use tokio::{runtime::Handle, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
@@ -28,6 +29,7 @@ use trireme_primitives::clock::SystemClock;
 use trireme_scheduler::SchedulerConfig;
 use trireme_transport::tasks::TaskPanic;
 
+pub use self::resources::{MemberResources, Resources};
 use self::{
     certificates::MasterCertificates,
     leader::{AddressRanges, Leader},
@@ -36,14 +38,18 @@ use self::{
     servers::{Servers, ServersConfig},
     shared_address::SharedAddressKeeper,
 };
-use crate::{settings::MasterSettings, threads::MasterThreads};
+use crate::settings::MasterSettings;
+pub use crate::threads::MasterThreads;
 
 /// How long the control loops may take to stop before the leadership is transferred.
 const LOOPS_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Runs a master until `shutdown`, or until its store fails.
-pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Result<()> {
-    let threads = MasterThreads::start().context("cannot start threads")?;
+///
+/// # Errors
+/// When the master cannot start, its store fails, or it no longer belongs to its cluster.
+pub async fn run(settings: MasterSettings, resources: Resources, shutdown: CancellationToken) -> Result<()> {
+    let Resources { threads, member } = resources;
     let certificates = MasterCertificates::load(&settings.pki_dir)?;
     let servers_config = ServersConfig::new(&settings, &certificates, &shutdown)?;
     let ranges = AddressRanges::new(&settings)?;
@@ -57,7 +63,7 @@ pub async fn run(settings: MasterSettings, shutdown: CancellationToken) -> Resul
     }
 
     let etcd_port = etcd.local_addr()?.port();
-    let joining = join_cluster(&settings, peer, etcd_port, certificates.peer_tls()?, &shutdown);
+    let joining = join_cluster(&settings, peer, etcd_port, certificates.peer_tls()?, member, &shutdown);
     let Some(consensus) = joining.await? else { return Ok(()) };
     let mut servers = Servers::start(servers_config, api, etcd, &consensus, &threads);
     servers.update_certificates(&settings, &certificates, consensus.clone());

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use axum::{Router, extract::State, routing::get};
 use rustls::ServerConfig;
 use serde::Serialize;
-use tokio::{net::TcpListener, runtime::Handle, task::JoinHandle};
+use tokio::{runtime::Handle, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
 use trireme_admin::installed::Master;
@@ -26,6 +26,7 @@ use trireme_primitives::{clock::SystemClock, ip_cidr::IpCidr};
 use trireme_transport::{
     certificates::renew,
     tasks::TaskPanic,
+    tcp::Listener,
     tls::{ClientCertificates, reload_changed},
 };
 
@@ -121,8 +122,8 @@ impl Servers {
     /// Serves both APIs over the store of `consensus`.
     pub fn start(
         config: ServersConfig,
-        api: Vec<TcpListener>,
-        etcd: TcpListener,
+        api: Vec<Listener>,
+        etcd: Listener,
         consensus: &Arc<Consensus>,
         threads: &MasterThreads,
     ) -> Self {
@@ -149,7 +150,7 @@ impl Servers {
         servers
     }
 
-    fn serve_kubernetes_api(&self, listeners: Vec<TcpListener>, tls: &Arc<ServerConfig>, node_threads: &Handle) {
+    fn serve_kubernetes_api(&self, listeners: Vec<Listener>, tls: &Arc<ServerConfig>, node_threads: &Handle) {
         for listener in listeners {
             let serving = self.api_server.clone().serve(listener, tls.clone(), node_threads.clone(), self.api_shutdown.clone());
             self.api_tasks.spawn(async move {
@@ -160,7 +161,7 @@ impl Servers {
         }
     }
 
-    fn serve_etcd_api(&self, listener: TcpListener, tls: Arc<ServerConfig>, consensus: &Arc<Consensus>, cluster_id: &str) {
+    fn serve_etcd_api(&self, listener: Listener, tls: Arc<ServerConfig>, consensus: &Arc<Consensus>, cluster_id: &str) {
         let api_server = self.api_server.clone();
         let server = EtcdServer::new(EtcdServerConfig {
             store: consensus.clone(),

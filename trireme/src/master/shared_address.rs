@@ -7,10 +7,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use anyhow::{Context, Result};
-use tokio::{
-    net::TcpListener,
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use trireme_consensus::Consensus;
 use trireme_network::load_balancer::SharedAddress;
@@ -19,7 +16,7 @@ use trireme_storage::{
     model::{Compare, KeyRange, Operation, RangeRequest, Revision, Transaction},
     store::Store,
 };
-use trireme_transport::serve::Gate;
+use trireme_transport::{serve::Gate, tcp::Listener};
 
 use crate::settings::MasterSettings;
 
@@ -62,7 +59,7 @@ enum State {
 
 impl SharedAddressKeeper {
     /// `None` if the masters share no address.
-    pub async fn open(settings: &MasterSettings, api: &[TcpListener]) -> Result<Option<Self>> {
+    pub async fn open(settings: &MasterSettings, api: &[Listener]) -> Result<Option<Self>> {
         let Some(shared) = settings.shared_address else { return Ok(None) };
         let is_served = settings.listen_api.iter().any(|address| address.ip().is_unspecified());
         anyhow::ensure!(is_served, "--shared-address needs a --listen-api for all addresses, such as 0.0.0.0:6443");

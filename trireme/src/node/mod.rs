@@ -31,6 +31,7 @@ use trireme_transport::{
     tls::{ClientCertificates, LiveCertificate, reload_changed},
 };
 
+pub use self::networking::leave_lost_masters;
 use self::{
     gateway::TrafficMetrics,
     networking::Networking,
@@ -126,7 +127,8 @@ async fn open_runtime(settings: &NodeSettings) -> Result<OpenRuntime> {
     Ok(opened)
 }
 
-fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeAgentConfig {
+/// The part of the agent's configuration that follows from the settings alone.
+pub fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeAgentConfig {
     let mut config = NodeAgentConfig::new(settings.name.clone(), settings.address);
     config.second_node_ip = settings.second_address;
     config.zone = settings.zone.clone().unwrap_or_default();

@@ -12,7 +12,7 @@ use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informers, ObjectKey, RecorderSink, client::Masters};
 use trireme_gateway::node::MetricsRequests;
 use trireme_network::{
-    AvoidedReceiver, NodeNetwork, VETH_PREFIX,
+    Avoided, AvoidedReceiver, NodeNetwork, VETH_PREFIX,
     dns::{self, DnsConfig, SERVICE_NAME, SERVICE_NAMESPACE, serve_dns},
     drill::{self, DrillConfig},
     follow_nodes, load_balancer,
@@ -53,7 +53,7 @@ pub async fn run(
     let (avoid, avoided) = watch::channel(Arc::default());
     let probing = async {
         if enabled(FAILOVER_PART) {
-            let probes = reachability::run(probe_config(settings), informers.get(), client.clone(), Arc::new(SystemClock), avoid);
+            let probes = probe(probe_config(settings), informers, client.clone(), avoid);
             let config = DrillConfig { node_name: settings.name.clone(), masters: settings.masters.clone(), tls };
             let drills = drill::run(config, informers, client.clone());
             shutdown.run_until_cancelled(join3(probes, drills, leave_lost_masters(masters, avoided.clone()))).await;
@@ -141,14 +141,19 @@ pub async fn run_hollow(
     if is_enabled(&settings.disable, FAILOVER_PART) && !settings.address.is_loopback() {
         let config = ReachabilityConfig { is_hollow: true, ..probe_config(settings) };
         let (avoid, avoided) = watch::channel(Arc::default());
-        let probes = reachability::run(config, informers.get(), client, Arc::new(SystemClock), avoid);
+        let probes = probe(config, informers, client, avoid);
         shutdown.run_until_cancelled(join(probes, leave_lost_masters(masters, avoided))).await;
     }
 }
 
+async fn probe(config: ReachabilityConfig, informers: &Informers, client: Client, avoid: watch::Sender<Arc<Avoided>>) {
+    let socket = reachability::open_socket(config.is_ipv4, short_seed() as u32).await;
+    reachability::run(config, &socket, informers.get(), client, Arc::new(SystemClock), avoid).await;
+}
+
 /// This node's master may be in a lost zone: the node's own zone has none, or that one was restarted. The leader needs this node's
 /// report to replace the pods of that zone.
-async fn leave_lost_masters(masters: &Masters, mut avoided: AvoidedReceiver) {
+pub async fn leave_lost_masters(masters: &Masters, mut avoided: AvoidedReceiver) {
     while avoided.changed().await.is_ok() {
         let is_any_silent = !avoided.borrow_and_update().silent.names.is_empty();
         if is_any_silent {
@@ -159,7 +164,7 @@ async fn leave_lost_masters(masters: &Masters, mut avoided: AvoidedReceiver) {
 
 fn probe_config(settings: &NodeSettings) -> ReachabilityConfig {
     let is_ipv4 = settings.address.is_ipv4();
-    ReachabilityConfig { node_name: settings.name.clone(), is_ipv4, token: short_seed() as u32, is_hollow: false }
+    ReachabilityConfig { node_name: settings.name.clone(), is_ipv4, is_hollow: false }
 }
 
 /// Removes what these parts have set in the kernel. It stays when an agent stops, so that traffic goes on.

@@ -68,7 +68,7 @@ fn start_next(reader: &Arc<PageReader>, remainder: Option<Remainder>) -> Next {
         None => Next::Trailers,
         Some(remainder) => {
             let reader = reader.clone();
-            Next::Page(tokio::task::spawn_blocking(move || reader.read_next(remainder)))
+            Next::Page(trireme_system::spawn_blocking(move || reader.read_next(remainder)))
         }
     }
 }

@@ -65,7 +65,7 @@ pub async fn start(
     let read_first = async |size: Option<SizeAtRevision>| {
         let reader = reader.clone();
         let header_at = header_at.clone();
-        let first = tokio::task::spawn_blocking(move || reader.read_first(size, header_at)).await;
+        let first = trireme_system::spawn_blocking(move || reader.read_first(size, header_at)).await;
         first.map_err(|error| EtcdError::Internal(error.to_string())).flatten()
     };
     let size = reader.cached_size().await;

@@ -24,7 +24,7 @@ pub async fn next_round() {
     }
     // Only another thread can put a task at the end of that queue.
     let (last_task, has_run) = oneshot::channel();
-    task::spawn_blocking(move || drop(runtime.spawn(async { last_task.send(()) })));
+    trireme_system::spawn_blocking(move || drop(runtime.spawn(async { last_task.send(()) })));
     // Fails only while the runtime stops.
     let _ = has_run.await;
 }

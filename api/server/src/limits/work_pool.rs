@@ -12,7 +12,6 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore},
-    task,
     time::Instant,
 };
 
@@ -25,7 +24,7 @@ const LIGHT_WORK: Duration = Duration::from_millis(2);
 
 /// Runs work on a separate thread. A panic there also panics here.
 pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    match task::spawn_blocking(work).await {
+    match trireme_system::spawn_blocking(work).await {
         Ok(done) => done,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => resume_unwind(panic),

@@ -22,7 +22,6 @@ use jiff::Timestamp;
 use rand::RngExt;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::TcpListener,
     runtime::Handle,
 };
 use tokio_rustls::server::TlsStream;
@@ -31,7 +30,7 @@ use trireme_transport::{
     identity::Identity,
     joined_writes::JoinedWrites,
     serve::{accept, handshake},
-    tcp::TcpConnection,
+    tcp::{Listener, TcpConnection},
 };
 
 use self::{handshakes::Handshakes, read_ahead::ReadAhead};
@@ -81,12 +80,12 @@ impl ApiServer {
     /// When the listener has no address.
     pub fn serve(
         self: Arc<Self>,
-        listener: TcpListener,
+        listener: impl Into<Listener>,
         tls: Arc<rustls::ServerConfig>,
         node_threads: Handle,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<(), ServeError>> {
-        Box::pin(self.accept_connections(listener, tls, node_threads, shutdown))
+        Box::pin(self.accept_connections(listener.into(), tls, node_threads, shutdown))
     }
 
     /// Refuses the certificates that these nodes got until the given times, and closes the connections that use one.
@@ -96,7 +95,7 @@ impl ApiServer {
 
     async fn accept_connections(
         self: Arc<Self>,
-        listener: TcpListener,
+        listener: Listener,
         tls: Arc<rustls::ServerConfig>,
         node_threads: Handle,
         shutdown: CancellationToken,

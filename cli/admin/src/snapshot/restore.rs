@@ -40,21 +40,22 @@ pub async fn run(args: RestoreArgs) -> Result<()> {
         std::path::absolute(&args.data_dir).with_context(|| format!("{} is not a usable path", args.data_dir.display()))?;
     check_empty(&target)?;
     let path = args.file.clone();
-    let description = tokio::task::spawn_blocking(move || snapshot_file::verify(&path)).await??;
+    let description = trireme_system::spawn_blocking(move || snapshot_file::verify(&path)).await??;
     let restoration = Restoration { file: args.file, target, bump_revision: args.bump_revision };
     match args.master {
         OneMasterArgs { name: Some(name), cluster_id: Some(cluster_id), initial_members } => {
             check_cluster_id(&description, &cluster_id)?;
             check_members(&name, &initial_members)?;
             let restored =
-                tokio::task::spawn_blocking(move || restoration.restore_master(&name, &cluster_id, &initial_members)).await??;
+                trireme_system::spawn_blocking(move || restoration.restore_master(&name, &cluster_id, &initial_members))
+                    .await??;
             say_restored(&restored);
             say!("Restore the same file on every other master, then start all of them.");
         }
         _ => {
             let spec = plan_cluster(&restoration.target, args.cluster).await?;
             let target = restoration.target.clone();
-            let restored = tokio::task::spawn_blocking(move || restoration.restore_cluster(&spec)).await??;
+            let restored = trireme_system::spawn_blocking(move || restoration.restore_cluster(&spec)).await??;
             say_restored(&restored);
             say!("Start the cluster: {}", Layout::at(&target).command("up"));
         }

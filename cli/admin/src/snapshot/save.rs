@@ -40,7 +40,7 @@ pub async fn save(client: &EtcdClient, file: &Path, existing: Existing) -> Resul
         remaining = Some(piece.remaining_bytes);
         partial.write(&piece.blob)?;
     }
-    let description = tokio::task::spawn_blocking(move || partial.finish()).await??;
+    let description = trireme_system::spawn_blocking(move || partial.finish()).await??;
     say!(
         "{} holds the store at revision {}: {} keys, saved from {}.",
         file.display(),

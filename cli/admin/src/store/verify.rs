@@ -42,7 +42,7 @@ pub async fn run(args: VerifyArgs) -> Result<()> {
     let Some(folder) = folder else {
         return hash::compare(args.cluster.select()?.client(), None, args.output).await;
     };
-    let verification = tokio::task::spawn_blocking(move || check(&folder)).await??;
+    let verification = trireme_system::spawn_blocking(move || check(&folder)).await??;
     match args.output {
         OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&verification)?),
         OutputFormat::Table => print(&verification),

@@ -161,13 +161,13 @@ impl Testbed {
     /// Runs `trireme kill` or `trireme start` for a master or a zone.
     pub async fn control(&self, action: &str, name: &str) -> Result<()> {
         let mut command = self.cluster.local.command(&[action, name]);
-        tokio::task::spawn_blocking(move || output(&mut command)).await??;
+        trireme_system::spawn_blocking(move || output(&mut command)).await??;
         self.refresh().await
     }
 
     async fn refresh(&self) -> Result<()> {
         let local = self.cluster.local.clone();
-        self.masters.replace(tokio::task::spawn_blocking(move || local.masters()).await??);
+        self.masters.replace(trireme_system::spawn_blocking(move || local.masters()).await??);
         Ok(())
     }
 

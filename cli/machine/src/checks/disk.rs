@@ -40,7 +40,7 @@ pub fn space() -> Finding {
 
 pub async fn sync_time() -> Finding {
     const CHECK: &str = "disk sync";
-    let measured = tokio::task::spawn_blocking(|| median_sync_time(&folder())).await;
+    let measured = trireme_system::spawn_blocking(|| median_sync_time(&folder())).await;
     match measured.unwrap_or_else(|error| Err(error.into())) {
         Ok(time) if time < SLOW_SYNC => Finding::fine(CHECK, format!("takes {time:.1?}")),
         Ok(time) => Finding::warning(CHECK, format!("takes {time:.1?}, and each write waits for one; give the master an SSD")),

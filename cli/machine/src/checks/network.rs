@@ -14,7 +14,7 @@ use tokio::{
 use trireme_admin::installed::{API_PORT, ETCD_PORT, NODE_PORT, PEER_PORT};
 use trireme_containers::firewall::{Hook, Obstacle, obstacles};
 use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_transport::serve;
+use trireme_transport::tcp;
 
 use super::finding::{Finding, output_of};
 use crate::{description::Role, joining::client::unverified_greeting};
@@ -32,7 +32,7 @@ fn tcp_ports(role: Role) -> Vec<u16> {
 }
 
 pub fn ports(role: Role) -> Finding {
-    let used = tcp_ports(role).into_iter().find(|port| serve::listen((Ipv4Addr::UNSPECIFIED, *port).into()).is_err());
+    let used = tcp_ports(role).into_iter().find(|port| tcp::listen((Ipv4Addr::UNSPECIFIED, *port).into()).is_err());
     match used {
         None => Finding::fine("ports", "free"),
         Some(port) => Finding::failure("ports", format!("{port} is in use; stop the program that `ss -ltnp sport {port}` names")),

@@ -32,7 +32,7 @@ use trireme_controlloop::{
 use trireme_localcluster::{balancer, launch};
 use trireme_output::say;
 use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_transport::{certificates::Credentials, serve, tls::LiveCertificate};
+use trireme_transport::{certificates::Credentials, tcp, tls::LiveCertificate};
 
 use crate::known_masters;
 
@@ -108,7 +108,7 @@ async fn start_balancer(address: SocketAddr) -> Result<()> {
 }
 
 async fn balance(address: SocketAddr, masters: &[SocketAddr], admin: &Arc<LiveCertificate>) -> Result<()> {
-    let listener = serve::listen(address)?;
+    let listener = tcp::listen(address)?;
     let shutdown = CancellationToken::new();
     let configured: Vec<String> = masters.iter().map(SocketAddr::to_string).collect();
     let of_client = Masters::new(configured.clone());

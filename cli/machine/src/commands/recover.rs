@@ -9,7 +9,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 use clap::Args;
 use futures::future::join_all;
 use jiff::Timestamp;
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::time::timeout;
 use trireme_admin::{
     installed::{self, Master},
     snapshot::{self, DEFAULT_BUMP_REVISION, Restoration},
@@ -17,6 +17,7 @@ use trireme_admin::{
 use trireme_output::say;
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_storage::portable::Description as Snapshot;
+use trireme_system::spawn_blocking;
 
 use super::{setup, token};
 use crate::{

@@ -8,12 +8,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use tokio::{io::AsyncWriteExt, process::Command, task::spawn_blocking, time::sleep};
+use tokio::{io::AsyncWriteExt, process::Command, time::sleep};
 use trireme_admin::installed::PKI;
 use trireme_consensus::LOG_FOLDER;
 use trireme_localcluster::launch;
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_storage::engine::segments;
+use trireme_system::spawn_blocking;
 use trireme_transport::{
     certificates::{Authority, Certificate, Credentials, KeyFolder, create_private_folder, write_private},
     tls,

@@ -17,12 +17,13 @@ use prometheus_client::{
     metrics::{counter::Counter, gauge::Gauge},
     registry::Registry,
 };
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::time::sleep;
 use tracing::{error, info};
 use trireme_admin::snapshot::export;
 use trireme_consensus::Consensus;
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_storage::{portable::Description, state_machine::StateMachine, store::Store};
+use trireme_system::spawn_blocking;
 use trireme_transport::certificates::create_private_folder;
 
 pub(crate) use self::place::UPLOAD_FILE;

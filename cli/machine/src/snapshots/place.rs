@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use tokio::task::spawn_blocking;
+use trireme_system::spawn_blocking;
 use trireme_transport::certificates::create_private_folder;
 
 use super::bucket::Bucket;

@@ -59,7 +59,7 @@ impl DiskSpace {
     /// Measures the free space of both disks.
     pub(crate) async fn measure(&self) {
         let engines = self.engines.clone();
-        let measured = tokio::task::spawn_blocking(move || engines.each_ref().map(|engine| engine.check_space())).await;
+        let measured = trireme_system::spawn_blocking(move || engines.each_ref().map(|engine| engine.check_space())).await;
         if let Err(error) = measured {
             tracing::error!(%error, "failed to measure the free disk space");
         }
@@ -68,7 +68,7 @@ impl DiskSpace {
     /// Flushes the log's engine, which then deletes its old files.
     pub(crate) async fn flush_log(&self) {
         let [log, _] = self.engines.clone();
-        match tokio::task::spawn_blocking(move || log.prepare_checkpoint()).await {
+        match trireme_system::spawn_blocking(move || log.prepare_checkpoint()).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "failed to flush the log of a full disk"),
             Err(error) => tracing::error!(%error, "failed to flush the log of a full disk"),

@@ -40,7 +40,7 @@ impl BasicAuth {
         let user = std::str::from_utf8(&credentials[..colon]).ok();
         let Some(hash) = user.and_then(|user| self.users.get(user)).cloned() else { return false };
         let turn = HASHING.acquire().await;
-        let verifying = tokio::task::spawn_blocking(move || {
+        let verifying = trireme_system::spawn_blocking(move || {
             let _turn = turn;
             htpasswd::verify(&credentials[colon + 1..], &hash)
         });

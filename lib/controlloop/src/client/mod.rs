@@ -320,7 +320,7 @@ mod tests {
         let other = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let other_maps = maps.clone();
         let use_once = move || other.block_on(other_maps.get("made")).map(|_| other);
-        let stalled = tokio::task::spawn_blocking(use_once).await.unwrap().unwrap();
+        let stalled = trireme_system::spawn_blocking(use_once).await.unwrap().unwrap();
         let answer = maps.get("made").await;
         stalled.shutdown_background();
         answer.unwrap();

@@ -26,18 +26,26 @@ const FILE_LIMITS: Limits = Limits { depth: 100, collections: 1_000_000, alias_b
 /// # Errors
 /// When the syntax is wrong, or a second document would be ignored.
 pub fn parse_file(text: &str) -> Result<Node, Error> {
-    let mut documents = Documents::new(text, FILE_LIMITS);
-    let mut only: Option<Node> = None;
-    while let Some(document) = documents.read_next()? {
-        if document.is_null() {
-            continue;
-        }
-        if only.is_some() {
-            return Err(Error::invalid(document.line, "a second document starts here; remove it, or the `---` before it"));
-        }
-        only = Some(document);
+    let mut documents = parse_all(text)?;
+    if let Some(second) = documents.get(1) {
+        return Err(Error::invalid(second.line, "a second document starts here; remove it, or the `---` before it"));
     }
-    Ok(only.unwrap_or_else(Node::null))
+    Ok(documents.pop().unwrap_or_else(Node::null))
+}
+
+/// Parses a file with any number of documents, and leaves out the empty ones.
+///
+/// # Errors
+/// When the syntax is wrong.
+pub fn parse_all(text: &str) -> Result<Vec<Node>, Error> {
+    let mut documents = Documents::new(text, FILE_LIMITS);
+    let mut all = Vec::new();
+    while let Some(document) = documents.read_next()? {
+        if !document.is_null() {
+            all.push(document);
+        }
+    }
+    Ok(all)
 }
 
 /// Reads a file of settings. A field for text gets what was typed, even if that looks like a number. An empty value is the same as

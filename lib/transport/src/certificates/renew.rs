@@ -128,7 +128,7 @@ fn renew_due(authority_dir: &Path, folder: &Path, now: Timestamp) -> Result<Rene
 
 /// Runs `renew` and logs the result. Returns how long to wait until the next renewal.
 pub async fn renew_and_log(renew: impl FnOnce() -> Result<Renewed> + Send + 'static) -> Duration {
-    let renewing = tokio::task::spawn_blocking(renew).await;
+    let renewing = trireme_system::spawn_blocking(renew).await;
     let renewed = renewing.map_err(anyhow::Error::from).and_then(|renewed| renewed).unwrap_or_else(|error| {
         error!("failed to renew certificates; retrying: {error:#}");
         FAILURES.fetch_add(1, Ordering::Relaxed);

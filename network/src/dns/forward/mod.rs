@@ -119,7 +119,7 @@ impl Forwarder {
         loop {
             let own = own_addresses();
             let target = path.to_owned();
-            let read = tokio::task::spawn_blocking(move || read_resolv_conf(&target)).await;
+            let read = trireme_system::spawn_blocking(move || read_resolv_conf(&target)).await;
             let text = read.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(|error| error.to_string());
             let is_changed = known.as_ref() != Some(&(text.clone(), own.clone()));
             if is_changed {

@@ -2,7 +2,6 @@
 
 use std::{collections::HashMap, ops::ControlFlow, sync::Arc};
 
-use tokio::runtime::Handle;
 use trireme_storage::{
     model::{Event, EventKind, KeyRange, KeyValue, Revision},
     store::{Store, StoreError},
@@ -67,7 +66,7 @@ impl ResourceCache {
         }
         let cache = self.clone();
         let store = store.clone();
-        let read = tokio::task::spawn_blocking(move || cache.visit(store.as_ref(), revision));
+        let read = trireme_system::spawn_blocking(move || cache.visit(store.as_ref(), revision));
         read.await.map_err(|error| StoreError::Failed(error.to_string()))?
     }
 
@@ -128,9 +127,9 @@ impl Caches {
         }
         let store = store.clone();
         // It takes hundreds of steps, and as a task each would wait for all the clients that reconnect.
-        let load = tokio::task::spawn_blocking(move || {
+        let load = trireme_system::block_on_another_thread(async move {
             let _loading = loading;
-            Handle::current().block_on(load(store.as_ref(), after, loaded, limit_bytes))?;
+            load(store.as_ref(), after, loaded, limit_bytes).await?;
             budget::enforce(&catalogue);
             Ok(())
         });

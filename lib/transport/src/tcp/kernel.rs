@@ -25,7 +25,7 @@ use nix::{
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{
-        TcpStream, ToSocketAddrs,
+        TcpStream,
         tcp::{OwnedReadHalf, OwnedWriteHalf},
     },
     time::sleep,
@@ -41,19 +41,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const SILENCE_LIMIT: Duration = Duration::from_secs(30);
 
 /// Fails when the other end has not answered for 50 seconds, whether the connection is idle or not.
-pub struct TcpConnection {
+pub struct KernelConnection {
     reader: OwnedReadHalf,
     writer: Arc<OwnedWriteHalf>,
     _watch: AbortOnDropHandle<()>,
 }
 
-impl TcpConnection {
-    /// # Errors
-    /// When nobody listens at the address.
-    pub async fn connect(address: impl ToSocketAddrs) -> io::Result<Self> {
-        TcpStream::connect(address).await.map(Self::new)
-    }
-
+impl KernelConnection {
     pub fn new(stream: TcpStream) -> Self {
         // Messages are small, and must not wait for more data. The connection works without these options, too.
         let _ = stream.set_nodelay(true);
@@ -136,13 +130,13 @@ impl TcpInformation {
     }
 }
 
-impl AsyncRead for TcpConnection {
+impl AsyncRead for KernelConnection {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.reader).poll_read(context, buffer)
     }
 }
 
-impl TcpConnection {
+impl KernelConnection {
     fn poll_write_with(
         &self,
         context: &mut Context<'_>,
@@ -159,7 +153,7 @@ impl TcpConnection {
     }
 }
 
-impl AsyncWrite for TcpConnection {
+impl AsyncWrite for KernelConnection {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_with(context, |writer| writer.try_write(data))
     }
@@ -193,10 +187,10 @@ mod tests {
 
     use super::*;
 
-    async fn pair() -> (TcpConnection, TcpConnection) {
+    async fn pair() -> (KernelConnection, KernelConnection) {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let client = TcpConnection::connect(listener.local_addr().unwrap()).await.unwrap();
-        (client, TcpConnection::new(listener.accept().await.unwrap().0))
+        let client = KernelConnection::new(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
+        (client, KernelConnection::new(listener.accept().await.unwrap().0))
     }
 
     #[tokio::test]
