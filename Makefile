@@ -66,8 +66,8 @@ build: packages-build ## Build bin/trireme for development
 	$(WITH_ROCKSDB) cargo build --locked --workspace --bin trireme
 	@$(call install_binary,debug)
 
-# Without `jepsen` and `tests`, which links it: they would bring the fail points along.
-BUILD_DIST := build --locked --workspace --exclude trireme-jepsen --exclude trireme-tests --bin trireme --profile dist
+# Without `jepsen` and `tests`, which links it: they would bring the fail points along. The simulator would bring tokio's paused clock.
+BUILD_DIST := build --locked --workspace --exclude trireme-jepsen --exclude trireme-tests --exclude trireme-simulator --bin trireme --profile dist
 
 .PHONY: dist
 dist: packages-build ## Build bin/trireme for release: slower to build, faster to run
@@ -222,8 +222,13 @@ test-faults: jepsen ## Break a cluster for half an hour, and check that it keeps
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 
+.PHONY: test-simulation
+test-simulation: packages-test jepsen ## Find the planted bugs in the simulator, and break simulated clusters with 200 new seeds
+	$(WITH_ROCKSDB) cargo test --locked --workspace --test jepsen -- simulate::long::
+	bin/trireme-jepsen simulate --seeds 200 --output bin/simulation
+
 PARTS := check-docs test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-clouds \
-  test-docs test-benchmarks test-faults test-packages
+  test-docs test-benchmarks test-faults test-simulation test-packages
 
 .PHONY: test-long
 test-long: ## Run check-docs and the test- targets above, or those in PARTS, also after a failure; takes hours

@@ -1,9 +1,12 @@
 //! The addresses of a store's etcd API, and the credentials of its clients.
 
-use std::{path::Path, time::Duration};
+use std::{io, path::Path, time::Duration};
 
 use anyhow::{Context, Result};
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use hyper_util::rt::TokioIo;
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
+use tower::service_fn;
+use trireme_transport::tcp::TcpConnection;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection is closed after this time without an answer, because a partition drops packets silently.
@@ -28,6 +31,13 @@ pub struct Files<'a> {
 
 fn read(path: &Path) -> Result<Vec<u8>> {
     std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Unlike tonic's own connector, this one also works in the simulator.
+async fn dial(url: Uri) -> io::Result<TokioIo<TcpConnection>> {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let default_port = if url.scheme_str() == Some("https") { 443 } else { 80 };
+    TcpConnection::connect((host, url.port_u16().unwrap_or(default_port))).await.map(TokioIo::new)
 }
 
 impl Access {
@@ -78,7 +88,7 @@ impl Access {
     /// # Errors
     /// When the endpoint does not answer, or refuses the client.
     pub async fn connect(&self, number: usize) -> Result<Channel, tonic::transport::Error> {
-        self.endpoint(number)?.connect().await
+        self.endpoint(number)?.connect_with_connector(service_fn(dial)).await
     }
 
     /// A connection that is opened at its first use, and opened again after it broke.
@@ -86,6 +96,6 @@ impl Access {
     /// # Errors
     /// When the endpoint's URL or the certificates are invalid.
     pub fn channel(&self, number: usize) -> Result<Channel, tonic::transport::Error> {
-        Ok(self.endpoint(number)?.connect_lazy())
+        Ok(self.endpoint(number)?.connect_with_connector_lazy(service_fn(dial)))
     }
 }

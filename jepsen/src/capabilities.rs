@@ -34,6 +34,7 @@ impl Capabilities {
         let requirement = fault.requirement();
         match requirement {
             Requirement::Api => None,
+            Requirement::Simulator => Some("it needs `trireme-jepsen simulate`"),
             _ if !self.is_ours => Some("the members were not started by this program"),
             Requirement::Processes => None,
             Requirement::DataFolders | Requirement::Tracing if self.store == Store::Etcd => {
@@ -62,8 +63,8 @@ impl Capabilities {
         if !wanted.is_empty() {
             return Ok(wanted.to_vec());
         }
-        let (possible, others): (Vec<Fault>, Vec<Fault>) =
-            Fault::value_variants().iter().copied().partition(|fault| self.why_impossible(*fault).is_none());
+        let real = Fault::value_variants().iter().copied().filter(|fault| fault.requirement() != Requirement::Simulator);
+        let (possible, others): (Vec<Fault>, Vec<Fault>) = real.partition(|fault| self.why_impossible(*fault).is_none());
         let mut left_out: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for fault in others {
             left_out.entry(self.why_impossible(fault).unwrap_or_default()).or_default().push(fault.to_string());
@@ -94,7 +95,8 @@ mod tests {
         assert!(refusal(etcd, Fault::CutOffNodes).contains("etcd does not support it"));
         assert_eq!(
             Capabilities { store: Store::Trireme, ..etcd }.choose_faults(&[]).unwrap().len(),
-            Fault::value_variants().len()
+            Fault::value_variants().iter().filter(|fault| fault.requirement() != Requirement::Simulator).count()
         );
+        assert!(refusal(etcd, Fault::HungDisk).contains("simulate"));
     }
 }

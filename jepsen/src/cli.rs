@@ -8,13 +8,20 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Parser, Subcommand, ValueEnum, builder::PossibleValuesParser};
+use tokio::{
+    runtime::Runtime,
+    signal::unix::{SignalKind, signal},
+};
 use tokio_util::sync::CancellationToken;
 use trireme_storage::planted_bug;
 
 use crate::{
     access::{Access, Files},
+    arguments::{name, new_seed, parse_time},
     capabilities::{Capabilities, Store},
-    cluster::{Clocks, Cluster, Disks, Placement, Pool, Shape, Software, fake_time_library},
+    cluster::{
+        Clocks, Cluster, Disks, KEPT_ENTRIES, Placement, Pool, SNAPSHOT_ENTRIES, Shape, Software, ZONES, fake_time_library,
+    },
     fault::{Fault, Requirement},
     history,
     history::{FORMAT, Record, Run},
@@ -22,6 +29,7 @@ use crate::{
     report,
     report::Report,
     run::{RunConfig, run},
+    simulate::{self, SimulateArgs},
     workloads::Workload,
 };
 
@@ -31,8 +39,6 @@ const PLANTED_BUG: &str = "TRIREME_PLANTED_BUG";
 /// `trireme/src/fail_points.rs`.
 const POWER_CUTS: &str = "TRIREME_POWER_CUTS";
 const INTERRUPTED_EXIT_CODE: u8 = 130;
-const SNAPSHOT_ENTRIES: u64 = 200;
-const KEPT_ENTRIES: u64 = 50;
 
 /// Inject faults into a cluster and check that it keeps its guarantees.
 #[derive(Debug, Parser)]
@@ -46,6 +52,8 @@ pub struct Cli {
 enum Commands {
     /// Start a cluster, run clients while faults are injected, and check what the clients saw.
     Run(Box<RunArgs>),
+    /// Run a whole cluster in this process, with simulated time, networks and disks. The same seed gives the same run.
+    Simulate(Box<SimulateArgs>),
     /// Check the history of an earlier run again.
     Check(CheckArgs),
     #[command(hide = true)]
@@ -117,19 +125,6 @@ struct CheckArgs {
     report: Option<PathBuf>,
 }
 
-fn parse_time(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is not a duration; use `90s`, `30m` or `8h`");
-    let unit = text.chars().next_back().ok_or_else(wrong)?;
-    let seconds = match unit {
-        's' => 1,
-        'm' => 60,
-        'h' => 3600,
-        _ => return Err(wrong()),
-    };
-    let count: u64 = text[..text.len() - 1].parse().map_err(|_| wrong())?;
-    count.checked_mul(seconds).filter(|seconds| *seconds > 0).map(Duration::from_secs).ok_or_else(wrong)
-}
-
 /// The settings of a profile.
 struct ProfileSettings {
     time: Duration,
@@ -152,22 +147,39 @@ impl Profile {
     }
 }
 
-fn name(value: impl ValueEnum) -> String {
-    value.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
-}
-
 impl Cli {
     /// Runs the command.
     ///
     /// # Errors
     /// When the command fails. Findings are no error; they give the exit code 1.
-    pub async fn run(self, interrupt: CancellationToken) -> Result<ExitCode> {
+    pub fn run(self) -> Result<ExitCode> {
+        let runtime = || Runtime::new().context("cannot start the async runtime");
         match self.command {
-            Commands::Run(args) => args.run(interrupt).await,
+            Commands::Run(args) => runtime()?.block_on(async { args.run(interrupt_on_signals()?).await }),
+            Commands::Simulate(args) => simulate::run(&args),
             Commands::Check(args) => check(&args),
-            Commands::Relay(args) => relay::run(args).await.map(|()| ExitCode::SUCCESS),
+            Commands::Relay(args) => runtime()?.block_on(relay::run(args)).map(|()| ExitCode::SUCCESS),
         }
     }
+}
+
+/// The first signal stops a run and cleans up. The second one exits at once, and the next run cleans up.
+fn interrupt_on_signals() -> std::io::Result<CancellationToken> {
+    let interrupt = CancellationToken::new();
+    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
+        let mut signals = signal(kind)?;
+        let interrupt = interrupt.clone();
+        tokio::spawn(async move {
+            while signals.recv().await.is_some() {
+                if interrupt.is_cancelled() {
+                    std::process::exit(INTERRUPTED_EXIT_CODE.into());
+                }
+                eprintln!("Interrupted. Stopping all processes.");
+                interrupt.cancel();
+            }
+        });
+    }
+    Ok(interrupt)
 }
 
 impl RunArgs {
@@ -217,6 +229,7 @@ impl RunArgs {
             environment.extend(self.plant.clone().map(|bug| (PLANTED_BUG.to_owned(), bug)));
         }
         let shape = Shape {
+            members: ZONES,
             placement: if capabilities.is_root { Placement::Machines } else { Placement::Loopback },
             disks: if needs(Requirement::Disks) { Disks::Own } else { Disks::Shared },
             clocks: if needs(Requirement::Clocks) { Clocks::Own } else { Clocks::Shared },
@@ -261,6 +274,7 @@ impl RunArgs {
         let config = RunConfig {
             run: Run { format: FORMAT, seed, command: command_with_seed(seed), software },
             faults,
+            only_steps: Vec::new(),
             workloads,
             time: settings.time,
             round: settings.round,
@@ -286,11 +300,6 @@ fn command_with_seed(seed: u64) -> String {
         words.extend(["--seed".to_owned(), seed.to_string()]);
     }
     words.join(" ")
-}
-
-#[expect(clippy::disallowed_methods, reason = "the only random value: everything else follows from the seed")]
-fn new_seed() -> u64 {
-    u64::from(rand::random::<u32>())
 }
 
 fn output_of(software: &Software, arguments: &[&str]) -> Result<String> {

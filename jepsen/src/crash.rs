@@ -375,6 +375,7 @@ pub async fn crash_during_bootstrap(victims: &[(usize, &[FailPoint])]) -> Result
 /// Takes snapshots and purges the log after few entries, so that the fail points of these are reached soon.
 fn shape() -> Result<Shape> {
     Ok(Shape {
+        members: crate::cluster::ZONES,
         software: Software::Trireme(trireme_localcluster::harness::binary()?),
         placement: Placement::Loopback,
         disks: Disks::Shared,

@@ -1,7 +1,12 @@
 //! The kinds of faults, whom they can affect, and what they need.
 
+use std::ops::Range;
+
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
+
+/// The rates of the clocks during [`Fault::ClockDrift`]. No quartz is that wrong, but the clock of a virtual machine can be.
+pub const CLOCK_RATES: Range<f64> = 0.8..1.25;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -58,6 +63,22 @@ pub enum Fault {
     OneWayZonePartition,
     /// Cut the connections between two zones only.
     PartialZonePartition,
+    /// Cut the power of masters: they become silent, and lose unsynced data. Only in the simulator.
+    PowerOff,
+    /// Cut the power of a zone, for long enough that its pods are replaced. Only in the simulator.
+    ZonePowerOff,
+    /// Let the clocks of machines run up to a quarter too fast, or a fifth too slow. Only in the simulator.
+    ClockDrift,
+    /// Make the disks of members slow. Only in the simulator.
+    SlowDisk,
+    /// Make the disks of members hang. Only in the simulator.
+    HungDisk,
+    /// Stop the thread that feeds the watch cache of masters. Only in the simulator.
+    LaggingWatchCache,
+    /// Drop a share of the packets that machines send, or of those that they receive. Only in the simulator.
+    OneWayLoss,
+    /// Delay the packets that machines send, or those that they receive. Only in the simulator.
+    OneWayDelay,
 }
 
 /// Which members or nodes a fault affects.
@@ -67,7 +88,7 @@ pub enum Target {
     /// Any one member.
     Minority,
     Majority,
-    /// A member and the nodes of its zone.
+    /// The members and the nodes of a zone.
     Zone,
     All,
     Nodes,
@@ -92,6 +113,8 @@ pub enum Requirement {
     Nodes,
     /// Only the API of the store.
     Api,
+    /// Machines of the simulator.
+    Simulator,
 }
 
 impl std::fmt::Display for Fault {
@@ -118,7 +141,20 @@ impl Fault {
                 Requirement::Nodes
             }
             Self::MoveLeader | Self::Compact => Requirement::Api,
+            Self::PowerOff
+            | Self::ZonePowerOff
+            | Self::ClockDrift
+            | Self::SlowDisk
+            | Self::HungDisk
+            | Self::LaggingWatchCache
+            | Self::OneWayLoss
+            | Self::OneWayDelay => Requirement::Simulator,
         }
+    }
+
+    /// The simulator keeps a master's data in memory, and cannot inject such a fault.
+    pub fn needs_real_files(self) -> bool {
+        matches!(self, Self::TornWrite | Self::FlipLog | Self::FlipState | Self::FlipSnapshot | Self::FailingSync)
     }
 
     /// Such a fault runs alone, in a sound cluster. Beside another one, it could cost a majority its data.
@@ -132,7 +168,8 @@ impl Fault {
 
     /// Whether the nodes among its victims look like lost machines.
     pub fn cuts_nodes(self) -> bool {
-        self.partitions_zones() || matches!(self, Self::CutOff | Self::CutOffNodes)
+        self.partitions_zones()
+            || matches!(self, Self::CutOff | Self::CutOffNodes | Self::ZonePowerOff | Self::OneWayLoss | Self::OneWayDelay)
     }
 
     /// The possible choices of victims. One that is listed twice is twice as likely.
@@ -151,7 +188,12 @@ impl Fault {
             Self::Snapshot => &[Minority],
             Self::AddMember | Self::MoveLeader | Self::Compact => &[All],
             Self::CutOffNodes => &[Nodes],
-            Self::ZonePartition | Self::OneWayZonePartition | Self::PartialZonePartition => &[Zone],
+            Self::ZonePartition | Self::OneWayZonePartition | Self::PartialZonePartition | Self::ZonePowerOff => &[Zone],
+            Self::PowerOff | Self::SlowDisk | Self::HungDisk | Self::LaggingWatchCache => {
+                &[Leader, Leader, Minority, Majority, All]
+            }
+            Self::ClockDrift => &[Leader, Minority, Zone, All],
+            Self::OneWayLoss | Self::OneWayDelay => &[Leader, Minority, Zone, Nodes],
         }
     }
 }

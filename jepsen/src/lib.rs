@@ -1,9 +1,8 @@
-//! Breaks clusters of real processes on purpose, and checks what their clients saw. `trireme-jepsen` is the command line of this
-//! crate.
+//! Breaks clusters on purpose, and checks what their clients saw. `trireme-jepsen` is the command line of this crate.
 //!
 //! This crate owns test clusters ([`cluster`]), fault injection ([`nemeses`]), clients that work during faults ([`workloads`]),
-//! the recorded [`history`], and the checks of it ([`checkers`], and [`watch`] for the nine properties of watches). It never uses
-//! the code of other parts of Trireme, only their binaries, signals and APIs, and the names of fail points and planted bugs.
+//! the recorded [`history`], and the checks of it ([`checkers`], and [`watch`] for the nine properties of watches). A cluster consists
+//! of real processes, or of [`simulated`] ones: `simulate` runs those from a seed, and `scenario` from a user's file.
 //! Start reading at [`run`]. [`crash`] is the test that kills masters at every fail point.
 //!
 //! A run consists of rounds. In each, `workloads` run while `nemeses` inject faults, chosen by a seed. When the round ends, the
@@ -12,14 +11,14 @@
 //! point while clients write, and comes back. Then every acknowledged write must be there, no failed one, and all members must
 //! have the same data.
 //!
-//! - **Invariant**: this crate uses the binaries only through their command lines, signals and APIs. From the other crates it
-//!   takes etcd's protocol, the names of fail points and planted bugs, and the command lines, files and certificates of a
-//!   cluster's processes.
+//! - **Invariant**: workloads, faults and checkers use a cluster only through its command lines, signals and APIs. Only `simulated`
+//!   runs the product's code in this process.
 //! - **Invariant**: the released binary has no fail points.
 
 #![forbid(unsafe_code)]
 
 pub mod access;
+mod arguments;
 mod capabilities;
 mod changes;
 pub mod checkers;
@@ -32,6 +31,9 @@ pub mod history;
 pub mod nemeses;
 pub mod report;
 pub mod run;
+mod scenario;
+mod simulate;
+pub mod simulated;
 pub mod wait;
 pub mod watch;
 pub mod workloads;

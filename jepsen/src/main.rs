@@ -3,40 +3,17 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio_util::sync::CancellationToken;
 use trireme_jepsen::cli::Cli;
 
-#[tokio::main]
-async fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let interrupt = CancellationToken::new();
-    match listen(interrupt.clone()) {
-        Ok(()) => {}
-        Err(error) => return fail(&error.into()),
-    }
-    cli.run(interrupt).await.unwrap_or_else(|error| fail(&error))
-}
+trireme_simulator::intercept_libc!();
 
-fn fail(error: &anyhow::Error) -> ExitCode {
-    eprintln!("trireme-jepsen: {error:#}");
-    ExitCode::from(2)
-}
+/// As in the product. A simulation runs all of its code.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The first signal stops a run and cleans up. The second one exits at once, and the next run cleans up.
-fn listen(interrupt: CancellationToken) -> std::io::Result<()> {
-    for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-        let mut signals = signal(kind)?;
-        let interrupt = interrupt.clone();
-        tokio::spawn(async move {
-            while signals.recv().await.is_some() {
-                if interrupt.is_cancelled() {
-                    std::process::exit(130);
-                }
-                eprintln!("Interrupted. Stopping all processes.");
-                interrupt.cancel();
-            }
-        });
-    }
-    Ok(())
+fn main() -> ExitCode {
+    Cli::parse().run().unwrap_or_else(|error| {
+        eprintln!("trireme-jepsen: {error:#}");
+        ExitCode::from(2)
+    })
 }

@@ -54,6 +54,8 @@ const PANIC_TEXT: &str = "panicked at";
 pub struct RunConfig {
     pub run: Run,
     pub faults: Vec<Fault>,
+    /// The numbers of the steps of the schedule to inject. Empty for all of them.
+    pub only_steps: Vec<usize>,
     pub workloads: Vec<Workload>,
     /// No round starts after this time, unless too few operations have been acknowledged.
     pub time: Duration,
@@ -79,7 +81,9 @@ pub async fn run(config: &RunConfig, cluster: Cluster, interrupt: CancellationTo
         cluster.start(FailPoints::None).await?;
         let mut extra_rounds = 0;
         for number in 1.. {
-            let steps = schedule.round(config.round);
+            let mut steps = schedule.round(config.round);
+            steps.retain(|step| config.only_steps.is_empty() || config.only_steps.contains(&step.number));
+            report.add_steps(&steps);
             let checked = round(config, &cluster, &history, number, steps).await;
             // All faults of earlier rounds are over, so an error means that the cluster has not recovered.
             let findings = checked.unwrap_or_else(|error| vec![Finding::new("recovery", format!("{error:#}"))]);

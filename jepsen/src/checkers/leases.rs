@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use super::finding::Finding;
 use crate::{
+    fault::{CLOCK_RATES, Fault},
     history::{
         OperationOutcome, Record,
         leases::{Action, Answer, Operation},
@@ -28,11 +29,15 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
             keys.entry(&operation.call.key).or_default().push(operation);
         }
     }
-    keys.into_iter().filter_map(|(key, operations)| check_lease(key, &operations)).collect()
+    // A leader can measure the time of a lease only with its own clock.
+    let has_drift = records.iter().filter_map(Record::as_fault).any(|period| period.fault == Fault::ClockDrift);
+    let fastest_rate = if has_drift { CLOCK_RATES.end } else { 1.0 };
+    keys.into_iter().filter_map(|(key, operations)| check_lease(key, &operations, fastest_rate)).collect()
 }
 
-fn check_lease(key: &str, operations: &[&Operation]) -> Option<Finding> {
+fn check_lease(key: &str, operations: &[&Operation], fastest_clock_rate: f64) -> Option<Finding> {
     let ttl = micros(Duration::from_secs(LEASE_SECONDS));
+    let shortest_ttl = micros(Duration::from_secs(LEASE_SECONDS).div_f64(fastest_clock_rate));
     // The lease cannot end before the first time, and must have ended by the second.
     let mut lives_until = 0;
     let mut ends_by = None;
@@ -47,16 +52,16 @@ fn check_lease(key: &str, operations: &[&Operation]) -> Option<Finding> {
             (Action::Put, OperationOutcome::Done(_)) => {
                 is_put = true;
                 // The lease was granted after the request began.
-                lives_until = began_us + ttl;
+                lives_until = began_us + shortest_ttl;
                 ends_by = Some(ended_us + ttl + micros(MAX_EXPIRY_DELAY));
             }
             (Action::KeepAlive, OperationOutcome::Done(Answer::There)) => {
-                lives_until = lives_until.max(began_us + ttl);
+                lives_until = lives_until.max(began_us + shortest_ttl);
                 ends_by = Some(ended_us + ttl + micros(MAX_EXPIRY_DELAY));
             }
             // The client does what it can, but the disk is full. No lease ends until there is space.
             (Action::KeepAlive, OperationOutcome::Refused(reason)) if is_put && reason.contains(NO_SPACE) => {
-                lives_until = lives_until.max(began_us + ttl);
+                lives_until = lives_until.max(began_us + shortest_ttl);
                 ends_by = Some(ended_us + ttl + micros(MAX_EXPIRY_DELAY));
             }
             // The request may have been applied, or may be applied later.

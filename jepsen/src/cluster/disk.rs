@@ -53,7 +53,7 @@ impl Disk {
     /// When the file that fills the disk cannot be created.
     pub async fn fill(&self) -> Result<Filler> {
         let path = self.mount.join("filler");
-        tokio::task::spawn_blocking(|| Filler::start(path)).await?
+        trireme_system::spawn_blocking(|| Filler::start(path)).await?
     }
 }
 

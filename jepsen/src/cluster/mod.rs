@@ -1,4 +1,4 @@
-//! A cluster on this machine whose processes, disks, networks and clocks can be broken.
+//! A cluster on this machine, or in the simulator, whose processes, disks, networks and clocks can be broken.
 //!
 //! It consists of masters of Trireme with node agents, or of members of etcd.
 //!
@@ -6,53 +6,51 @@
 
 mod command_line;
 mod disk;
+mod instance;
 mod leftovers;
+mod machine;
 mod member;
 mod network;
 mod pki;
 mod pool;
 mod process;
 mod shape;
+mod site;
 mod software;
 
 use std::{
     ffi::OsString,
     fs,
-    net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     ops::Range,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use tempfile::TempDir;
 use trireme_localcluster::layout::Layout;
 
 pub use self::{
     command_line::PODS_PER_NODE,
     disk::{Disk, Filler},
+    instance::Launch,
     leftovers::remove as remove_leftovers,
+    machine::{Direction, Machine},
     member::{Addresses, Member},
-    network::Machine,
     pool::Pool,
-    process::{Death, FailPoints, Launch, Process},
-    shape::{Clocks, Disks, Placement, Shape},
+    process::{Death, FailPoints, Process},
+    shape::{Clocks, Disks, KEPT_ENTRIES, Placement, SNAPSHOT_ENTRIES, Shape},
     software::Software,
 };
-use self::{network::Network, pki::Pki};
+use self::{pki::Pki, site::Site};
 use crate::{
     access::Access,
     client::Client,
     wait::{PATIENCE, within},
 };
 
-/// The number of initial members. Each has its own zone.
-pub const MEMBERS: usize = 3;
-/// The ports of members that share the loopback interface. The system does not use this range for outgoing connections, so the
-/// port of a dead member stays free.
-const LOOPBACK_PORTS: Range<u16> = 12_000..20_000;
-/// The ports of a member with its own network namespace: API, peers, clients.
-const MACHINE_PORTS: [u16; 3] = [6443, 2380, 2379];
+/// Members and nodes are spread over this many zones. With real processes, each zone has one member.
+pub const ZONES: usize = 3;
 /// How long a member may take to name the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The library that changes the time that a process sees (package libfaketime), below the folder of the machine's architecture.
@@ -79,8 +77,7 @@ pub struct Cluster {
     pub software: Software,
     pki: Option<Pki>,
     clients: Vec<Client>,
-    _network: Option<Network>,
-    folder: TempDir,
+    site: Site,
 }
 
 /// The path of libfaketime, if it is installed.
@@ -95,29 +92,18 @@ impl Cluster {
     /// # Errors
     /// When certificates cannot be issued, or a disk or network cannot be created.
     pub fn new(shape: &Shape) -> Result<Self> {
-        if let Err(error) = remove_leftovers() {
-            eprintln!(
-                "trireme-jepsen: failed to delete what an earlier run left behind, perhaps because another user started it: {error:#}"
-            );
-        }
-        let prefix = format!("{}{}-", leftovers::FOLDER_PREFIX, std::process::id());
-        let folder = tempfile::Builder::new().prefix(&prefix).tempdir().context("cannot create a temporary directory")?;
-        let layout = Layout::at(folder.path());
-        let mut network = (shape.placement == Placement::Machines).then(Network::new).transpose()?;
-        let node_count = shape.pools.len() * MEMBERS;
-        let mut ports = free_ports((MEMBERS + 1) * 3 + node_count)?.into_iter();
+        let node_count = shape.pools.len() * ZONES;
+        let mut site = Site::new(&shape.placement, shape.members + 1, node_count)?;
+        let layout = Layout::at(site.folder());
         let mut members = Vec::new();
-        for number in 1..=MEMBERS + 1 {
-            members.push(prepare_member(shape, &layout, network.as_mut(), &mut ports, number)?);
+        for number in 1..=shape.members + 1 {
+            members.push(prepare_member(shape, &layout, &mut site, number)?);
         }
-        let spare = members.pop().context("there is a spare member")?;
         let pki = match &shape.software {
-            Software::Trireme(binary) => {
-                let all = members.iter().chain([&spare]);
-                Some(Pki::new(binary.clone(), &layout, all, members[0].addresses.api)?)
-            }
+            Software::Trireme(binary) => Some(Pki::new(binary.clone(), &layout, &members)?),
             Software::Etcd(_) | Software::Elsewhere => None,
         };
+        let spare = members.pop().context("there is a spare member")?;
         for member in members.iter().chain([&spare]) {
             let arguments = command_line::member(shape, &layout, &members, member);
             member.process.relaunch_with(|launch| launch.arguments = arguments);
@@ -125,16 +111,16 @@ impl Cluster {
         let mut nodes = Vec::new();
         for number in 1..=node_count {
             let pki = pki.as_ref().context("etcd has no nodes")?;
-            nodes.push(prepare_node(shape, &layout, network.as_mut(), pki, &members, &mut ports, number)?);
+            nodes.push(prepare_node(shape, &layout, &mut site, pki, &members, number)?);
         }
         let scheme = shape.software.scheme();
         let endpoints = members.iter().map(|member| format!("{scheme}://{}", member.addresses.client)).collect();
         let access = match &pki {
-            Some(pki) => Access::of_administrator(endpoints, pki.authority.folder())?,
+            Some(pki) => Access::of_administrator(endpoints, pki.folder())?,
             None => Access::plain(endpoints),
         };
-        let clients = (0..MEMBERS).map(|member| Client::new(&access, member)).collect::<Result<_, _>>()?;
-        Ok(Self { members, spare, nodes, access, software: shape.software.clone(), pki, clients, _network: network, folder })
+        let clients = (0..shape.members).map(|member| Client::new(&access, member)).collect::<Result<_, _>>()?;
+        Ok(Self { members, spare, nodes, access, software: shape.software.clone(), pki, clients, site })
     }
 
     /// A cluster that is running already. Only its API can be used.
@@ -155,9 +141,9 @@ impl Cluster {
         };
         let members: Vec<Member> = access.endpoints.iter().map(|endpoint| member(endpoint)).collect();
         let clients = (0..members.len()).map(|member| Client::new(&access, member)).collect::<Result<_, _>>()?;
-        let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
+        let site = Site::new(&Placement::Loopback, 0, 0)?;
         let software = Software::Elsewhere;
-        Ok(Self { members, spare: member(""), nodes: Vec::new(), access, software, pki: None, clients, _network: None, folder })
+        Ok(Self { members, spare: member(""), nodes: Vec::new(), access, software, pki: None, clients, site })
     }
 
     /// Starts all members and node agents, and waits until one member leads.
@@ -246,7 +232,7 @@ impl Cluster {
     }
 
     pub fn folder(&self) -> &Path {
-        self.folder.path()
+        self.site.folder()
     }
 
     /// Prints the end of every log, for the report of a failure.
@@ -266,23 +252,12 @@ impl Drop for Cluster {
 }
 
 /// A member that has not been started. Its arguments are set when all members are known.
-fn prepare_member(
-    shape: &Shape,
-    layout: &Layout,
-    network: Option<&mut Network>,
-    ports: &mut impl Iterator<Item = u16>,
-    number: usize,
-) -> Result<Member> {
+fn prepare_member(shape: &Shape, layout: &Layout, site: &mut Site, number: usize) -> Result<Member> {
     let name = format!("master-{number}");
     let parent = layout.process(&name);
     fs::create_dir_all(&parent).with_context(|| format!("cannot create {}", parent.display()))?;
     let folder = parent.join("data");
-    let machine = network.map(|network| network.add(&name)).transpose()?;
-    let loopback_ports: [u16; 3] = std::array::from_fn(|which| ports.next().unwrap_or(MACHINE_PORTS[which]));
-    let address = |which: usize| match &machine {
-        Some(machine) => SocketAddr::new(machine.address, MACHINE_PORTS[which]),
-        None => SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), loopback_ports[which]),
-    };
+    let (machine, addresses) = site.add_member(&name, number)?;
     let disk = (shape.disks == Disks::Own).then(|| Disk::new(&folder)).transpose()?;
     let mut environment = shape.environment.clone();
     let clock = (shape.clocks == Clocks::Own).then(|| parent.join("clock"));
@@ -290,42 +265,26 @@ fn prepare_member(
         fs::write(clock, "+0")?;
         environment.extend(fake_time(clock)?);
     }
-    let launch = Launch {
-        program: shape.software.program().to_owned(),
-        arguments: Vec::new(),
-        environment,
-        namespace: machine.as_ref().map(|machine| machine.namespace.clone()),
-    };
+    let launch =
+        Launch { program: shape.software.program().to_owned(), arguments: Vec::new(), environment, machine: machine.clone() };
     let process = Process::new(name.clone(), layout.process_log(&name), launch);
-    let addresses = Addresses { api: address(0), peer: address(1), client: address(2) };
     Ok(Member { zone: zone(number), addresses, folder, process, disk, machine, clock, name })
 }
 
 /// A node agent that has not been started.
-fn prepare_node(
-    shape: &Shape,
-    layout: &Layout,
-    network: Option<&mut Network>,
-    pki: &Pki,
-    members: &[Member],
-    ports: &mut impl Iterator<Item = u16>,
-    number: usize,
-) -> Result<Node> {
+fn prepare_node(shape: &Shape, layout: &Layout, site: &mut Site, pki: &Pki, members: &[Member], number: usize) -> Result<Node> {
     let name = format!("node-{number}");
     let zone = zone(number);
     let folder = layout.process(&name);
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let machine = network.map(|network| network.add(&name)).transpose()?;
-    let address = machine.as_ref().map_or(IpAddr::V4(Ipv4Addr::LOCALHOST), |machine| machine.address);
-    let port = ports.next().context("this machine has too few free ports")?;
-    let certificates = pki.authority.issue_node(&name, address)?;
-    let address = SocketAddr::new(address, port);
-    let pool = shape.pools[(number - 1) / MEMBERS];
+    let (machine, address) = site.add_node(&name, number)?;
+    let certificates = pki.issue_node(&name, address.ip())?;
+    let pool = shape.pools[(number - 1) / ZONES];
     let launch = Launch {
         program: shape.software.program().to_owned(),
         arguments: command_line::node(&name, &zone, pool, folder.join("data"), certificates, address, members)?,
         environment: shape.environment.clone(),
-        namespace: machine.as_ref().map(|machine| machine.namespace.clone()),
+        machine: machine.clone(),
     };
     let process = Process::new(name.clone(), layout.process_log(&name), launch);
     Ok(Node { zone, pool, process, machine, name })
@@ -337,7 +296,7 @@ pub fn zone_of_node(name: &str) -> Option<String> {
 }
 
 fn zone(number: usize) -> String {
-    let letter = char::from(b'a' + (number.saturating_sub(1) % MEMBERS) as u8);
+    let letter = char::from(b'a' + (number.saturating_sub(1) % ZONES) as u8);
     format!("zone-{letter}")
 }
 
@@ -351,13 +310,4 @@ fn fake_time(file: &Path) -> Result<Vec<(String, String)>> {
         ("FAKETIME_DONT_FAKE_MONOTONIC", "1".to_owned()),
     ];
     Ok(variables.map(|(name, value)| (name.to_owned(), value)).into())
-}
-
-/// Finds `count` free ports.
-fn free_ports(count: usize) -> Result<Vec<u16>> {
-    // Processes that search at the same time start at different ports.
-    let skip = usize::from(std::process::id() as u16 % 500) * 16;
-    let is_free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
-    let ports: Vec<u16> = LOOPBACK_PORTS.cycle().skip(skip).take(LOOPBACK_PORTS.len()).filter(is_free).take(count).collect();
-    if ports.len() < count { bail!("this machine has too few free ports") } else { Ok(ports) }
 }

@@ -1,16 +1,16 @@
-//! Simulated machines for the members: network namespaces on one bridge, each with its own address.
+//! Machines for real processes: network namespaces on one bridge, each with its own address.
 //!
 //! Unlike those of `trireme up`, they disappear with this process. If it is killed, [`super::leftovers`] removes them.
 
 use std::{
     collections::BTreeMap,
-    io::Write,
     net::{IpAddr, Ipv4Addr},
-    process::{Command, Stdio},
 };
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use trireme_localcluster::harness::run;
+
+use super::machine::Machine;
 
 /// Networks are `100.65.<n>.0/24`. The range is for carriers, so no other network of this machine should use it.
 const SUBNETS: &str = "100.65.";
@@ -20,14 +20,7 @@ const FIRST_HOST: u8 = 10;
 /// A bridge and the machines on it.
 pub struct Network {
     subnet: u8,
-    machines: Vec<Machine>,
-}
-
-/// A network namespace with one interface, `eth0`.
-#[derive(Clone, Debug)]
-pub struct Machine {
-    pub namespace: String,
-    pub address: IpAddr,
+    namespaces: Vec<String>,
 }
 
 fn ip(line: &str) -> Result<String> {
@@ -46,7 +39,7 @@ impl Network {
         let Some(subnet) = (0..=u8::MAX).find(|subnet| !used.contains(subnet)) else {
             bail!("every subnet of {SUBNETS}0.0/16 is in use on this machine")
         };
-        let network = Self { subnet, machines: Vec::new() };
+        let network = Self { subnet, namespaces: Vec::new() };
         let bridge = network.bridge();
         ip(&format!("link add {bridge} type bridge"))?;
         ip(&format!("addr add {}/24 dev {bridge}", network.address(1)))?;
@@ -67,27 +60,26 @@ impl Network {
     /// # Errors
     /// When `ip` fails, or the subnet is full.
     pub fn add(&mut self, name: &str) -> Result<Machine> {
-        let number = u8::try_from(self.machines.len()).ok().and_then(|number| number.checked_add(FIRST_HOST));
+        let number = u8::try_from(self.namespaces.len()).ok().and_then(|number| number.checked_add(FIRST_HOST));
         let host = number.context("the subnet is full")?;
-        let machine = Machine { namespace: namespace(self.subnet, name), address: self.address(host) };
-        let namespace = &machine.namespace;
+        let namespace = namespace(self.subnet, name);
+        let address = self.address(host);
         let outer = format!("{}x{host}", self.bridge());
         ip(&format!("netns add {namespace}"))?;
-        self.machines.push(machine.clone());
+        self.namespaces.push(namespace.clone());
         ip(&format!("link add {outer} type veth peer name eth0 netns {namespace}"))?;
         ip(&format!("link set {outer} master {} up", self.bridge()))?;
         ip(&format!("-n {namespace} link set lo up"))?;
-        ip(&format!("-n {namespace} addr add {}/24 dev eth0", machine.address))?;
+        ip(&format!("-n {namespace} addr add {address}/24 dev eth0"))?;
         ip(&format!("-n {namespace} link set eth0 up"))?;
         ip(&format!("-n {namespace} route add default via {}", self.address(1)))?;
-        Ok(machine)
+        Ok(Machine::Namespace { name: namespace, address })
     }
 }
 
 impl Drop for Network {
     fn drop(&mut self) {
-        let namespaces = self.machines.iter().map(|machine| machine.namespace.clone()).collect();
-        remove(self.subnet, namespaces);
+        remove(self.subnet, std::mem::take(&mut self.namespaces));
     }
 }
 
@@ -135,24 +127,4 @@ pub(super) fn remove_leftovers(is_alive: impl Fn(u32) -> bool) -> Result<()> {
         remove(subnet, namespaces);
     }
     Ok(())
-}
-
-impl Machine {
-    /// Executes nftables commands on this machine.
-    ///
-    /// # Errors
-    /// When `nft` refuses them.
-    pub fn filter(&self, rules: &str) -> Result<()> {
-        let namespace = format!("--net=/run/netns/{}", self.namespace);
-        let mut nft = Command::new("nsenter")
-            .args([&namespace, "--", "nft", "--file", "-"])
-            .stdin(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .context("cannot run nsenter (package util-linux)")?;
-        nft.stdin.take().context("nft has no standard input")?.write_all(rules.as_bytes())?;
-        let output = nft.wait_with_output()?;
-        ensure!(output.status.success(), "`nft` failed: {}", String::from_utf8_lossy(&output.stderr).trim());
-        Ok(())
-    }
 }

@@ -1,6 +1,10 @@
 //! The certificates of a cluster of masters.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::Result;
 use kube::{
@@ -11,6 +15,7 @@ use tower::timeout::TimeoutLayer;
 use trireme_localcluster::{harness::TestAuthority, layout::Layout};
 
 use super::{command_line::CLUSTER_ID, member::Member};
+use crate::simulated::SimulatedPki;
 
 /// Longer than that of the store, so that clients get its answer about an unknown outcome.
 const KUBERNETES_TIMEOUT: Duration = Duration::from_secs(7);
@@ -18,31 +23,57 @@ const KUBERNETES_TIMEOUT: Duration = Duration::from_secs(7);
 /// HTTP/2 client can lose a request when its connection breaks (<https://github.com/seanmonstar/reqwest/issues/1323>).
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The authority of a cluster, and the administrator's kubeconfig.
-pub struct Pki {
-    pub authority: TestAuthority,
-    kubeconfig: PathBuf,
+/// The CA of a cluster, and the administrator's credentials.
+pub enum Pki {
+    /// The binary under test issues the certificates.
+    Real {
+        authority: TestAuthority,
+        kubeconfig: PathBuf,
+    },
+    Simulated(Box<SimulatedPki>),
 }
 
 impl Pki {
     /// Issues the certificates of `members` and of the administrator.
-    pub fn new<'a>(
-        binary: PathBuf,
-        layout: &Layout,
-        members: impl IntoIterator<Item = &'a Member>,
-        api: SocketAddr,
-    ) -> Result<Self> {
-        let pki = Self { authority: TestAuthority::new(binary, layout.pki()), kubeconfig: layout.kubeconfig() };
-        for member in members {
-            pki.authority.issue_master(&member.name, CLUSTER_ID, member.addresses.peer.ip())?;
+    pub fn new(binary: PathBuf, layout: &Layout, members: &[Member]) -> Result<Self> {
+        if members[0].simulated_machine().is_some() {
+            let pki = SimulatedPki::new(layout.pki())?;
+            for member in members {
+                pki.issue_master(&member.name, CLUSTER_ID, member.addresses.peer.ip())?;
+            }
+            return Ok(Self::Simulated(Box::new(pki)));
         }
-        pki.authority.issue_admin(api, &pki.kubeconfig)?;
-        Ok(pki)
+        let authority = TestAuthority::new(binary, layout.pki());
+        for member in members {
+            authority.issue_master(&member.name, CLUSTER_ID, member.addresses.peer.ip())?;
+        }
+        authority.issue_admin(members[0].addresses.api, &layout.kubeconfig())?;
+        Ok(Self::Real { authority, kubeconfig: layout.kubeconfig() })
+    }
+
+    /// The folder with the certificates of the CA and the administrator.
+    pub fn folder(&self) -> &Path {
+        match self {
+            Self::Real { authority, .. } => authority.folder(),
+            Self::Simulated(pki) => pki.folder(),
+        }
+    }
+
+    /// Issues the certificate of a node, and returns its folder.
+    pub fn issue_node(&self, name: &str, address: IpAddr) -> Result<PathBuf> {
+        match self {
+            Self::Real { authority, .. } => authority.issue_node(name, address),
+            Self::Simulated(pki) => pki.issue_node(name, address),
+        }
     }
 
     /// The administrator's client of one master.
     pub async fn kubernetes(&self, api: SocketAddr) -> Result<kube::Client> {
-        let kubeconfig = Kubeconfig::read_from(&self.kubeconfig)?;
+        let kubeconfig = match self {
+            Self::Real { kubeconfig, .. } => kubeconfig,
+            Self::Simulated(pki) => return pki.kubernetes(api, RESPONSE_TIMEOUT),
+        };
+        let kubeconfig = Kubeconfig::read_from(kubeconfig)?;
         let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await?;
         config.cluster_url = format!("https://{api}").parse()?;
         // kube would repeat any request after a 503 or a 504, which hides what the first one did.

@@ -9,6 +9,8 @@ pub enum Pool {
     Pods,
     Zones,
     Volumes,
+    /// Nodes without pods, which are witnesses of the others.
+    Idle,
 }
 
 impl Pool {
@@ -17,6 +19,7 @@ impl Pool {
             Self::Pods => "pods",
             Self::Zones => "zones",
             Self::Volumes => "volumes",
+            Self::Idle => "idle",
         }
     }
 

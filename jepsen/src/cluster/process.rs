@@ -1,25 +1,21 @@
 //! One process under test.
 
 use std::{
-    ffi::OsString,
     fs::{self, OpenOptions},
     io::Write,
     os::unix::process::ExitStatusExt,
     path::{Path, PathBuf},
-    process::{Child, ChildStdin, Command, ExitStatus, Stdio},
+    process::ExitStatus,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow, ensure};
-use nix::{
-    errno::Errno,
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use parking_lot::Mutex;
-use trireme_localcluster::{launch, layout::last_lines};
+use trireme_localcluster::layout::last_lines;
 
+use super::instance::{Instance, Launch};
 use crate::wait::{PATIENCE, within};
 
 /// The variable that names a master's fail point. With `-`, the master reads fail points from standard input. See
@@ -28,16 +24,6 @@ const FAIL_POINT: &str = "TRIREME_FAIL_POINT";
 const POLL: Duration = Duration::from_millis(5);
 /// How many lines of the log are shown when a process has failed.
 const LOG_LINES: usize = 25;
-
-/// How a process is started.
-#[derive(Clone, Debug, Default)]
-pub struct Launch {
-    pub program: PathBuf,
-    pub arguments: Vec<OsString>,
-    pub environment: Vec<(String, String)>,
-    /// The name of the network namespace, as in `ip netns`. `None` is this machine's own.
-    pub namespace: Option<String>,
-}
 
 /// Whether a process kills itself at fail points. The binary must be built with them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,9 +46,7 @@ pub struct Process {
 }
 
 struct Running {
-    child: Child,
-    /// Accepts the names of fail points.
-    stdin: Option<ChildStdin>,
+    instance: Instance,
     /// The length of the log at the start of the process.
     log_start: usize,
 }
@@ -98,7 +82,7 @@ impl Process {
     }
 
     pub fn id(&self) -> Option<u32> {
-        self.running.lock().as_ref().map(|running| running.child.id())
+        self.running.lock().as_mut()?.instance.child().map(|child| child.id())
     }
 
     /// Starts the process unless it is running.
@@ -113,17 +97,13 @@ impl Process {
         let log = OpenOptions::new().create(true).append(true).open(&self.log);
         let log = log.with_context(|| format!("cannot write {}", self.log.display()))?;
         let log_start = usize::try_from(log.metadata()?.len())?;
-        let launch = self.launch.lock().clone();
-        let mut command = command(&launch);
+        let mut launch = self.launch.lock().clone();
         match fail_points {
             FailPoints::None => {}
-            FailPoints::Later => drop(command.env(FAIL_POINT, "-")),
-            FailPoints::AtOnce(point) => drop(command.env(FAIL_POINT, point)),
+            FailPoints::Later => launch.environment.push((FAIL_POINT.to_owned(), "-".to_owned())),
+            FailPoints::AtOnce(point) => launch.environment.push((FAIL_POINT.to_owned(), point.to_owned())),
         }
-        command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log);
-        let mut child = command.spawn().with_context(|| format!("cannot run {}", launch.program.display()))?;
-        let stdin = child.stdin.take();
-        *running = Some(Running { child, stdin, log_start });
+        *running = Some(Running { instance: Instance::start(&launch, log)?, log_start });
         Ok(())
     }
 
@@ -134,7 +114,7 @@ impl Process {
     pub async fn arm(&self, point: &str, nth: u64) -> Result<()> {
         {
             let mut running = self.running.lock();
-            let stdin = running.as_mut().and_then(|running| running.stdin.as_mut());
+            let stdin = running.as_mut().and_then(|running| running.instance.child()?.stdin.as_mut());
             let stdin = stdin.with_context(|| format!("{} is not running", self.name))?;
             writeln!(stdin, "{point}:{nth}").with_context(|| format!("{} does not read its standard input", self.name))?;
         }
@@ -150,7 +130,7 @@ impl Process {
     /// Whether the process has ended, or was never started.
     pub fn has_ended(&self) -> bool {
         let mut running = self.running.lock();
-        running.as_mut().is_none_or(|running| !matches!(running.child.try_wait(), Ok(None)))
+        running.as_mut().is_none_or(|running| running.instance.has_ended())
     }
 
     /// Waits until the process has ended without a signal from us.
@@ -163,7 +143,7 @@ impl Process {
         })
         .await?;
         let mut ended = self.running.lock().take().with_context(|| format!("{} was not running", self.name))?;
-        let status = ended.child.wait()?;
+        let status = ended.instance.child().context("a simulated process has no exit status")?.wait()?;
         let text = self.log_text();
         let text = text.get(ended.log_start..).unwrap_or_default();
         let reached = text.lines().filter_map(|line| line.strip_prefix("fail point reached: ")).map(str::to_owned).collect();
@@ -177,11 +157,7 @@ impl Process {
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let running = self.running.lock();
         let Some(running) = running.as_ref() else { return Ok(()) };
-        let pid = Pid::from_raw(i32::try_from(running.child.id())?);
-        match kill(pid, signal) {
-            Ok(()) | Err(Errno::ESRCH) => Ok(()),
-            Err(error) => Err(error).with_context(|| format!("cannot send {signal} to {}", self.name)),
-        }
+        running.instance.signal(signal).with_context(|| format!("cannot send {signal} to {}", self.name))
     }
 
     /// Kills the process, if it is running, and waits until it has ended.
@@ -201,10 +177,8 @@ impl Process {
     /// Kills the process. Until [`Self::switch_on`], the end of a fault does not start it.
     pub fn switch_off(&self) {
         self.is_off.store(true, Ordering::SeqCst);
-        if let Some(mut running) = self.running.lock().take() {
-            // It may have ended already.
-            let _ = running.child.kill();
-            let _ = running.child.wait();
+        if let Some(running) = self.running.lock().take() {
+            running.instance.destroy();
         }
     }
 
@@ -249,13 +223,4 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.switch_off();
     }
-}
-
-/// Runs the program in its namespace. `setpriv` makes the system kill it when this process ends.
-fn command(launch: &Launch) -> Command {
-    let namespace = launch.namespace.as_ref().map(|namespace| Path::new("/run/netns").join(namespace));
-    let mut command = launch::command(Path::new("setpriv"), namespace.as_deref(), &[]);
-    command.args(["--pdeathsig", "KILL", "--"]).arg(&launch.program).args(&launch.arguments);
-    command.envs(launch.environment.iter().map(|(name, value)| (name, value)));
-    command
 }

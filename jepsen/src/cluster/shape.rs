@@ -1,14 +1,23 @@
 //! The choices for a new cluster.
 
+use std::sync::Arc;
+
 use super::{pool::Pool, software::Software};
+use crate::simulated::Subnet;
+
+/// The log is so short in runs with faults that a member that was away soon needs a snapshot.
+pub const SNAPSHOT_ENTRIES: u64 = 200;
+pub const KEPT_ENTRIES: u64 = 50;
 
 /// Where the members run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone)]
 pub enum Placement {
     /// All on this machine's loopback interface.
     Loopback,
-    /// Each in its own network namespace, which simulates a machine. Needs root.
+    /// Each in its own network namespace, which stands for a machine. Needs root.
     Machines,
+    /// Each on a machine of the simulator. The working directory gets the cluster's files.
+    Simulated(Arc<Subnet>),
 }
 
 /// Where the members keep their data.
@@ -30,9 +39,11 @@ pub enum Clocks {
 }
 
 /// The choices for a new cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Shape {
     pub software: Software,
+    /// The number of initial members.
+    pub members: usize,
     pub placement: Placement,
     pub disks: Disks,
     pub clocks: Clocks,

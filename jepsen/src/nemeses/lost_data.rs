@@ -2,10 +2,7 @@
 //!
 //! Clients keep sending requests to such a master, so the checkers notice if it serves a second cluster or old data.
 
-use std::{fs, path::Path};
-
-use anyhow::{Context, Result, ensure};
-use tokio::process::Command;
+use anyhow::{Context, Result};
 
 use super::{active_fault::ActiveFault, damage::REACTION_TIMEOUT, members::replace_damaged};
 use crate::{
@@ -41,18 +38,15 @@ pub async fn return_with_old_disk(fault: &ActiveFault<'_>) -> Result<()> {
     let cluster = &fault.context.cluster;
     let position = fault.victim()?;
     let member = &cluster.members[position];
-    let earlier = member.process.log().with_extension("earlier-data");
     member.process.kill().await?;
-    copy_data(&member.folder, &earlier).await?;
+    let earlier = member.copy_data().await?;
     member.process.start(FailPoints::None)?;
     fault.wait(0.5).await;
 
     member.process.kill().await?;
     // Raft cannot keep a write that only this master and one other have, if this one forgets it and then votes.
     wait_for_others(cluster, position).await?;
-    member.delete_data()?;
-    copy_data(&earlier, &member.folder).await?;
-    fs::remove_dir_all(&earlier)?;
+    member.restore_data(earlier).await?;
     member.process.start(FailPoints::None)?;
     fault.wait(0.5).await;
     fault.check_last_words(member, LOST_ENTRIES);
@@ -64,13 +58,5 @@ async fn wait_for_others(cluster: &Cluster, except: usize) -> Result<()> {
     for other in cluster.others(except) {
         within(REACTION_TIMEOUT, "a member catches up", || async { anyhow::Ok(cluster.client(other).revision().await?) }).await?;
     }
-    Ok(())
-}
-
-async fn copy_data(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to)?;
-    let parts = ["log", "state"].map(|part| from.join(part));
-    let copied = Command::new("cp").arg("-a").args(parts).arg(to).output().await.context("cannot run cp")?;
-    ensure!(copied.status.success(), "cannot copy {}: {}", from.display(), String::from_utf8_lossy(&copied.stderr));
     Ok(())
 }

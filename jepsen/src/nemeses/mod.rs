@@ -8,6 +8,7 @@ mod clocks;
 mod damage;
 mod disks;
 mod lost_data;
+mod machines;
 mod members;
 mod network;
 mod processes;
@@ -19,6 +20,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use trireme_simulator::Disk;
 
 pub use self::active_fault::FaultContext;
 use self::{
@@ -26,7 +28,7 @@ use self::{
     schedule::Step,
 };
 use crate::{
-    cluster::{Cluster, FailPoints, Software},
+    cluster::{Cluster, Direction, FailPoints, Software},
     fault::{Fault, Target},
     history::{FaultPeriod, Record},
     wait::soon,
@@ -63,7 +65,7 @@ async fn run_step(context: &FaultContext, step: &Step, time_limit: Duration) {
         match step.fault {
             Fault::Kill => processes::kill(&fault).await,
             Fault::Pause => processes::pause(&fault).await,
-            Fault::Partition => network::partition(&fault, network::Direction::Both).await,
+            Fault::Partition => network::partition(&fault, Direction::Both).await,
             Fault::OneWayPartition => network::one_way_partition(fault).await,
             Fault::PartialPartition => network::partial_partition(fault).await,
             Fault::CutOff => network::cut_off(&fault).await,
@@ -87,6 +89,13 @@ async fn run_step(context: &FaultContext, step: &Step, time_limit: Duration) {
             Fault::ZonePartition => network::zone_partition(&fault).await,
             Fault::OneWayZonePartition => network::one_way_zone_partition(fault).await,
             Fault::PartialZonePartition => network::partial_zone_partition(fault).await,
+            Fault::PowerOff | Fault::ZonePowerOff => machines::power_off(&fault).await,
+            Fault::ClockDrift => machines::drift_clocks(fault).await,
+            Fault::SlowDisk => machines::slow_disks(fault).await,
+            Fault::HungDisk => machines::change_disks(&fault, Disk::Hung).await,
+            Fault::LaggingWatchCache => machines::stall_watch_caches(&fault).await,
+            Fault::OneWayLoss => network::one_way_loss(fault).await,
+            Fault::OneWayDelay => network::one_way_delay(fault).await,
         }
     };
     let done = match tokio::time::timeout(time_limit, at_work).await {
@@ -101,10 +110,6 @@ async fn run_step(context: &FaultContext, step: &Step, time_limit: Duration) {
 async fn choose_victims(cluster: &Cluster, target: Target, random: &mut StdRng) -> Victims {
     let mut members: Vec<usize> = cluster.all().collect();
     members.shuffle(random);
-    let nodes_of = |member: usize| {
-        let zone = &cluster.members[member].zone;
-        (0..cluster.nodes.len()).filter(|node| cluster.nodes[*node].zone == *zone).collect()
-    };
     match target {
         Target::Leader => {
             // Without a leader, any member will do.
@@ -113,7 +118,11 @@ async fn choose_victims(cluster: &Cluster, target: Target, random: &mut StdRng) 
         }
         Target::Minority => Victims { members: members[..1].to_vec(), ..Victims::default() },
         Target::Majority => Victims { members: members[..members.len() / 2 + 1].to_vec(), ..Victims::default() },
-        Target::Zone => Victims { members: members[..1].to_vec(), nodes: nodes_of(members[0]) },
+        Target::Zone => {
+            let zone = &cluster.members[members[0]].zone;
+            members.retain(|member| cluster.members[*member].zone == *zone);
+            Victims { members, nodes: (0..cluster.nodes.len()).filter(|node| cluster.nodes[*node].zone == *zone).collect() }
+        }
         Target::All => Victims { members, ..Victims::default() },
         Target::Nodes => {
             let count = random.random_range(1..=cluster.nodes.len().max(1)).min(cluster.nodes.len());
@@ -140,7 +149,7 @@ pub async fn heal(cluster: &Cluster) -> Result<()> {
     }
     let machines = cluster.members.iter().map(|member| &member.machine).chain(cluster.nodes.iter().map(|node| &node.machine));
     for machine in machines.flatten() {
-        machine.filter("flush ruleset")?;
+        machine.repair()?;
     }
     for member in &cluster.members {
         member.process.signal(nix::sys::signal::Signal::SIGCONT)?;

@@ -1,57 +1,33 @@
 //! Network faults: lost and delayed packets. The packet filter of the victim's machine drops packets silently.
 
-use std::{net::IpAddr, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use anyhow::{Context, Result};
 use rand::{RngExt, seq::IndexedRandom};
+use trireme_simulator::Effect;
 
 use super::{active_fault::ActiveFault, relay};
-use crate::cluster::{FailPoints, Machine};
+use crate::cluster::{Direction, FailPoints, Machine};
 
 const DELAYS_MS: std::ops::Range<u64> = 20..250;
+/// Up to more than an election timeout.
+const ONE_WAY_DELAYS_MS: std::ops::Range<u64> = 20..1500;
 /// In percent.
 const LOSS_PERCENT: std::ops::Range<u32> = 5..40;
 
-/// The direction of the packets that a fault affects, as seen from the victim.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
-    Both,
-    Sent,
-    Received,
-}
-
-impl Direction {
-    /// The hooks of the packet filter, and the address that they match.
-    fn hooks(self) -> &'static [(&'static str, &'static str)] {
-        const SENT: (&str, &str) = ("output", "daddr");
-        const RECEIVED: (&str, &str) = ("input", "saddr");
-        match self {
-            Self::Both => &[SENT, RECEIVED],
-            Self::Sent => &[SENT],
-            Self::Received => &[RECEIVED],
-        }
-    }
-}
-
-/// Sets rules on machines and removes them after the fault's duration. `verdict` is the action for packets to or from `others`.
+/// Sets filters on machines, each for its packets to or from some others, and removes them after the fault's duration.
 async fn filter(
     fault: &ActiveFault<'_>,
     name: &str,
     machines: Vec<(&Machine, Vec<IpAddr>)>,
     direction: Direction,
-    verdict: &str,
+    effect: Effect,
 ) -> Result<()> {
     for (machine, others) in &machines {
-        let others: Vec<String> = others.iter().map(IpAddr::to_string).collect();
-        let chains = direction.hooks().iter().map(|(hook, side)| {
-            let rule =
-                if others.is_empty() { verdict.to_owned() } else { format!("ip {side} {{ {} }} {verdict}", others.join(", ")) };
-            format!("chain {hook} {{ type filter hook {hook} priority -300; {rule}; }}\n")
-        });
-        machine.filter(&format!("table inet {name} {{\n{}}}\n", chains.collect::<String>()))?;
+        machine.add_filter(name, direction, others, effect)?;
     }
     fault.wait(1.0).await;
-    machines.iter().try_for_each(|(machine, _)| machine.filter(&format!("delete table inet {name}\n")))
+    machines.iter().try_for_each(|(machine, _)| machine.remove_filter(name))
 }
 
 impl ActiveFault<'_> {
@@ -62,7 +38,7 @@ impl ActiveFault<'_> {
         let everybody = cluster.all().all(|position| is_victim(&position));
         let others = cluster.all().filter(|position| everybody || !is_victim(position));
         let addresses = others.map(|position| cluster.members[position].addresses.peer.ip());
-        addresses.filter(|address| *address != of.address).collect()
+        addresses.filter(|address| *address != of.address()).collect()
     }
 
     fn machines_with_other_members(&self) -> Result<Vec<(&Machine, Vec<IpAddr>)>> {
@@ -72,12 +48,15 @@ impl ActiveFault<'_> {
     /// The addresses of the members and nodes in each zone that is not affected.
     fn other_zones(&self) -> Vec<Vec<IpAddr>> {
         let cluster = &self.context.cluster;
-        let others = cluster.all().filter(|position| !self.victims.members.contains(position));
-        let addresses = others.map(|position| &cluster.members[position]).map(|member| {
-            let nodes = cluster.nodes.iter().filter(|node| node.zone == member.zone).map(|node| &node.machine);
-            nodes.chain([&member.machine]).flatten().map(|machine| machine.address).collect()
-        });
-        addresses.collect()
+        let members = cluster.members.iter().map(|member| (&member.zone, &member.machine));
+        let nodes = cluster.nodes.iter().map(|node| (&node.zone, &node.machine));
+        let mut zones: BTreeMap<&String, Vec<IpAddr>> = BTreeMap::new();
+        for (zone, machine) in nodes.chain(members) {
+            if self.members().all(|victim| victim.zone != *zone) {
+                zones.entry(zone).or_default().extend(machine.as_ref().map(Machine::address));
+            }
+        }
+        zones.into_values().collect()
     }
 
     fn machines_with(&self, others: &[IpAddr]) -> Result<Vec<(&Machine, Vec<IpAddr>)>> {
@@ -90,12 +69,12 @@ impl ActiveFault<'_> {
 }
 
 pub async fn partition(fault: &ActiveFault<'_>, direction: Direction) -> Result<()> {
-    filter(fault, "partition", fault.machines_with_other_members()?, direction, "drop").await
+    filter(fault, "partition", fault.machines_with_other_members()?, direction, Effect::Drop).await
 }
 
 pub async fn one_way_partition(mut fault: ActiveFault<'_>) -> Result<()> {
     let direction = fault.one_way();
-    filter(&fault, "one_way", fault.machines_with_other_members()?, direction, "drop").await
+    filter(&fault, "one_way", fault.machines_with_other_members()?, direction, Effect::Drop).await
 }
 
 pub async fn partial_partition(mut fault: ActiveFault<'_>) -> Result<()> {
@@ -105,40 +84,54 @@ pub async fn partial_partition(mut fault: ActiveFault<'_>) -> Result<()> {
         let other = others.get(choice % others.len().max(1)).copied().context("there is no other member")?;
         *others = vec![other];
     }
-    filter(&fault, "partial", machines, Direction::Both, "drop").await
+    filter(&fault, "partial", machines, Direction::Both, Effect::Drop).await
 }
 
 pub async fn zone_partition(fault: &ActiveFault<'_>) -> Result<()> {
-    filter(fault, "zone", fault.machines_with(&fault.other_zones().concat())?, Direction::Both, "drop").await
+    filter(fault, "zone", fault.machines_with(&fault.other_zones().concat())?, Direction::Both, Effect::Drop).await
 }
 
 pub async fn one_way_zone_partition(mut fault: ActiveFault<'_>) -> Result<()> {
     let direction = fault.one_way();
-    filter(&fault, "one_way_zone", fault.machines_with(&fault.other_zones().concat())?, direction, "drop").await
+    filter(&fault, "one_way_zone", fault.machines_with(&fault.other_zones().concat())?, direction, Effect::Drop).await
 }
 
 pub async fn partial_zone_partition(mut fault: ActiveFault<'_>) -> Result<()> {
     let zones = fault.other_zones();
     let other = zones.choose(&mut fault.random).context("there is no other zone")?;
-    filter(&fault, "partial_zone", fault.machines_with(other)?, Direction::Both, "drop").await
+    filter(&fault, "partial_zone", fault.machines_with(other)?, Direction::Both, Effect::Drop).await
 }
 
 pub async fn cut_off(fault: &ActiveFault<'_>) -> Result<()> {
     let machines = fault.machines_with(&[])?;
     let name = if fault.victims.members.is_empty() { "nodes_cut_off" } else { "cut_off" };
-    filter(fault, name, machines, Direction::Both, "drop").await
+    filter(fault, name, machines, Direction::Both, Effect::Drop).await
 }
 
 pub async fn lose_packets(mut fault: ActiveFault<'_>) -> Result<()> {
     let share = fault.random.random_range(LOSS_PERCENT);
-    let verdict = format!("numgen random mod 100 < {share} drop");
-    filter(&fault, "loss", fault.machines_with_other_members()?, Direction::Both, &verdict).await
+    filter(&fault, "loss", fault.machines_with_other_members()?, Direction::Both, Effect::Loss(share)).await
+}
+
+pub async fn one_way_loss(mut fault: ActiveFault<'_>) -> Result<()> {
+    let effect = Effect::Loss(fault.random.random_range(LOSS_PERCENT));
+    let direction = fault.one_way();
+    filter(&fault, "one_way_loss", fault.machines_with(&[])?, direction, effect).await
+}
+
+pub async fn one_way_delay(mut fault: ActiveFault<'_>) -> Result<()> {
+    let effect = Effect::Delay(Duration::from_millis(fault.random.random_range(ONE_WAY_DELAYS_MS)));
+    let direction = fault.one_way();
+    filter(&fault, "one_way_delay", fault.machines_with(&[])?, direction, effect).await
 }
 
 pub async fn delay(mut fault: ActiveFault<'_>) -> Result<()> {
     let delay = Duration::from_millis(fault.random.random_range(DELAYS_MS));
+    if fault.machines()?.iter().all(|machine| machine.simulated().is_some()) {
+        return filter(&fault, "delay", fault.machines_with_other_members()?, Direction::Sent, Effect::Delay(delay)).await;
+    }
     let relays = fault.machines_with_other_members()?.into_iter().map(|(machine, others)| {
-        let log = fault.context.cluster.folder().join(format!("{}.relay.log", machine.namespace));
+        let log = fault.context.cluster.folder().join(format!("{}.relay.log", machine.address()));
         relay::process(machine, &others, delay, log)
     });
     let relays = relays.collect::<Result<Vec<_>>>()?;

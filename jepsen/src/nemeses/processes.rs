@@ -7,7 +7,8 @@ use super::active_fault::ActiveFault;
 use crate::cluster::{FailPoints, Process};
 
 impl ActiveFault<'_> {
-    fn processes(&self) -> Vec<&Process> {
+    /// In the order of [`Self::machines`].
+    pub(super) fn processes(&self) -> Vec<&Process> {
         let nodes = self.victims.nodes.iter().map(|position| &self.context.cluster.nodes[*position].process);
         self.members().map(|member| &member.process).chain(nodes).collect()
     }

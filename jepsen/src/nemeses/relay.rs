@@ -28,8 +28,8 @@ pub fn process(machine: &Machine, to: &[IpAddr], delay: Duration, log: PathBuf) 
     let program = std::env::current_exe().context("cannot find this program's own binary")?;
     let arguments = ["relay".to_owned(), "--delay-ms".to_owned(), delay.as_millis().to_string()];
     let arguments = arguments.into_iter().chain(to.iter().map(IpAddr::to_string)).map(Into::into).collect();
-    let launch = Launch { program, arguments, namespace: Some(machine.namespace.clone()), ..Launch::default() };
-    Ok(Process::new(format!("relay of {}", machine.namespace), log, launch))
+    let launch = Launch { program, arguments, machine: Some(machine.clone()), ..Launch::default() };
+    Ok(Process::new(format!("relay of {}", machine.address()), log, launch))
 }
 
 fn ip(line: &str) -> Result<()> {

@@ -21,6 +21,8 @@ const OVERLAP_PROBABILITY: f64 = 0.3;
 /// One fault and its time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Step {
+    /// In the whole run, from 1 on.
+    pub number: usize,
     /// Since the start of the round.
     pub at: Duration,
     pub duration: Duration,
@@ -37,12 +39,14 @@ pub struct Schedule {
     next: Vec<Fault>,
     /// A factor for the duration of faults and pauses.
     pace: f64,
+    /// The number of steps so far.
+    count: usize,
     random: StdRng,
 }
 
 impl Schedule {
     pub fn new(faults: Vec<Fault>, pace: f64, random: StdRng) -> Self {
-        Self { faults, next: Vec::new(), pace, random }
+        Self { faults, next: Vec::new(), pace, count: 0, random }
     }
 
     fn next_fault(&mut self) -> Option<Fault> {
@@ -59,7 +63,7 @@ impl Schedule {
         let mut steps: Vec<Step> = Vec::new();
         let mut at = self.pace * self.random.random_range(PAUSE_SECONDS);
         while let Some(fault) = self.next_fault() {
-            let longer = if fault.partitions_zones() { ZONE_SECONDS } else { 0.0 };
+            let longer = if fault.partitions_zones() || fault == Fault::ZonePowerOff { ZONE_SECONDS } else { 0.0 };
             let duration = longer + self.pace * self.random.random_range(DURATION_SECONDS);
             if at + duration > end {
                 // The fault keeps its turn for the next round.
@@ -67,7 +71,9 @@ impl Schedule {
                 break;
             }
             let targets = fault.targets();
+            self.count += 1;
             steps.push(Step {
+                number: self.count,
                 at: Duration::from_secs_f64(at),
                 duration: Duration::from_secs_f64(duration),
                 fault,

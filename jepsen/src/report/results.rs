@@ -8,6 +8,7 @@ use crate::{
     checkers::Finding,
     fault::Fault,
     history::{FaultPeriod, Record, Run},
+    nemeses::schedule::Step,
 };
 
 /// A kind of fault that fails this often and never succeeds is a finding. It may fail less often because of other faults.
@@ -21,6 +22,8 @@ const MIN_OPERATIONS: u64 = 1000;
 pub struct Report {
     pub(super) run: Run,
     rounds: u64,
+    /// The steps of the schedule in all rounds that have begun.
+    steps: Vec<Step>,
     pub(super) findings: Vec<Finding>,
     pub(super) faults: Vec<FaultPeriod>,
     pub(super) seconds: BTreeMap<u64, Second>,
@@ -40,6 +43,7 @@ impl Report {
         Self {
             run,
             rounds: 0,
+            steps: Vec::new(),
             findings: Vec::new(),
             faults: Vec::new(),
             seconds: BTreeMap::new(),
@@ -76,6 +80,18 @@ impl Report {
             self.findings.len() - known
         );
         self.faults.extend(faults.into_iter().cloned());
+    }
+
+    pub fn add_steps(&mut self, steps: &[Step]) {
+        self.steps.extend_from_slice(steps);
+    }
+
+    pub fn steps(&self) -> &[Step] {
+        &self.steps
+    }
+
+    pub fn acknowledged(&self) -> u64 {
+        self.acknowledged
     }
 
     pub fn last_round(&self) -> &str {

@@ -13,6 +13,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("trireme-text", 0),
     ("trireme-cel", 1),
     ("trireme-schema", 1),
+    ("trireme-simulator", 1),
     ("trireme-storage", 1),
     ("trireme-output", 1),
     ("trireme-transport", 1),
@@ -34,11 +35,11 @@ const FLOORS: &[(&str, u8)] = &[
     ("trireme-bench", 5),
     ("trireme-cloud", 5),
     ("trireme-gateway", 5),
-    ("trireme-jepsen", 5),
     ("trireme-console", 6),
     ("trireme-machine", 6),
     ("trireme", 7),
-    ("trireme-tests", 7),
+    ("trireme-jepsen", 8),
+    ("trireme-tests", 9),
 ];
 
 /// Imports on the same floor that only tests may make. The tests of the API server run the real controllers of its objects.

@@ -1,0 +1,108 @@
+//! Applies the manifests of a scenario, and waits for their pods.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::{Context, Result, anyhow};
+use k8s_openapi::api::core::v1::{Event, Namespace};
+use kube::{
+    Api, Client, ResourceExt,
+    api::{DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, PostParams},
+    discovery::{Scope, pinned_kind},
+};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::{manifests::Manifest, replicas};
+use crate::wait::within;
+
+const FIELD_MANAGER: &str = "trireme-jepsen";
+/// Other objects need these, wherever they are in the files.
+const FIRST_KINDS: [&str; 5] = ["CustomResourceDefinition", "Namespace", "PriorityClass", "ServiceAccount", "StorageClass"];
+/// For a CRD to be established, and for a new namespace to get its service account.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The scenario begins without the missing replicas when no further one has become ready for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// For the nodes to learn the last endpoints, and to take the addresses of load balancers.
+const SETTLE_TIME: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_EVENTS_SHOWN: usize = 10;
+
+/// Only the API server's own words, if it has refused the request.
+pub fn message_of(error: kube::Error) -> anyhow::Error {
+    match error {
+        kube::Error::Api(status) => anyhow!("{}", status.message),
+        other => other.into(),
+    }
+}
+
+/// Creates missing namespaces, as `helm install --create-namespace` does.
+pub async fn apply(client: &Client, manifests: &[Manifest]) -> Result<()> {
+    let options = PatchParams::apply(FIELD_MANAGER);
+    for manifest in manifests {
+        let Some(name) = manifest.object.namespace().filter(|name| !name.is_empty()) else { continue };
+        let namespace = Patch::Apply(json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } }));
+        let created = Api::<Namespace>::all(client.clone()).patch(&name, &options, &namespace).await;
+        created.map_err(message_of).with_context(|| manifest.source.clone())?;
+    }
+    let mut ordered: Vec<&Manifest> = manifests.iter().collect();
+    ordered
+        .sort_by_key(|manifest| !manifest.object.types.as_ref().is_some_and(|types| FIRST_KINDS.contains(&types.kind.as_str())));
+    for manifest in ordered {
+        let applying = || apply_one(client, &manifest.object);
+        if within(APPLY_TIMEOUT, "a manifest is applied", applying).await.is_err() {
+            applying().await.with_context(|| manifest.source.clone())?;
+        }
+    }
+    Ok(())
+}
+
+async fn apply_one(client: &Client, object: &DynamicObject) -> Result<()> {
+    let kind = GroupVersionKind::try_from(object.types.as_ref().context("the object has no kind")?)?;
+    let unknown = || format!("the cluster has no kind {} in {}; add its CRD to the manifests", kind.kind, kind.api_version());
+    let (resource, capabilities) = pinned_kind(client, &kind).await.ok().with_context(unknown)?;
+    let namespace = object.namespace().filter(|name| !name.is_empty());
+    let api: Api<DynamicObject> = match capabilities.scope {
+        Scope::Cluster => Api::all_with(client.clone(), &resource),
+        Scope::Namespaced => Api::namespaced_with(client.clone(), namespace.as_deref().unwrap_or("default"), &resource),
+    };
+    let applied = match &object.metadata.name {
+        Some(name) => {
+            api.patch(name, &PatchParams::apply(FIELD_MANAGER).force().validation_strict(), &Patch::Apply(object)).await
+        }
+        None => api.create(&PostParams::default(), object).await,
+    };
+    applied.map(drop).map_err(message_of)
+}
+
+/// Returns warnings about the workloads that do not become ready, with the events that explain why.
+pub async fn wait_until_ready(client: &Client, container_start: Duration) -> Result<Vec<String>> {
+    let mut most_ready = 0;
+    let mut last_progress = Instant::now();
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let workloads = replicas::read(client).await?;
+        if workloads.values().all(|replicas| replicas.ready >= replicas.wanted) {
+            sleep(SETTLE_TIME).await;
+            return Ok(Vec::new());
+        }
+        let ready: i32 = workloads.values().map(|replicas| replicas.ready).sum();
+        if ready > most_ready {
+            most_ready = ready;
+            last_progress = Instant::now();
+        }
+        if last_progress.elapsed() > STALL_TIMEOUT + container_start {
+            let mut warnings = Vec::new();
+            for (name, replicas) in workloads.iter().filter(|(_, replicas)| replicas.ready < replicas.wanted) {
+                warnings.push(format!("{name} has only {replicas} ready replicas before the first fault"));
+            }
+            warnings.extend(warning_events(client).await?.into_iter().take(MAX_EVENTS_SHOWN));
+            return Ok(warnings);
+        }
+    }
+}
+
+async fn warning_events(client: &Client) -> Result<BTreeSet<String>> {
+    let events = Api::<Event>::all(client.clone()).list(&ListParams::default().fields("type=Warning")).await?;
+    let describe = |event: Event| format!("{}: {}", event.reason.unwrap_or_default(), event.message.unwrap_or_default());
+    Ok(events.into_iter().map(describe).collect())
+}

@@ -1,0 +1,215 @@
+//! Tests `trireme-jepsen simulate` as a user runs it.
+
+use std::{
+    fs,
+    path::Path,
+    process::{Command, Output},
+};
+
+use serde_json::Value;
+
+fn simulate(directory: &Path, arguments: &str) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_trireme-jepsen"));
+    command.current_dir(directory).arg("simulate").args(arguments.split_whitespace()).output().unwrap()
+}
+
+fn printed(output: &Output) -> String {
+    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
+}
+
+fn outcome(arguments: &str, exit_code: i32) -> Value {
+    let directory = tempfile::tempdir().unwrap();
+    let output = simulate(directory.path(), &format!("{arguments} --json"));
+    assert_eq!(output.status.code(), Some(exit_code), "{}", printed(&output));
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+#[test]
+fn the_same_seed_gives_the_same_run() {
+    let all = "--workloads registers,locks,leases,watches,objects,object-watches,pods,zones --time 12s";
+    let traces = [1, 1, 2, 2].map(|seed| outcome(&format!("--seed {seed} {all}"), 0)["trace"].as_str().unwrap().to_owned());
+    assert_eq!((&traces[0], &traces[2]), (&traces[1], &traces[3]));
+    assert_ne!(traces[0], traces[2]);
+}
+
+#[test]
+fn these_seeds_break_no_promise() {
+    let directory = tempfile::tempdir().unwrap();
+    let output = simulate(directory.path(), "--seed 5 --seeds 8 --jobs 1");
+    assert!(output.status.success() && printed(&output).contains("0 of 8 seeds failed"), "{}", printed(&output));
+    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0, "seeds that pass leave no files");
+}
+
+#[test]
+fn a_failure_is_shrunk_and_its_command_repeats_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let arguments =
+        "--seed 1 --plant lease/wall-clock --faults clock-jump,compact --workloads leases,sets --masters 3 --time 30s --json";
+    let output = simulate(directory.path(), arguments);
+    assert_eq!(output.status.code(), Some(1), "{}", printed(&output));
+    let failed: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let shrunk = &failed["shrunk"];
+    assert!(failed["steps"].as_array().unwrap().len() > 3, "{failed}");
+    assert_eq!(shrunk["steps"].as_array().unwrap().iter().map(|step| &step["fault"]).collect::<Vec<_>>(), ["clock-jump"]);
+
+    let command = shrunk["command"].as_str().unwrap();
+    let page = fs::read_to_string(shrunk["report"].as_str().unwrap()).unwrap();
+    assert!(page.contains(command) && page.contains("before its lease could end"));
+    let again = outcome(&format!("{} --no-shrink", command.strip_prefix("trireme-jepsen simulate ").unwrap()), 1);
+    assert_eq!((&again["trace"], &again["findings"]), (&shrunk["trace"], &shrunk["findings"]));
+}
+
+#[test]
+fn what_needs_real_files_is_refused() {
+    for arguments in ["--faults flip-log", "--workloads volumes"] {
+        let output = simulate(&std::env::temp_dir(), arguments);
+        assert!(output.status.code() == Some(2) && printed(&output).contains("use `trireme-jepsen run`"), "{}", printed(&output));
+    }
+}
+
+mod long {
+    use super::*;
+
+    /// Each bug, with the faults and the workloads that reveal it.
+    const PLANTED: [(&str, &str, &str); 15] = [
+        ("log/unsynced", "kill,power-off", "registers,sets"),
+        ("apply/two-batches", "kill,power-off", "registers,sets"),
+        ("fence/ignored", "pause,move-leader", "pods,sets"),
+        ("read/unconfirmed", "partition,cut-off,pause", "registers"),
+        ("read/own-state", "delay,partition", "registers"),
+        ("forward/twice", "compact", "sets"),
+        ("forward/lost-as-refused", "kill,packet-loss,partition", "sets"),
+        ("unknown/retry-after", "kill,partition,pause", "objects,sets"),
+        ("lease/wall-clock", "clock-jump", "leases,sets"),
+        ("lock/unchecked", "pause,partition,cut-off", "locks,sets"),
+        ("watch/first-event", "kill", "watches,sets"),
+        ("watch/late-start", "kill", "object-watches,sets"),
+        ("update/unchecked", "compact", "objects,sets"),
+        ("delete/finalizers", "compact", "objects,sets"),
+        ("binding/twice", "pause,move-leader", "pods,sets"),
+    ];
+
+    #[test]
+    fn each_planted_bug_fails_a_seed_that_passes_without_it() {
+        let untried = trireme_storage::planted_bug::NAMES.iter().filter(|name| PLANTED.iter().all(|(bug, ..)| bug != *name));
+        assert_eq!(untried.collect::<Vec<_>>(), [&"fencing/unconfirmed"], "only that one needs a real provider");
+        let directory = tempfile::tempdir().unwrap();
+        for (bug, faults, workloads) in PLANTED {
+            let arguments = |seed| format!("--seed {seed} --masters 3 --faults {faults} --workloads {workloads} --no-shrink");
+            let fails =
+                |seed: &u64| simulate(directory.path(), &format!("{} --plant {bug}", arguments(*seed))).status.code() == Some(1);
+            let seed = (1..=20).find(fails).unwrap_or_else(|| panic!("no seed reveals {bug}"));
+            outcome(&arguments(seed), 0);
+        }
+    }
+}
+
+mod scenario {
+    use super::*;
+
+    const ZONES: &str =
+        "zones:\n  - {name: a, masters: 1, nodes: 2}\n  - {name: b, masters: 1, nodes: 2}\n  - {name: c, masters: 1, nodes: 2}\n";
+    const DEMO: &str = include_str!("../../../docs/getting-started/demo.yaml");
+
+    fn run(scenario: &str, manifest: &str) -> Output {
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join("scenario.yaml"), format!("{ZONES}manifests: [app.yaml]\n{scenario}")).unwrap();
+        fs::write(directory.path().join("app.yaml"), manifest).unwrap();
+        simulate(directory.path(), "--scenario scenario.yaml --json")
+    }
+
+    fn timeline(scenario: &str, manifest: &str) -> Value {
+        let output = run(scenario, manifest);
+        assert!(output.status.success(), "{}", printed(&output));
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
+    /// The seconds in which requests to `target` failed.
+    fn failing(timeline: &Value, target: &str) -> Vec<u64> {
+        let seconds = timeline["seconds"].as_array().unwrap().iter();
+        let failing = seconds.filter(|second| second["failedRequests"][target].as_u64().unwrap() > 0);
+        failing.map(|second| second["second"].as_u64().unwrap()).collect()
+    }
+
+    fn ready(timeline: &Value, second: usize, workload: &str) -> Option<u64> {
+        timeline["seconds"][second]["replicas"][workload]["ready"].as_u64()
+    }
+
+    #[test]
+    fn the_guide_shows_what_its_example_prints() {
+        let root = Path::new(&std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("..");
+        let guide = fs::read_to_string(root.join("docs/operations/what-if.md")).unwrap();
+        let example = fs::read_to_string(root.join("examples/scenarios/zone-outage.yaml")).unwrap();
+        assert!(guide.contains(example.split_once('\n').unwrap().1));
+        let output = simulate(&root, "--scenario examples/scenarios/zone-outage.yaml");
+        let printed = printed(&output);
+        assert!(output.status.success(), "{printed}");
+        for line in printed.lines().take(2) {
+            assert!(guide.contains(line), "{printed}");
+        }
+    }
+
+    #[test]
+    fn traffic_and_pods_leave_a_lost_zone_within_seconds_unless_failover_is_disabled() {
+        let outage = "duration: 60s\nfaults: [{at: 5s, fault: power-off, zone: b}]\n";
+        let with_failover = timeline(outage, DEMO);
+        for target in ["service/demo", "loadbalancer/demo"] {
+            let seconds = failing(&with_failover, target);
+            assert!(seconds.first() == Some(&5) && seconds.last() <= Some(&8), "{target}: {seconds:?}");
+        }
+        assert_eq!(ready(&with_failover, 59, "deployment/demo"), Some(6));
+
+        let without = timeline(&format!("{outage}disable: [zone-failover]"), DEMO);
+        assert!(failing(&without, "service/demo").len() >= 30, "{without}");
+        assert_eq!(ready(&without, 59, "deployment/demo"), Some(4));
+    }
+
+    #[test]
+    fn pods_serve_while_the_masters_have_no_quorum() {
+        let faults =
+            "[{at: 2s, for: 10s, fault: kill, machines: [master-1]}, {at: 4s, for: 4s, fault: pause, machines: [master-2]}]";
+        let timeline = timeline(&format!("duration: 15s\nfaults: {faults}"), DEMO);
+        assert_eq!([1, 6, 14].map(|second| ready(&timeline, second, "deployment/demo")), [Some(6), None, Some(6)]);
+        assert_eq!(failing(&timeline, "service/demo"), [0; 0]);
+    }
+
+    #[test]
+    fn a_stateful_set_gets_its_volumes_and_pods_that_cannot_run_are_explained() {
+        let manifest = "
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: db, namespace: shop}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: db}}
+  template:
+    metadata: {labels: {app: db}}
+    spec: {containers: [{name: db, image: postgres, volumeMounts: [{name: data, mountPath: /data}]}]}
+  volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: huge}
+spec:
+  selector: {matchLabels: {app: huge}}
+  template:
+    metadata: {labels: {app: huge}}
+    spec: {containers: [{name: huge, image: huge, resources: {requests: {cpu: 64}}}]}
+";
+        let timeline = timeline("duration: 1s", manifest);
+        assert_eq!(ready(&timeline, 0, "shop/statefulset/db"), Some(2));
+        let warnings = timeline["warnings"].to_string();
+        assert!(warnings.contains("deployment/huge has only 0/1") && warnings.contains("Insufficient cpu"), "{warnings}");
+    }
+
+    #[test]
+    fn a_mistake_is_refused_with_its_file_and_line() {
+        let wrong_zone = run("duration: 1m\nfaults:\n  - {at: 1s, fault: kill, zone: d}", DEMO);
+        let wrong_field = run("duration: 1m", &DEMO.replace("type: LoadBalancer", "typ: LoadBalancer"));
+        for (output, expected) in [(wrong_zone, "scenario.yaml: line 8: faults[0].zone: "), (wrong_field, "app.yaml: line 25: ")]
+        {
+            let printed = printed(&output);
+            assert!(output.status.code() == Some(2) && printed.contains(expected) && printed.lines().count() == 1, "{printed}");
+        }
+    }
+}
