@@ -27,6 +27,8 @@ pub const EXIT_AFTER: &str = "hollow.trireme.io/exit-after-seconds";
 pub const EXIT_CODE: &str = "hollow.trireme.io/exit-code";
 /// Annotation that the agent sets on init containers: the container exits at once with 0.
 pub const INIT: &str = "hollow.trireme.io/init-container";
+/// The real image is unknown. With root as its user, a pod with `runAsNonRoot` could never start.
+const IMAGE_USER: i64 = 65_532;
 
 /// The settings of the simulation.
 #[derive(Clone, Debug)]
@@ -190,7 +192,7 @@ fn not_found(what: &'static str, id: &str) -> RuntimeError {
 
 fn image_of(reference: &str) -> Image {
     let id = format!("sha256:{:064x}", fingerprint(reference));
-    Image { references: vec![reference.to_owned(), id.clone()], id, size_bytes: 0, user: None, user_name: None }
+    Image { references: vec![reference.to_owned(), id.clone()], id, size_bytes: 0, user: Some(IMAGE_USER), user_name: None }
 }
 
 #[async_trait]

@@ -203,6 +203,21 @@ spec:
     }
 
     #[test]
+    fn a_pod_that_must_not_run_as_root_starts() {
+        let manifest = "
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: agent}
+spec:
+  selector: {matchLabels: {app: agent}}
+  template:
+    metadata: {labels: {app: agent}}
+    spec: {securityContext: {runAsNonRoot: true}, containers: [{name: agent, image: agent}]}
+";
+        assert_eq!(ready(&timeline("duration: 1s", manifest), 0, "daemonset/agent"), Some(6));
+    }
+
+    #[test]
     fn a_mistake_is_refused_with_its_file_and_line() {
         let wrong_zone = run("duration: 1m\nfaults:\n  - {at: 1s, fault: kill, zone: d}", DEMO);
         let wrong_field = run("duration: 1m", &DEMO.replace("type: LoadBalancer", "typ: LoadBalancer"));
