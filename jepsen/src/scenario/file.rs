@@ -261,7 +261,7 @@ mod tests {
     #[test]
     fn a_mistake_is_named_with_its_line() {
         for (rest, expected) in [
-            ("fault: []", "line 5: fault: unknown field `fault`"),
+            ("fault: []", "line 5: unknown field `fault`"),
             ("faults:\n  - {at: 1s, fault: meteor, zone: a}", "line 6: faults[0].fault: unknown variant `meteor`"),
             (
                 "faults:\n  - at: 1s\n    fault: kill\n    zone: c",
