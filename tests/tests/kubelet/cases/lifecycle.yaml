@@ -119,9 +119,9 @@ stop-during-an-init-container:
   pod: { terminationGracePeriodSeconds: 20, initContainers: [{ name: init, run: exec signals init }] }
   steps: [{ until: "init: running" }, { sleep: 1 }, { delete: {} }, { until: gone }, { node: cat log }]
 deadline:
-  run: exec pause
-  pod: { activeDeadlineSeconds: 600, restartPolicy: Always }
-  steps: [{ until: running }, { patch: { spec: { activeDeadlineSeconds: 1 } } }, { until: "pod: Failed" }, { until: "main: exited" }]
+  run: "trap 'exit 0' TERM; echo ready; pause & wait"
+  pod: { activeDeadlineSeconds: 600, restartPolicy: Always, terminationGracePeriodSeconds: 30 }
+  steps: [{ until: running }, { logged: ready }, { patch: { spec: { activeDeadlineSeconds: 1 } } }, { until: "pod: Failed" }, { until: "main: exited" }]
   show: [status, events]
   ignore: *start
 init-containers-run-in-turn:
