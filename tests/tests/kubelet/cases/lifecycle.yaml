@@ -120,7 +120,7 @@ stop-during-an-init-container:
   steps: [{ until: "init: running" }, { sleep: 1 }, { delete: {} }, { until: gone }, { node: cat log }]
 deadline:
   run: "trap 'exit 0' TERM; echo ready; pause & wait"
-  pod: { activeDeadlineSeconds: 600, restartPolicy: Always, terminationGracePeriodSeconds: 30 }
+  pod: { activeDeadlineSeconds: 600, restartPolicy: Always }
   steps: [{ until: running }, { logged: ready }, { patch: { spec: { activeDeadlineSeconds: 1 } } }, { until: "pod: Failed" }, { until: "main: exited" }]
   show: [status, events]
   ignore: *start
