@@ -97,11 +97,6 @@ impl Probes {
         else {
             return Vec::new();
         };
-        if self.agent.runtime.kind() == RuntimeKind::Simulated {
-            let healthy = ProbeResults { started: Some(true), ready: Some(true), failure: None };
-            self.results.lock().insert(container.id.clone(), healthy);
-            return Vec::new();
-        }
         self.results.lock().insert(container.id.clone(), results_in_status(pod, &container.id));
         let probes = [
             (ProbeKind::Startup, &slot.container.startup_probe),
@@ -177,13 +172,7 @@ impl Prober {
             if self.kind == ProbeKind::Startup && self.is_started() {
                 return;
             }
-            let target = Target {
-                runtime: &*self.agent.runtime,
-                container: &self.container,
-                container_id: &self.id,
-                address: &self.address,
-            };
-            let result = self.announce(target.probe(&self.probe, timing.timeout).await);
+            let result = self.announce(self.check(timing.timeout).await);
             shown.count(result.map(|result| result == ProbeResult::Success));
             if let Some(result) = result.and_then(|result| counter.record(result))
                 && self.apply(result) == Next::Stop
@@ -191,6 +180,16 @@ impl Prober {
                 return;
             }
         }
+    }
+
+    /// A simulated container is always healthy. Its address may be that of any real machine, so nothing is sent there.
+    async fn check(&self, timeout: Duration) -> ProbeReport {
+        let runtime = &*self.agent.runtime;
+        if runtime.kind() == RuntimeKind::Simulated {
+            return ProbeReport::Success;
+        }
+        let target = Target { runtime, container: &self.container, container_id: &self.id, address: &self.address };
+        target.probe(&self.probe, timeout).await
     }
 
     /// Records the event of a check. Returns its result, if it counts.
