@@ -48,6 +48,17 @@ impl MemberContext {
         self.raft.server_metrics().borrow_watched().membership_config.clone()
     }
 
+    /// Waits for a condition on the leader or the membership. If openraft stops first, it waits forever, so that a caller's loop
+    /// cannot spin.
+    pub async fn wait_until(&self, condition: impl Fn() -> bool) {
+        let mut server = self.raft.server_metrics();
+        while !condition() {
+            if server.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
     /// The error that has stopped openraft.
     pub fn failure(&self) -> Option<String> {
         self.raft.metrics().borrow_watched().running_state.as_ref().err().map(ToString::to_string)

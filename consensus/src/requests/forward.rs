@@ -98,8 +98,7 @@ impl Forwarder {
 
     /// Waits until this member follows another leader than `target`, or none.
     async fn leader_changes(&self, target: &KnownLeader) {
-        let mut server = self.context.raft.server_metrics();
-        while self.target().as_ref() == Some(target) && server.changed().await.is_ok() {}
+        self.context.wait_until(|| self.target().as_ref() != Some(target)).await;
     }
 
     /// The leader, unless it is this member or unknown.

@@ -111,7 +111,9 @@ impl Proposals {
             }
             tokio::select! {
                 () = tokio::time::sleep(delay) => {}
-                _ = server.changed() => {}
+                changed = server.changed() => if changed.is_err() {
+                    return Err(StoreError::Unavailable("the consensus core has stopped".to_owned()));
+                },
                 () = self.shutdown.cancelled() => return Err(shutting_down()),
             }
             delay = (delay * 2).min(MAX_RETRY_DELAY);

@@ -49,7 +49,7 @@ impl ReadBarrier {
                 attempt = self.read_index() => attempt,
                 () = tokio::time::sleep_until(deadline) => Err("the leader did not respond in time".to_owned()),
                 // A leader that is cut off never answers.
-                () = self.leader_changes(leader) => Err("the leader has changed".to_owned()),
+                () = self.context.wait_until(|| self.leader() != leader) => Err("the leader has changed".to_owned()),
             };
             let reason = match attempt {
                 Ok(index) => return wait_applied(&self.applied, index, deadline).await,
@@ -64,17 +64,6 @@ impl ReadBarrier {
 
     fn leader(&self) -> Option<MemberId> {
         self.context.raft.server_metrics().borrow_watched().current_leader
-    }
-
-    /// Waits until the leader is no longer `known`.
-    async fn leader_changes(&self, known: Option<MemberId>) {
-        let mut server = self.context.raft.server_metrics();
-        while self.leader() == known {
-            if server.changed().await.is_err() {
-                // The consensus core has stopped.
-                return std::future::pending().await;
-            }
-        }
     }
 
     /// The leader's read index.

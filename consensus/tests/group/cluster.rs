@@ -19,6 +19,7 @@ use trireme_storage::{
     model::{KeyRange, Operation, RangeRequest, Revision, Term, Transaction, TransactionResult},
     store::{Store, StoreError},
 };
+use trireme_transport::tcp::Listener;
 
 use crate::{certificates::Authority, network::Links};
 
@@ -73,6 +74,21 @@ pub fn test_timing() -> Timing {
 }
 
 impl Cluster {
+    /// A group whose members have no disks yet, and do not run.
+    pub fn new(bootstrap: Vec<(MemberId, Member)>, timing: Timing, limits: Limits) -> Self {
+        Self {
+            authority: Authority::new(),
+            links: Links::new(),
+            commands: BTreeMap::new(),
+            timing,
+            limits,
+            bootstrap,
+            joined: BTreeMap::new(),
+            disks: BTreeMap::new(),
+            members: BTreeMap::new(),
+        }
+    }
+
     /// Three members with empty in-memory disks, started.
     pub async fn start() -> Self {
         Self::start_with(3, test_timing(), Limits::default(), |_| Disk::in_memory()).await
@@ -93,17 +109,7 @@ impl Cluster {
         limits: Limits,
         disk: impl Fn(MemberId) -> Disk,
     ) -> (Self, Vec<MasterConfig>) {
-        let mut cluster = Self {
-            authority: Authority::new(),
-            links: Links::new(),
-            commands: BTreeMap::new(),
-            timing,
-            limits,
-            bootstrap: Vec::new(),
-            joined: BTreeMap::new(),
-            disks: BTreeMap::new(),
-            members: BTreeMap::new(),
-        };
+        let mut cluster = Self::new(Vec::new(), timing, limits);
         let mut listeners = Vec::new();
         for number in 1..=members {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -121,7 +127,8 @@ impl Cluster {
         self.authority.keys(&trireme_transport::certificates::peer_dns_name(CLUSTER))
     }
 
-    pub fn config(&self, member_id: MemberId, listener: TcpListener) -> MasterConfig {
+    pub fn config(&self, member_id: MemberId, listener: impl Into<Listener>) -> MasterConfig {
+        let listener = listener.into();
         let dialer: Arc<dyn Dialer> = self.links.dialer(member_id);
         let disk = self.disks[&member_id].clone();
         let members = if self.bootstrap.iter().any(|(one, _)| *one == member_id) { self.bootstrap.clone() } else { Vec::new() };
@@ -134,7 +141,7 @@ impl Cluster {
             advertise: listener.local_addr().unwrap().to_string(),
             client_urls: vec![format!("https://master-{member_id}:2379")],
             now_ms: Arc::new(|| 1_000),
-            listener: listener.into(),
+            listener,
             tls: self.keys(),
             dialer,
             members,

@@ -18,6 +18,7 @@ mod power_cut;
 mod released;
 mod restart;
 mod restore;
+mod simulated;
 mod size_limit;
 mod stale_reads;
 mod transfer;

@@ -18,11 +18,7 @@ use trireme_storage::{
     log::{LogBounds, RaftLog},
 };
 
-use crate::{
-    certificates::Authority,
-    cluster::{Cluster, Disk, PATIENCE, eventually, id, test_timing},
-    network::Links,
-};
+use crate::cluster::{Cluster, Disk, PATIENCE, eventually, id, test_timing};
 
 /// Every start of a member gets another owner for its fail points.
 static NEXT_OWNER: AtomicU64 = AtomicU64::new(1);
@@ -81,17 +77,7 @@ impl PoweredGroup {
         let bootstrap: Vec<(MemberId, Member)> = described.collect();
         let machine = || Machine { log: MemoryEngine::new(), state: MemoryEngine::new(), owner: Owner(0), runtime: None };
         let machines = bootstrap.iter().map(|(member_id, _)| (*member_id, machine())).collect();
-        let cluster = Cluster {
-            authority: Authority::new(),
-            links: Links::new(),
-            commands: BTreeMap::new(),
-            timing,
-            limits: Limits { snapshot_entries: 20, kept_entries: 5, ..Limits::default() },
-            bootstrap,
-            joined: BTreeMap::new(),
-            disks: BTreeMap::new(),
-            members: BTreeMap::new(),
-        };
+        let cluster = Cluster::new(bootstrap, timing, Limits { snapshot_entries: 20, kept_entries: 5, ..Limits::default() });
         Self { cluster, machines }
     }
 
