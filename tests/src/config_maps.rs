@@ -17,7 +17,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::wait::until;
 
 /// The label of every object that writers create.
-pub const LABEL: &str = "made-by=writers";
+const LABEL: &str = "made-by=writers";
 
 /// How long a writer waits for the answer to one write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -14,7 +14,7 @@ mod registers;
 mod sets;
 mod state;
 mod volumes;
-mod watches;
+pub mod watches;
 mod zones;
 
 pub use finding::Finding;

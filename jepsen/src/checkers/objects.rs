@@ -1,5 +1,5 @@
-//! Checks operations on ConfigMaps: no increment is lost, a name has one creator, one call creates one object, and no object is
-//! deleted before its finalizers are removed.
+//! Checks operations on ConfigMaps: no increment is lost, no read is stale, a name has one creator, one call creates one object, and
+//! no object is deleted before its finalizers are removed.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::{
         OperationOutcome, Record,
         objects::{Action, Answer, Operation},
     },
-    workloads::objects::{GENERATED_PREFIX, VALUE},
+    workloads::objects::{COUNTER_PREFIX, GENERATED_PREFIX, VALUE},
 };
 
 const CHECKER: &str = "objects";
@@ -32,8 +32,45 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     }
     let changes = changes(records, "core/configmaps");
     let by_revision: BTreeMap<u64, &Change<'_>> = changes.iter().map(|change| (change.revision(), change)).collect();
-    let contradicted = operations.into_iter().filter_map(|operation| contradiction(operation, &by_revision));
-    contradicted.chain(changes.iter().filter_map(lost_increment)).chain(created_twice(&changes)).collect()
+    let contradicted = operations.iter().filter_map(|operation| contradiction(operation, &by_revision));
+    let lost = changes.iter().filter_map(lost_increment);
+    contradicted.chain(lost).chain(created_twice(&changes)).chain(stale_reads(&operations)).collect()
+}
+
+/// The revision of the counter in an answer, which is 0 if it did not exist yet.
+fn counter_revision(operation: &Operation) -> Option<u64> {
+    match operation.outcome {
+        _ if !operation.call.name.starts_with(COUNTER_PREFIX) => None,
+        OperationOutcome::Done(Answer::Stored(revision)) => Some(revision),
+        OperationOutcome::Done(Answer::Gone) => Some(0),
+        _ => None,
+    }
+}
+
+/// Finds reads of a counter that return an older revision than any client had been given before they began.
+fn stale_reads(operations: &[&Operation]) -> Vec<Finding> {
+    let mut answers: Vec<(&Operation, u64)> =
+        operations.iter().filter_map(|operation| Some((*operation, counter_revision(operation)?))).collect();
+    answers.sort_by_key(|(operation, _)| operation.ended_us);
+    // For each counter, the answers that had a newer revision than all earlier ones.
+    let mut advances: BTreeMap<&str, Vec<(&Operation, u64)>> = BTreeMap::new();
+    let mut findings = Vec::new();
+    for (operation, revision) in answers {
+        let advances = advances.entry(&operation.call.name).or_default();
+        let before = &advances[..advances.partition_point(|(earlier, _)| earlier.ended_us < operation.began_us)];
+        if let Some(&(earlier, newest)) = before.last()
+            && revision < newest
+        {
+            let Operation { member, call, .. } = operation;
+            let what = format!("{member} served {} at revision {revision}, after a client had seen revision {newest}", call.name);
+            let evidence = vec![Record::Object(earlier.clone()), Record::Object(operation.clone())];
+            findings.push(Finding::at(CHECKER, what, operation.ended_us, evidence));
+        }
+        if advances.last().is_none_or(|(_, newest)| revision > *newest) {
+            advances.push((operation, revision));
+        }
+    }
+    findings
 }
 
 fn value(object: Option<&Value>) -> Option<&str> {
@@ -54,7 +91,7 @@ fn contradiction(operation: &Operation, by_revision: &BTreeMap<u64, &Change<'_>>
         Action::CountTo(number) => (number.to_string(), *number == 1),
         Action::Claim(owner) | Action::Generate(owner) => (owner.clone(), true),
         Action::Hold => ("held".to_owned(), true),
-        Action::Delete | Action::Read | Action::Release => return None,
+        Action::GetCounter | Action::ListCounter | Action::Delete | Action::Read | Action::Release => return None,
     };
     let change = by_revision.get(revision).filter(|change| match call.action {
         Action::Generate(_) => change.name.starts_with(&call.name),
@@ -89,7 +126,7 @@ fn lost_increment(change: &Change<'_>) -> Option<Finding> {
     let before = number(&change.previous()?)?;
     let after = number(change.object.as_ref()?)?;
     let what = || format!("{name} went from {before} to {after} at revision {revision}: an increment was lost");
-    (name.starts_with("counter-") && after != before + 1)
+    (name.starts_with(COUNTER_PREFIX) && after != before + 1)
         .then(|| Finding { evidence: vec![Record::Change(change.event.clone())], ..Finding::new(CHECKER, what()) })
 }
 
@@ -111,6 +148,24 @@ mod tests {
 
     fn stored(name: &str, revision: u64, now: Option<Value>, previous: Option<Value>) -> Record {
         change("core/configmaps", name, revision, now, previous)
+    }
+
+    #[test]
+    fn a_read_is_stale_only_if_it_began_after_a_newer_answer() {
+        let timed = |began_us, action, answer| {
+            let Record::Object(untimed) = operation("counter-0", action, answer) else { unreachable!() };
+            Operation { began_us, ended_us: began_us + 5, ..untimed }
+        };
+        let written = timed(10, Action::CountTo(2), Answer::Stored(6));
+        let seen = timed(10, Action::GetCounter, Answer::Stored(6));
+        for (began_us, answer, expected) in
+            [(15, Answer::Stored(5), 0), (16, Answer::Stored(5), 1), (16, Answer::Gone, 1), (16, Answer::Stored(6), 0)]
+        {
+            let read = timed(began_us, Action::ListCounter, answer);
+            for earlier in [&written, &seen] {
+                assert_eq!(stale_reads(&[&read, earlier]).len(), expected, "{read:?} after {earlier:?}");
+            }
+        }
     }
 
     #[test]

@@ -10,7 +10,8 @@ use crate::{
 /// Responses in a text may be long.
 const MAX_TEXT_CHARACTERS: usize = 1000;
 
-pub fn findings(records: &[Record]) -> Vec<Finding> {
+/// The part of a round's records that concerns these watches.
+pub fn history(records: &[Record]) -> History {
     let mut history = History::default();
     for record in records {
         match record {
@@ -20,9 +21,13 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
             _ => {}
         }
     }
+    history
+}
+
+pub fn findings(records: &[Record]) -> Vec<Finding> {
     let finding =
         |what: String| Finding::new("watches of the etcd API", what.chars().take(MAX_TEXT_CHARACTERS).collect::<String>());
-    match check(&history) {
+    match check(&history(records)) {
         Ok(violations) => violations.iter().map(|violation| finding(violation.to_string())).collect(),
         Err(wrong) => vec![finding(wrong.to_string())],
     }

@@ -18,6 +18,10 @@ pub struct Call {
 pub enum Action {
     /// Sets the next number of a counter, if no other client has changed it since it was read.
     CountTo(u64),
+    /// Reads a counter by its name.
+    GetCounter,
+    /// Reads a counter from a list.
+    ListCounter,
     /// Creates an object with this value. Other clients try to create one with the same name.
     Claim(String),
     /// Creates an object with this value and a generated name, and repeats the request as client-go does.
@@ -27,6 +31,12 @@ pub enum Action {
     Delete,
     Read,
     Release,
+}
+
+impl Action {
+    pub fn is_read(&self) -> bool {
+        matches!(self, Self::GetCounter | Self::ListCounter | Self::Read)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -83,7 +83,7 @@ impl Record {
         match self {
             Self::Register(operation) => Some(operation.timing(operation.call.action != registers::Action::Read)),
             Self::Set(operation) => Some(operation.timing(matches!(operation.call, sets::Call::Add { .. }))),
-            Self::Object(operation) => Some(operation.timing(true)),
+            Self::Object(operation) => Some(operation.timing(!operation.call.action.is_read())),
             Self::Write(transaction) => Some(Timing {
                 began_us: transaction.began,
                 ended_us: transaction.ended,

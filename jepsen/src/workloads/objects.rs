@@ -16,9 +16,9 @@ use kube::{
 };
 use rand::RngExt;
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
-use super::{Round, Worker, run_all};
+use super::{Failure, Round, Worker, run_all};
 use crate::history::{
     Record,
     objects::{Action, Answer, Call},
@@ -26,11 +26,16 @@ use crate::history::{
 
 /// Few, so that clients conflict with each other.
 const COUNTERS: u32 = 3;
+pub const COUNTER_PREFIX: &str = "counter-";
+const COUNTER_LABEL: &str = "counter";
 /// How often a client tries to remove a finalizer, with a pause after each failure.
 const MAX_RELEASE_ATTEMPTS: usize = 300;
 /// How often client-go repeats a request.
 const CLIENT_GO_RETRIES: usize = 10;
 const GENERATOR_PAUSE: Duration = Duration::from_millis(100);
+const READER_PAUSE: Duration = Duration::from_millis(50);
+/// Short, so that a paused master wakes up to a read that began after newer writes.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 pub const GENERATED_PREFIX: &str = "generated-";
 /// The only field in the data of these ConfigMaps.
 pub const VALUE: &str = "value";
@@ -54,6 +59,12 @@ fn config_map(name: &str, value: &str, finalizers: Option<Vec<String>>) -> Confi
         data: Some([(VALUE.to_owned(), value.to_owned())].into()),
         ..ConfigMap::default()
     }
+}
+
+fn new_counter(name: &str) -> ConfigMap {
+    let mut counter = config_map(name, "1", None);
+    counter.labels_mut().insert(COUNTER_LABEL.to_owned(), name.to_owned());
+    counter
 }
 
 /// client-go repeats any request after a 429 or a 5xx with `Retry-After`, and its caller never sees that answer (`rest/with_retry.go`).
@@ -103,8 +114,7 @@ pub async fn run(round: Round) -> Result<()> {
     let workers = round.workers("objects")?;
     let rivals = workers.len() as u64;
     let clients = workers.into_iter().map(|worker| {
-        let api = Api::namespaced(round.kubernetes[worker.position].clone(), &round.namespace);
-        let mut client = Client { worker, api };
+        let mut client = Client::new(&round, worker);
         let claims = claims.clone();
         async move {
             for number in 0_u64.. {
@@ -121,8 +131,7 @@ pub async fn run(round: Round) -> Result<()> {
     });
     // Clients of their own, so that a fault always meets one of these requests.
     let generators = round.workers("generators")?.into_iter().map(|worker| {
-        let api = Api::namespaced(round.kubernetes[worker.position].clone(), &round.namespace);
-        let mut client = Client { worker, api };
+        let mut client = Client::new(&round, worker);
         async move {
             for number in 0_u64.. {
                 if client.worker.is_over() {
@@ -133,10 +142,23 @@ pub async fn run(round: Round) -> Result<()> {
             }
         }
     });
-    tokio::try_join!(run_all(clients), run_all(generators)).map(drop)
+    let readers = round.workers("readers")?.into_iter().map(|worker| {
+        let mut client = Client::new(&round, worker);
+        async move {
+            while !client.worker.is_over() {
+                client.read_counter().await;
+                sleep(READER_PAUSE).await;
+            }
+        }
+    });
+    tokio::try_join!(run_all(clients), run_all(generators), run_all(readers)).map(drop)
 }
 
 impl Client {
+    fn new(round: &Round, worker: Worker) -> Self {
+        Self { api: round.api(&round.kubernetes[worker.position]), worker }
+    }
+
     async fn perform(
         &mut self,
         name: &str,
@@ -147,8 +169,28 @@ impl Client {
         self.worker.perform(Record::Object, call, request).await
     }
 
+    fn any_counter(&mut self) -> String {
+        format!("{COUNTER_PREFIX}{}", self.worker.random.random_range(0..COUNTERS))
+    }
+
+    /// A list selects by a label, so that the master cannot treat it as a read of one key.
+    async fn read_counter(&mut self) {
+        let name = self.any_counter();
+        let by_list = self.worker.random.random_bool(0.5);
+        let call = Call { name: name.clone(), action: if by_list { Action::ListCounter } else { Action::GetCounter } };
+        let api = &self.api;
+        let reading = async {
+            let selector = ListParams::default().labels(&format!("{COUNTER_LABEL}={name}"));
+            let found = if by_list { api.list(&selector).await?.items.pop() } else { api.get_opt(&name).await? };
+            Ok(found.as_ref().map_or(Answer::Gone, stored))
+        };
+        let timed_out = Failure { is_refusal: false, reason: format!("no response within {READ_TIMEOUT:?}") };
+        let request = async { timeout(READ_TIMEOUT, reading).await.unwrap_or(Err(timed_out)) };
+        self.worker.perform(Record::Object, call, request).await;
+    }
+
     async fn count(&mut self) {
-        let name = format!("counter-{}", self.worker.random.random_range(0..COUNTERS));
+        let name = self.any_counter();
         let api = self.api.clone();
         let found = match api.get_opt(&name).await {
             Ok(found) => found,
@@ -159,7 +201,7 @@ impl Client {
         let next = value.unwrap_or(0) + 1;
         let request = async {
             answer(match found {
-                None => api.create(&PostParams::default(), &config_map(&name, "1", None)).await,
+                None => api.create(&PostParams::default(), &new_counter(&name)).await,
                 Some(mut found) => {
                     found.data.get_or_insert_default().insert(VALUE.to_owned(), next.to_string());
                     api.replace(&name, &PostParams::default(), &found).await

@@ -28,10 +28,14 @@ const LARGE_INTERVAL: Duration = Duration::from_secs(10);
 /// The writers' leases last for one second, and after a change of the leader for one more.
 const LEASES_END_TIMEOUT: Duration = Duration::from_secs(60);
 
+fn all_keys(prefix: &str) -> Keys {
+    Keys::between(prefix, format!("{prefix}~"))
+}
+
 /// The requests of all watchers. The watchers of one list share a stream.
 fn watch_options(prefix: &str, first_revision: Revision) -> Vec<Vec<WatchOptions>> {
     let key = |name: &str| format!("{prefix}{name}");
-    let all = || Keys::between(prefix, format!("{prefix}~"));
+    let all = || all_keys(prefix);
     let without = |kind: EventKind, options: WatchOptions| WatchOptions { without: vec![kind], ..options };
     let one = |name, of: &str| WatchOptions { wants_previous: false, ..WatchOptions::of(name, Keys::one(key(of))) };
     vec![
@@ -45,6 +49,7 @@ fn watch_options(prefix: &str, first_revision: Revision) -> Vec<Vec<WatchOptions
         vec![
             without(EventKind::Put, one("deletes of one key", "k4")),
             WatchOptions::of("to the end", Keys::between(key("k6"), "\0")),
+            WatchOptions::of("nothing", Keys::between(key("x"), key("y"))),
         ],
     ]
 }
@@ -76,6 +81,9 @@ pub async fn run(round: Round) -> Result<()> {
         large.put_large(&["large1", "large2"], LARGE_VALUE_BYTES).await;
         round.stop.run_until_cancelled(sleep(LARGE_INTERVAL)).await;
     }
+    // It reads the whole round from the past, or learns that its start has been compacted.
+    let late = WatchOptions { start: first_revision, ..WatchOptions::of("late", all_keys(&prefix)) };
+    recorders.push(Recorder::start(&round.access, 1, vec![late]));
     let mut operations = large.operations();
     for writer in writers {
         operations.extend(writer.await?);

@@ -7,6 +7,11 @@ use std::{
 };
 
 use serde_json::Value;
+use trireme_jepsen::{
+    checkers,
+    history::{self, Record, object_watches::Session},
+    watch::coverage::Coverage,
+};
 
 fn simulate(directory: &Path, arguments: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_trireme-jepsen"));
@@ -24,6 +29,14 @@ fn outcome(arguments: &str, exit_code: i32) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
+/// The records of a run that breaks no promise.
+fn records(arguments: &str) -> Vec<Record> {
+    let directory = tempfile::tempdir().unwrap();
+    let output = simulate(directory.path(), &format!("{arguments} --output run"));
+    assert!(output.status.success(), "{}", printed(&output));
+    history::read(&directory.path().join("run/history.jsonl")).unwrap().flat_map(Result::unwrap).collect()
+}
+
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let all = "--workloads registers,locks,leases,watches,objects,object-watches,pods,zones --time 12s";
@@ -38,6 +51,31 @@ fn these_seeds_break_no_promise() {
     let output = simulate(directory.path(), "--seed 5 --seeds 8 --jobs 1");
     assert!(output.status.success() && printed(&output).contains("0 of 8 seeds failed"), "{}", printed(&output));
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0, "seeds that pass leave no files");
+}
+
+#[test]
+fn watches_have_all_nine_properties_while_masters_die_and_history_is_compacted() {
+    let records = records("--seed 1 --masters 3 --faults kill,compact --workloads watches --time 20s");
+    let coverage = Coverage::of(&checkers::watches::history(&records));
+    assert_eq!(coverage.missing(), [""; 0], "too little happened: {coverage:?}");
+}
+
+#[test]
+fn a_watch_that_resumes_at_another_master_gets_every_change_once_and_in_order() {
+    let records = records("--seed 1 --masters 3 --faults kill --workloads object-watches,sets --time 20s");
+    let has_resumed = |pair: &[Session]| pair[0].member != pair[1].member && pair.iter().all(|one| !one.events.is_empty());
+    let watchers = records.iter().filter_map(|record| if let Record::ObjectWatcher(one) = record { Some(one) } else { None });
+    assert!(watchers.flat_map(|watcher| watcher.sessions.windows(2)).any(has_resumed));
+    assert!(records.iter().filter_map(Record::as_fault).any(|fault| fault.failure.is_none()));
+}
+
+#[test]
+fn a_master_that_is_paused_cut_off_or_lagging_serves_no_stale_object() {
+    let arguments =
+        "--seed 2 --masters 3 --faults pause,partition,lagging-watch-cache --workloads objects --time 20s --no-shrink";
+    outcome(arguments, 0);
+    let planted = outcome(&format!("{arguments} --plant read/unconfirmed"), 1);
+    assert!(planted["findings"].to_string().contains("after a client had seen revision"), "{planted}");
 }
 
 #[test]

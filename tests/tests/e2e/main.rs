@@ -42,8 +42,6 @@ mod size_limit;
 mod snapshot;
 mod streams;
 mod traffic;
-mod watch;
-mod watch_properties;
 mod workloads;
 mod zone_failover;
 mod zone_loss;
