@@ -67,7 +67,7 @@ pub struct ScenarioCluster {
 }
 
 impl ScenarioCluster {
-    /// Returns when all nodes have registered and have their labels.
+    /// Returns when all nodes have registered, and are as their zones describe them.
     pub async fn start(own: &Host, scenario: &Scenario) -> Result<Self> {
         fs::create_dir(LOGS).context("cannot create the directory for logs")?;
         let pki = SimulatedPki::new("pki".into())?;
@@ -87,10 +87,8 @@ impl ScenarioCluster {
         }
         for node in scenario.nodes() {
             soon("a node has registered", || nodes.get(&node.name)).await?;
-            // A node may not give itself every label.
-            let labels = Patch::Merge(json!({ "metadata": { "labels": node.zone.labels } }));
-            let labelled = nodes.patch(&node.name, &PatchParams::default(), &labels).await;
-            labelled.map_err(message_of).with_context(|| format!("the labels of the zone {}", node.zone.name))?;
+            let described = describe_node(&nodes, &node).await;
+            described.map_err(message_of).with_context(|| format!("the nodes of the zone {}", node.zone.name))?;
         }
         Ok(cluster)
     }
@@ -128,6 +126,16 @@ impl ScenarioCluster {
         }
         failures
     }
+}
+
+/// Sets what an administrator or a device plugin would: a node may not give itself every label.
+async fn describe_node(nodes: &Api<Node>, node: &PlannedMachine<'_>) -> kube::Result<()> {
+    let options = PatchParams::default();
+    let capacity = Patch::Merge(json!({ "status": { "capacity": node.zone.extended_resources() } }));
+    nodes.patch_status(&node.name, &options, &capacity).await?;
+    // This also removes the taint of a node that is not ready yet. The node controller adds it again if it is still needed.
+    let patch = Patch::Merge(json!({ "metadata": { "labels": node.zone.labels }, "spec": { "taints": node.zone.taints } }));
+    nodes.patch(&node.name, &options, &patch).await.map(drop)
 }
 
 fn api_address(master: &PlannedMachine<'_>) -> SocketAddr {
@@ -181,8 +189,9 @@ fn node_arguments(
         disabled: scenario.disable.clone(),
     };
     let mut arguments = command_line.arguments()?;
-    if !node.zone.capacity.is_empty() {
-        arguments.extend(["--capacity".into(), node.zone.capacity_flag().into()]);
+    let capacity = node.zone.capacity_flag();
+    if !capacity.is_empty() {
+        arguments.extend(["--capacity".into(), capacity.into()]);
     }
     Ok(arguments)
 }

@@ -3,13 +3,13 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, anyhow};
-use k8s_openapi::api::core::v1::{Event, Namespace};
+use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
 use kube::{
     Api, Client, ResourceExt,
     api::{DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, PostParams},
     discovery::{Scope, pinned_kind},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::{manifests::Manifest, replicas};
@@ -25,7 +25,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// For the nodes to learn the last endpoints, and to take the addresses of load balancers.
 const SETTLE_TIME: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_EVENTS_SHOWN: usize = 10;
+const MAX_REASONS_SHOWN: usize = 10;
 
 /// Only the API server's own words, if it has refused the request.
 pub fn message_of(error: kube::Error) -> anyhow::Error {
@@ -74,8 +74,9 @@ async fn apply_one(client: &Client, object: &DynamicObject) -> Result<()> {
     applied.map(drop).map_err(message_of)
 }
 
-/// Returns warnings about the workloads that do not become ready, with the events that explain why.
-pub async fn wait_until_ready(client: &Client, container_start: Duration) -> Result<Vec<String>> {
+/// Returns warnings about the workloads that do not become ready, and why.
+pub async fn wait_until_ready(client: &Client, manifests: &[Manifest], container_start: Duration) -> Result<Vec<String>> {
+    let probe_delay = manifests.iter().map(|manifest| longest_probe_delay(&manifest.object.data)).max().unwrap_or_default();
     let mut most_ready = 0;
     let mut last_progress = Instant::now();
     loop {
@@ -90,14 +91,26 @@ pub async fn wait_until_ready(client: &Client, container_start: Duration) -> Res
             most_ready = ready;
             last_progress = Instant::now();
         }
-        if last_progress.elapsed() > STALL_TIMEOUT + container_start {
+        if last_progress.elapsed() > STALL_TIMEOUT + container_start + probe_delay {
             let mut warnings = Vec::new();
             for (name, replicas) in workloads.iter().filter(|(_, replicas)| replicas.ready < replicas.wanted) {
                 warnings.push(format!("{name} has only {replicas} ready replicas before the first fault"));
             }
-            warnings.extend(warning_events(client).await?.into_iter().take(MAX_EVENTS_SHOWN));
+            let reasons = warning_events(client).await?.into_iter().chain(reasons_of_unready_pods(client).await?);
+            warnings.extend(reasons.take(MAX_REASONS_SHOWN));
             return Ok(warnings);
         }
+    }
+}
+
+/// Searches the whole object, because each kind has its pod template in another place.
+fn longest_probe_delay(value: &Value) -> Duration {
+    let seconds = value["initialDelaySeconds"].as_u64().and_then(|seconds| u32::try_from(seconds).ok());
+    let own = Duration::from_secs(seconds.unwrap_or(0).into());
+    match value {
+        Value::Object(fields) => fields.values().map(longest_probe_delay).fold(own, Duration::max),
+        Value::Array(items) => items.iter().map(longest_probe_delay).fold(own, Duration::max),
+        _ => own,
     }
 }
 
@@ -105,4 +118,16 @@ async fn warning_events(client: &Client) -> Result<BTreeSet<String>> {
     let events = Api::<Event>::all(client.clone()).list(&ListParams::default().fields("type=Warning")).await?;
     let describe = |event: Event| format!("{}: {}", event.reason.unwrap_or_default(), event.message.unwrap_or_default());
     Ok(events.into_iter().map(describe).collect())
+}
+
+/// Some reasons have no event, such as a readiness gate that no controller sets.
+async fn reasons_of_unready_pods(client: &Client) -> Result<BTreeSet<String>> {
+    let pods = Api::<Pod>::all(client.clone()).list(&ListParams::default().fields("status.phase=Running")).await?;
+    let mut reasons = BTreeSet::new();
+    for condition in pods.into_iter().filter_map(|pod| pod.status?.conditions).flatten() {
+        if condition.type_ == "Ready" && condition.status == "False" {
+            reasons.insert(format!("{}: {}", condition.reason.unwrap_or_default(), condition.message.unwrap_or_default()));
+        }
+    }
+    Ok(reasons)
 }

@@ -8,9 +8,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use serde::{Deserialize, Deserializer, de::Error};
+use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use trireme::parts::Part;
-use trireme_nodeagent::config::ResourceAmounts;
+use trireme_nodeagent::{capacity::allocatable::is_extended, config::ResourceAmounts};
 use trireme_text::yaml;
 
 use crate::simulated::MAX_NODES;
@@ -45,12 +45,31 @@ pub struct Zone {
     pub masters: u8,
     #[serde(default)]
     pub nodes: u8,
-    /// Of each node, as in `{cpu: 4, memory: 16Gi}`.
+    /// Of each node, as in `{cpu: 4, memory: 16Gi, nvidia.com/gpu: 1}`.
     #[serde(default)]
     pub capacity: BTreeMap<String, String>,
     /// Of each node.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
+    /// Of each node.
+    #[serde(default)]
+    pub taints: Vec<ZoneTaint>,
+}
+
+/// Kubernetes' own type would ignore a misspelled field.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct ZoneTaint {
+    key: String,
+    value: Option<String>,
+    effect: TaintEffect,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, Serialize)]
+enum TaintEffect {
+    NoSchedule,
+    PreferNoSchedule,
+    NoExecute,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -187,16 +206,23 @@ impl Scenario {
 }
 
 impl Zone {
-    /// As the flag `--capacity` takes it.
+    /// The part of the capacity that an agent reports, as the flag `--capacity` takes it.
     pub fn capacity_flag(&self) -> String {
-        self.capacity.iter().map(|(resource, amount)| format!("{resource}={amount}")).collect::<Vec<_>>().join(",")
+        let built_in = self.capacity.iter().filter(|(resource, _)| !is_extended(resource));
+        built_in.map(|(resource, amount)| format!("{resource}={amount}")).collect::<Vec<_>>().join(",")
+    }
+
+    /// The part of the capacity that device plugins would report.
+    pub fn extended_resources(&self) -> BTreeMap<&String, &String> {
+        self.capacity.iter().filter(|(resource, _)| is_extended(resource)).collect()
     }
 
     fn check(&self) -> Result<()> {
         let is_valid = !self.name.is_empty() && trireme_primitives::names::is_label_value(&self.name).is_empty();
         ensure!(is_valid, "name: must be a valid value of a label, such as zone-a");
-        if !self.capacity.is_empty() {
-            self.capacity_flag().parse::<ResourceAmounts>().map_err(|mistake| anyhow!("capacity: {mistake}"))?;
+        self.capacity_flag().parse::<ResourceAmounts>().map_err(|mistake| anyhow!("capacity: {mistake}"))?;
+        for (resource, amount) in self.extended_resources() {
+            ensure!(amount.parse::<u32>().is_ok(), "capacity: {resource} needs a whole number");
         }
         Ok(())
     }
@@ -277,6 +303,8 @@ mod tests {
             ("faults:\n  - {at: 1s, fault: kill, zone: a, percent: 5}", "line 6: faults[0].percent: is only for"),
             ("faults:\n  - {at: 1s, fault: delay, zone: a}", "line 6: faults[0].delay: this fault needs"),
             ("  - {name: c, nodes: 1, capacity: {cpu: lots}}", "line 5: zones[2].capacity: "),
+            ("  - {name: c, nodes: 1, capacity: {example.com/gpu: 0.5}}", "line 5: zones[2].capacity: example.com/gpu needs"),
+            ("  - {name: c, taints: [{key: a, effect: Never}]}", "line 5: zones[2].taints[0].effect: unknown variant"),
             ("  - {name: c d, nodes: 1}", "line 5: zones[2].name: must be"),
             ("  - {name: c, nodes: 255}", "line 2: zones: must have 1 to 250 nodes"),
             ("disable: [schedular]", "line 5: disable[0]: there is no component `schedular`"),

@@ -13,8 +13,9 @@ use trireme_text::yaml::{Content, Node, parse_all};
 
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 /// What another cluster has filled in, and the simulated one must choose again.
-const SET_BY_CLUSTER: [(&str, &[&str]); 3] = [
+const SET_BY_CLUSTER: [(&str, &[&str]); 4] = [
     ("", &["/status", "/metadata/uid", "/metadata/resourceVersion", "/metadata/managedFields", "/metadata/creationTimestamp"]),
+    ("Pod", &["/spec/nodeName"]),
     ("Service", &["/spec/clusterIP", "/spec/clusterIPs"]),
     ("PersistentVolumeClaim", &["/spec/volumeName", "/metadata/annotations"]),
 ];
@@ -77,6 +78,9 @@ fn object_of(node: &Node) -> Result<Option<DynamicObject>> {
     let Some(kind) = value["kind"].as_str().filter(|_| value["apiVersion"].is_string()).map(str::to_owned) else {
         bail!("this is no Kubernetes object, because it lacks `apiVersion` or `kind`");
     };
+    if kind == "Node" && value["apiVersion"] == "v1" {
+        bail!("a Node would have no machine; remove it, and describe its labels, taints and capacity in the scenario's `zones`");
+    }
     if value["metadata"]["ownerReferences"].as_array().is_some_and(|owners| !owners.is_empty()) {
         return Ok(None);
     }
@@ -113,17 +117,24 @@ mod tests {
                     "spec": { "clusterIP": address }, "status": {} })
         };
         let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "web-1", "ownerReferences": [{}] } });
-        let export = json!({ "kind": "List", "items": [service("web", "172.20.0.9"), service("db", "None"), pod] });
+        let bare = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "debug", "uid": "2" }, "spec": { "nodeName": "n" } });
+        let export = json!({ "kind": "List", "items": [service("web", "172.20.0.9"), service("db", "None"), pod, bare] });
         let manifests = parse(Path::new("all.json"), &export.to_string()).unwrap();
         let objects: Vec<_> = manifests.iter().map(|one| (json!(one.object.metadata), one.object.data.clone())).collect();
         let web = (json!({ "name": "web" }), json!({ "spec": {} }));
         let db = (json!({ "name": "db" }), json!({ "spec": { "clusterIP": "None" } }));
-        assert_eq!(objects, [web, db]);
+        assert_eq!(objects, [web, db, (json!({ "name": "debug" }), json!({ "spec": {} }))]);
     }
 
     #[test]
     fn a_document_that_is_no_object_is_refused_with_its_line() {
         let error = parse(Path::new("values.yaml"), "---\n# only a comment\n---\nreplicas: 3\n").err().unwrap();
         assert!(format!("{error:#}").starts_with("line 4: this is no Kubernetes object"), "{error:#}");
+    }
+
+    #[test]
+    fn a_node_is_refused() {
+        let error = parse(Path::new("nodes.yaml"), "{apiVersion: v1, kind: Node, metadata: {name: n}}").err().unwrap();
+        assert!(format!("{error:#}").starts_with("line 1: a Node would have no machine"), "{error:#}");
     }
 }

@@ -52,7 +52,7 @@ pub fn run(path: &Path, seed: u64, as_json: bool, output: Option<&Path>) -> Resu
 async fn play(own: Host, scenario: Scenario, manifests: Vec<Manifest>, seed: u64) -> Result<Timeline> {
     let cluster = ScenarioCluster::start(&own, &scenario).await?;
     deploy::apply(cluster.client(), &manifests).await?;
-    let mut warnings = deploy::wait_until_ready(cluster.client(), scenario.container_start_time).await?;
+    let mut warnings = deploy::wait_until_ready(cluster.client(), &manifests, scenario.container_start_time).await?;
     let targets = traffic::targets(cluster.client(), &manifests).await?;
     let seconds = scenario.duration.as_secs();
     let injecting = tokio::time::timeout(scenario.duration, faults::inject_all(&cluster, &scenario.faults));

@@ -151,7 +151,7 @@ mod scenario {
 
     fn run(scenario: &str, manifest: &str) -> Output {
         let directory = tempfile::tempdir().unwrap();
-        fs::write(directory.path().join("scenario.yaml"), format!("{ZONES}manifests: [app.yaml]\n{scenario}")).unwrap();
+        fs::write(directory.path().join("scenario.yaml"), format!("manifests: [app.yaml]\n{ZONES}{scenario}")).unwrap();
         fs::write(directory.path().join("app.yaml"), manifest).unwrap();
         simulate(directory.path(), "--scenario scenario.yaml --json")
     }
@@ -253,6 +253,43 @@ spec:
     spec: {securityContext: {runAsNonRoot: true}, containers: [{name: agent, image: agent}]}
 ";
         assert_eq!(ready(&timeline("duration: 1s", manifest), 0, "daemonset/agent"), Some(6));
+    }
+
+    #[test]
+    fn a_replacement_is_ready_only_after_the_initial_delay_of_its_probe() {
+        let manifest = "
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: slow}
+spec:
+  selector: {matchLabels: {app: slow}}
+  template:
+    metadata: {labels: {app: slow}}
+    spec: {containers: [{name: slow, image: slow, readinessProbe: {httpGet: {port: 80}, initialDelaySeconds: 70}}]}
+";
+        let timeline = timeline("duration: 80s\nfaults: [{at: 1s, for: 1s, fault: power-off, machines: [node-1]}]", manifest);
+        assert_eq!([0, 70, 79].map(|second| ready(&timeline, second, "daemonset/slow")), [Some(6), Some(5), Some(6)]);
+    }
+
+    #[test]
+    fn nodes_have_the_taints_and_the_extended_resources_of_their_zone() {
+        let deployment = |name: &str, spec: &str| {
+            let template = format!("{{metadata: {{labels: {{app: {name}}}}}, spec: {{{spec}}}}}");
+            let spec = format!("{{replicas: 3, selector: {{matchLabels: {{app: {name}}}}}, template: {template}}}");
+            format!("{{apiVersion: apps/v1, kind: Deployment, metadata: {{name: {name}}}, spec: {spec}}}\n---\n")
+        };
+        let with_gpu = "containers: [{name: c, image: c, resources: {limits: {example.com/gpu: 1}}}]";
+        let manifests = [
+            deployment("tolerant", &format!("{with_gpu}, tolerations: [{{key: gpu, operator: Exists}}]")),
+            deployment("intolerant", with_gpu),
+            deployment("gated", "containers: [{name: c, image: c}], readinessGates: [{conditionType: example.com/registered}]"),
+        ];
+        let zone = "  - {name: c, nodes: 1, capacity: {example.com/gpu: 4}, taints: [{key: gpu, effect: NoSchedule}]}";
+        let timeline = timeline(&format!("{zone}\nduration: 1s"), &manifests.concat());
+        let names = ["deployment/tolerant", "deployment/intolerant", "deployment/gated"];
+        assert_eq!(names.map(|name| ready(&timeline, 0, name)), [Some(3), Some(0), Some(0)]);
+        let warnings = timeline["warnings"].to_string();
+        assert!(warnings.contains("untolerated taint") && warnings.contains("ReadinessGatesNotReady"), "{warnings}");
     }
 
     #[test]
