@@ -82,6 +82,22 @@ fn data_arrive_whole_and_in_order_over_a_lossy_link_and_the_seed_decides_when() 
 }
 
 #[test]
+fn a_writer_waits_while_its_peer_does_not_read() {
+    simulate(1, async |own| {
+        let (_, process, connection) = echo_server(&own).await;
+        let sent = vec![7; 10 << 20];
+        let (mut reader, mut writer) = tokio::io::split(connection);
+        let mut writing = Box::pin(writer.write_all(&sent));
+        process.pause();
+        assert!(timeout(10 * SECOND, &mut writing).await.is_err());
+        process.resume();
+        let mut received = vec![0; sent.len()];
+        tokio::try_join!(writing, reader.read_exact(&mut received)).unwrap();
+        assert!(received == sent);
+    });
+}
+
+#[test]
 fn a_killed_process_closes_its_connections_and_its_port() {
     simulate(1, async |own| {
         let (_, process, mut connection) = echo_server(&own).await;
