@@ -11,7 +11,7 @@ use std::{
 
 use futures::FutureExt;
 use parking_lot::Mutex;
-use rand::{RngExt, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::time::{sleep, timeout};
 use trireme_consensus::{Consensus, Limits, MasterConfig, Member, Role, TcpDialer, Timing};
 use trireme_primitives::member::MemberId;
@@ -23,6 +23,7 @@ use crate::cluster::{Cluster, Disk, eventually, id, put};
 
 trireme_simulator::intercept_libc!();
 
+const SEED: u64 = 1;
 const RESTARTS: usize = 100;
 /// In simulated time, so a busy machine cannot exceed it.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
@@ -42,14 +43,15 @@ struct Group {
     cluster: Cluster,
     machines: Vec<Machine>,
     is_writing: Arc<AtomicBool>,
+    random: StdRng,
 }
 
 fn peer_address(host: &Host) -> SocketAddr {
     SocketAddr::new(host.address(), 2380)
 }
 
-fn up_to(milliseconds: u64) -> Duration {
-    Duration::from_millis(rand::rng().random_range(1..=milliseconds))
+fn up_to(random: &mut StdRng, milliseconds: u64) -> Duration {
+    Duration::from_millis(random.random_range(1..=milliseconds))
 }
 
 impl Group {
@@ -63,8 +65,8 @@ impl Group {
             machines.push(Machine { id, host, log, state, process: Process::default(), member: Arc::default() });
         }
         let limits = Limits { snapshot_entries: 8, kept_entries: 3, ..Limits::default() };
-        let mut group =
-            Self { cluster: Cluster::new(bootstrap, Timing::default(), limits), machines, is_writing: Arc::default() };
+        let cluster = Cluster::new(bootstrap, Timing::default(), limits);
+        let mut group = Self { cluster, machines, is_writing: Arc::default(), random: StdRng::seed_from_u64(SEED) };
         (0..3).for_each(|position| group.power_on(position));
         eventually("two members follow a leader", || async { (group.followers().len() == 2).then_some(()) }).await;
         group
@@ -80,6 +82,7 @@ impl Group {
         let listener = Listener::Simulated(trireme_system::Machine::listen(&machine.host, peer_address(&machine.host)).unwrap());
         let config = MasterConfig { dialer: Arc::new(TcpDialer), ..self.cluster.config(machine.id, listener) };
         let (started, is_writing) = (machine.member.clone(), self.is_writing.clone());
+        let mut random = StdRng::from_rng(&mut self.random);
         let main = async move {
             let member = Consensus::start(config).await.unwrap();
             *started.lock() = Some(member.clone());
@@ -88,7 +91,7 @@ impl Group {
                     // It fails while the member has no power.
                     let _ = member.transact(put("key", "value")).await;
                 }
-                sleep(up_to(40)).await;
+                sleep(up_to(&mut random, 40)).await;
             }
         };
         let launch = Launch { name: machine.id.to_string(), output: None, extra_threads: 0, interval: Duration::from_millis(1) };
@@ -96,11 +99,11 @@ impl Group {
     }
 
     /// The member notices that its disk has failed, and goes on for a moment.
-    async fn cut_power(&self, position: usize) {
+    async fn cut_power(&mut self, position: usize) {
         let machine = &self.machines[position];
         machine.log.cut_power();
         machine.state.cut_power();
-        sleep(up_to(30)).await;
+        sleep(up_to(&mut self.random, 30)).await;
         machine.process.kill();
         *machine.member.lock() = None;
         eventually("the process has ended", || async { machine.process.has_ended().then_some(()) }).await;
@@ -129,14 +132,14 @@ async fn restart_followers(own: Host) {
     for restart in 0..RESTARTS {
         group.is_writing.store(true, Ordering::Relaxed);
         for machine in &group.machines {
-            machine.host.set_disk(trireme_simulator::Disk::Slow(Duration::ZERO..=up_to(10)));
+            machine.host.set_disk(trireme_simulator::Disk::Slow(Duration::ZERO..=up_to(&mut group.random, 10)));
         }
-        sleep(up_to(60)).await;
-        let victim = *group.followers().choose(&mut rand::rng()).unwrap();
+        sleep(up_to(&mut group.random, 60)).await;
+        let victim = *group.followers().choose(&mut group.random).unwrap();
         group.cut_power(victim).await;
-        sleep(up_to(300)).await;
+        sleep(up_to(&mut group.random, 300)).await;
         group.power_on(victim);
-        sleep(up_to(250)).await;
+        sleep(up_to(&mut group.random, 250)).await;
         // A later write would hide a replication that has stalled.
         group.is_writing.store(false, Ordering::Relaxed);
         let converging = eventually("the members converge", || async { group.has_converged().then_some(()) });
@@ -151,5 +154,5 @@ async fn restart_followers(own: Host) {
 #[test]
 fn a_follower_that_lost_its_power_catches_up_without_further_writes() {
     trireme_transport::tls::install_provider();
-    trireme_simulator::run(1, Duration::from_secs(600), |own| restart_followers(own).boxed()).unwrap();
+    trireme_simulator::run(SEED, Duration::from_secs(600), |own| restart_followers(own).boxed()).unwrap();
 }
