@@ -121,6 +121,32 @@ async fn the_group_records_the_folder_of_every_member() {
     cluster.shutdown().await;
 }
 
+/// The leader joined at the end of a long log, so a new member hears from it long before it learns its address.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_member_dials_the_leader_only_at_its_address() {
+    let mut cluster = start_one().await;
+    let (first, _) = cluster.leader().await;
+    for _ in 0..1000 {
+        write(&cluster.members[&first], "key", "value").await.unwrap();
+    }
+    let (leader, new) = (id(7), id(8));
+    cluster.grow(leader).await;
+    cluster.members[&first].transfer_leadership(leader).await.unwrap();
+    assert_eq!(cluster.leader().await.0, leader);
+
+    let member = cluster.start_new(new).await;
+    let read_early = async {
+        cluster.members[&new].leadership().wait_for(|leadership| leadership.leader.is_some()).await.unwrap();
+        read(&cluster.members[&new], "key").await
+    };
+    let (value, added) = tokio::join!(read_early, cluster.members[&leader].add_learner(new, member));
+    added.unwrap();
+    assert_eq!(value.unwrap().as_deref(), Some("value"));
+    let addresses = cluster.links.attempted_addresses(leader);
+    assert!(addresses.iter().all(|address| *address == cluster.joined[&leader]), "{addresses:?}");
+    cluster.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_was_removed_while_it_was_down_ends_without_an_election() {
     let mut cluster = Cluster::start().await;

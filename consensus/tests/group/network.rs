@@ -34,8 +34,8 @@ pub struct Links {
     cut: Arc<watch::Sender<HashSet<Link>>>,
     /// The number of opened connections, so that a test can see that the network was used.
     dialled: Arc<Mutex<usize>>,
-    /// The number of attempts to connect to each member.
-    attempts: Arc<Mutex<HashMap<MemberId, usize>>>,
+    /// For each member, the address of every attempt to connect to it.
+    attempts: Arc<Mutex<HashMap<MemberId, Vec<String>>>>,
 }
 
 impl Links {
@@ -77,7 +77,11 @@ impl Links {
 
     /// The number of attempts to connect to `target`.
     pub fn attempts(&self, target: MemberId) -> usize {
-        self.attempts.lock().unwrap().get(&target).copied().unwrap_or_default()
+        self.attempted_addresses(target).len()
+    }
+
+    pub fn attempted_addresses(&self, target: MemberId) -> Vec<String> {
+        self.attempts.lock().unwrap().get(&target).cloned().unwrap_or_default()
     }
 
     pub fn dialer(&self, from: MemberId) -> Arc<dyn Dialer> {
@@ -93,7 +97,7 @@ struct LinkDialer {
 #[async_trait]
 impl Dialer for LinkDialer {
     async fn dial(&self, target: MemberId, address: &str) -> io::Result<Box<dyn PeerStream>> {
-        *self.links.attempts.lock().unwrap().entry(target).or_default() += 1;
+        self.links.attempts.lock().unwrap().entry(target).or_default().push(address.to_owned());
         let mut cut = self.links.cut.subscribe();
         // Connecting over a cut link hangs, like a SYN without an answer.
         wait_open(&mut cut, (self.from, target, Way::Out)).await;
