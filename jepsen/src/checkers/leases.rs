@@ -7,7 +7,7 @@ use super::finding::Finding;
 use crate::{
     fault::{CLOCK_RATES, Fault},
     history::{
-        OperationOutcome, Record,
+        FaultPeriod, OperationOutcome, Record,
         leases::{Action, Answer, Operation},
     },
     workloads::leases::{LEASE_SECONDS, MAX_EXPIRY_DELAY},
@@ -32,11 +32,26 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
     // A leader can measure the time of a lease only with its own clock.
     let has_drift = records.iter().filter_map(Record::as_fault).any(|period| period.fault == Fault::ClockDrift);
     let fastest_rate = if has_drift { CLOCK_RATES.end } else { 1.0 };
-    keys.into_iter().filter_map(|(key, operations)| check_lease(key, &operations, fastest_rate)).collect()
+    let mut transfers: Vec<_> =
+        records.iter().filter_map(Record::as_fault).filter(|period| period.fault == Fault::MoveLeader).collect();
+    transfers.sort_by_key(|period| period.began_us);
+    keys.into_iter().filter_map(|(key, operations)| check_lease(key, &operations, fastest_rate, &transfers)).collect()
 }
 
-fn check_lease(key: &str, operations: &[&Operation], fastest_clock_rate: f64) -> Option<Finding> {
-    let ttl = micros(Duration::from_secs(LEASE_SECONDS));
+/// When a lease that was last renewed at `renewed_us` must have ended. Each new leader gives it its full time again, as in etcd. So
+/// it lives for as long as the leadership keeps moving.
+fn latest_end(renewed_us: u64, transfers: &[&FaultPeriod]) -> u64 {
+    let longest_life = micros(Duration::from_secs(LEASE_SECONDS) + MAX_EXPIRY_DELAY);
+    let mut end = renewed_us + longest_life;
+    for period in transfers {
+        if period.began_us < end {
+            end = end.max(period.ended_us + longest_life);
+        }
+    }
+    end
+}
+
+fn check_lease(key: &str, operations: &[&Operation], fastest_clock_rate: f64, transfers: &[&FaultPeriod]) -> Option<Finding> {
     let shortest_ttl = micros(Duration::from_secs(LEASE_SECONDS).div_f64(fastest_clock_rate));
     // The lease cannot end before the first time, and must have ended by the second.
     let mut lives_until = 0;
@@ -53,19 +68,19 @@ fn check_lease(key: &str, operations: &[&Operation], fastest_clock_rate: f64) ->
                 is_put = true;
                 // The lease was granted after the request began.
                 lives_until = began_us + shortest_ttl;
-                ends_by = Some(ended_us + ttl + micros(MAX_EXPIRY_DELAY));
+                ends_by = Some(latest_end(*ended_us, transfers));
             }
             (Action::KeepAlive, OperationOutcome::Done(Answer::There)) => {
                 lives_until = lives_until.max(began_us + shortest_ttl);
-                ends_by = Some(ended_us + ttl + micros(MAX_EXPIRY_DELAY));
+                ends_by = Some(latest_end(*ended_us, transfers));
             }
             // The client does what it can, but the disk is full. No lease ends until there is space.
             (Action::KeepAlive, OperationOutcome::Refused(reason)) if is_put && reason.contains(NO_SPACE) => {
                 lives_until = lives_until.max(began_us + shortest_ttl);
-                ends_by = Some(ended_us + ttl + micros(MAX_EXPIRY_DELAY));
+                ends_by = Some(latest_end(*ended_us, transfers));
             }
             // The request may have been applied, or may be applied later.
-            (Action::KeepAlive, OperationOutcome::Unknown(_)) => ends_by = Some(ended_us + ttl + micros(MAX_EXPIRY_DELAY)),
+            (Action::KeepAlive, OperationOutcome::Unknown(_)) => ends_by = Some(latest_end(*ended_us, transfers)),
             (Action::KeepAlive | Action::Read, OperationOutcome::Done(Answer::Gone)) if is_put && *ended_us < lives_until => {
                 return found(format!("it was gone {} ms before its lease could end", (lives_until - ended_us) / 1000));
             }
@@ -110,6 +125,20 @@ mod tests {
             findings(&[operation(0, Action::Put, Answer::Done), full, operation(gone_at, Action::Read, Answer::Gone)])
         };
         assert_eq!((history(4).len(), history(6).len()), (1, 0));
+    }
+
+    #[test]
+    fn only_the_time_of_a_lease_that_is_not_revoked_starts_again_while_the_leadership_moves() {
+        let is_late = |last_action, moves_from: u64, there_at| {
+            let (began_us, ended_us) = (moves_from * SECOND, 40 * SECOND);
+            let period = FaultPeriod { fault: Fault::MoveLeader, victims: Vec::new(), began_us, ended_us, failure: None };
+            let (last, read) = (operation(0, last_action, Answer::Done), operation(there_at, Action::Read, Answer::There));
+            !findings(&[Record::Fault(period), last, read]).is_empty()
+        };
+        assert!(!is_late(Action::Put, 2, 43));
+        assert!(is_late(Action::Put, 2, 64));
+        assert!(is_late(Action::Put, 24, 43), "it had to end before the first transfer");
+        assert!(is_late(Action::Revoke, 2, 43));
     }
 
     #[test]
