@@ -39,10 +39,21 @@ fn records(arguments: &str) -> Vec<Record> {
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    let all = "--workloads registers,locks,leases,watches,objects,object-watches,pods,zones --time 12s";
-    let traces = [1, 1, 2, 2].map(|seed| outcome(&format!("--seed {seed} {all}"), 0)["trace"].as_str().unwrap().to_owned());
-    assert_eq!((&traces[0], &traces[2]), (&traces[1], &traces[3]));
-    assert_ne!(traces[0], traces[2]);
+    for arguments in [
+        "--seed 1 --workloads registers,locks,leases,watches --faults kill,one-way-loss,clock-drift,slow-disk",
+        "--seed 2 --workloads sets,objects,object-watches,pods,zones --faults power-off,partition,pause",
+    ] {
+        let [first, second] = [(); 2].map(|()| outcome(&format!("{arguments} --masters 3 --time 8s"), 0));
+        assert!(first["trace"].is_string() && first["steps"][0].is_object(), "{first}");
+        assert_eq!(first["trace"], second["trace"], "{arguments}");
+    }
+}
+
+#[test]
+fn another_seed_gives_another_run() {
+    let [first, second] =
+        [1, 2].map(|seed| outcome(&format!("--seed {seed} --masters 3 --workloads sets --no-faults --time 10s"), 0));
+    assert_ne!(first["trace"], second["trace"]);
 }
 
 #[test]
@@ -51,6 +62,11 @@ fn these_seeds_break_no_promise() {
     let output = simulate(directory.path(), "--seed 5 --seeds 8 --jobs 1");
     assert!(output.status.success() && printed(&output).contains("0 of 8 seeds failed"), "{}", printed(&output));
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0, "seeds that pass leave no files");
+}
+
+#[test]
+fn leases_expire_once_the_leadership_has_stopped_moving() {
+    outcome("--seed 157 --masters 3 --faults move-leader --workloads leases,sets --no-shrink", 0);
 }
 
 #[test]
@@ -82,7 +98,7 @@ fn a_master_that_is_paused_cut_off_or_lagging_serves_no_stale_object() {
 fn a_failure_is_shrunk_and_its_command_repeats_it() {
     let directory = tempfile::tempdir().unwrap();
     let arguments =
-        "--seed 1 --plant lease/wall-clock --faults clock-jump,compact --workloads leases,sets --masters 3 --time 30s --json";
+        "--seed 2 --plant lease/wall-clock --faults clock-jump,compact --workloads leases,sets --masters 3 --time 15s --json";
     let output = simulate(directory.path(), arguments);
     assert_eq!(output.status.code(), Some(1), "{}", printed(&output));
     let failed: Value = serde_json::from_slice(&output.stdout).unwrap();
