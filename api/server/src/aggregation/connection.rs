@@ -30,7 +30,7 @@ impl Aggregation {
     /// Returns when the headers of the answer have arrived.
     pub(super) async fn send(&self, link: &Arc<Link>, mut request: Request<Bytes>) -> Result<Response<Incoming>, BoxError> {
         let server = self.outbound.server_of_service(&link.spec["service"]).map_err(|status| status.message)?;
-        let pod = server.pod_address();
+        let mut pod = server.pod_address();
         let host = link.host();
         request.headers_mut().insert(header::HOST, HeaderValue::try_from(format!("{host}:{}", link.spec.at("service.port")))?);
         // The server may be closing an idle connection right now. Only a read can then be sent again.
@@ -42,7 +42,9 @@ impl Aggregation {
             answered
         } else {
             let tls = link.client.tls.get_or_try_init(|| self.tls_connector(link)).await?;
-            exchange::send(within(CONNECT_TIMEOUT, self.outbound.connect_securely(&server, tls, &host)).await?, request).await?
+            let connected = within(CONNECT_TIMEOUT, self.outbound.connect_securely(&server, tls, &host)).await?;
+            pod = connected.pod;
+            exchange::send(connected.sender, request).await?
         };
         if can_repeat {
             let client = link.client.clone();

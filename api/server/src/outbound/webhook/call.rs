@@ -9,7 +9,7 @@ use tokio_rustls::TlsConnector;
 use trireme_schema::{json::Json, normalize::decode_base64};
 
 use super::{
-    connections::{Client, Sender},
+    connections::{Client, Connected},
     exchange,
 };
 use crate::{
@@ -72,7 +72,7 @@ impl<'a> Call<'a> {
         Ok(Self { outbound, client, config, url, server })
     }
 
-    async fn connect(&self) -> Result<Sender, BoxError> {
+    async fn connect(&self) -> Result<Connected, BoxError> {
         let config = self.config.clone();
         let tls = self.client.tls.get_or_try_init(|| run_blocking(move || tls_connector(&config))).await?;
         self.outbound.connect_securely(&self.server, tls, exchange::host(&self.url)).await

@@ -33,6 +33,19 @@ const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 
 pub type Sender = http1::Sender<Full<Bytes>>;
 
+/// A connection to a webhook or an aggregated API.
+pub struct Connected {
+    /// `None` for a URL.
+    pub pod: Option<SocketAddr>,
+    pub sender: Sender,
+}
+
+impl From<Sender> for Connected {
+    fn from(sender: Sender) -> Self {
+        Self { pod: None, sender }
+    }
+}
+
 /// The connections to all webhooks.
 pub struct WebhookClients {
     /// With the `WebhookClientConfig` of each.
@@ -76,24 +89,25 @@ impl WebhookClients {
             let _permit = permit;
             name.to_socket_addrs()
         });
-        first_to_connect(lookup.await?, TcpConnection::connect).await
+        let connected = first_to_connect(lookup.await?, TcpConnection::connect).await;
+        connected.unwrap_or_else(|| Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address")))
     }
 }
 
 /// Tries the addresses in their order. An attempt that takes long goes on beside the next one, so that an address that drops packets
-/// does not use up the time of the call (RFC 8305).
-async fn first_to_connect<T, F: Future<Output = io::Result<T>>>(
-    mut addresses: impl Iterator<Item = SocketAddr>,
-    connect: impl Fn(SocketAddr) -> F,
-) -> io::Result<T> {
+/// does not use up the time of the call (RFC 8305). Returns the last error if all fail, and `None` if there is no address.
+pub async fn first_to_connect<A, T, E, F: Future<Output = Result<T, E>>>(
+    mut addresses: impl Iterator<Item = A>,
+    connect: impl Fn(A) -> F,
+) -> Option<Result<T, E>> {
     let mut attempts = FuturesUnordered::new();
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut failure = None;
     loop {
         attempts.extend(addresses.next().map(&connect));
         match timeout(NEXT_ADDRESS_DELAY, attempts.next()).await {
-            Ok(Some(Ok(connection))) => return Ok(connection),
-            Ok(Some(Err(error))) => failure = error,
-            Ok(None) => return Err(failure),
+            Ok(Some(Ok(connection))) => return Some(Ok(connection)),
+            Ok(Some(Err(error))) => failure = Some(error),
+            Ok(None) => return failure.map(Err),
             Err(_still_waiting) => {}
         }
     }
@@ -137,11 +151,11 @@ mod tests {
         let connect = |address: SocketAddr| async move {
             match address.port() {
                 1 => std::future::pending().await,
-                2 => Err(io::ErrorKind::ConnectionRefused.into()),
+                2 => Err(io::ErrorKind::ConnectionRefused),
                 port => Ok(port),
             }
         };
-        assert_eq!(first_to_connect(addresses(&[1, 2, 3, 4]), connect).await.unwrap(), 3);
-        assert_eq!(first_to_connect(addresses(&[2, 2]), connect).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        assert_eq!(first_to_connect(addresses(&[1, 2, 3, 4]), connect).await, Some(Ok(3)));
+        assert_eq!(first_to_connect(addresses(&[2, 2]), connect).await, Some(Err(io::ErrorKind::ConnectionRefused)));
     }
 }

@@ -20,7 +20,7 @@ use tokio_rustls::TlsConnector;
 use trireme_transport::{http1, tcp::TcpConnection, trusted_tls};
 
 use super::{
-    connections::{Client, Sender, WebhookClients},
+    connections::{Client, Connected, Sender, WebhookClients},
     lenient_end,
 };
 use crate::http::body::{BoxError, REQUEST_LIMIT_BYTES, read_start};
@@ -57,12 +57,12 @@ pub fn request(method: Method, url: &Uri, body: Bytes) -> http::Result<Request<B
         .body(body)
 }
 
-/// Returns the body of the answer. The other side can get the request twice.
-pub async fn exchange(
+/// Returns the body of the answer. The other side can get the request twice. An idle connection is used only if it leads to `pod`.
+pub async fn exchange<C: Into<Connected>>(
     client: &Client,
-    pod: Option<SocketAddr>,
+    mut pod: Option<SocketAddr>,
     request: Request<Bytes>,
-    connect: impl Future<Output = Result<Sender, BoxError>>,
+    connect: impl Future<Output = Result<C, BoxError>>,
 ) -> Result<Bytes, BoxError> {
     let limit = REQUEST_LIMIT_BYTES + 2 * request.body().len();
     // The webhook may be closing an idle connection right now, so a new one gets the second try.
@@ -71,7 +71,9 @@ pub async fn exchange(
     {
         answered
     } else {
-        send(connect.await?, request).await?
+        let connected: Connected = connect.await?.into();
+        pod = connected.pod;
+        send(connected.sender, request).await?
     };
     let retry_after = answer.headers().get(header::RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
     let status = answer.status();

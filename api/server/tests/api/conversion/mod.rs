@@ -65,6 +65,37 @@ async fn a_service_leads_to_the_webhook_in_its_pod() {
 }
 
 #[tokio::test]
+async fn a_call_tries_another_pod_when_the_agent_of_a_node_is_stopped() {
+    let cluster @ Cluster { server, port, .. } = &Cluster::start().await;
+    let service = json!({ "metadata": { "name": "s" }, "spec": { "ports": [{ "port": 443 }] } });
+    server.post("/api/v1/namespaces/default/services", &service).await;
+    let agent = json!({
+        "addresses": [{ "type": "InternalIP", "address": "127.0.0.1" }], "daemonEndpoints": { "kubeletEndpoint": { "Port": 1 } },
+    });
+    server.post("/api/v1/nodes", &json!({ "metadata": { "name": "stopped" }, "status": agent })).await;
+    let spec = json!({ "nodeName": "stopped", "containers": [{ "name": "a", "image": "i" }] });
+    server.post("/api/v1/namespaces/default/pods", &json!({ "metadata": { "name": "q" }, "spec": spec })).await;
+    let running = json!({ "status": { "phase": "Running", "podIP": "10.1.0.8" } });
+    assert_eq!(server.patch("/api/v1/namespaces/default/pods/q/status", "merge", &running).await.code, 200);
+    let endpoint = |address: &str, pod: &str| json!({ "addresses": [address], "targetRef": { "name": pod } });
+    let slice = json!({
+        "metadata": { "name": "s", "labels": { "kubernetes.io/service-name": "s" } }, "addressType": "IPv4",
+        "ports": [{ "port": port }], "endpoints": [endpoint("10.1.0.7", "p"), endpoint("10.1.0.8", "q")],
+    });
+    server.post("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", &slice).await;
+    cluster
+        .redefine(CLIENT_CONFIG, json!({ "url": null, "service": { "namespace": "default", "name": "s", "path": "/convert" } }))
+        .await;
+    // Each new object needs a call, which begins with a random pod.
+    for number in 0..20 {
+        let name = format!("site-{number}");
+        cluster.create_v1(&name, "h:1").await;
+        let read = server.get(&format!("{V2}/{name}")).await;
+        assert_eq!(read.code, 200, "{}", read.message());
+    }
+}
+
+#[tokio::test]
 async fn lists_convert_once_in_batches_and_select_in_the_requested_version() {
     let cluster @ Cluster { server, .. } = &Cluster::start().await;
     for number in 0..510 {
