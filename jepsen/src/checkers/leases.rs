@@ -76,7 +76,10 @@ fn check_lease(key: &str, operations: &[&Operation], fastest_clock_rate: f64, tr
             }
             // The client does what it can, but the disk is full. No lease ends until there is space.
             (Action::KeepAlive, OperationOutcome::Refused(reason)) if is_put && reason.contains(NO_SPACE) => {
-                lives_until = lives_until.max(began_us + shortest_ttl);
+                // The refusal does not say whether the lease had ended before.
+                if *ended_us < lives_until {
+                    lives_until = lives_until.max(began_us + shortest_ttl);
+                }
                 ends_by = Some(latest_end(*ended_us, transfers));
             }
             // The request may have been applied, or may be applied later.
@@ -120,11 +123,12 @@ mod tests {
     #[test]
     fn no_lease_ends_while_the_disk_is_full() {
         let refusal = OperationOutcome::Refused("ResourceExhausted: etcdserver: mvcc: database space exceeded".into());
-        let history = |gone_at| {
-            let full = record(2, Action::KeepAlive, refusal.clone());
+        let history = |full_at, gone_at| {
+            let full = record(full_at, Action::KeepAlive, refusal.clone());
             findings(&[operation(0, Action::Put, Answer::Done), full, operation(gone_at, Action::Read, Answer::Gone)])
         };
-        assert_eq!((history(4).len(), history(6).len()), (1, 0));
+        assert_eq!((history(2, 4).len(), history(2, 6).len()), (1, 0));
+        assert_eq!(history(4, 5).len(), 0, "it may have ended before the disk was full");
     }
 
     #[test]
