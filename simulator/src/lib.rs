@@ -26,6 +26,6 @@ pub use self::{
     host::{Disk, Host},
     network::links::{Effect, Rule},
     process::{Launch, Output, Process},
-    scheduler::{Finished, RunError, run},
+    scheduler::{Finished, RunError, cpu_time, run},
     world::World,
 };

@@ -16,6 +16,7 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture};
+use nix::time::ClockId;
 use parking_lot::Mutex;
 use tokio::{
     runtime::{Builder, Runtime},
@@ -36,8 +37,10 @@ const OWN_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 const STEP: Duration = Duration::from_millis(1);
 /// A thread that is further behind was paused. Its clock jumps, and all of its timers fire at once.
 const MAX_CATCH_UP: Duration = Duration::from_millis(100);
-/// A run is stuck if one step takes this many real seconds.
-const STUCK_AFTER_SECONDS: u32 = 60;
+/// A run is stuck if one step takes this much CPU time. On a busy machine, that is much more real time.
+const STUCK_AFTER_CPU_TIME: Duration = Duration::from_secs(60);
+/// A thread that is blocked takes no CPU time.
+const STUCK_AFTER_SECONDS: u32 = 900;
 /// Large futures are moved through the stack in a development build.
 const STACK_BYTES: usize = 64 << 20;
 
@@ -93,6 +96,7 @@ pub fn run<T: Send + 'static>(
     started.map_err(|error| RunError::NoThread(error.to_string()))?;
     let mut last_steps = 0;
     let mut idle_seconds = 0;
+    let mut cpu_at_last_step = cpu_time();
     loop {
         match outcome.recv_timeout(Duration::from_secs(1)) {
             Ok(ended) => {
@@ -103,12 +107,21 @@ pub fn run<T: Send + 'static>(
             Err(RecvTimeoutError::Disconnected) => return Err(RunError::Panicked),
         }
         let now_steps = steps.load(Ordering::Relaxed);
-        idle_seconds = if now_steps == last_steps { idle_seconds + 1 } else { 0 };
-        last_steps = now_steps;
-        if idle_seconds == STUCK_AFTER_SECONDS {
+        if now_steps != last_steps {
+            last_steps = now_steps;
+            idle_seconds = 0;
+            cpu_at_last_step = cpu_time();
+        }
+        idle_seconds += 1;
+        if idle_seconds > STUCK_AFTER_SECONDS || cpu_time().saturating_sub(cpu_at_last_step) > STUCK_AFTER_CPU_TIME {
             return Err(RunError::Stuck(Duration::from_millis(now_steps)));
         }
     }
+}
+
+/// The real CPU time of this process.
+pub fn cpu_time() -> Duration {
+    ClockId::CLOCK_PROCESS_CPUTIME_ID.now().map(Duration::from).unwrap_or_default()
 }
 
 /// The trace and the simulated time.

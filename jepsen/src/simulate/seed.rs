@@ -5,7 +5,7 @@ use std::{fs, path::Path, time::Duration};
 use anyhow::{Context, Result};
 use futures::FutureExt;
 use tokio_util::sync::CancellationToken;
-use trireme_simulator::Host;
+use trireme_simulator::{Host, cpu_time};
 use trireme_storage::planted_bug;
 
 use super::{
@@ -18,7 +18,7 @@ use crate::{
     history::{FORMAT, Run},
     report::{self, Report},
     run::{self, RunConfig},
-    simulated::{Environment, Subnet, cpu_time},
+    simulated::{Environment, Subnet},
 };
 
 const MAX_ROUND: Duration = Duration::from_secs(60);

@@ -1,9 +1,8 @@
 //! Prepares this program for its one simulation: a working directory, and a log for each simulated process.
 
-use std::{io::Write, time::Duration};
+use std::io::Write;
 
 use anyhow::{Context, Result};
-use nix::time::ClockId;
 use tempfile::TempDir;
 use tracing_subscriber::EnvFilter;
 use trireme_simulator::Output;
@@ -39,9 +38,4 @@ impl Drop for Environment {
         // The program has no further use for a directory that is gone.
         let _ = std::env::set_current_dir(&self.former);
     }
-}
-
-/// The CPU time that this program has used.
-pub fn cpu_time() -> Duration {
-    ClockId::CLOCK_PROCESS_CPUTIME_ID.now().map(Duration::from).unwrap_or_default()
 }

@@ -13,7 +13,7 @@ mod pki;
 mod subnet;
 
 pub use self::{
-    environment::{Environment, cpu_time},
+    environment::Environment,
     kernel::Kernel,
     machine::{DiskImage, SimulatedMachine},
     pki::SimulatedPki,
