@@ -1,12 +1,12 @@
 //! The map: each zone with its masters and nodes, and the pods of each node. No I/O.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use k8s_openapi::{api::core::v1::Node, apimachinery::pkg::apis::meta::v1::Time};
 use serde::{Deserialize, Serialize, de::IgnoredAny};
 use trireme_placement::{
     nodes::is_ready,
-    zones::{Zone, ZoneState, zone_label},
+    zones::{Link, Zone, ZoneState, zone_label},
 };
 
 use crate::objects::{Summaries, decode};
@@ -106,6 +106,9 @@ struct ZoneEntry<'a> {
     state: Option<ZoneState>,
     since: Option<&'a Time>,
     masters: &'a [String],
+    /// Why traffic avoids the zone, if it does.
+    evacuation: Option<&'a str>,
+    links: &'a [Link],
     nodes: Vec<NodeEntry<'a>>,
 }
 
@@ -138,23 +141,34 @@ impl<'a> Map<'a> {
     pub fn new(zones: &'a [Zone], nodes: &'a Summaries<NodeSummary>, pods: &'a Summaries<PodPlace>) -> Self {
         let has_names = pods.iter().count() <= NAMED_PODS_LIMIT;
         let mut on_node: HashMap<&str, (Counts, Vec<PodEntry<'a>>)> = HashMap::new();
+        let not_ready: HashSet<&str> = nodes.iter().filter(|(_, node)| !node.is_ready).map(|(name, _)| name).collect();
         for (path, PodPlace { node, state }) in pods.iter() {
             let (counts, named) = on_node.entry(node).or_default();
+            // The pods of a lost machine keep their condition `Ready` for a while, but get no traffic.
+            let state =
+                if matches!(state, PodState::Ready) && not_ready.contains(node.as_str()) { PodState::NotReady } else { *state };
             match state {
                 PodState::Ready => counts.ready += 1,
                 PodState::NotReady => counts.not_ready += 1,
                 PodState::Terminating => counts.terminating += 1,
             }
             if has_names {
-                named.extend(path.split_once('/').map(|(namespace, name)| PodEntry { namespace, name, state: *state }));
+                named.extend(path.split_once('/').map(|(namespace, name)| PodEntry { namespace, name, state }));
             }
         }
         let mut by_name: BTreeMap<&str, ZoneEntry<'a>> = BTreeMap::new();
         for status in zones.iter().map(|zone| &zone.status) {
             let name = &status.label;
-            let since = status.since.as_ref();
-            by_name
-                .insert(name, ZoneEntry { name, state: Some(status.state), since, masters: &status.masters, nodes: Vec::new() });
+            let entry = ZoneEntry {
+                name,
+                state: Some(status.state),
+                since: status.since.as_ref(),
+                masters: &status.masters,
+                evacuation: status.evacuation().map(|condition| condition.message.as_str()),
+                links: &status.links,
+                nodes: Vec::new(),
+            };
+            by_name.insert(name, entry);
         }
         for (name, node) in nodes.iter() {
             let (counts, named) = on_node.remove(name).unwrap_or_default();
@@ -214,8 +228,8 @@ mod tests {
         let n1 = json!({ "name": "n1", "ready": true, "cordoned": false, "counts": counts(1), "pods": named });
         let n2 = json!({ "name": "n2", "ready": false, "cordoned": true, "counts": counts(0), "pods": [] });
         let zones = json!([
-            { "name": "", "state": null, "since": null, "masters": [], "nodes": [n2] },
-            { "name": "a", "state": "Lost", "since": null, "masters": ["m1"], "nodes": [n1] },
+            { "name": "", "state": null, "since": null, "masters": [], "evacuation": null, "links": [], "nodes": [n2] },
+            { "name": "a", "state": "Lost", "since": null, "masters": ["m1"], "evacuation": null, "links": [], "nodes": [n1] },
         ]);
         assert_eq!(map(pods.map(|(path, pod)| (path.to_owned(), pod)).to_vec()), json!({ "zones": zones, "unscheduled": 1 }));
     }

@@ -10,11 +10,9 @@ use parking_lot::Mutex;
 use trireme_apiserver::{CachedObject, Console, ConsoleView, UserInfo};
 use trireme_consensus::Consensus;
 use trireme_kinds::status::Status;
-use trireme_placement::zones::{
-    Zone,
-    risks::{Cluster, Risk},
-};
+use trireme_placement::zones::Zone;
 use trireme_primitives::clock::Clock;
+use trireme_scheduler::risks::{Cluster, Risk};
 
 use crate::{
     bundle::Bundle,
@@ -96,8 +94,14 @@ impl MasterConsole {
 
     async fn risks(&self, view: ConsoleView) -> Result<Bytes, Status> {
         let make = move || {
-            let cluster =
-                Cluster { nodes: list(&view), pods: list(&view), claims: list(&view), volumes: list(&view), zones: list(&view) };
+            let cluster = Cluster {
+                nodes: list(&view),
+                pods: list(&view),
+                claims: list(&view),
+                volumes: list(&view),
+                namespaces: list(&view),
+                zones: list(&view),
+            };
             let mut reports = cluster.reports();
             for report in &mut reports {
                 shorten(&mut report.risks);
@@ -174,7 +178,7 @@ impl Console for MasterConsole {
 
 #[cfg(test)]
 mod tests {
-    use trireme_placement::zones::risks::RiskKind;
+    use trireme_scheduler::risks::RiskKind;
 
     use super::*;
 

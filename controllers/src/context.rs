@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fmt, hash::Hash, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use kube::Client;
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::{ControlLoop, Informers, Recorder, WorkQueue};
@@ -10,10 +11,7 @@ use trireme_primitives::{clock::Clock, ip_cidr::IpCidr};
 
 use crate::common::{
     address_pool::AddressPool,
-    zones::{
-        held_pods::{HeldPods, LeavingPods},
-        metrics::ZoneMetrics,
-    },
+    zones::{held_pods::HeldPods, metrics::ZoneMetrics},
 };
 
 /// How the controllers run.
@@ -53,7 +51,7 @@ pub struct ControllersConfig {
     pub terminated_pod_threshold: usize,
     /// The certificate of the CA that signs the API server's certificate, as PEM, for `kube-root-ca.crt` (`--root-ca-file`).
     pub root_ca: Option<String>,
-    pub masters: Masters,
+    pub masters: Arc<dyn Masters>,
     /// The objects that run in the members of a federation, and not in this cluster.
     pub placed: Placed,
     pub zone_metrics: ZoneMetrics,
@@ -64,21 +62,29 @@ pub struct ControllersConfig {
 pub struct Master {
     pub name: String,
     pub zone: String,
+    /// Whether it is the master that runs these controllers.
+    pub is_own: bool,
 }
 
 /// Knows the current masters, which are no objects of the API.
-#[derive(Clone)]
-pub struct Masters(pub Arc<dyn Fn() -> Vec<Master> + Send + Sync>);
+pub trait Masters: fmt::Debug + Send + Sync {
+    fn list(&self) -> Vec<Master>;
 
-impl Masters {
-    pub fn list(&self) -> Vec<Master> {
-        (self.0)()
-    }
+    /// Asks the master with this name to take over the leadership. Returns whether it has.
+    fn hand_over_to<'a>(&'a self, name: &'a str) -> BoxFuture<'a, bool>;
 }
 
-impl fmt::Debug for Masters {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.list().fmt(formatter)
+/// For controllers that run without a Raft group.
+#[derive(Debug)]
+struct NoMasters;
+
+impl Masters for NoMasters {
+    fn list(&self) -> Vec<Master> {
+        Vec::new()
+    }
+
+    fn hand_over_to<'a>(&'a self, _: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(false))
     }
 }
 
@@ -102,7 +108,7 @@ impl Default for ControllersConfig {
             secondary_node_eviction_rate: 0.01,
             terminated_pod_threshold: 12_500,
             root_ca: None,
-            masters: Masters(Arc::new(Vec::new)),
+            masters: Arc::new(NoMasters),
             placed: Placed::default(),
             zone_metrics: ZoneMetrics::default(),
         }
@@ -126,7 +132,6 @@ pub struct ControllerContext {
     pub config: ControllersConfig,
     pub clock: Arc<dyn Clock>,
     pub(crate) held_pods: HeldPods,
-    pub(crate) leaving_pods: LeavingPods,
     /// Cancelled when all controllers have to stop.
     pub shutdown: CancellationToken,
     /// The controller's own seed.

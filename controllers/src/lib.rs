@@ -68,7 +68,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use common::zones::held_pods::{HeldPods, LeavingPods};
+use common::zones::held_pods::HeldPods;
 pub use common::{address_pool, zones::metrics::ZoneMetrics};
 pub use context::{AccountClients, ControllerContext, ControllersConfig, Master, Masters};
 use futures::future::BoxFuture;
@@ -217,7 +217,6 @@ async fn run_controllers(
     let sink = RecorderSink::new(clock.clone());
     let mut controllers = JoinSet::new();
     let held_pods = HeldPods::default();
-    let leaving_pods = LeavingPods::default();
     for (position, entry) in CONTROLLERS.iter().enumerate() {
         let start = match entry.name {
             name if !config.disabled.contains(name) => entry.start,
@@ -237,7 +236,6 @@ async fn run_controllers(
             config: config.clone(),
             clock: clock.clone(),
             held_pods: held_pods.clone(),
-            leaving_pods: leaving_pods.clone(),
             shutdown: shutdown.clone(),
             seed: config.seed.wrapping_mul(31).wrapping_add(position as u64),
         };

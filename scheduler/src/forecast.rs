@@ -157,6 +157,17 @@ impl Forecast {
         false
     }
 
+    /// Places the pod if it fits anywhere, and returns whether it does.
+    pub fn add_pod(&mut self, pod: &Arc<PodInfo>) -> bool {
+        let mut open = self.all_nodes();
+        self.place(pod, &mut open).is_some()
+    }
+
+    pub fn would_fit(&mut self, pod: &Arc<PodInfo>) -> bool {
+        let mut open = self.all_nodes();
+        first_fit(pod, &self.cluster, &mut self.tallies, &mut open).is_some()
+    }
+
     fn daemons_include(&self, pod: &PodInfo) -> bool {
         self.daemons.iter().any(|daemon| daemon.controller == pod.controller)
     }

@@ -47,6 +47,7 @@ pub mod reports;
 mod reservation;
 mod resize;
 pub mod resources;
+pub mod risks;
 pub mod schedule;
 pub mod scheduler_core;
 mod spreading;

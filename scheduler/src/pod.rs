@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1 as core;
-use trireme_controlloop::ObjectKey;
+use trireme_controlloop::{ObjectKey, meta::annotation};
 use trireme_placement::{
     nodes::{HostPort, LabelMap, NodeAffinity, NodeTerm, Toleration, host_ports},
     pod_claims::PodClaims,
 };
-use trireme_primitives::pod_resources::pod_requests;
+use trireme_primitives::{
+    pod_resources::pod_requests,
+    zones::{LOST_CONDITION, NO_PREEMPTION},
+};
 
 use crate::{
     constraints::{AffinityTerm, SpreadConstraint},
@@ -72,7 +75,7 @@ pub struct PodInfo {
     pub name: Arc<str>,
     pub class: Arc<PodClass>,
     pub priority: i32,
-    /// Whether `preemptionPolicy` is not `Never`.
+    /// False with `preemptionPolicy: Never`, and for the early replacement of a lost pod.
     pub may_preempt: bool,
     pub requests: Resources,
     /// CPU and memory requests for scores, with defaults for containers without any.
@@ -96,6 +99,7 @@ pub struct PodInfo {
     pub group: Option<ObjectKey>,
     /// The uid of the controller that owns the pod. Pods of one controller are spread by default.
     pub controller: Option<Arc<str>>,
+    /// It is being deleted, or is being replaced because its machine is lost. Either way, it does not count for spreading.
     pub terminating: bool,
     pub generation: i64,
     pub created: Timestamp,
@@ -113,6 +117,11 @@ fn size_bytes(labels: &LabelMap, spec: &core::PodSpec) -> usize {
     let volumes: Vec<_> = spec.volumes.iter().flatten().filter(|volume| !is_from_api(volume)).collect();
     let placement = (&spec.node_selector, &spec.affinity, &spec.tolerations, &spec.topology_spread_constraints);
     serde_json::to_vec(&(labels, containers, volumes, &spec.resource_claims, placement)).map_or(0, |json| json.len())
+}
+
+fn is_lost(pod: &core::Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    conditions.any(|condition| condition.type_ == LOST_CONDITION && condition.status == "True")
 }
 
 impl PodInfo {
@@ -137,7 +146,7 @@ impl PodInfo {
             uid: meta.uid.as_deref()?.into(),
             name: meta.name.as_deref()?.into(),
             priority: spec.priority.unwrap_or(0),
-            may_preempt: spec.preemption_policy.as_deref() != Some("Never"),
+            may_preempt: spec.preemption_policy.as_deref() != Some("Never") && annotation(meta, NO_PREEMPTION).is_none(),
             requests,
             scored_cpu_milli,
             scored_memory_bytes,
@@ -155,7 +164,7 @@ impl PodInfo {
             profile: Arc::clone(profile),
             group: group.map(|name| ObjectKey::new(namespace, name)),
             controller,
-            terminating: meta.deletion_timestamp.is_some(),
+            terminating: meta.deletion_timestamp.is_some() || is_lost(pod),
             generation: meta.generation.unwrap_or(0),
             size_bytes: size_bytes(&labels, spec),
             class: Arc::new(PodClass { namespace: namespace.into(), labels }),

@@ -121,7 +121,7 @@ pub enum Command {
     Cut(CutArgs),
     /// Repair the network after `cut`.
     Heal(HealArgs),
-    /// Check what the loss of a zone would do.
+    /// Check what the loss of a zone would do, or move traffic out of a zone.
     Zones(ZonesArgs),
     /// Check what network policies allow.
     Network(NetworkArgs),

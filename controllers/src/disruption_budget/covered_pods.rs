@@ -14,7 +14,7 @@ use trireme_controlloop::{
 };
 use trireme_placement::pod_summary::PodSummary;
 
-use crate::common::pod_status::is_ready;
+use crate::common::{pod_status::is_ready, zones::lost::is_lost};
 
 struct Selection {
     selector: LabelSelector,
@@ -72,5 +72,5 @@ impl CoveredPods {
 }
 
 fn what_counts(pod: &PodSummary) -> impl PartialEq {
-    (is_ready(pod), is_deleting(&pod.metadata), controller_of(&pod.metadata), &pod.metadata.labels)
+    (is_ready(pod), is_lost(pod), is_deleting(&pod.metadata), controller_of(&pod.metadata), &pod.metadata.labels)
 }

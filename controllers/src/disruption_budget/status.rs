@@ -18,6 +18,7 @@ use crate::{
         deadline::plus_seconds,
         int_or_percent::{Rounding, scaled},
         pod_status::is_ready,
+        zones::lost::is_lost,
     },
     pod_control::status_count,
 };
@@ -55,7 +56,7 @@ pub fn count(budget: &DisruptionBudget, pods: &[Arc<PodSummary>], replicas: i32,
         match budget.status.disrupted_pods.as_ref().and_then(|pods| pods.get_key_value(name(&pod.metadata))) {
             Some((name, evicted)) if timeout(evicted) > now => _ = disrupted.insert(name.clone(), evicted.clone()),
             entry => {
-                healthy += i32::from(is_ready(pod));
+                healthy += i32::from(is_ready(pod) && !is_lost(pod));
                 not_deleted.extend(entry.map(|_| pod.clone()));
             }
         }

@@ -29,6 +29,7 @@ use crate::{
     endpoints::{
         backends::{TriggerTimes, families, selector},
         selected_pods::{BATCH_INTERVAL, SelectedPods},
+        unreachable::UnreachableNodes,
     },
 };
 
@@ -42,6 +43,7 @@ struct Controller {
     services: Arc<Informer<Service>>,
     pods: Arc<Informer<PodSummary>>,
     selected: Arc<SelectedPods>,
+    unreachable: UnreachableNodes,
     nodes: Arc<Informer<Node>>,
     slices: Arc<Informer<EndpointSlice>>,
     queue: Arc<WorkQueue<ObjectKey>>,
@@ -61,6 +63,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let controller = Arc::new(Controller {
         services: context.informers.get(),
         selected: SelectedPods::follow(&pods, move |service, delay| changed.add_after(service, delay)),
+        unreachable: UnreachableNodes::new(&context),
         pods,
         nodes: context.informers.get(),
         writer: SliceWriter::new(context.client.clone(), slices.clone()),
@@ -71,14 +74,20 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         reported_hints: Mutex::default(),
     });
     register_handlers(&controller);
-    context
+    let reconciling = context
         .control_loop(&controller, &controller.queue)
         .reads(&controller.services)
         .reads(&controller.pods)
         .reads(&controller.nodes)
         .reads(&controller.slices)
         .before_work(|controller| controller.selected.load(&controller.services.list(), &controller.pods))
-        .run(|controller, key| async move { controller.reconcile(&key).await })
+        .run(|controller, key| async move { controller.reconcile(&key).await });
+    let following = context.shutdown.run_until_cancelled_owned(async move {
+        controller.unreachable.follow(&controller.selected, |service| controller.queue.add(service)).await;
+    });
+    Box::pin(async move {
+        tokio::join!(reconciling, following);
+    })
 }
 
 fn register_handlers(controller: &Arc<Controller>) {
@@ -138,7 +147,7 @@ impl Controller {
         if !self.writer.is_cache_current(key) {
             return Ok(Next::After(CACHE_RECHECK_DELAY));
         }
-        let pods = self.selected.pods_of(key, &service, &self.pods);
+        let pods = self.unreachable.withdraw(&service, self.selected.pods_of(key, &service, &self.pods));
         let trigger = self.triggers.lock().observe(key, &service, &pods);
         let has_unknown_node = Cell::new(false);
         let mut desired = desired(&service, &pods, |node| {

@@ -24,6 +24,7 @@ use super::{
     backends::{TriggerTimes, labels, selector, set_trigger},
     selected_pods::SelectedPods,
     subsets::{Capacity, subsets, truncate},
+    unreachable::UnreachableNodes,
 };
 use crate::context::ControllerContext;
 
@@ -41,6 +42,7 @@ struct Controller {
     services: Arc<Informer<Service>>,
     pods: Arc<Informer<PodSummary>>,
     selected: Arc<SelectedPods>,
+    unreachable: UnreachableNodes,
     endpoints: Arc<Informer<Endpoints>>,
     queue: Arc<WorkQueue<ObjectKey>>,
     triggers: Mutex<TriggerTimes>,
@@ -55,12 +57,13 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         client: context.client.clone(),
         services: context.informers.get(),
         selected: SelectedPods::follow(&pods, move |service, delay| changed.add_after(service, delay)),
+        unreachable: UnreachableNodes::new(&context),
         pods,
         endpoints: context.informers.get(),
         queue,
         triggers: Mutex::default(),
     });
-    context
+    let reconciling = context
         .control_loop(&controller, &controller.queue)
         .reconciles(&controller.services)
         .reads(&controller.pods)
@@ -76,7 +79,13 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
                 controller.queue.add(ObjectKey::of(&*endpoints));
             }
         })
-        .run(|controller, key| async move { controller.reconcile(&key).await })
+        .run(|controller, key| async move { controller.reconcile(&key).await });
+    let following = context.shutdown.run_until_cancelled_owned(async move {
+        controller.unreachable.follow(&controller.selected, |service| controller.queue.add(service)).await;
+    });
+    Box::pin(async move {
+        tokio::join!(reconciling, following);
+    })
 }
 
 /// The Endpoints that a Service with these pods should have, based on the current ones.
@@ -123,7 +132,7 @@ impl Controller {
             self.selected.forget(key);
             return Ok(Next::Done);
         }
-        let pods = self.selected.pods_of(key, &service, &self.pods);
+        let pods = self.unreachable.withdraw(&service, self.selected.pods_of(key, &service, &self.pods));
         let trigger = self.triggers.lock().observe(key, &service, &pods);
         let desired = desired(&service, &pods, current.as_deref(), trigger);
         if current.as_ref().is_some_and(|current| !differs(current, &desired)) {

@@ -6,5 +6,6 @@ pub mod backends;
 mod controller;
 pub mod selected_pods;
 pub mod subsets;
+pub mod unreachable;
 
 pub use controller::{NAME, start};

@@ -2,7 +2,7 @@
 //! one pod looks at all the others.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     sync::Arc,
     time::Duration,
 };
@@ -20,7 +20,7 @@ use super::backends::{matches, selector};
 use crate::{
     common::{
         pod_status::{is_finished, is_ready},
-        zones::moving::is_draining,
+        zones::{lost::is_lost, moving::is_draining},
     },
     node_lifecycle::node_of,
 };
@@ -94,7 +94,7 @@ impl Selections {
 /// Whether both versions of a pod have the same endpoints. Most changes of a pod are of no interest to its Services.
 fn has_same_endpoints(old: &PodSummary, new: &PodSummary) -> bool {
     let addresses = |pod: &PodSummary| pod.status.as_ref().map(|status| (status.pod_ip.clone(), status.pod_ips.clone()));
-    let state = |pod: &PodSummary| (is_ready(pod), is_deleting(&pod.metadata), is_draining(pod), is_finished(pod));
+    let state = |pod: &PodSummary| (is_ready(pod), is_deleting(&pod.metadata), is_draining(pod), is_lost(pod), is_finished(pod));
     old.metadata.uid == new.metadata.uid
         && state(old) == state(new)
         && node_of(old) == node_of(new)
@@ -145,6 +145,14 @@ impl SelectedPods {
             selections.insert(key.clone(), selector.clone(), pods);
         }
         selections.by_service.get(key).map(|selection| selection.pods.values().cloned().collect()).unwrap_or_default()
+    }
+
+    /// The Services that have a pod on any of these nodes. Visits the pods of all Services.
+    pub fn services_on(&self, nodes: &HashSet<String>) -> Vec<ObjectKey> {
+        let is_affected =
+            |selection: &Selection| selection.pods.values().any(|pod| node_of(pod).is_some_and(|node| nodes.contains(node)));
+        let selections = self.selections.lock();
+        selections.by_service.iter().filter(|(_, selection)| is_affected(selection)).map(|(service, _)| service.clone()).collect()
     }
 
     /// To be called when the endpoints of the Service are written. Changes within the next [`BATCH_INTERVAL`] share one reconcile.

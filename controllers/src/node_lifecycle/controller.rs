@@ -32,7 +32,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         nodes: context.informers.get(),
         leases: context.informers.get(),
         index: PodIndex::follow(pods.clone()),
-        leaving: context.leaving_pods.clone(),
+        held: context.held_pods.clone(),
         queue: WorkQueue::new(NAME, context.seed),
         recorder: context.recorder.clone(),
         clock: context.clock.clone(),

@@ -19,7 +19,7 @@ mod tests;
 
 pub use controller::{NAME, start};
 pub use health::is_unknown;
-pub use monitor::mark_unknown;
-pub use pod_index::node_of;
+pub use monitor::{mark_not_ready, mark_unknown};
+pub use pod_index::{PodIndex, node_of};
 pub use taints::{UNREACHABLE, is_out_of_service};
 pub use zones::{ZoneKey, zone_of};

@@ -39,7 +39,7 @@ use super::{
     taints::{Eviction, desired, is_evicting},
     zones::{ClusterHealth, NodeCounts, ZoneKey, Zones, zone_of},
 };
-use crate::common::{disruption::not_ready, pause, pod_status, zones::held_pods::LeavingPods};
+use crate::common::{disruption::not_ready, pause, pod_status, zones::held_pods::HeldPods};
 
 /// How often to check which nodes their zone's rate allows to evict.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,7 +50,7 @@ pub struct Monitor {
     pub nodes: Arc<Informer<Node>>,
     pub leases: Arc<Informer<Lease>>,
     pub index: Arc<PodIndex>,
-    pub leaving: LeavingPods,
+    pub held: HeldPods,
     /// Nodes whose taints have to be checked.
     pub queue: Arc<WorkQueue<ObjectKey>>,
     pub recorder: Recorder,
@@ -58,7 +58,7 @@ pub struct Monitor {
     pub grace: Duration,
     pub startup_grace: Duration,
     pub state: Mutex<State>,
-    /// A node has become Unknown, or no longer is. Its pods must not wait for the next period.
+    /// A node has become Unknown, or no longer is. The state of its zone must not wait for the next period.
     pub must_check: AtomicBool,
 }
 
@@ -127,13 +127,12 @@ impl Monitor {
         next
     }
 
-    /// Returns the names of the unreachable nodes.
+    /// Returns the names of the nodes whose grace period has ended. Probes can make a node Unknown earlier, but its pods stay ready for
+    /// as long as they would in Kubernetes: operators start the failover of a database when its pod is not ready.
     async fn check_heartbeats(&self, now: Instant) -> HashSet<String> {
         let nodes = self.nodes.list();
         let unresponsive = self.update_heartbeats(&nodes, now);
-        let unreachable: HashSet<String> =
-            nodes.iter().filter(|node| is_unknown(node)).map(|node| name(&node.metadata).to_owned()).collect();
-        let unreachable = Mutex::new(unreachable);
+        let unreachable = Mutex::new(HashSet::new());
         futures::stream::iter(nodes.iter().filter(|node| unresponsive.contains(name(&node.metadata))))
             .for_each_concurrent(CONCURRENT_REQUESTS, |node| async {
                 let node_name = name(&node.metadata);
@@ -169,9 +168,10 @@ impl Monitor {
             let nodes = unreachable.borrow_and_update().clone();
             for node in &nodes {
                 let pods = if unreachable.borrow().contains(node) { self.index.pods(node) } else { Vec::new() };
-                let is_unmarked = |pod: &&PodSummary| pod_status::is_ready(pod) && !self.leaving.contains(uid(&pod.metadata));
-                let ready: Vec<&PodSummary> = pods.iter().map(|pod| &**pod).filter(is_unmarked).collect();
-                futures::stream::iter(ready).for_each_concurrent(CONCURRENT_REQUESTS, |pod| self.mark_not_ready(pod)).await;
+                let is_due = |pod: &&PodSummary| pod_status::is_ready(pod) && !self.held.is_kept_ready(uid(&pod.metadata));
+                let ready: Vec<&PodSummary> = pods.iter().map(|pod| &**pod).filter(is_due).collect();
+                let mark = |pod| mark_not_ready(&self.client, &self.recorder, pod, self.clock.now());
+                futures::stream::iter(ready).for_each_concurrent(CONCURRENT_REQUESTS, mark).await;
             }
         }
     }
@@ -240,18 +240,6 @@ impl Monitor {
         unresponsive
     }
 
-    /// This removes the pod from Endpoints. The node agent reports the true state when it is back.
-    async fn mark_not_ready(&self, pod: &PodSummary) {
-        let key = ObjectKey::of(pod);
-        match pod.patch_status(&self.client, json!({ "conditions": [not_ready(self.clock.now())] })).await {
-            Ok(()) => self.recorder.event(pod, EventKind::Warning, "NodeNotReady", "Node is not ready"),
-            Err(failure) if is_conflict(&failure) || is_not_found(&failure) => {
-                debug!(pod = %key, "the pod was changed or deleted")
-            }
-            Err(failure) => warn!(pod = %key, error = %failure, "failed to mark the pod as not ready; retrying"),
-        }
-    }
-
     /// Sets the taints of a node that follow from its conditions.
     pub async fn taint(&self, key: &ObjectKey) -> Result<Next, ControllerError> {
         let Some(node) = self.nodes.get(key) else {
@@ -285,6 +273,16 @@ impl Monitor {
         } else {
             Eviction::Waiting
         }
+    }
+}
+
+/// This removes the pod from Endpoints. The node agent reports the true state when it is back.
+pub async fn mark_not_ready(client: &Client, recorder: &Recorder, pod: &PodSummary, now: Timestamp) {
+    let key = ObjectKey::of(pod);
+    match pod.patch_status(client, json!({ "conditions": [not_ready(now)] })).await {
+        Ok(()) => recorder.event(pod, EventKind::Warning, "NodeNotReady", "Node is not ready"),
+        Err(failure) if is_conflict(&failure) || is_not_found(&failure) => debug!(pod = %key, "the pod was changed or deleted"),
+        Err(failure) => warn!(pod = %key, error = %failure, "failed to mark the pod as not ready; retrying"),
     }
 }
 

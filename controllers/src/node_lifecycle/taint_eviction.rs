@@ -14,7 +14,7 @@ use trireme_controlloop::{
     Change, ControllerError, EventKind, Informer, Next, ObjectKey, Recorder, WorkQueue,
     meta::{is_deleting, name, uid},
 };
-use trireme_placement::pod_summary::PodSummary;
+use trireme_placement::{nodes::is_ready, pod_summary::PodSummary};
 use trireme_primitives::clock::Clock;
 
 use super::{
@@ -148,7 +148,10 @@ impl Controller {
     fn is_held(&self, pod: &PodSummary) -> bool {
         let mut taints = self.taints_for(pod);
         taints.retain(|taint| taint.key != UNREACHABLE);
-        self.held.contains(uid(&pod.metadata)) && toleration_time(&taints, tolerations(pod)) == TolerationTime::Unlimited
+        // The hold ends when the node is ready, and the node loses its taint only a moment later.
+        let node = node_of(pod).and_then(|node| self.nodes.get(&ObjectKey::new("", node)));
+        let is_kept = self.held.is_kept(uid(&pod.metadata)) || node.is_some_and(|node| is_ready(&node));
+        is_kept && toleration_time(&taints, tolerations(pod)) == TolerationTime::Unlimited
     }
 
     async fn evict(&self, key: &ObjectKey, pod: &PodSummary) -> Result<(), ControllerError> {

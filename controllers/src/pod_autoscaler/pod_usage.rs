@@ -7,7 +7,10 @@ use trireme_controlloop::meta::{is_deleting, name};
 use trireme_placement::pod_summary::PodSummary;
 
 use super::metric::{Metric, PodSample, Source, Target};
-use crate::common::pod_status::{phase, ready_condition};
+use crate::common::{
+    pod_status::{phase, ready_condition},
+    zones::lost::is_lost,
+};
 
 /// Kubernetes' `--horizontal-pod-autoscaler-cpu-initialization-period`.
 const CPU_INITIALIZATION: SignedDuration = SignedDuration::from_mins(5);
@@ -40,7 +43,7 @@ impl PodUsage {
         let mut usage = Self::default();
         let target = metric.target();
         let is_cpu = matches!(metric.source, Source::Resource { name: "cpu", .. });
-        for pod in pods.iter().filter(|pod| !is_deleting(&pod.metadata) && phase(pod) != "Failed") {
+        for pod in pods.iter().filter(|pod| !is_deleting(&pod.metadata) && !is_lost(pod) && phase(pod) != "Failed") {
             let group = match samples.get(name(&pod.metadata)) {
                 _ if phase(pod) == "Pending" => &mut usage.starting,
                 None => &mut usage.without_metric,

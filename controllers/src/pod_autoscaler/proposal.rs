@@ -10,7 +10,10 @@ use super::{
     metric::{Measured, Metric, Target, millis},
     pod_usage::{PodGroup, PodUsage},
 };
-use crate::common::pod_status::{is_ready, phase};
+use crate::common::{
+    pod_status::{is_ready, phase},
+    zones::lost::is_lost,
+};
 
 const DEFAULT_TOLERANCE_MILLIS: i64 = 100;
 
@@ -86,7 +89,7 @@ impl Workload {
         if self.tolerated.contains(&ratio) {
             return Ok(self.replicas);
         }
-        let ready = self.some_pods()?.iter().filter(|pod| phase(pod) == "Running" && is_ready(pod)).count();
+        let ready = self.some_pods()?.iter().filter(|pod| phase(pod) == "Running" && is_ready(pod) && !is_lost(pod)).count();
         // At least one, unlike in Kubernetes. Otherwise a workload would go back to zero while its first pod starts.
         Ok(rounded_up(ratio * ready.max(1) as f64))
     }

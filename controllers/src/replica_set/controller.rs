@@ -15,7 +15,7 @@ use trireme_controlloop::{
     writes,
 };
 use trireme_placement::pod_summary::PodSummary;
-use trireme_primitives::clock::Clock;
+use trireme_primitives::{clock::Clock, zones::NO_PREEMPTION};
 
 use super::{
     owner::{Counts, ReplicaOwner},
@@ -24,7 +24,11 @@ use super::{
     status::{ReplicaFailure, conditions, count},
 };
 use crate::{
-    common::{placed::FollowPlacements, pod_status},
+    common::{
+        placed::FollowPlacements,
+        pod_status,
+        zones::lost::{REPLACES_LOST_POD, is_lost},
+    },
     context::ControllerContext,
     node_lifecycle::zone_of,
     pod_control::{PodControl, next_availability, pod_from_template},
@@ -93,7 +97,7 @@ impl<O: ReplicaOwner> Controller<O> {
     async fn manage_replicas(&self, owner: &O, active: &[Arc<PodSummary>]) -> Option<ReplicaFailure> {
         match decide(owner.replicas(), active, || self.spread(owner, active), self.clock.now()) {
             Plan::Nothing => None,
-            Plan::Create(number) => self.create(owner, number).await.map(ReplicaFailure::Create),
+            Plan::Create(number) => self.create(owner, number, active).await.map(ReplicaFailure::Create),
             Plan::Delete(victims) => self.control.delete(owner, &victims).await.err().map(ReplicaFailure::Delete),
         }
     }
@@ -108,9 +112,15 @@ impl<O: ReplicaOwner> Controller<O> {
         Spread::of(pods, |name| self.nodes.get(&ObjectKey::new("", name)).map(|node| zone_of(&node)))
     }
 
-    async fn create(&self, owner: &O, number: usize) -> Option<String> {
+    async fn create(&self, owner: &O, number: usize, active: &[Arc<PodSummary>]) -> Option<String> {
         let Some(template) = owner.template() else { return Some("the pod template is missing".into()) };
-        self.control.create(owner, std::iter::repeat_n(pod_from_template(owner, template), number)).await.err()
+        let mut pod = pod_from_template(owner, template);
+        // The machine may be back in a few seconds. The controller of zones removes the annotation when the policy allows preemption.
+        if active.iter().any(|pod| is_lost(pod)) {
+            let annotations = pod.metadata.annotations.get_or_insert_default();
+            annotations.entry(NO_PREEMPTION.to_owned()).or_insert_with(|| REPLACES_LOST_POD.to_owned());
+        }
+        self.control.create(owner, std::iter::repeat_n(pod, number)).await.err()
     }
 
     /// How long the write of these counts can wait. Others must know at once of a new generation, and of fewer ready pods.

@@ -6,7 +6,10 @@ use jiff::Timestamp;
 use trireme_placement::pod_summary::PodSummary;
 
 use super::ranking::{Spread, rank_for_deletion};
-use crate::{common::zones::moving::MoveStep, pod_control::BURST_PODS};
+use crate::{
+    common::zones::{lost::is_lost, moving::MoveStep},
+    pod_control::BURST_PODS,
+};
 
 /// What one reconcile does.
 #[derive(Debug)]
@@ -20,7 +23,7 @@ pub enum Plan {
 /// Compares the desired `replicas` with the `active` pods. `spread` is asked only if some pods go and some stay.
 pub fn decide(replicas: i32, active: &[Arc<PodSummary>], spread: impl FnOnce() -> Spread, now: Timestamp) -> Plan {
     let wanted = usize::try_from(replicas).unwrap_or(0);
-    let active = if wanted == 0 { active.to_vec() } else { without_moving(active) };
+    let active = if wanted == 0 { active.to_vec() } else { without_replaced(active) };
     match active.len() {
         have if have < wanted => Plan::Create((wanted - have).min(BURST_PODS)),
         have if have > wanted => {
@@ -37,10 +40,11 @@ pub fn decide(replicas: i32, active: &[Arc<PodSummary>], spread: impl FnOnce() -
     }
 }
 
-/// A pod that moves to another zone runs beside its replacement. There is one such pod at a time.
-fn without_moving(active: &[Arc<PodSummary>]) -> Vec<Arc<PodSummary>> {
-    let moving = active.iter().filter(|pod| MoveStep::of(pod).is_some()).min_by_key(|pod| &pod.metadata.name);
-    active.iter().filter(|pod| moving.is_none_or(|moving| !Arc::ptr_eq(moving, pod))).cloned().collect()
+/// A lost pod, and a pod that moves to another zone, exist beside their replacements. Only one pod moves at a time.
+fn without_replaced(active: &[Arc<PodSummary>]) -> Vec<Arc<PodSummary>> {
+    let present = active.iter().filter(|pod| !is_lost(pod));
+    let moving = present.clone().filter(|pod| MoveStep::of(pod).is_some()).min_by_key(|pod| &pod.metadata.name);
+    present.filter(|pod| moving.is_none_or(|moving| !Arc::ptr_eq(moving, pod))).cloned().collect()
 }
 
 #[cfg(test)]

@@ -9,7 +9,10 @@ use trireme_placement::pod_summary::PodSummary;
 
 use super::owner::{Condition, Counts, ReplicaOwner};
 use crate::{
-    common::{pod_status, zones::moving::MoveStep},
+    common::{
+        pod_status,
+        zones::{lost::is_lost, moving::MoveStep},
+    },
     pod_control::status_count,
 };
 
@@ -23,8 +26,10 @@ pub enum ReplicaFailure {
     Delete(String),
 }
 
-/// Counts the active pods. A pod that moves and its replacement count as one, or a rollout would rely on a pod that is about to go.
+/// Counts the active pods that are not lost. A pod that moves and its replacement count as one, or a rollout would rely on a pod that is
+/// about to go.
 pub fn count<O: ReplicaOwner>(owner: &O, active: &[Arc<PodSummary>], terminating: usize, now: Timestamp) -> Counts {
+    let active: Vec<&Arc<PodSummary>> = active.iter().filter(|pod| !is_lost(pod)).collect();
     let labels = owner.template().and_then(|template| template.metadata.as_ref()).and_then(|meta| meta.labels.clone());
     let template = LabelSelector { match_labels: labels, match_expressions: None };
     let has_pair = status_count(active.len()) > owner.replicas() && active.iter().any(|pod| MoveStep::of(pod).is_some());

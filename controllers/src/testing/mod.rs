@@ -51,7 +51,6 @@ impl RunningController {
             config,
             clock,
             held_pods: Default::default(),
-            leaving_pods: Default::default(),
             shutdown: shutdown.clone(),
             seed: 1,
         };

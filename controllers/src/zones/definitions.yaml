@@ -16,6 +16,7 @@
           - {name: Pods, type: integer, jsonPath: .status.pods}
           - {name: Master, type: string, jsonPath: ".status.masters[0]"}
           - {name: Fast-Failover, type: string, jsonPath: '.status.conditions[?(@.type=="FastFailover")].reason'}
+          - {name: Evacuated, type: string, jsonPath: '.status.conditions[?(@.type=="Evacuated")].reason'}
         schema:
           openAPIV3Schema:
             description: The nodes and masters with one zone label. The leader creates, updates and deletes these objects.
@@ -43,8 +44,19 @@
                     maximum: 4294967295
                   lastLoss: {type: string, format: date-time}
                   awaitsPods: {type: boolean, description: "The zone was down, and workloads have not been rebalanced to it yet."}
+                  links:
+                    description: The loss and the round-trip time of probes from this zone to each other zone.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        zone: {type: string}
+                        lossPercent: {type: integer, minimum: 0, maximum: 100}
+                        roundTripMillis: {type: integer, minimum: 0, maximum: 4294967295}
                   conditions:
-                    description: FastFailover says whether the loss of this zone would be noticed within seconds, or why not.
+                    description: >-
+                      FastFailover says whether the loss of this zone would be noticed within seconds, or why not. Evacuated is present
+                      while traffic avoids this zone.
                     type: array
                     items:
                       type: object
@@ -81,18 +93,36 @@
                 properties:
                   onLoss:
                     description: >-
-                      What happens to the pods of a lost zone: "replace" them at once, "hold" them, or hold them for a time such as
+                      What happens to the pods of a lost zone or machine: "replace" them at once, "hold" them, or hold them for a time such as
                       "10m". The annotation trireme.io/on-zone-loss overrides it.
                     type: string
                     default: replace
                     pattern: ^(replace|hold|([0-9]{1,5}[smh]){1,3})$
                   whenFull:
                     description: >-
-                      If the other zones are too small: "preempt" pods of a lower priority, or "wait" and replace only the pods that
-                      fit. The annotation trireme.io/when-zones-are-full overrides it.
+                      If the other zones are too small: "preempt" pods of a lower priority at once, "preempt-later" when Kubernetes
+                      would, or "wait" for room. The annotation trireme.io/when-zones-are-full overrides it.
                     type: string
-                    default: preempt
-                    enum: [preempt, wait]
+                    default: preempt-later
+                    enum: [preempt, preempt-later, wait]
+                  notReadyAfter:
+                    description: >-
+                      How long the pods of a lost machine stay ready, such as "5s". By default, until the node's grace period ends, as in
+                      Kubernetes. The annotation trireme.io/not-ready-after overrides it.
+                    type: string
+                    pattern: ^([0-9]{1,5}[smh]){1,3}$
+                  machinesPerMinute:
+                    description: >-
+                      For how many single machines the replacement of pods may begin in a minute. A zone that has lost most of its
+                      machines does not count. With 0, Kubernetes' timeouts apply to single machines.
+                    type: integer
+                    default: 20
+                    minimum: 0
+                    maximum: 100000
+                  evacuateOnBadLinks:
+                    description: Whether traffic leaves a zone whose links are much lossier or slower than those between the other zones.
+                    type: boolean
+                    default: true
                   onReturn:
                     description: Whether pods "move" back or "stay". The annotation trireme.io/on-zone-return overrides it.
                     type: string
@@ -115,6 +145,43 @@
                     type: boolean
                     default: true
 
+- metadata: {name: evacuations.trireme.io}
+  spec:
+    group: trireme.io
+    scope: Cluster
+    names: {kind: Evacuation, listKind: EvacuationList, plural: evacuations, singular: evacuation}
+    versions:
+      - name: v1alpha1
+        served: true
+        storage: true
+        additionalPrinterColumns:
+          - {name: Zone, type: string, jsonPath: .spec.zone}
+          - {name: Cause, type: string, jsonPath: .spec.cause}
+          - {name: Until, type: string, jsonPath: .spec.until}
+        schema:
+          openAPIV3Schema:
+            description: >-
+              Moves traffic, load balancer addresses and the leadership of the masters out of one zone, and leaves its pods running. Its
+              name must be "current". Deleting it ends the evacuation.
+            type: object
+            required: [spec]
+            properties:
+              metadata:
+                type: object
+                properties:
+                  name: {type: string, pattern: ^current$}
+              spec:
+                type: object
+                required: [zone, until]
+                properties:
+                  zone: {type: string, minLength: 1, maxLength: 63, description: The value of topology.kubernetes.io/zone.}
+                  cause:
+                    description: The leader creates, extends and deletes an evacuation with the cause BadLinks.
+                    type: string
+                    default: Manual
+                    enum: [Manual, BadLinks]
+                  until: {type: string, format: date-time, description: When the evacuation ends.}
+
 - metadata: {name: drills.trireme.io}
   spec:
     group: trireme.io
@@ -132,21 +199,44 @@
           - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
         schema:
           openAPIV3Schema:
-            description: Cuts a zone off temporarily and records what clients see. Deleting it reconnects the zone.
+            description: Breaks the network of a zone temporarily, and records what clients see. Deleting it reconnects the zone.
             type: object
             required: [spec]
             properties:
               spec:
                 type: object
                 required: [zone, duration]
+                x-kubernetes-validations:
+                  - rule: >-
+                      has(self.nodes) == has(oldSelf.nodes) && has(self.lossPercent) == has(oldSelf.lossPercent) &&
+                      has(self.flapSeconds) == has(oldSelf.flapSeconds)
+                    message: the fault cannot be changed
                 properties:
                   zone:
                     type: string
                     minLength: 1
                     maxLength: 63
                     x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
+                  nodes:
+                    description: Only these nodes of the zone have the fault. By default, all do.
+                    type: array
+                    maxItems: 100
+                    items: {type: string, maxLength: 253}
+                    x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
+                  lossPercent:
+                    description: The share of the packets that are dropped in each direction. By default, all are.
+                    type: integer
+                    minimum: 1
+                    maximum: 99
+                    x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
+                  flapSeconds:
+                    description: The fault is on for this many seconds, then off for as many, and so on.
+                    type: integer
+                    minimum: 2
+                    maximum: 1800
+                    x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
                   duration:
-                    description: How long the zone is cut off, such as "10m". At most an hour.
+                    description: How long the drill lasts, such as "10m". At most an hour.
                     type: string
                     maxLength: 32
                     x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]

@@ -18,6 +18,8 @@ pub struct Situation<'a> {
     pub zones: &'a Zones,
     /// The name of a drill that is not over.
     pub other_drill: Option<String>,
+    /// A node of the spec that is no ready node of its zone.
+    pub unknown_node: Option<String>,
     /// A ready node of the zone that would not cut itself off.
     pub absent_node: Option<String>,
     pub observer: Option<String>,
@@ -38,14 +40,26 @@ pub fn begin(spec: &DrillSpec, situation: Situation<'_>, now: Timestamp) -> Dril
             DrillStatus { phase: DrillPhase::Checked, message: "The drill could run now".to_owned(), ..status }
         }
         Ok(status) => {
-            let message = format!("The zone {} is cut off", spec.zone);
+            let message = describe(spec, "is");
             DrillStatus { phase: DrillPhase::Running, message, started_at: Some(Time(now)), ..status }
         }
     }
 }
 
+/// Such as "The zone b is cut off". `verb` is "is" or "was".
+fn describe(spec: &DrillSpec, verb: &str) -> String {
+    let subject = match spec.nodes.as_slice() {
+        [] => format!("The zone {}", spec.zone),
+        [node] => format!("The node {node}"),
+        nodes => format!("A group of {} nodes in the zone {}", nodes.len(), spec.zone),
+    };
+    let fault = spec.loss_percent.map_or_else(|| "cut off".to_owned(), |percent| format!("losing {percent}% of its packets"));
+    let rhythm = spec.flap_seconds.map(|seconds| format!(", {seconds} s on and {seconds} s off")).unwrap_or_default();
+    format!("{subject} {verb} {fault}{rhythm}")
+}
+
 fn check(spec: &DrillSpec, situation: Situation<'_>) -> Result<DrillStatus, String> {
-    let Situation { zones, other_drill, absent_node, observer, targets } = situation;
+    let Situation { zones, other_drill, unknown_node, absent_node, observer, targets } = situation;
     let name = &spec.zone;
     let Some(zone) = zones.get(name).filter(|zone| zone.nodes > 0) else {
         return Err(format!("No node is in the zone {name}; `kubectl get zones` lists the zones"));
@@ -66,8 +80,13 @@ fn check(spec: &DrillSpec, situation: Situation<'_>) -> Result<DrillStatus, Stri
     if let Some(down) = zones.values().find(|zone| zone.state.is_down()) {
         return Err(format!("The zone {} is already down", down.label));
     }
+    if let Some(node) = unknown_node {
+        return Err(format!("The zone {name} has no ready node {node}"));
+    }
     if let Some(node) = absent_node {
-        return Err(format!("The node {node} cannot isolate itself; drills need Trireme agents with real pods, and two zones"));
+        return Err(format!(
+            "The node {node} cannot isolate itself; drills need up-to-date Trireme agents with real pods, and two zones"
+        ));
     }
     let observer = observer.ok_or("No node in another zone can act as the client")?;
     let targets = targets.map_err(|service| format!("There is no Service {service} with a cluster IP and a TCP port"))?;
@@ -122,7 +141,7 @@ fn reason_to_end(spec: &DrillSpec, status: &DrillStatus, zones: &Zones, elapsed:
     if spec.stop {
         Some((DrillPhase::Stopped, "The drill was stopped".to_owned()))
     } else if Some(Duration::from_secs(elapsed.into())) >= spec.duration() {
-        Some((DrillPhase::Completed, format!("The zone {} was cut off for {}", spec.zone, spec.duration)))
+        Some((DrillPhase::Completed, format!("{} for {}", describe(spec, "was"), spec.duration)))
     } else if let Some(other) = other_down {
         Some((DrillPhase::Aborted, format!("The zone {} went down too", other.label)))
     } else if failing_seconds > 0 && failing_seconds >= spec.abort_after_failing_seconds as usize {
@@ -153,16 +172,24 @@ mod tests {
     }
 
     fn begun(spec: &DrillSpec, zones: &Zones) -> DrillStatus {
-        let situation =
-            Situation { zones, other_drill: None, absent_node: None, observer: Some("n".to_owned()), targets: Ok(Vec::new()) };
+        let situation = Situation {
+            zones,
+            other_drill: None,
+            unknown_node: None,
+            absent_node: None,
+            observer: Some("n".to_owned()),
+            targets: Ok(Vec::new()),
+        };
         begin(spec, situation, Timestamp::UNIX_EPOCH)
     }
 
     #[test]
     fn a_drill_starts_only_if_the_cluster_can_bear_it() {
         let healthy = zones(1, ZoneState::Healthy);
+        let lossy = DrillSpec { nodes: vec!["n".to_owned()], loss_percent: Some(30), flap_seconds: Some(5), ..spec() };
         for (spec, zones, phase, message) in [
             (spec(), &healthy, DrillPhase::Running, "is cut off"),
+            (lossy, &healthy, DrillPhase::Running, "The node n is losing 30% of its packets, 5 s on and 5 s off"),
             (DrillSpec { dry_run: true, ..spec() }, &healthy, DrillPhase::Checked, "could run"),
             (DrillSpec { stop: true, ..spec() }, &healthy, DrillPhase::Stopped, "before it began"),
             (DrillSpec { zone: "z".to_owned(), ..spec() }, &healthy, DrillPhase::Refused, "No node is in"),

@@ -102,12 +102,14 @@ impl Drills<'_> {
             let on_side = nodes.iter().filter(|node| (zone_label(node) == drill.spec.zone) == is_inside);
             on_side
                 .map(|node| name(&node.metadata))
-                .find(|node| self.suspicion.takes_part_in_drills(node) == takes_part)
+                .find(|node| self.suspicion.takes_part_in_drills(node, &drill.spec) == takes_part)
                 .map(str::to_owned)
         };
+        let is_in_zone = |listed: &str| nodes.iter().any(|node| name(&node.metadata) == listed && drill.spec.includes(node));
         Situation {
             zones,
             other_drill,
+            unknown_node: drill.spec.nodes.iter().find(|listed| !is_in_zone(listed)).cloned(),
             absent_node: first(true, false),
             observer: first(false, true),
             targets: self.targets(drill),

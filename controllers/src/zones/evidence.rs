@@ -6,7 +6,7 @@ use std::{
 };
 
 use tokio::time::Instant;
-use trireme_placement::zones::{MAX_PROBED_ZONES, ProbeReport, ZoneCondition};
+use trireme_placement::zones::{Link, MAX_PROBED_ZONES, ProbeReport, ZoneCondition};
 
 /// One node can be stolen or wrong.
 const MIN_WITNESSES: usize = 2;
@@ -98,7 +98,11 @@ impl Evidence {
             let members = &zones[zone.as_str()];
             if members.iter().all(|node| self.is_mute(node.name, *since, now)) {
                 verdict.suspects.extend(members.iter().map(|node| node.name.to_owned()));
-                verdict.lost_zones.insert(zone.clone());
+            }
+        }
+        for (zone, members) in &zones {
+            if members.iter().all(|node| verdict.suspects.contains(node.name)) {
+                verdict.lost_zones.insert((*zone).to_owned());
             }
         }
         verdict
@@ -109,9 +113,12 @@ impl Evidence {
         // A node that misses most zones is itself the one that is cut off.
         let is_credible = |report: &ProbeReport| !report.isolated && report.silent_zones.len() * 2 <= zones.len();
         let witnesses: Vec<_> = self.probing(nodes).filter(|(_, report)| is_credible(report)).collect();
+        let not_ready: BTreeSet<&str> = nodes.iter().filter(|node| !node.is_ready).map(|node| node.name).collect();
         let mut votes: HashMap<&str, usize> = HashMap::new();
         for (witness, report) in &witnesses {
-            for accused in report.silent.iter().filter(|accused| *accused != witness.name) {
+            // A firewall could explain why a machine has never answered, but not why its heartbeats have ended too.
+            let unanswered = report.unanswered.difference(&report.silent).filter(|node| not_ready.contains(node.as_str()));
+            for accused in report.silent.iter().chain(unanswered).filter(|accused| *accused != witness.name) {
                 *votes.entry(accused).or_default() += 1;
             }
         }
@@ -138,6 +145,23 @@ impl Evidence {
                 || now.saturating_duration_since(heard.at) > heard.interval + HEARTBEAT_MARGIN
         };
         now >= accused_since + DEFENCE_TIME && self.heard.get(node).is_none_or(is_stale)
+    }
+
+    /// For each zone, its links to the other zones. Of its nodes' figures, the median counts, so that one node's fault does not.
+    pub fn links(&self, nodes: &[NodeFacts<'_>]) -> BTreeMap<String, Vec<Link>> {
+        let zones = by_zone(nodes);
+        let mut measured: BTreeMap<(&str, &str), Vec<&Link>> = BTreeMap::new();
+        for (node, report) in self.probing(nodes).filter(|_| zones.len() <= MAX_PROBED_ZONES) {
+            let links = report.links.iter().take(MAX_PROBED_ZONES);
+            for link in links.filter(|link| link.zone != node.zone && zones.contains_key(link.zone.as_str())) {
+                measured.entry((node.zone, &link.zone)).or_default().push(link);
+            }
+        }
+        let mut links: BTreeMap<String, Vec<Link>> = BTreeMap::new();
+        for ((from, _), all) in measured {
+            links.entry(from.to_owned()).or_default().extend(Link::median(&all));
+        }
+        links
     }
 
     /// For each label, the condition that says whether probes would notice the loss of that zone.
@@ -254,6 +278,22 @@ mod tests {
             evidence.judge(&nodes(), at(2_000));
             evidence.hear("a1", at(heartbeat), INTERVAL);
             assert_eq!(describe(evidence.judge(&nodes(), at(now))), expected, "heard at {heartbeat}, judged at {now}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_zone_that_has_never_answered_is_lost_once_its_heartbeats_have_ended() {
+        let mut evidence = evidence(&[]);
+        for witness in ["b1", "c1"] {
+            let unanswered = ["a1", "a2"].map(str::to_owned).into();
+            evidence.set_report(witness, Some(ProbeReport { unanswered, ..ProbeReport::default() }));
+        }
+        for (is_ready, expected) in [(true, ""), (false, "a1 a2 a")] {
+            let mut nodes = nodes();
+            nodes[..2].iter_mut().for_each(|node| node.is_ready = is_ready);
+            let start = Instant::now();
+            evidence.judge(&nodes, start);
+            assert_eq!(describe(evidence.judge(&nodes, start + DEFENCE_TIME)), expected);
         }
     }
 

@@ -4,22 +4,29 @@
 //! | --- | --- | --- |
 //! | `suspicion` | makes a node Unknown as soon as other nodes agree that its machine is gone | `evidence` |
 //! | `tracker` | keeps the state of each zone, and its `Zone` object | `state` |
-//! | `replacement` | deletes the pods of a lost zone, or holds them | `policy` |
+//! | `replacement` | replaces the pods of lost machines, or holds them | `outages`, `policy`, `lost_pods` |
+//! | `evacuation` | moves traffic and the leadership out of a zone with bad links | `bad_links` |
 //! | `mover` | moves pods into a zone that has returned | `spread` |
 //! | `budget` | keeps evictions out of the other zones while one is disrupted | |
 //! | `drills` | starts, refuses and ends drills | `drill_plan` |
 //!
 //! - **Invariant**: no single node can make another one Unknown, and a node that sends heartbeats stays Ready.
-//! - **Invariant**: only pods that may run twice are deleted before their tolerations end.
+//! - **Invariant**: only pods that may run twice are deleted before their tolerations end, and only once their replacements are
+//!   available.
 //! - **Invariant**: pods move only after a zone was down, and the old pod goes only when the new one is available.
 
+mod bad_links;
 mod budget;
 mod controller;
 mod drill_plan;
 mod drills;
+mod evacuation;
 mod evidence;
+mod lost_pods;
 mod mover;
 mod one_move;
+mod outages;
+mod pod_writes;
 mod policy;
 mod replacement;
 mod spread;
@@ -34,10 +41,10 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tokio::sync::watch;
-use trireme_controlloop::{definitions, informer::Informer};
+use trireme_controlloop::{ControllerError, definitions, informer::Informer};
 use trireme_placement::{
     pod_summary::PodSummary,
-    zones::{Zone, ZonePolicy},
+    zones::{Evacuation, Zone, ZonePolicy},
 };
 use trireme_primitives::zones::FAILOVER_PART;
 
@@ -47,7 +54,13 @@ use self::{
     suspicion::Suspicion,
     workloads::Workloads,
 };
-use crate::{common::zones::moving::MoveStep, context::ControllerContext};
+use crate::{
+    common::zones::{
+        lost::{is_kept_from_preempting, is_lost},
+        moving::MoveStep,
+    },
+    context::ControllerContext,
+};
 
 /// The controller's name in logs and events.
 pub const NAME: &str = FAILOVER_PART;
@@ -69,19 +82,24 @@ async fn follow_zones(context: ControllerContext, suspicion: &Suspicion) {
     definitions::install(&context.client, DEFINITIONS).await;
     let objects: Arc<Informer<Zone>> = context.informers.get();
     let policies: Arc<Informer<ZonePolicy>> = context.informers.get();
+    let evacuations: Arc<Informer<Evacuation>> = context.informers.get();
     let controller = Controller {
         nodes: context.informers.get(),
         pods: context.informers.get(),
         workloads: Workloads::watch(&context, policies),
         zones: watch::Sender::default(),
         spread_zones: watch::Sender::default(),
+        evacuation: watch::Sender::default(),
         context,
     };
     let budget = Budget::watch(&controller);
     tokio::join!(objects.synced(), controller.nodes.synced(), controller.pods.synced(), controller.workloads.synced());
+    evacuations.synced().await;
+    controller.evacuation.send_replace(evacuation::in_effect(&evacuations, controller.now()));
     tokio::join!(
         tracker::run(&controller, suspicion, &objects),
-        replacement::run(&controller),
+        replacement::run(&controller, suspicion),
+        evacuation::run(&controller, &evacuations),
         mover::run(&controller, &budget),
         budget.run(&controller),
         drills::run(&controller, suspicion),
@@ -95,12 +113,25 @@ pub fn clean_up(context: ControllerContext) -> BoxFuture<'static, ()> {
         let work = async {
             budget::remove_lease(&context.client).await;
             pods.synced().await;
-            for pod in pods.list().iter().filter(|pod| MoveStep::of(pod).is_some()) {
-                if let Err(error) = one_move::set_step(&context.client, pod, None).await {
-                    tracing::warn!(%error, "failed to finish moving a pod");
+            for pod in pods.list() {
+                if let Err(error) = remove_marks(&context, &pod).await {
+                    tracing::warn!(%error, "failed to remove the marks of zone failover from a pod");
                 }
             }
         };
         context.shutdown.run_until_cancelled(work).await;
     })
+}
+
+async fn remove_marks(context: &ControllerContext, pod: &PodSummary) -> Result<(), ControllerError> {
+    if is_lost(pod) {
+        pod_writes::restore(context, pod).await?;
+    }
+    if is_kept_from_preempting(pod) {
+        pod_writes::allow_preemption(&context.client, pod).await?;
+    }
+    if MoveStep::of(pod).is_some() {
+        one_move::set_step(&context.client, pod, None).await?;
+    }
+    Ok(())
 }

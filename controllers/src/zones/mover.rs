@@ -1,26 +1,22 @@
 //! Finds the workloads that have too few pods in a zone that has returned, and starts their moves: one at a time for each workload.
 
-use std::{
-    collections::{BTreeSet, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use parking_lot::Mutex;
 use tokio::time::{Instant, interval};
 use trireme_controlloop::{
-    Change, ObjectKey,
+    ObjectKey,
     meta::{controller_of, uid},
 };
 use trireme_placement::{
+    eviction_marks::is_protected,
     pod_summary::PodSummary,
     zones::{Demand, Room, ZoneStatus},
 };
 
 use super::{
     budget::Budget,
-    controller::Controller,
+    controller::{Controller, FollowedPods},
     one_move::{
         Outcome, {self},
     },
@@ -30,7 +26,10 @@ use super::{
     workloads::Workload,
 };
 use crate::{
-    common::{pause, pod_status, zones::moving::MoveStep},
+    common::{
+        pause, pod_status,
+        zones::{lost::is_lost, moving::MoveStep},
+    },
     node_lifecycle::zone_of,
     replica_set::{Spread, rank_for_deletion},
 };
@@ -50,8 +49,8 @@ enum Need {
 /// Workloads are known by the UIDs of the pods' owners.
 struct Mover<'a> {
     controller: &'a Controller,
-    /// The pods with the mark of a move, also those that an earlier leader has marked.
-    marked: Arc<Mutex<BTreeSet<ObjectKey>>>,
+    /// The pods with the mark of a move.
+    marked: FollowedPods,
     moving: HashSet<String>,
     /// Their last move has failed. They try again after the next loss of a zone.
     given_up: HashSet<String>,
@@ -64,7 +63,7 @@ struct Mover<'a> {
 pub async fn run(controller: &Controller, budget: &Budget) {
     let mut mover = Mover {
         controller,
-        marked: follow_marks(controller),
+        marked: FollowedPods::new(&controller.pods, |pod| MoveStep::of(pod).is_some()),
         moving: HashSet::new(),
         given_up: HashSet::new(),
         allowance: 1.0,
@@ -85,21 +84,6 @@ pub async fn run(controller: &Controller, budget: &Budget) {
             }
         }
     }
-}
-
-fn follow_marks(controller: &Controller) -> Arc<Mutex<BTreeSet<ObjectKey>>> {
-    let marked: Arc<Mutex<BTreeSet<ObjectKey>>> = Arc::default();
-    let followed = marked.clone();
-    controller.pods.on_change(move |change| {
-        let pod = change.object();
-        let mut marked = followed.lock();
-        if MoveStep::of(pod).is_some() && pod_status::is_active(pod) && !matches!(change, Change::Deleted(_)) {
-            marked.insert(ObjectKey::of(&**pod));
-        } else if !marked.is_empty() {
-            marked.remove(&ObjectKey::of(&**pod));
-        }
-    });
-    marked
 }
 
 impl Mover<'_> {
@@ -142,9 +126,8 @@ impl Mover<'_> {
     }
 
     fn adopt_marked(&mut self) -> Vec<(String, Arc<PodSummary>)> {
-        let keys = self.marked.lock().clone();
         let mut adopted = Vec::new();
-        for pod in keys.iter().filter_map(|key| self.controller.pods.get(key)) {
+        for pod in self.marked.list() {
             let owner = controller_of(&pod.metadata).map_or(uid(&pod.metadata), |owner| &owner.uid).to_owned();
             if self.moving.insert(owner.clone()) {
                 adopted.push((owner, pod));
@@ -184,12 +167,13 @@ impl Mover<'_> {
     fn need(&self, workload: &Workload, target: &str, room: &mut Option<Room>) -> Need {
         let controller = self.controller;
         let mut pods = controller.pods.controlled_by(uid(workload.owner()));
-        pods.retain(|pod| pod_status::is_active(pod));
+        pods.retain(|pod| pod_status::is_active(pod) && !is_lost(pod));
         let by_zone: PodsByZone = pods.iter().filter_map(|pod| controller.zone_of(pod)).collect();
         let (Some(fullest), Some(template)) = (by_zone.fullest_beyond(target), workload.pod_spec()) else { return Need::Nothing };
         let may_move = |pod: &Arc<PodSummary>| {
             controller.zone_of(pod).as_deref() == Some(fullest)
                 && workload.may_run_twice(pod)
+                && !is_protected(&pod.metadata)
                 && controller.workloads.policy(pod, Some(workload)).on_return == OnReturn::Move
         };
         let mut candidates: Vec<Arc<PodSummary>> = pods.iter().filter(|pod| may_move(pod)).cloned().collect();

@@ -4,24 +4,20 @@
 use std::{sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
-use kube::{
-    Api, Client,
-    api::{Patch, PatchParams, PostParams},
-};
+use kube::{Api, Client, api::PostParams};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
-use trireme_controlloop::{
-    ControllerError, EventKind, Lean, ObjectKey,
-    error::{Doing, is_not_found},
-    meta::uid,
-};
+use trireme_controlloop::{ControllerError, EventKind, Lean, ObjectKey, error::Doing, meta::uid};
 use trireme_placement::pod_summary::PodSummary;
 
-use super::{controller::Controller, spread::PodsByZone};
+use super::{controller::Controller, pod_writes::annotate, spread::PodsByZone};
 use crate::{
     common::{
         pod_status,
-        zones::moving::{MOVING, MoveStep},
+        zones::{
+            lost::is_lost,
+            moving::{MOVING, MoveStep},
+        },
     },
     replica_set::DELETION_COST,
 };
@@ -90,7 +86,7 @@ pub async fn carry_out(controller: &Controller, pod: Arc<PodSummary>) -> Outcome
 fn replacement(controller: &Controller, old: &PodSummary) -> Replacement {
     let Some(workload) = controller.workloads.of(old) else { return Replacement::Missing };
     let mut others = controller.pods.controlled_by(uid(workload.owner()));
-    others.retain(|pod| pod_status::is_active(pod) && pod.metadata.uid != old.metadata.uid);
+    others.retain(|pod| pod_status::is_active(pod) && !is_lost(pod) && pod.metadata.uid != old.metadata.uid);
     let is_available = |pod: &PodSummary| pod_status::is_available(pod, workload.min_ready_seconds(), controller.now());
     let by_zone: PodsByZone = others.iter().filter_map(|pod| controller.zone_of(pod)).collect();
     let from = controller.zone_of(old).unwrap_or_default();
@@ -156,16 +152,6 @@ async fn give_up(
 /// Sets the mark, or removes it.
 pub async fn set_step(client: &Client, pod: &PodSummary, step: Option<MoveStep>) -> Result<(), ControllerError> {
     annotate(client, pod, MOVING, step.map(|step| step.mark(pod))).await
-}
-
-async fn annotate(client: &Client, pod: &PodSummary, key: &str, value: Option<String>) -> Result<(), ControllerError> {
-    let name = ObjectKey::of(pod);
-    let api: Api<PodSummary> = Api::namespaced(client.clone(), &name.namespace);
-    let patch = json!({ "metadata": { "uid": pod.metadata.uid, "annotations": { key: value } } });
-    match api.patch(&name.name, &PatchParams::default(), &Patch::Merge(patch)).await {
-        Err(error) if is_not_found(&error) => Ok(()),
-        patched => patched.map(drop).doing(|| format!("annotating pod {name}")),
-    }
 }
 
 /// The eviction API asks the pod's disruption budget, and the budget for zones.

@@ -1,152 +1,223 @@
-//! Deletes the pods of a lost zone so that their owners replace them, and holds those that must stay. A deleted pod remains as
-//! Terminating until its node returns and has stopped it.
+//! Replaces the pods of lost machines, make before break. A pod gets the condition `trireme.io/Lost`, so that its owner starts another
+//! one. It is deleted when that one is available, and loses the condition if its machine returns first. All state that matters is in
+//! the pods, so a new leader can go on.
 
-use std::{
-    cmp::Reverse,
-    collections::{HashMap, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Node;
-use serde_json::json;
-use tokio::time::{Instant, sleep};
-use trireme_controlloop::{
-    EventKind, ObjectKey,
-    meta::{name, uid},
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
 };
-use trireme_placement::{
-    pod_summary::PodSummary,
-    zones::{Demand, ZoneState, ZoneStatus, zone_label},
-};
+use trireme_controlloop::meta::{controller_of, name, uid};
+use trireme_placement::{eviction_marks::is_protected, nodes::taints, pod_summary::PodSummary, zones::zone_label};
 
 use super::{
-    controller::{Controller, Zones},
-    policy::{Fate, PodInDownZone, WhenFull, has_own_toleration},
-    state::{age, are_most_down},
+    controller::{Controller, FollowedPods},
+    lost_pods::{LostPod, Replicas, Step, next_steps},
+    outages::{Machine, ObservedNode, Outages},
+    pod_writes::{self, Write},
+    policy::{Fate, PodOnSilentNode, has_own_toleration},
+    state::are_most_down,
+    suspicion::Suspicion,
+    workloads::Workload,
 };
 use crate::{
     common::{
-        disruption::{delete_disrupted, disruption_target, not_ready},
         pause, pod_status,
-        zones::held_pods::Held,
+        zones::{
+            held_pods::Held,
+            lost::{is_kept_from_preempting, is_lost},
+        },
     },
-    node_lifecycle::{UNREACHABLE, node_of},
+    node_lifecycle::{PodIndex, UNREACHABLE, is_unknown, node_of},
 };
 
-/// How long a zone must be lost. Its traffic has gone elsewhere by then, and a network that recovers at once costs no pod.
-const MIN_LOST_TIME: Duration = Duration::from_secs(2);
 const PASS_INTERVAL: Duration = Duration::from_millis(500);
-/// How often to look for room for the pods that wait for it. By then, the replacements of the last time have their nodes.
-const ROOM_INTERVAL: Duration = Duration::from_secs(10);
+/// A pod whose node returns must be restored before the scheduler puts its replacement on that same node.
+const MIN_PAUSE: Duration = Duration::from_millis(20);
 const CONCURRENT_REQUESTS: usize = 16;
 
-struct Candidate {
-    pod: Arc<PodSummary>,
-    zone: String,
-    /// Set if it is replaced only when there is room for that.
-    needs_room: Option<Demand>,
+struct Replacer<'a> {
+    controller: &'a Controller,
+    index: Arc<PodIndex>,
+    /// The lost pods, and the replacements that may not preempt.
+    marked: FollowedPods,
+    outages: Outages,
+}
+
+/// What one pass has decided.
+#[derive(Default)]
+struct Plan {
+    writes: Vec<(Arc<PodSummary>, Write)>,
+    held: Held,
+    visited_pods: usize,
 }
 
 /// Runs until it is dropped.
-pub async fn run(controller: &Controller) {
-    let mut current = controller.zones.subscribe();
-    let mut next_room_check = Instant::now();
+pub async fn run(controller: &Controller, suspicion: &Suspicion) {
+    let mut replacer = Replacer {
+        controller,
+        index: PodIndex::follow(controller.pods.clone()),
+        marked: FollowedPods::new(&controller.pods, |pod| is_lost(pod) || is_kept_from_preempting(pod)),
+        outages: Outages::default(),
+    };
+    let nodes_changed = Arc::new(Notify::new());
+    let sender = nodes_changed.clone();
+    controller.nodes.on_later_change_of(|node| is_unknown(node).then_some(()), move || sender.notify_one());
+    tokio::join!(controller.pods.synced(), controller.zones_known());
     loop {
-        let zones = current.borrow_and_update().clone();
-        if are_most_down(zones.values()) {
-            controller.context.held_pods.set(Held::All);
-        } else {
-            let (mut candidates, held) = sort_pods(controller, &zones);
-            controller.context.held_pods.set(Held::Only(held));
-            // The first ones get the room that is left.
-            candidates.sort_by_key(|candidate| Reverse(candidate.pod.spec.as_ref().map_or(0, |spec| spec.priority)));
-            if candidates.iter().any(|candidate| candidate.needs_room.is_some()) && Instant::now() >= next_room_check {
-                let mut room = controller.room();
-                candidates.retain(|candidate| candidate.needs_room.as_ref().is_none_or(|demand| room.take(demand, |_| true)));
-                next_room_check = Instant::now() + ROOM_INTERVAL;
-            } else {
-                candidates.retain(|candidate| candidate.needs_room.is_none());
-            }
-            let leaving = &controller.context.leaving_pods;
-            leaving.set(candidates.iter().map(|candidate| uid(&candidate.pod.metadata).to_owned()).collect());
-            futures::stream::iter(candidates).for_each_concurrent(CONCURRENT_REQUESTS, |one| replace(controller, one)).await;
-            leaving.set(HashSet::new());
-        }
-        if zones.values().any(|zone| zone.state.is_down()) {
-            sleep(pause::after_pods(controller.pods.count(), PASS_INTERVAL)).await;
-        } else if current.changed().await.is_err() {
-            return;
+        let mut nodes = controller.nodes.list();
+        replacer.observe(&nodes, suspicion);
+        nodes.retain(|node| is_unknown(node));
+        let Plan { writes, held, visited_pods } = replacer.plan(&nodes);
+        controller.context.held_pods.set(held);
+        let write = |(pod, write): (Arc<PodSummary>, Write)| async move { pod_writes::carry_out(controller, &pod, write).await };
+        futures::stream::iter(writes).for_each_concurrent(CONCURRENT_REQUESTS, write).await;
+        sleep(pause::after_pods(visited_pods, pause::after_nodes(controller.nodes.count(), MIN_PAUSE))).await;
+        tokio::select! {
+            () = nodes_changed.notified() => {}
+            () = replacer.marked.until_any(), if visited_pods == 0 => {}
+            () = sleep(PASS_INTERVAL), if visited_pods > 0 || !nodes.is_empty() => {}
         }
     }
-}
-
-/// The pods to replace, and the UIDs of those to hold.
-fn sort_pods(controller: &Controller, zones: &Zones) -> (Vec<Candidate>, HashSet<String>) {
-    let mut candidates = Vec::new();
-    let mut held = HashSet::new();
-    if !zones.values().any(|zone| zone.state.is_down()) {
-        return (candidates, held);
-    }
-    let nodes = controller.nodes.list();
-    let down_zone = |node: &Node| zones.get(zone_label(node)).filter(|zone| zone.state.is_down() && !zone.label.is_empty());
-    let zone_of_node: HashMap<&str, &ZoneStatus> =
-        nodes.iter().filter_map(|node| Some((name(&node.metadata), down_zone(node)?))).collect();
-    // The scheduler must know that it cannot put the new pods there.
-    let open_zones: HashSet<&str> = nodes.iter().filter(|node| takes_pods(node)).map(|node| zone_label(node)).collect();
-    let now = controller.now();
-    for pod in controller.pods.list().into_iter().filter(|pod| pod_status::is_active(pod)) {
-        let Some(zone) = node_of(&pod).and_then(|node| zone_of_node.get(node)) else { continue };
-        let workload = controller.workloads.of(&pod);
-        let policy = controller.workloads.policy(&pod, workload.as_ref());
-        let template = workload.as_ref().and_then(|workload| workload.pod_spec());
-        let of_pod = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
-        let of_template = template.and_then(|template| template.tolerations.as_deref()).unwrap_or_default();
-        let facts = PodInDownZone {
-            on_loss: policy.on_loss,
-            has_own_toleration: has_own_toleration(of_pod, of_template),
-            may_run_twice: workload.as_ref().is_some_and(|workload| workload.may_run_twice(&pod)),
-            zone: zone.state,
-            down_for: age(zone, now),
-        };
-        match facts.fate() {
-            Fate::Replace if facts.down_for >= MIN_LOST_TIME && !open_zones.contains(zone.label.as_str()) => {
-                let needs_room = template.filter(|_| policy.when_full == WhenFull::Wait).map(|spec| Demand::of(&pod, spec));
-                if needs_room.is_some() {
-                    held.insert(uid(&pod.metadata).to_owned());
-                }
-                candidates.push(Candidate { pod, zone: zone.label.clone(), needs_room });
-            }
-            Fate::Hold => drop(held.insert(uid(&pod.metadata).to_owned())),
-            Fate::Replace | Fate::AsInKubernetes => {}
-        }
-    }
-    (candidates, held)
 }
 
 fn takes_pods(node: &Node) -> bool {
-    let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
-    !taints.any(|taint| taint.effect == "NoSchedule" && [UNREACHABLE, "node.kubernetes.io/not-ready"].contains(&&*taint.key))
+    let is_closing = |key: &str| [UNREACHABLE, "node.kubernetes.io/not-ready"].contains(&key);
+    !taints(node).iter().any(|taint| taint.effect == "NoSchedule" && is_closing(&taint.key))
 }
 
-async fn replace(controller: &Controller, Candidate { pod, zone, .. }: Candidate) {
-    // A large zone takes a while, and may return meanwhile.
-    let is_lost = controller.zones.borrow().get(&zone).is_some_and(|zone| zone.state == ZoneState::Lost);
-    let key = ObjectKey::of(&*pod);
-    let current = controller.pods.get(&key).filter(|current| current.metadata.uid == pod.metadata.uid);
-    let Some(pod) = current.filter(|pod| is_lost && pod_status::is_active(pod)) else { return };
-    let message = format!("The zone {zone} is lost; replacing the pod in another zone");
-    let mut conditions = vec![disruption_target("ZoneLost", &message, controller.now())];
-    if pod_status::is_ready(&pod) {
-        conditions.push(not_ready(controller.now()));
-    }
-    match delete_disrupted(&controller.context.client, &pod, json!({ "conditions": conditions })).await {
-        Ok(()) => {
-            controller.context.recorder.event(&*pod, EventKind::Warning, "ZoneLost", message);
-            controller.context.config.zone_metrics.replaced_pods.inc();
+impl Replacer<'_> {
+    fn observe(&mut self, nodes: &[Arc<Node>], suspicion: &Suspicion) {
+        let verdict = suspicion.verdict.borrow().clone();
+        let mut observed = Vec::with_capacity(nodes.len());
+        for node in nodes {
+            let name = name(&node.metadata);
+            observed.push(ObservedNode {
+                name,
+                zone: zone_label(node),
+                is_unknown: is_unknown(node),
+                is_confirmed: verdict.suspects.contains(name),
+                takes_pods: takes_pods(node),
+            });
         }
-        Err(error) if error.is_conflict() => tracing::debug!(pod = %key, "the pod has changed; retrying"),
-        Err(error) => tracing::warn!(%error, "failed to delete a pod in a lost zone; retrying"),
+        self.outages.update(&observed, self.controller.workloads.cluster_policy().machines_per_minute, Instant::now());
+    }
+
+    fn plan(&self, silent_nodes: &[Arc<Node>]) -> Plan {
+        let mut plan = Plan::default();
+        plan.held.keeps_all = are_most_down(self.controller.zones.borrow().values());
+        for node in silent_nodes {
+            self.plan_for_node(node, &mut plan);
+        }
+        let mut by_owner: BTreeMap<String, Vec<Arc<PodSummary>>> = BTreeMap::new();
+        for pod in self.marked.list() {
+            plan.visited_pods += 1;
+            let owner = controller_of(&pod.metadata).map_or(uid(&pod.metadata), |owner| &owner.uid);
+            by_owner.entry(owner.to_owned()).or_default().push(pod);
+        }
+        for marked in by_owner.into_values() {
+            self.plan_for_workload(marked, &mut plan);
+        }
+        // The first ones get the room that is left.
+        plan.writes.sort_by_key(|(pod, _)| Reverse(pod.spec.as_ref().map_or(0, |spec| spec.priority)));
+        plan
+    }
+
+    fn plan_for_node(&self, node: &Node, plan: &mut Plan) {
+        let controller = self.controller;
+        let machine = self.outages.machine(name(&node.metadata), Instant::now());
+        let zone = zone_label(node);
+        let is_zone_down = !zone.is_empty() && controller.zones.borrow().get(zone).is_some_and(|zone| zone.state.is_down());
+        let silent_for = controller.silent_for(node);
+        for pod in self.index.pods(name(&node.metadata)).into_iter().filter(|pod| pod_status::is_active(pod)) {
+            plan.visited_pods += 1;
+            let workload = controller.workloads.of(&pod);
+            let policy = controller.workloads.policy(&pod, workload.as_ref());
+            let template = workload.as_ref().and_then(Workload::pod_spec);
+            let of_pod = pod.spec.as_ref().and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
+            let of_template = template.and_then(|template| template.tolerations.as_deref()).unwrap_or_default();
+            let facts = PodOnSilentNode {
+                on_loss: policy.on_loss,
+                has_own_toleration: has_own_toleration(of_pod, of_template),
+                is_replaceable: !is_protected(&pod.metadata) && workload.is_some_and(|workload| workload.may_run_twice(&pod)),
+                is_due: machine == Machine::Gone { is_due: true } && !plan.held.keeps_all,
+                is_zone_down,
+                silent_for,
+            };
+            match facts.fate() {
+                Fate::Replace if !is_lost(&pod) => {
+                    plan.writes.push((pod, Write::MarkLost));
+                    // A second write would conflict with the first one.
+                    continue;
+                }
+                Fate::Hold => _ = plan.held.kept.insert(uid(&pod.metadata).to_owned()),
+                Fate::Replace | Fate::AsInKubernetes => {}
+            }
+            match policy.not_ready_after {
+                Some(delay) if silent_for < delay => _ = plan.held.kept_ready.insert(uid(&pod.metadata).to_owned()),
+                Some(_) if matches!(machine, Machine::Gone { .. }) && pod_status::is_ready(&pod) => {
+                    plan.writes.push((pod, Write::MarkNotReady));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// `marked` are pods of one owner.
+    fn plan_for_workload(&self, marked: Vec<Arc<PodSummary>>, plan: &mut Plan) {
+        let controller = self.controller;
+        let workload = marked.first().and_then(|pod| controller.workloads.of(pod));
+        let (lost, replacements): (Vec<_>, Vec<_>) = marked.into_iter().partition(|pod| is_lost(pod));
+        let steps = match &workload {
+            Some(workload) => self.steps_of(workload, &lost, plan),
+            None => vec![Step::Restore; lost.len()],
+        };
+        let mut waiting_for_room = 0;
+        for (pod, step) in lost.into_iter().zip(steps) {
+            waiting_for_room += usize::from(step == Step::Restore || !self.may_preempt_for(&pod, workload.as_ref()));
+            match step {
+                Step::Keep => _ = plan.held.kept.insert(uid(&pod.metadata).to_owned()),
+                Step::Wait => {}
+                Step::Delete => plan.writes.push((pod, Write::Delete)),
+                Step::Restore => plan.writes.push((pod, Write::Restore)),
+            }
+        }
+        // The owner is about to delete the pods that it has too many of.
+        let surplus =
+            workload.as_ref().map_or(0, |workload| self.counted_pods(workload).len().saturating_sub(workload.replicas()));
+        plan.writes.extend(replacements.into_iter().skip(waiting_for_room + surplus).map(|pod| (pod, Write::AllowPreemption)));
+    }
+
+    fn counted_pods(&self, workload: &Workload) -> Vec<Arc<PodSummary>> {
+        let mut pods = self.controller.pods.controlled_by(uid(workload.owner()));
+        pods.retain(|pod| pod_status::is_active(pod) && !is_lost(pod));
+        pods
+    }
+
+    fn steps_of(&self, workload: &Workload, lost: &[Arc<PodSummary>], plan: &mut Plan) -> Vec<Step> {
+        let machine = |pod: &PodSummary| self.outages.machine(node_of(pod).unwrap_or_default(), Instant::now());
+        let mut others = self.counted_pods(workload);
+        plan.visited_pods += others.len();
+        // A pod on a silent node may still show as ready.
+        others.retain(|pod| matches!(machine(pod), Machine::Back(_)));
+        let now = self.controller.now();
+        let replicas = Replicas {
+            wanted: workload.replicas(),
+            running: others.iter().filter(|pod| pod_status::phase(pod) == "Running").count(),
+            available: others.iter().filter(|pod| pod_status::is_available(pod, workload.min_ready_seconds(), now)).count(),
+        };
+        let lost: Vec<LostPod> =
+            lost.iter().map(|pod| LostPod { machine: machine(pod), is_ready: pod_status::is_ready(pod) }).collect();
+        next_steps(&lost, replicas)
+    }
+
+    fn may_preempt_for(&self, lost: &PodSummary, workload: Option<&Workload>) -> bool {
+        let controller = self.controller;
+        let node = controller.node_of(lost);
+        let taints = node.as_deref().map(taints).unwrap_or_default();
+        controller.workloads.policy(lost, workload).when_full.allows_preemption(taints, controller.now())
     }
 }

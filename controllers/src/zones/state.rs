@@ -25,7 +25,7 @@ pub struct Observed {
 pub fn next(before: &ZoneStatus, observed: Observed, now: Timestamp) -> ZoneStatus {
     let Observed { nodes, ready, unknown, is_confirmed_lost, is_spread } = observed;
     let is_down = ready == 0 && unknown > 0;
-    let awaits_pods = is_down || (before.awaits_pods && !is_spread && nodes > 0);
+    let awaits_pods = is_down || unknown * 2 > nodes || (before.awaits_pods && !is_spread && nodes > 0);
     let state = if is_down {
         // Witnesses forget what they saw when their agents restart.
         if is_confirmed_lost || before.state == ZoneState::Lost { ZoneState::Lost } else { ZoneState::Unreachable }
@@ -51,7 +51,7 @@ pub fn next(before: &ZoneStatus, observed: Observed, now: Timestamp) -> ZoneStat
 }
 
 /// For how long the zone has been in its state.
-pub fn age(zone: &ZoneStatus, now: Timestamp) -> Duration {
+fn age(zone: &ZoneStatus, now: Timestamp) -> Duration {
     let age = zone.since.as_ref().map(|since| now.duration_since(since.0));
     age.and_then(|age| Duration::try_from(age).ok()).unwrap_or_default()
 }

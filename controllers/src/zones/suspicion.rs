@@ -1,7 +1,7 @@
 //! Follows the reports and the heartbeats of nodes, and makes a node Unknown as soon as the evidence says that its machine is gone.
 //! From there on, the node controller does what it does after a grace period, except that it does not evict pods any sooner.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::StreamExt;
 use k8s_openapi::api::{coordination::v1::Lease, core::v1::Node};
@@ -17,10 +17,10 @@ use trireme_controlloop::{
 };
 use trireme_placement::{
     nodes::is_ready,
-    zones::{NODE_LEASE_NAMESPACE, ProbeReport, ZoneCondition, zone_label},
+    zones::{DrillSpec, Link, NODE_LEASE_NAMESPACE, ProbeReport, ZoneCondition, zone_label},
 };
 
-use super::evidence::{Evidence, NodeFacts};
+use super::evidence::{Evidence, NodeFacts, Verdict};
 use crate::{common::pause, context::ControllerContext, node_lifecycle::mark_unknown};
 
 const JUDGE_INTERVAL: Duration = Duration::from_millis(100);
@@ -34,8 +34,8 @@ pub struct Suspicion {
     has_new_evidence: Notify,
     /// For the tracker, whose conditions follow from the reports.
     pub has_new_report: Notify,
-    /// The zones whose loss the witnesses confirm.
-    pub lost_zones: watch::Sender<BTreeSet<String>>,
+    /// The machines and zones whose loss the witnesses confirm.
+    pub verdict: watch::Sender<Arc<Verdict>>,
 }
 
 impl Suspicion {
@@ -47,7 +47,7 @@ impl Suspicion {
             evidence: Mutex::default(),
             has_new_evidence: Notify::new(),
             has_new_report: Notify::new(),
-            lost_zones: watch::Sender::default(),
+            verdict: watch::Sender::default(),
         });
         suspicion.leases.on_change(weak_handler(&suspicion, Suspicion::lease_changed));
         suspicion.nodes.on_later_change(weak_handler(&suspicion, Suspicion::node_changed));
@@ -75,16 +75,16 @@ impl Suspicion {
         }
     }
 
-    /// Only a node itself makes its Node ready, so that is a heartbeat too. It also makes the node a witness again.
+    /// Only a node itself makes its Node ready, so that is a heartbeat too. Readiness also decides whose reports count, and against whom.
     fn node_changed(&self, change: &Change<Node>) {
-        if let Change::Updated { old, new } = change
-            && !is_ready(old)
-            && is_ready(new)
-        {
+        let Change::Updated { old, new } = change else { return };
+        if is_ready(old) != is_ready(new) {
+            self.has_new_evidence.notify_one();
+        }
+        if !is_ready(old) && is_ready(new) {
             let node = name(&new.metadata);
             let lease = self.leases.get(&ObjectKey::new(NODE_LEASE_NAMESPACE, node));
             self.evidence.lock().hear(node, Instant::now(), self.heartbeat_interval(lease.as_deref()));
-            self.has_new_evidence.notify_one();
         }
     }
 
@@ -99,8 +99,8 @@ impl Suspicion {
         tokio::join!(self.nodes.synced(), self.leases.synced());
         loop {
             let nodes = self.nodes.list();
-            let verdict = self.evidence.lock().judge(&facts(&nodes), Instant::now());
-            self.lost_zones.send_if_modified(|lost| std::mem::replace(lost, verdict.lost_zones.clone()) != verdict.lost_zones);
+            let verdict = Arc::new(self.evidence.lock().judge(&facts(&nodes), Instant::now()));
+            self.verdict.send_if_modified(|before| std::mem::replace(before, verdict.clone()) != verdict);
             let suspects = nodes.iter().filter(|node| is_ready(node) && verdict.suspects.contains(name(&node.metadata)));
             futures::stream::iter(suspects).for_each_concurrent(CONCURRENT_REQUESTS, |node| self.suspect(node)).await;
             sleep(pause::after_nodes(nodes.len(), JUDGE_INTERVAL)).await;
@@ -118,8 +118,12 @@ impl Suspicion {
         }
     }
 
-    pub fn takes_part_in_drills(&self, node: &str) -> bool {
-        self.evidence.lock().report(node).is_some_and(|report| !report.hollow)
+    pub fn takes_part_in_drills(&self, node: &str, drill: &DrillSpec) -> bool {
+        self.evidence.lock().report(node).is_some_and(|report| !report.hollow && (report.partial_drills || !drill.is_partial()))
+    }
+
+    pub fn links(&self, nodes: &[Arc<Node>]) -> BTreeMap<String, Vec<Link>> {
+        self.evidence.lock().links(&facts(nodes))
     }
 
     pub fn fast_failover<'a>(&self, nodes: &[Arc<Node>], labels: impl Iterator<Item = &'a str>) -> Vec<ZoneCondition> {

@@ -24,6 +24,8 @@ struct World {
     ticks: u64,
     /// The node that the scheduler prefers to all others.
     favourite: Option<&'static str>,
+    /// The scheduler finds no node for any pod.
+    is_full: bool,
     /// The fewest ready pods that `web` has had on living nodes.
     fewest_ready: usize,
 }
@@ -40,6 +42,11 @@ fn conditions(status: &str) -> Value {
 
 fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     object.pointer(pointer).and_then(Value::as_str).unwrap_or_default()
+}
+
+fn condition<'a>(pod: &'a Value, kind: &str) -> &'a str {
+    let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+    conditions.find(|condition| condition["type"] == kind).map_or("", |condition| text(condition, "/status"))
 }
 
 impl World {
@@ -60,7 +67,15 @@ impl World {
                 "spec": { "replicas": replicas, "selector": { "matchLabels": { "app": name } }, "template": template } });
             api.add(with(set, more.clone()));
         }
-        let mut world = World { running: controllers(&api), api, down: Vec::new(), ticks: 0, favourite: None, fewest_ready: 0 };
+        let mut world = World {
+            running: controllers(&api),
+            api,
+            down: Vec::new(),
+            ticks: 0,
+            favourite: None,
+            is_full: false,
+            fewest_ready: 0,
+        };
         world.set_down(&[]);
         world.pass(3).await;
         world.fewest_ready = usize::MAX;
@@ -124,12 +139,12 @@ impl World {
         let spread = self.spread(text(pod, "/metadata/labels/app"));
         let emptiest = NODES.into_iter().zip(spread).filter(|(node, _)| living.contains(node)).min_by_key(|(_, pods)| *pods);
         let node = pod["spec"]["nodeName"].as_str().or(self.favourite).unwrap_or(emptiest.unwrap().0);
-        if !living.contains(&node) {
+        if !living.contains(&node) || (self.is_full && pod["spec"]["nodeName"].is_null()) {
             return;
         }
         if !pod["metadata"]["deletionTimestamp"].is_null() {
             self.api.delete_now(&format!("/api/v1/namespaces/n/pods/{name}"));
-        } else if pod["status"]["conditions"] != conditions("True") {
+        } else if condition(pod, "Ready") != "True" {
             self.api.edit("pods", name, |pod| {
                 pod["spec"]["nodeName"] = json!(node);
                 pod["status"] = json!({ "phase": "Running", "conditions": conditions("True") });
@@ -182,7 +197,7 @@ async fn policies_claims_and_own_tolerations_keep_pods_in_a_lost_zone() {
         ("claims", 3, in_template(json!({ "volumes": [{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }] }))),
         ("tolerates", 3, in_template(json!({ "tolerations": [toleration] }))),
         ("holds", 3, annotated("trireme.io/on-zone-loss", "hold")),
-        ("needs-room", 3, annotated("trireme.io/when-zones-are-full", "wait")),
+        ("protected", 3, json!({ "spec": { "template": annotated("karpenter.sh/do-not-disrupt", "true") } })),
     ];
     let mut world = World::with(&workloads).await;
     let left = |world: &World| workloads.each_ref().map(|(name, ..)| world.spread(name)[2]);
@@ -192,9 +207,8 @@ async fn policies_claims_and_own_tolerations_keep_pods_in_a_lost_zone() {
     world.pass(310).await;
     assert_eq!(left(&world), [0, 1, 1, 1, 1], "Kubernetes evicts after the grace period and the toleration");
     world.pass(30).await;
-    assert_eq!(left(&world), [0, 0, 0, 1, 1]);
+    assert_eq!(left(&world), [0, 0, 0, 1, 0]);
 
-    world.api.edit("nodes", "a", |node| node["status"]["allocatable"]["pods"] = json!("110"));
     world.api.edit("replicasets", "holds", |set| set["metadata"]["annotations"]["trireme.io/on-zone-loss"] = json!("never"));
     world.pass(12).await;
     assert_eq!(left(&world), [0; 5]);
@@ -204,6 +218,70 @@ async fn policies_claims_and_own_tolerations_keep_pods_in_a_lost_zone() {
     world.api.add(json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata }));
     world.pass(2).await;
     assert!(world.events("InvalidZonePolicy").iter().any(|message| message.ends_with("set it in the pod template")));
+    world.running.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_pod_stays_until_its_replacement_is_available_and_only_the_policy_lets_that_preempt() {
+    let when_full = |value| annotated("trireme.io/when-zones-are-full", value);
+    let apps = [("web", 3, json!({})), ("urgent", 3, when_full("preempt")), ("patient", 3, when_full("wait"))];
+    let mut world = World::with(&apps).await;
+    let names = |world: &World| world.api.list("pods").iter().map(|pod| pod["metadata"]["name"].clone()).collect::<Vec<_>>();
+    let may_preempt = |world: &World| {
+        apps.each_ref().map(|(app, ..)| {
+            let pending: Vec<Value> = world.pods(app).into_iter().filter(|pod| pod["spec"]["nodeName"].is_null()).collect();
+            assert_eq!((pending.len(), world.spread(app)), (1, [1, 1, 1]), "{app}");
+            text(&pending[0], "/metadata/annotations/trireme.io~1no-preemption").is_empty()
+        })
+    };
+    let before = names(&world);
+    world.is_full = true;
+    world.set_down(&["c"]);
+    world.pass(8).await;
+    assert_eq!(may_preempt(&world), [false, true, false]);
+    world.pass(400).await;
+    assert_eq!(may_preempt(&world), [true, true, false]);
+
+    world.set_down(&[]);
+    world.pass(3).await;
+    world.is_full = false;
+    world.pass(3).await;
+    let active: Vec<Value> =
+        apps.iter().flat_map(|(app, ..)| world.pods(app)).map(|pod| pod["metadata"]["name"].clone()).collect();
+    assert!(active.len() == before.len() && active.iter().all(|name| before.contains(name)), "{active:?}");
+    world.running.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn pods_that_stay_turn_not_ready_when_they_would_in_kubernetes_or_when_their_policy_says() {
+    let not_ready_after = |time: Value| json!({ "metadata": { "annotations": { "trireme.io/on-zone-loss": "hold", "trireme.io/not-ready-after": time } } });
+    let apps = [
+        ("soon", 3, not_ready_after(json!("0s"))),
+        ("usual", 3, annotated("trireme.io/on-zone-loss", "hold")),
+        ("late", 3, not_ready_after(json!("2m"))),
+    ];
+    let mut world = World::with(&apps).await;
+    let ready = |world: &World| {
+        apps.each_ref().map(|(app, ..)| world.pods(app).iter().filter(|pod| condition(pod, "Ready") == "True").count())
+    };
+    world.set_down(&["c"]);
+    for (seconds, expected) in [(3, [2, 3, 3]), (27, [2, 3, 3]), (20, [2, 2, 3]), (65, [2, 2, 3]), (10, [2, 2, 2])] {
+        world.pass(seconds).await;
+        assert_eq!(ready(&world), expected, "after {seconds} s more");
+    }
+    world.running.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn protected_pods_do_not_move() {
+    let protected = json!({ "spec": { "template": annotated("cluster-autoscaler.kubernetes.io/safe-to-evict", "false") } });
+    let mut world = World::with(&[("web", 0, protected)]).await;
+    world.set_down(&["c"]);
+    world.api.edit("replicasets", "web", |set| set["spec"]["replicas"] = json!(4));
+    world.pass(8).await;
+    world.set_down(&[]);
+    world.pass(60).await;
+    assert_eq!((world.spread("web"), world.state("c")), ([2, 2, 0], "Healthy".to_owned()));
     world.running.stop().await;
 }
 

@@ -27,9 +27,8 @@ use trireme_primitives::names::is_dns1123_subdomain;
 
 use super::{
     controller::{Controller, DEFINITIONS, Zones},
-    state::{
-        Observed, {self},
-    },
+    evacuation,
+    state::{self, Observed},
     suspicion::Suspicion,
 };
 use crate::{
@@ -46,7 +45,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 pub async fn run(controller: &Controller, suspicion: &Suspicion, objects: &Informer<Zone>) {
     let nodes_changed = notify_of_node_changes(controller);
     let pods_on_node = count_pods(&controller.pods).await;
-    let mut lost_zones = suspicion.lost_zones.subscribe();
+    let mut verdict = suspicion.verdict.subscribe();
+    let mut evacuation = controller.evacuation.subscribe();
     let mut spread_zones = controller.spread_zones.subscribe();
     let mut zones: Zones = objects.list().iter().map(|zone| (zone.status.label.clone(), zone.status.clone())).collect();
     loop {
@@ -64,7 +64,8 @@ pub async fn run(controller: &Controller, suspicion: &Suspicion, objects: &Infor
         tokio::select! {
             () = nodes_changed.notified() => {}
             () = suspicion.has_new_report.notified() => {}
-            _ = lost_zones.changed() => {}
+            _ = verdict.changed() => {}
+            _ = evacuation.changed() => {}
             _ = spread_zones.changed() => {}
             () = sleep(REFRESH_INTERVAL) => {}
         }
@@ -133,29 +134,35 @@ fn observe(controller: &Controller, suspicion: &Suspicion, before: &Zones, pods_
         members.entry(master.zone).or_default().masters.push(master.name);
     }
     let mut zones = Zones::new();
+    let mut links = suspicion.links(&nodes);
+    let evacuation = controller.evacuation.borrow().clone();
     let fast_failover = suspicion.fast_failover(&nodes, members.keys().map(String::as_str));
     for ((label, Members { mut observed, pods, mut masters }), condition) in members.into_iter().zip(fast_failover) {
         let former = before.get(&label).cloned().unwrap_or_default();
         let since = former.since.as_ref().map(|since| since.0);
-        observed.is_confirmed_lost = suspicion.lost_zones.borrow().contains(&label);
+        observed.is_confirmed_lost = suspicion.verdict.borrow().lost_zones.contains(&label);
         // Nothing moves to nodes without a zone.
         observed.is_spread =
             label.is_empty() || controller.spread_zones.borrow().get(&label).is_some_and(|of| Some(*of) == since);
         masters.sort();
-        let conditions = vec![condition];
+        let mut conditions = vec![condition];
+        conditions.extend(evacuation.as_ref().filter(|evacuation| evacuation.zone == label).map(evacuation::condition));
+        let links = links.remove(&label).unwrap_or_default();
         let status = state::next(&former, observed, controller.now());
-        zones.insert(label.clone(), ZoneStatus { label, pods, masters, conditions, ..status });
+        zones.insert(label.clone(), ZoneStatus { label, pods, masters, links, conditions, ..status });
     }
     zones
 }
 
 fn announce(controller: &Controller, objects: &Informer<Zone>, before: &Zones, zones: &Zones) {
     let metrics = &controller.context.config.zone_metrics;
-    if !before.keys().eq(zones.keys()) {
+    let series = |zones: &Zones| -> Vec<_> { zones.values().map(|zone| (zone.label.clone(), zone.links.len())).collect() };
+    if series(before) != series(zones) {
         metrics.forget_zones();
     }
     for (label, zone) in zones {
         metrics.show(zone);
+        announce_evacuation(controller, objects, before.get(label), zone);
         let Some(former) = before.get(label).filter(|former| former.state != zone.state) else { continue };
         let (kind, reason, message) = match zone.state {
             ZoneState::Lost => (EventKind::Warning, "ZoneLost", "Nodes in the other zones can no longer reach it"),
@@ -170,6 +177,17 @@ fn announce(controller: &Controller, objects: &Informer<Zone>, before: &Zones, z
         if let Some(object) = objects.get(&ObjectKey::new("", object_name(label))) {
             controller.context.recorder.event(&*object, kind, reason, message);
         }
+    }
+}
+
+fn announce_evacuation(controller: &Controller, objects: &Informer<Zone>, former: Option<&ZoneStatus>, zone: &ZoneStatus) {
+    let (kind, reason, message) = match (former.and_then(ZoneStatus::evacuation), zone.evacuation()) {
+        (None, Some(condition)) => (EventKind::Warning, "ZoneEvacuated", condition.message.as_str()),
+        (Some(_), None) => (EventKind::Normal, "EvacuationEnded", "Traffic no longer avoids this zone"),
+        _ => return,
+    };
+    if let Some(object) = objects.get(&ObjectKey::new("", object_name(&zone.label))) {
+        controller.context.recorder.event(&*object, kind, reason, message);
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use serde_json::Value;
-use trireme_primitives::zones::{BUDGET_LEASE, BUDGET_LEASE_SECONDS, BUDGET_NAMESPACE};
+use trireme_primitives::zones::{BUDGET_LEASE, BUDGET_LEASE_SECONDS, BUDGET_NAMESPACE, LOST_CONDITION};
 
 use super::{
     finding::Finding,
@@ -64,6 +64,10 @@ fn is_stopping(pod: &Value) -> bool {
     !pod["metadata"]["deletionTimestamp"].is_null()
 }
 
+fn is_replaced(pod: &Value) -> bool {
+    condition(pod, LOST_CONDITION)["status"] == "True" || ["ZoneLost", "MachineLost"].contains(&disruption(pod))
+}
+
 fn node_of(pod: &Value) -> &str {
     pod["spec"]["nodeName"].as_str().unwrap_or_default()
 }
@@ -92,7 +96,7 @@ impl Past {
 
     fn check_cause(&self, pod: &Value) -> Result<(), String> {
         let node = node_of(pod);
-        if disruption(pod) == "ZoneLost" && !(self.cut_nodes.contains(node) && self.unready_nodes.contains(node)) {
+        if is_replaced(pod) && !(self.cut_nodes.contains(node) && self.unready_nodes.contains(node)) {
             return Err(format!("was replaced although {node} was not lost"));
         }
         let is_moving = pod["metadata"]["annotations"]["trireme.io/moving"].is_string();
@@ -126,7 +130,7 @@ fn check_named(pod: &Value, is_removed: bool) -> Result<(), String> {
     if is_removed && !has_ended && !node_of(pod).is_empty() {
         return Err(format!("was removed while it may still run on {}", node_of(pod)));
     }
-    if disruption(pod) == "ZoneLost" { Err("was replaced although it must not run twice".to_owned()) } else { Ok(()) }
+    if is_replaced(pod) { Err("was replaced although it must not run twice".to_owned()) } else { Ok(()) }
 }
 
 #[cfg(test)]

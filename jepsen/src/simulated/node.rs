@@ -19,7 +19,7 @@ use trireme_controlloop::{
 use trireme_network::{
     Avoided, AvoidedReceiver,
     load_balancer::{HARDWARE_ADDRESS, follow_services_on},
-    reachability::{self, Echoes, ReachabilityConfig},
+    reachability::{self, Answer, Echo, Echoes, ReachabilityConfig},
     services::{MIN_PAUSE, Planner, ServicesConfig},
 };
 use trireme_nodeagent::config::Capacity;
@@ -88,7 +88,7 @@ pub async fn run(settings: NodeSettings, subnet: Arc<Subnet>, kernel: Arc<Kernel
 async fn probe(settings: &NodeSettings, host: &Host, informers: &Informers, client: &Client, avoid: watch::Sender<Arc<Avoided>>) {
     let config = ReachabilityConfig { node_name: settings.name.clone(), is_ipv4: true, is_hollow: true };
     let echoes = SimulatedEchoes { host: host.clone(), answers: Mutex::default() };
-    reachability::run(config, &echoes, informers.get(), client.clone(), Arc::new(SystemClock), avoid).await;
+    reachability::run(config, &echoes, informers, client.clone(), Arc::new(SystemClock), avoid).await;
 }
 
 /// Gives the kernel each new plan, as often as a real node writes its rules.
@@ -112,19 +112,20 @@ async fn keep_rules(settings: &NodeSettings, kernel: &Kernel, informers: &Inform
 struct SimulatedEchoes {
     host: Host,
     /// Each with its time of arrival.
-    answers: Mutex<Vec<(Duration, IpAddr)>>,
+    answers: Mutex<Vec<(Duration, Answer)>>,
 }
 
 impl Echoes for SimulatedEchoes {
-    fn send(&self, to: IpAddr) {
+    fn send(&self, to: IpAddr, echo: Echo) {
         let world = self.host.world();
         if let Some(round_trip) = world.round_trip(self.host.address(), to) {
-            self.answers.lock().push((world.elapsed() + round_trip, to));
+            let answer = Answer { from: to, round_trip: (echo == Echo::Regular).then_some(round_trip) };
+            self.answers.lock().push((world.elapsed() + round_trip, answer));
         }
     }
 
-    fn take_answers(&self) -> Vec<IpAddr> {
+    fn take_answers(&self) -> Vec<Answer> {
         let now = self.host.world().elapsed();
-        self.answers.lock().extract_if(.., |(arrival, _)| *arrival <= now).map(|(_, from)| from).collect()
+        self.answers.lock().extract_if(.., |(arrival, _)| *arrival <= now).map(|(_, answer)| answer).collect()
     }
 }

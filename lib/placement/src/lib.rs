@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod disruption_budget;
+pub mod eviction_marks;
 pub mod federation;
 pub mod local_volumes;
 pub mod nodes;

@@ -1,6 +1,9 @@
 //! Which nodes a pod may run on: node affinity, taints and tolerations, and host ports, parsed so that they are cheap to evaluate.
 //! The scheduler, the controllers and the nodes must agree on these rules.
 
+use std::time::Duration;
+
+use k8s_openapi::jiff::Timestamp;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -251,6 +254,14 @@ pub fn is_ready(node: &core::Node) -> bool {
 pub fn is_silent(node: &core::Node) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|condition| condition.type_ == "Ready" && condition.status == "Unknown")
+}
+
+/// For how long the node has been silent, by the clock of the leader that marked it. `None` if it is not silent.
+pub fn silent_for(node: &core::Node, now: Timestamp) -> Option<Duration> {
+    let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    let ready = conditions.find(|condition| condition.type_ == "Ready" && condition.status == "Unknown")?;
+    let time = ready.last_transition_time.as_ref().and_then(|since| now.duration_since(since.0).try_into().ok());
+    Some(time.unwrap_or_default())
 }
 
 pub fn taints(node: &core::Node) -> &[core::Taint] {

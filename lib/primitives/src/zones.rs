@@ -11,3 +11,8 @@ pub const BUDGET_LEASE: &str = "trireme-disrupted-zone";
 pub const BUDGET_NAMESPACE: &str = "kube-system";
 /// How long a zone holds that Lease after each renewal.
 pub const BUDGET_LEASE_SECONDS: i32 = 10;
+
+/// The condition of a pod whose machine is lost, and which is being replaced. It counts neither for its owner nor for its quota.
+pub const LOST_CONDITION: &str = "trireme.io/Lost";
+/// A pod with this annotation preempts no other pod. The replacement of a lost pod has it for as long as the zone policy says.
+pub const NO_PREEMPTION: &str = "trireme.io/no-preemption";

@@ -102,7 +102,7 @@ fn worst_useful_reach(zone: &Zone, key: &str, part: Part<'_>) -> Reach {
         return Reach::Silent;
     }
     let endpoints = zone.slices(key).flat_map(|slice| &slice.endpoints);
-    endpoints.map(|endpoint| zone.avoided.reach(None, endpoint.address)).min().unwrap_or(Reach::Silent)
+    zone.avoided.worst_useful_reach(endpoints.map(|endpoint| zone.avoided.reach(None, endpoint.address))).unwrap_or(Reach::Silent)
 }
 
 /// The records of a type for `part` of a Service. `None` if there is no such part. A headless Service without ready endpoints does

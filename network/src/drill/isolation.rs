@@ -1,4 +1,4 @@
-//! Drops the packets between this machine and the nodes, pods and masters outside of its zone. One kind of connection stays open, on
+//! Drops the packets between this machine and the nodes, pods and masters outside of its drill. One kind of connection stays open, on
 //! which the agent asks whether the drill goes on. Other machines, such as that of an administrator, are not affected.
 
 use std::{collections::BTreeSet, error::Error, fmt::Write, net::SocketAddr, sync::Arc, time::Duration};
@@ -18,7 +18,7 @@ use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informer, meta::name};
 use trireme_placement::{
     nodes::{internal_addresses, pod_ranges},
-    zones::{Drill, zone_label},
+    zones::{Drill, DrillSpec},
 };
 use trireme_primitives::ip_cidr::IpCidr;
 use trireme_transport::{
@@ -41,7 +41,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Returns when the cut has ended.
 pub async fn isolate(config: &DrillConfig, drill: &Drill, nodes: &Informer<Node>) {
     let drill_name = name(&drill.metadata);
-    tracing::warn!(drill = drill_name, "a drill cuts this node off from the other zones");
+    tracing::warn!(drill = drill_name, "a drill drops packets between this node and the rest of the cluster");
     match keep_isolated(config, drill, nodes).await {
         Ok(()) => tracing::info!(drill = drill_name, "the drill has ended"),
         Err(error) => tracing::warn!(drill = drill_name, %error, "leaving the drill"),
@@ -56,9 +56,10 @@ async fn keep_isolated(config: &DrillConfig, drill: &Drill, nodes: &Informer<Nod
     for master in &config.masters {
         masters.extend(lookup_host(master).await.into_iter().flatten());
     }
-    let script = rules(&outside_of(&drill.spec.zone, &nodes.list(), &masters));
+    let script = rules(&outside_of(&drill.spec, &nodes.list(), &masters), drill.spec.loss_percent);
     let tls = dial::speaking("http/1.1", config.tls.clone());
-    let end = Instant::now() + drill.spec.duration().unwrap_or_default();
+    let start = Instant::now();
+    let end = start + drill.spec.duration().unwrap_or_default();
     let mut confirmed = Instant::now();
     while Instant::now() < end {
         if masters.is_empty() || confirmed.elapsed() >= CUT_LIFETIME {
@@ -68,7 +69,11 @@ async fn keep_isolated(config: &DrillConfig, drill: &Drill, nodes: &Informer<Nod
             Ok(Ok(false)) => break,
             Ok(Ok(true)) => {
                 confirmed = Instant::now();
-                nft::run(&script).await?;
+                if drill.spec.is_on_after(start.elapsed()) {
+                    nft::run(&script).await?;
+                } else {
+                    end_isolation().await?;
+                }
                 sleep(RENEW_INTERVAL).await;
             }
             failed => {
@@ -98,9 +103,9 @@ async fn goes_on(drill: &Drill, master: SocketAddr, tls: &Arc<ClientConfig>) -> 
     }
 }
 
-/// A master belongs to the zone only if it shares its machine with a node there.
-fn outside_of(zone: &str, nodes: &[Arc<Node>], masters: &[SocketAddr]) -> BTreeSet<IpCidr> {
-    let (inside, outside): (Vec<&Arc<Node>>, Vec<&Arc<Node>>) = nodes.iter().partition(|node| zone_label(node) == zone);
+/// A master takes part only if it shares its machine with a node that does.
+fn outside_of(drill: &DrillSpec, nodes: &[Arc<Node>], masters: &[SocketAddr]) -> BTreeSet<IpCidr> {
+    let (inside, outside): (Vec<&Arc<Node>>, Vec<&Arc<Node>>) = nodes.iter().partition(|node| drill.includes(node));
     let own: BTreeSet<_> = inside.iter().flat_map(|node| internal_addresses(node)).collect();
     let machines = outside.iter().flat_map(|node| internal_addresses(node)).chain(masters.iter().map(SocketAddr::ip));
     let machines = machines.filter(|address| !own.contains(address) && !address.is_loopback()).map(IpCidr::single);
@@ -108,7 +113,8 @@ fn outside_of(zone: &str, nodes: &[Arc<Node>], masters: &[SocketAddr]) -> BTreeS
 }
 
 /// Replaces the rules, and so renews the cut. They come after connection tracking, and after a Service has chosen its endpoint.
-fn rules(outside: &BTreeSet<IpCidr>) -> String {
+fn rules(outside: &BTreeSet<IpCidr>, loss_percent: Option<u32>) -> String {
+    let drop = loss_percent.map_or_else(|| "drop".to_owned(), |percent| format!("numgen random mod 100 < {percent} drop"));
     let mut sets = String::new();
     for (set, address_type, is_ipv4) in [("outside4", "ipv4_addr", true), ("outside6", "ipv6_addr", false)] {
         let ranges: Vec<String> = outside.iter().filter(|range| range.is_ipv4() == is_ipv4).map(IpCidr::to_string).collect();
@@ -125,15 +131,15 @@ fn rules(outside: &BTreeSet<IpCidr>) -> String {
          \tchain prerouting {{\n\
          \t\ttype filter hook prerouting priority -150;\n\
          \t\tct mark & {SPARED:#x} != 0 accept\n\
-         \t\tip saddr @outside4 drop\n\
-         \t\tip6 saddr @outside6 drop\n\
+         \t\tip saddr @outside4 {drop}\n\
+         \t\tip6 saddr @outside6 {drop}\n\
          \t}}\n\
          \tchain postrouting {{\n\
          \t\ttype filter hook postrouting priority 0;\n\
          \t\tmeta mark & {SPARED:#x} != 0 ct mark set ct mark | {SPARED:#x}\n\
          \t\tct mark & {SPARED:#x} != 0 accept\n\
-         \t\tip daddr @outside4 drop\n\
-         \t\tip6 daddr @outside6 drop\n\
+         \t\tip daddr @outside4 {drop}\n\
+         \t\tip6 daddr @outside6 {drop}\n\
          \t}}\n\
          }}\n"
     )
@@ -155,12 +161,22 @@ mod tests {
     fn other_zones_and_masters_are_outside_unless_they_share_a_machine_of_the_zone() {
         let node = |(zone, number): (&str, u8)| {
             let addresses = json!([{ "type": "InternalIP", "address": format!("192.0.2.{number}") }]);
-            let node = json!({ "metadata": { "labels": { "topology.kubernetes.io/zone": zone } },
+            let node = json!({ "metadata": { "name": number.to_string(), "labels": { "topology.kubernetes.io/zone": zone } },
                 "spec": { "podCIDR": format!("10.244.{number}.0/24") }, "status": { "addresses": addresses } });
             Arc::new(serde_json::from_value(node).unwrap())
         };
         let masters = ["192.0.2.1:6443", "192.0.2.9:6443", "127.0.0.1:6443"].map(|master| master.parse().unwrap());
-        let outside = outside_of("a", &[("a", 1), ("a", 2), ("b", 3)].map(node), &masters);
-        assert_eq!(outside.iter().map(IpCidr::to_string).collect::<Vec<_>>(), ["10.244.3.0/24", "192.0.2.3/32", "192.0.2.9/32"]);
+        let outside = |nodes: Vec<String>| {
+            let drill = DrillSpec { zone: "a".to_owned(), nodes, ..DrillSpec::default() };
+            outside_of(&drill, &[("a", 1), ("a", 2), ("b", 3)].map(node), &masters)
+                .iter()
+                .map(IpCidr::to_string)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(outside(Vec::new()), ["10.244.3.0/24", "192.0.2.3/32", "192.0.2.9/32"]);
+        assert_eq!(
+            outside(vec!["1".to_owned()]),
+            ["10.244.2.0/24", "10.244.3.0/24", "192.0.2.2/32", "192.0.2.3/32", "192.0.2.9/32"]
+        );
     }
 }

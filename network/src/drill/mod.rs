@@ -13,7 +13,7 @@ use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use tokio::sync::Notify;
 use trireme_controlloop::{Informer, Informers, ObjectKey, meta::uid};
-use trireme_placement::zones::{Drill, zone_label};
+use trireme_placement::zones::Drill;
 
 pub use self::{config::DrillConfig, isolation::end_isolation};
 
@@ -31,7 +31,7 @@ pub async fn run(config: DrillConfig, informers: &Informers, client: Client) {
         let all = drills.list();
         ended.retain(|ended| all.iter().any(|drill| uid(&drill.metadata) == ended));
         let own = nodes.get(&ObjectKey::new("", &config.node_name));
-        let is_cut = |drill: &Drill| drill.is_cutting() && own.as_ref().is_some_and(|own| zone_label(own) == drill.spec.zone);
+        let is_cut = |drill: &Drill| drill.is_cutting() && own.as_ref().is_some_and(|own| drill.spec.includes(own));
         let is_observed = |drill: &Drill| drill.status.phase.is_observed() && drill.status.observer == config.node_name;
         let Some(drill) = all.iter().find(|drill| !ended.contains(uid(&drill.metadata)) && (is_cut(drill) || is_observed(drill)))
         else {

@@ -132,7 +132,9 @@ async fn rank_nodes(
     tokio::join!(services.synced(), slices.synced(), nodes.synced());
     let mut readiness = None;
     loop {
-        let cluster = Cluster { services: services.list(), slices: slices.list(), nodes: nodes.list() };
+        let current = avoided.borrow_and_update().clone();
+        let evacuated_zone = current.evacuated_zone.clone();
+        let cluster = Cluster { services: services.list(), slices: slices.list(), nodes: nodes.list(), evacuated_zone };
         let mut places = cluster.places(node, subnet);
         if readiness::is_needed(places.values().map(|place| place.rank), cluster.nodes.len()) {
             let readiness = readiness.get_or_insert_with(|| Readiness::follow(informers, client.clone(), changed.clone()));
@@ -140,8 +142,8 @@ async fn rank_nodes(
         } else {
             readiness = None;
         }
-        let is_away = avoided.borrow_and_update().is_away;
-        let ranked = Some(places.into_iter().map(|(address, place)| (address, Place { is_away, ..place })).collect());
+        places.values_mut().for_each(|place| place.is_away |= current.is_away);
+        let ranked = Some(places);
         ranks.send_if_modified(|ranks| {
             let is_new = *ranks != ranked;
             *ranks = ranked;

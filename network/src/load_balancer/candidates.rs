@@ -33,6 +33,7 @@ pub struct Cluster {
     pub services: Vec<Arc<Service>>,
     pub slices: Vec<Arc<EndpointSlice>>,
     pub nodes: Vec<Arc<Node>>,
+    pub evacuated_zone: Option<String>,
 }
 
 /// Whether the ranking may change with this Service.
@@ -57,6 +58,7 @@ pub fn is_node_relevant(change: &Change<Node>) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Suitability {
     Good,
+    Evacuated,
     /// All its endpoints of the Service are shutting down.
     Draining,
     /// The masters have not heard from it.
@@ -75,7 +77,12 @@ impl Cluster {
     /// The place of the node `own` in the line for each address. Addresses for which it can never answer are left out. Only nodes
     /// in `subnet` hear each other.
     pub fn places(&self, own: &str, subnet: IpCidr) -> BTreeMap<IpAddr, Place> {
-        let of_family = |family| self.nodes.iter().filter_map(|node| candidate(node, subnet, family)).collect::<Vec<_>>();
+        let of_family = |family| {
+            self.nodes
+                .iter()
+                .filter_map(|node| candidate(node, subnet, family, self.evacuated_zone.as_deref()))
+                .collect::<Vec<_>>()
+        };
         let ipv4_nodes = of_family(IpFamily::V4);
         let ipv6_nodes = of_family(IpFamily::V6);
         let node_addresses: BTreeSet<IpAddr> = self.nodes.iter().flat_map(|node| internal_addresses(node)).collect();
@@ -152,7 +159,7 @@ fn interface_of(node: &Node) -> Option<MacAddress> {
 }
 
 /// A node needs an address of the same family, with which it passes connections on.
-fn candidate(node: &Node, subnet: IpCidr, family: IpFamily) -> Option<Candidate<'_>> {
+fn candidate<'a>(node: &'a Node, subnet: IpCidr, family: IpFamily, evacuated_zone: Option<&str>) -> Option<Candidate<'a>> {
     let labels = node.metadata.labels.as_ref();
     let is_excluded = labels.and_then(|labels| labels.get(NOT_BALANCED)).is_some_and(|value| value != "false");
     let addresses: Vec<IpAddr> = internal_addresses(node).collect();
@@ -161,12 +168,15 @@ fn candidate(node: &Node, subnet: IpCidr, family: IpFamily) -> Option<Candidate<
     if is_excluded || is_deleting(&node.metadata) || !is_neighbour || !has_family {
         return None;
     }
-    Some(Candidate {
-        name: name(&node.metadata),
-        interface: interface_of(node),
-        zone: labels.and_then(|labels| labels.get(ZONE_LABEL)).map(String::as_str),
-        suitability: if is_ready(node) { Suitability::Good } else { Suitability::NotReady },
-    })
+    let zone = labels.and_then(|labels| labels.get(ZONE_LABEL)).map(String::as_str);
+    let suitability = if !is_ready(node) {
+        Suitability::NotReady
+    } else if zone.is_some() && zone == evacuated_zone {
+        Suitability::Evacuated
+    } else {
+        Suitability::Good
+    };
+    Some(Candidate { name: name(&node.metadata), interface: interface_of(node), zone, suitability })
 }
 
 /// The candidates in their order. It changes little when a node comes or goes (rendezvous hashing). The best node of
@@ -182,11 +192,14 @@ fn line(address: IpAddr, mut candidates: Vec<Candidate<'_>>) -> Vec<Candidate<'_
 
 fn place_in(line: &[Candidate<'_>], own: &str) -> Option<Place> {
     let (first, others) = line.split_first()?;
+    let must_leave = |node: &Candidate<'_>| node.suitability == Suitability::Evacuated && first.suitability == Suitability::Good;
     if first.name == own {
         let equals = others.iter().filter(|node| node.suitability == first.suitability).filter_map(|node| node.interface);
-        return Some(Place { equals: equals.collect(), ..Place::default() });
+        let evacuated = others.iter().filter(|node| must_leave(node)).filter_map(|node| node.interface);
+        return Some(Place { equals: equals.collect(), evacuated: evacuated.collect(), ..Place::default() });
     }
-    Some(Place { rank: line.iter().position(|node| node.name == own)?, ..Place::default() })
+    let rank = line.iter().position(|node| node.name == own)?;
+    Some(Place { rank, is_away: must_leave(&line[rank]), ..Place::default() })
 }
 
 #[cfg(test)]
@@ -236,7 +249,7 @@ mod tests {
     }
 
     fn cluster(nodes: Vec<Arc<Node>>) -> Cluster {
-        Cluster { services: vec![service("Cluster", managed())], slices: Vec::new(), nodes }
+        Cluster { services: vec![service("Cluster", managed())], slices: Vec::new(), nodes, evacuated_zone: None }
     }
 
     #[test]
@@ -294,9 +307,9 @@ mod tests {
         let nodes: Vec<_> = (1..=4).map(|number| node(number, "zone-a", "True")).collect();
         let slices =
             vec![slice(json!([on("node-2", false, true), on("node-3", false, false)])), slice(json!([on("node-4", true, true)]))];
-        let local = Cluster { services: vec![service("Local", managed())], slices, nodes: nodes.clone() };
+        let local = Cluster { services: vec![service("Local", managed())], slices, nodes: nodes.clone(), evacuated_zone: None };
         assert_eq!(line_of(&local), [4, 2], "first the ready endpoint, then the one that shuts down");
-        let foreign = Cluster { services: vec![service("Cluster", json!({}))], slices: Vec::new(), nodes };
+        let foreign = Cluster { services: vec![service("Cluster", json!({}))], slices: Vec::new(), nodes, evacuated_zone: None };
         assert_eq!(line_of(&foreign), [0; 0], "another controller gave the address");
     }
 

@@ -19,7 +19,9 @@ pub struct Place {
     pub rank: Rank,
     /// For the first in line: the interfaces of the nodes that are as suitable as this one.
     pub equals: BTreeSet<MacAddress>,
-    /// This node's zone is cut off, or was a moment ago. So the clients are with another node.
+    /// For the first in line: the interfaces in the evacuated zone. It takes the address from those at once.
+    pub evacuated: BTreeSet<MacAddress>,
+    /// This node's zone is evacuated, is cut off, or was cut off a moment ago. So the clients are with another node.
     pub is_away: bool,
 }
 
@@ -27,6 +29,9 @@ pub struct Place {
 pub const TICK: Duration = Duration::from_millis(200);
 /// After how many unanswered probes each rank takes the address. Later ranks only wait for a new ranking.
 const UNANSWERED_PROBES: [u32; 3] = [1, 3, 6];
+/// How many more probes go to the holder in each tick after it has missed one. A node that loses packets must not take the address from
+/// a holder that others still hear. If half of all probes are lost, a holder then misses three ticks less than once a month.
+const REPEATED_PROBES: usize = 11;
 /// How long the first in line leaves the address to a less suitable node that answers. That one may be suitable again soon.
 const PREEMPT_DELAY: Duration = Duration::from_secs(10);
 /// When to announce the address after taking it. An announcement may get lost.
@@ -145,8 +150,10 @@ impl Claim {
                 let watches_equal = watch.holder.is_some_and(|holder| self.place.equals.contains(&holder));
                 let rank = if watches_equal { 1 } else { self.place.rank };
                 let Some(limit) = UNANSWERED_PROBES.get(rank) else { return Vec::new() };
-                if watch.next_probe_is_due(*limit) && !(rank == 0 && watch.can_preempt(now)) {
-                    return vec![Action::Probe(watch.holder.filter(|_| watch.unanswered == 0))];
+                let watches_evacuated = watch.holder.is_some_and(|holder| self.place.evacuated.contains(&holder));
+                let preempts = rank == 0 && !watch.has_lost && (watches_evacuated || watch.has_waited_to_preempt(now));
+                if watch.next_probe_is_due(*limit) && !preempts {
+                    return watch.probes();
                 }
                 self.state = State::Holding(Hold { announcements: 1, ..Hold::new(now) });
                 vec![Action::Take, Action::Announce]
@@ -199,8 +206,17 @@ impl Watch {
         self.unanswered < limit
     }
 
-    fn can_preempt(&self, now: Duration) -> bool {
-        !self.has_lost && self.answered_since.is_some_and(|since| now.saturating_sub(since) >= PREEMPT_DELAY)
+    /// After a miss, everybody is asked too, because the address may have moved.
+    fn probes(&self) -> Vec<Action> {
+        let mut probes = vec![Action::Probe(self.holder.filter(|_| self.unanswered == 0))];
+        if self.unanswered > 0 && self.holder.is_some() {
+            probes.extend([Action::Probe(self.holder); REPEATED_PROBES]);
+        }
+        probes
+    }
+
+    fn has_waited_to_preempt(&self, now: Duration) -> bool {
+        self.answered_since.is_some_and(|since| now.saturating_sub(since) >= PREEMPT_DELAY)
     }
 }
 

@@ -1,8 +1,9 @@
-//! Nodes on a simulated network, which loses no packets but can be divided.
+//! Nodes on a simulated network, which can be divided, and can lose packets.
 
 use std::collections::VecDeque;
 
 use proptest::prelude::*;
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::*;
 
@@ -23,6 +24,9 @@ struct Network {
     packets: usize,
     /// The nodes to which clients were told to turn.
     announced: BTreeSet<usize>,
+    /// The node that misses half of what it should hear.
+    lossy: Option<usize>,
+    random: SmallRng,
 }
 
 impl Network {
@@ -38,6 +42,8 @@ impl Network {
             now: Duration::from_secs(1000),
             packets: 0,
             announced: BTreeSet::new(),
+            lossy: None,
+            random: SmallRng::seed_from_u64(1),
         }
     }
 
@@ -49,6 +55,9 @@ impl Network {
 
     fn hear(&mut self, listener: usize, speaker: usize) -> Vec<(usize, Action)> {
         if !self.hears(listener, speaker) || !self.nodes[listener].agent_runs {
+            return Vec::new();
+        }
+        if self.lossy == Some(listener) && self.random.random_bool(0.5) {
             return Vec::new();
         }
         let from = self.nodes[speaker].mac;
@@ -173,6 +182,32 @@ fn a_node_that_comes_back_leaves_the_address_to_its_equal() {
     assert_eq!(network.holders(), [1]);
     network.run(3 * SECOND);
     assert_eq!(network.holders(), [0]);
+}
+
+#[test]
+fn a_node_that_loses_packets_leaves_the_address_to_a_holder_that_answers() {
+    for lossy in [0, 2] {
+        let mut network = Network::new(&[1, 2, 3]);
+        network.nodes[1].has_address = true;
+        network.revive(1);
+        network.make_equal();
+        network.run(5 * SECOND);
+        network.announced.clear();
+        network.lossy = Some(lossy);
+        network.run(3600 * SECOND);
+        assert_eq!((network.holders(), network.announced.len()), (vec![1], 0), "{lossy} loses packets");
+    }
+}
+
+#[test]
+fn the_address_leaves_an_evacuated_zone_at_once() {
+    let mut network = Network::new(&[1, 2]);
+    network.run(5 * SECOND);
+    let evacuated = [network.nodes[0].mac].into();
+    network.nodes[0].claim.set_place(Place { is_away: true, ..place(1) });
+    network.nodes[1].claim.set_place(Place { evacuated, ..place(0) });
+    network.run(TICK);
+    assert_eq!(network.holders(), [1]);
 }
 
 #[test]

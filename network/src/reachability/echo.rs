@@ -1,32 +1,61 @@
 //! Sends ICMP echo requests and reads their answers (RFC 792, RFC 4443). Nothing here waits.
 
 use std::{
-    io,
+    io::{self, IoSliceMut},
     net::{IpAddr, SocketAddr},
     os::fd::AsRawFd,
+    time::Duration,
 };
 
-use nix::sys::socket::{SockaddrStorage, recvfrom, setsockopt, sockopt::SndBufForce};
+use nix::{
+    cmsg_space,
+    sys::{
+        socket::{
+            ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, setsockopt,
+            sockopt::{ReceiveTimestamp, SndBufForce},
+        },
+        time::{TimeVal, TimeValLike},
+    },
+};
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
+use trireme_primitives::clock::{Clock, SystemClock};
 
 /// Requests to a dead neighbour stay in this buffer until the kernel gives up asking for its hardware address. They must leave
 /// room for those to living machines.
 const SEND_BUFFER_BYTES: usize = 4 << 20;
 /// More than the probes of one round have.
 const MAX_ANSWERS_PER_ROUND: usize = 1024;
+/// The longest IPv4 header, and an answer.
+const MAX_PACKET_BYTES: usize = 60 + 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Echo {
+    /// The one request that a machine gets in each round. Only these count for loss and delay.
+    Regular,
+    /// A further request, after the machine has missed one.
+    Repeated,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Answer {
+    pub from: IpAddr,
+    /// `None` for a repeated request.
+    pub round_trip: Option<Duration>,
+}
 
 /// Sends echo requests, and collects their answers.
 pub trait Echoes: Send + Sync {
     /// A request that cannot be sent gets no answer, which is all that the caller needs to know.
-    fn send(&self, to: IpAddr);
+    fn send(&self, to: IpAddr, echo: Echo);
 
-    /// The senders of the answers that have arrived since the last call.
-    fn take_answers(&self) -> Vec<IpAddr>;
+    /// The answers that have arrived since the last call.
+    fn take_answers(&self) -> Vec<Answer>;
 }
 
+/// A regular request carries its time, and the kernel notes when the answer arrives. So a busy agent measures no delay.
 pub struct EchoSocket {
     socket: Socket,
-    request: [u8; 8],
+    token: u32,
 }
 
 impl EchoSocket {
@@ -37,34 +66,55 @@ impl EchoSocket {
         socket.attach_filter(&only_answers(is_ipv4, token))?;
         socket.set_nonblocking(true)?;
         setsockopt(&socket, SndBufForce, &SEND_BUFFER_BYTES)?;
-        Ok(EchoSocket { socket, request: request(is_ipv4, token) })
+        setsockopt(&socket, ReceiveTimestamp, &true)?;
+        Ok(EchoSocket { socket, token })
+    }
+
+    fn receive(&self) -> Option<Answer> {
+        let mut packet = [0; MAX_PACKET_BYTES];
+        let mut control = cmsg_space!(TimeVal);
+        let mut buffers = [IoSliceMut::new(&mut packet)];
+        let message =
+            recvmsg::<SockaddrStorage>(self.socket.as_raw_fd(), &mut buffers, Some(&mut control), MsgFlags::empty()).ok()?;
+        let sender = message.address?;
+        let ipv4 = sender.as_sockaddr_in().map(|sender| IpAddr::V4(sender.ip()));
+        let from = ipv4.or_else(|| sender.as_sockaddr_in6().map(|sender| IpAddr::V6(sender.ip())))?;
+        let arrived_micros = message.cmsgs().into_iter().flatten().find_map(|control| match control {
+            ControlMessageOwned::ScmTimestamp(time) => Some(time.num_microseconds()),
+            _ => None,
+        });
+        let length = message.bytes;
+        let sent_micros = packet.get(..length).and_then(<[u8]>::last_chunk).map(|bytes| i64::from_be_bytes(*bytes));
+        let (Some(sent @ 1..), Some(arrived)) = (sent_micros, arrived_micros) else {
+            return Some(Answer { from, round_trip: None });
+        };
+        // The clock may have been set back meanwhile.
+        let round_trip = Duration::from_micros(arrived.saturating_sub(sent).try_into().unwrap_or(0));
+        Some(Answer { from, round_trip: Some(round_trip) })
     }
 }
 
 impl Echoes for EchoSocket {
-    fn send(&self, to: IpAddr) {
-        if let Err(error) = self.socket.send_to(&self.request, &SocketAddr::new(to, 0).into()) {
+    fn send(&self, to: IpAddr, echo: Echo) {
+        let sent_micros = if echo == Echo::Regular { SystemClock.now().as_microsecond() } else { 0 };
+        if let Err(error) = self.socket.send_to(&request(to.is_ipv4(), self.token, sent_micros), &SocketAddr::new(to, 0).into()) {
             tracing::debug!(%to, %error, "failed to send a probe");
         }
     }
 
-    fn take_answers(&self) -> Vec<IpAddr> {
-        let receive = || {
-            let (_, sender) = recvfrom::<SockaddrStorage>(self.socket.as_raw_fd(), &mut [0; 1]).ok()?;
-            let sender = sender?;
-            let ipv4 = sender.as_sockaddr_in().map(|sender| IpAddr::V4(sender.ip()));
-            ipv4.or_else(|| sender.as_sockaddr_in6().map(|sender| IpAddr::V6(sender.ip())))
-        };
-        std::iter::from_fn(receive).take(MAX_ANSWERS_PER_ROUND).collect()
+    fn take_answers(&self) -> Vec<Answer> {
+        std::iter::from_fn(|| self.receive()).take(MAX_ANSWERS_PER_ROUND).collect()
     }
 }
 
-fn request(is_ipv4: bool, token: u32) -> [u8; 8] {
-    let mut request = [if is_ipv4 { 8 } else { 128 }, 0, 0, 0, 0, 0, 0, 0];
-    request[4..].copy_from_slice(&token.to_be_bytes());
+fn request(is_ipv4: bool, token: u32, sent_micros: i64) -> [u8; 16] {
+    let mut request = [0; 16];
+    request[0] = if is_ipv4 { 8 } else { 128 };
+    request[4..8].copy_from_slice(&token.to_be_bytes());
+    request[8..].copy_from_slice(&sent_micros.to_be_bytes());
     // For IPv6, the kernel computes the checksum.
     if is_ipv4 {
-        let mut sum = 0x0800 + (token >> 16) + (token & 0xffff);
+        let mut sum: u32 = request.as_chunks().0.iter().map(|word| u32::from(u16::from_be_bytes(*word))).sum();
         while sum > 0xffff {
             sum = (sum >> 16) + (sum & 0xffff);
         }
@@ -103,12 +153,17 @@ mod tests {
     fn the_kernel_answers_and_each_socket_gets_only_its_own_answers() {
         for loopback in ["127.0.0.1", "::1"].map(|address| address.parse::<IpAddr>().unwrap()) {
             let [sender, other] = [0xffff_f7ff, 7].map(|token| EchoSocket::open(loopback.is_ipv4(), token).unwrap());
-            sender.send(loopback);
-            let answer = (0..500).find_map(|_| {
-                std::thread::sleep(std::time::Duration::from_millis(10));
-                sender.take_answers().pop()
-            });
-            assert_eq!(answer, Some(loopback));
+            for echo in [Echo::Regular, Echo::Repeated] {
+                sender.send(loopback, echo);
+                let answer = (0..500).find_map(|_| {
+                    std::thread::sleep(Duration::from_millis(10));
+                    sender.take_answers().pop()
+                });
+                assert_eq!(
+                    answer.map(|answer| (answer.from, answer.round_trip.is_some())),
+                    Some((loopback, echo == Echo::Regular))
+                );
+            }
             assert_eq!((sender.take_answers().len(), other.take_answers().len()), (0, 0));
         }
     }

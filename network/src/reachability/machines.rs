@@ -86,21 +86,29 @@ impl Machines {
     /// The machines of a zone that this node always probes. The nodes of one zone spread their probes evenly over another one.
     pub fn usual_targets(&self, zone: &str) -> impl Iterator<Item = &Machine> {
         let machines = &self.by_zone[zone];
-        let (first, others) = if zone == self.own_zone {
-            (self.own_position + 1, machines.len() - 1)
+        let (first, count) = if zone == self.own_zone {
+            (self.own_position + 1, USUAL_TARGETS.min(machines.len() - 1))
         } else {
-            (self.first_target(machines), machines.len())
+            (self.first_target(machines), self.usual_count(machines))
         };
-        (0..others.min(USUAL_TARGETS)).map(move |step| &machines[(first + step) % machines.len()])
+        (0..count).map(move |step| &machines[(first + step) % machines.len()])
     }
 
     /// Machines of another zone that are far apart, since neighbours by name often share a rack.
     pub fn further_targets(&self, zone: &str) -> impl Iterator<Item = &Machine> {
         let machines = &self.by_zone[zone];
-        let others = machines.len().saturating_sub(USUAL_TARGETS);
+        let usual = self.usual_count(machines);
+        let others = machines.len() - usual;
         let count = others.min(FURTHER_TARGETS);
-        let first = self.first_target(machines) + USUAL_TARGETS;
+        let first = self.first_target(machines) + usual;
         (0..count).map(move |step| &machines[(first + step * others / count) % machines.len()])
+    }
+
+    /// A small zone's nodes probe more machines of a somewhat larger one, so that each machine there has a witness outside its zone.
+    fn usual_count(&self, machines: &[Machine]) -> usize {
+        let share = machines.len().div_ceil(self.by_zone[&self.own_zone].len());
+        let count = if machines.len() <= USUAL_TARGETS + FURTHER_TARGETS { share.max(USUAL_TARGETS) } else { USUAL_TARGETS };
+        count.min(machines.len())
     }
 
     fn first_target(&self, machines: &[Machine]) -> usize {
@@ -162,6 +170,11 @@ pub mod tests {
             assert_eq!(Machines::new(&cluster(&vec![2; zones]), "a0").has_targets(), expected, "{zones} zones");
         }
         assert!(!Machines::new(&cluster(&[2, 2]), "without-zone").has_targets());
+    }
+
+    #[test]
+    fn a_single_node_probes_all_machines_of_a_small_zone() {
+        assert_eq!(Machines::new(&cluster(&[1, 8]), "a0").usual_targets("b").count(), 8);
     }
 
     proptest! {

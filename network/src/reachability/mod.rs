@@ -2,13 +2,14 @@
 //!
 //! The node sends echo requests to a few machines of each zone (`machines.rs`, `echo.rs`). Their kernels answer, so an agent that is
 //! busy or stopped is no lost machine. `observer.rs` draws the conclusions, and `steering.rs` turns them into the machines that
-//! Services and DNS avoid. The leader gets a report of each change (`reporter.rs`).
+//! Services and DNS avoid. The leader gets a report of each change (`reporter.rs`), with the loss and the delay between zones (`links.rs`).
 //!
 //! - **Invariant**: time passes in rounds of probes, and answers are read before a round ends. So a node that was paused or starved
 //!   blames nobody for it.
 
 mod crossing;
 mod echo;
+mod links;
 mod machines;
 mod observer;
 mod reporter;
@@ -17,23 +18,30 @@ mod steering;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::OptionFuture;
-use k8s_openapi::api::core::v1::Node;
 use kube::Client;
 use tokio::{
     sync::watch,
     task::JoinSet,
     time::{sleep, timeout},
 };
-use trireme_controlloop::Informer;
+use trireme_controlloop::{Informer, Informers, ObjectKey};
+use trireme_placement::zones::{EVACUATION_NAME, Evacuation};
 use trireme_primitives::clock::Clock;
 use trireme_transport::tcp::TcpConnection;
 
 pub use self::{
     crossing::{crossing_counters, remove_crossing_rules},
-    echo::Echoes,
+    echo::{Answer, Echo, Echoes},
     reporter::write_report,
 };
-use self::{echo::EchoSocket, machines::Machines, observer::Observer, reporter::Testimony, steering::Steering};
+use self::{
+    echo::EchoSocket,
+    links::{OwnLinks, ReportedLinks},
+    machines::Machines,
+    observer::Observer,
+    reporter::Testimony,
+    steering::{Steering, Warnings},
+};
 use crate::avoided::Avoided;
 
 /// The time from one round of probes to the next.
@@ -53,19 +61,20 @@ pub struct ReachabilityConfig {
 pub async fn run(
     config: ReachabilityConfig,
     echoes: &dyn Echoes,
-    nodes: Arc<Informer<Node>>,
+    informers: &Informers,
     client: Client,
     clock: Arc<dyn Clock>,
     avoided: watch::Sender<Arc<Avoided>>,
 ) {
     let (found, machines) = watch::channel(Arc::default());
+    let evacuations: Arc<Informer<Evacuation>> = informers.get();
     let (testify, testimony) = watch::channel(None);
     let counting = OptionFuture::from((!config.is_hollow).then(|| crossing::keep_counting(machines.clone())));
     tokio::join!(
-        machines::follow(nodes, &config.node_name, config.is_ipv4, found),
+        machines::follow(informers.get(), &config.node_name, config.is_ipv4, found),
         counting,
-        probe(&config, echoes, machines, avoided, testify),
-        reporter::report(client, &config.node_name, clock, testimony),
+        probe(&config, echoes, machines, &evacuations, clock.as_ref(), avoided, testify),
+        reporter::report(client, &config.node_name, clock.clone(), testimony),
     );
 }
 
@@ -73,16 +82,20 @@ async fn probe(
     config: &ReachabilityConfig,
     echoes: &dyn Echoes,
     mut machines: watch::Receiver<Arc<Machines>>,
+    evacuations: &Informer<Evacuation>,
+    clock: &dyn Clock,
     avoided: watch::Sender<Arc<Avoided>>,
     testimony: watch::Sender<Option<Testimony>>,
 ) {
     let mut observer = Observer::default();
     let mut steering = Steering::default();
+    let mut own_links = OwnLinks::default();
+    let mut reported_links = ReportedLinks::default();
     let mut handshakes: JoinSet<Option<SocketAddr>> = JoinSet::new();
     loop {
         let known = machines.borrow_and_update().clone();
-        for address in echoes.take_answers() {
-            observer.hear_echo(address);
+        for answer in echoes.take_answers() {
+            observer.hear_echo(answer);
         }
         while let Some(ended) = handshakes.try_join_next() {
             if let Ok(Some(address)) = ended {
@@ -90,18 +103,23 @@ async fn probe(
             }
         }
         let round = observer.next_round(&known);
-        for address in round.echoes {
-            echoes.send(address);
+        for (address, echo) in round.echoes {
+            echoes.send(address, echo);
         }
         for address in round.handshakes {
             handshakes.spawn(shake_hands(address));
         }
         let view = observer.view(&known);
-        if let Some(changed) = steering.next_round(&view, &known) {
-            log(&changed);
+        let evacuation = evacuations.get(&ObjectKey::new("", EVACUATION_NAME)).map(|evacuation| evacuation.spec.clone());
+        let evacuation = evacuation.filter(|evacuation| known.has_targets() && evacuation.is_active(clock.now()));
+        let links = observer.links(&known);
+        let warnings = Warnings { evacuation, are_own_links_bad: own_links.are_bad(&links) };
+        if let Some(changed) = steering.next_round(&view, warnings, &known) {
+            log(&avoided.borrow(), &changed);
             avoided.send_replace(Arc::new(changed));
         }
-        let current = known.has_targets().then(|| Testimony::of(view, &known, config.is_hollow));
+        let links = reported_links.update(links);
+        let current = known.has_targets().then(|| Testimony::of(view, links, &known, config.is_hollow));
         testimony.send_if_modified(|last| std::mem::replace(last, current.clone()) != current);
         if known.has_targets() {
             sleep(ROUND).await;
@@ -130,7 +148,18 @@ async fn shake_hands(address: SocketAddr) -> Option<SocketAddr> {
     }
 }
 
-fn log(avoided: &Avoided) {
+fn log(before: &Avoided, avoided: &Avoided) {
+    match &avoided.evacuated_zone {
+        zone if *zone == before.evacuated_zone => {}
+        Some(zone) => tracing::warn!(zone, "a zone is evacuated"),
+        None => tracing::info!("no zone is evacuated any longer"),
+    }
+    if avoided.keeps_to_own_zone && !before.keeps_to_own_zone {
+        tracing::warn!("the links to the other zones are bad; new connections stay in this zone");
+    }
+    if avoided.silent == before.silent && avoided.returning == before.returning {
+        return;
+    }
     let silent = avoided.silent.names.len();
     let returning = avoided.returning.names.len();
     match avoided.silent.names.first() {

@@ -5,7 +5,13 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use super::machines::{Machine, Machines};
+use trireme_placement::zones::Link;
+
+use super::{
+    echo::{Answer, Echo},
+    links::Window,
+    machines::{Machine, Machines},
+};
 
 /// A machine is silent after this many rounds without an answer.
 const SILENT_AFTER_ROUNDS: u32 = 5;
@@ -33,6 +39,8 @@ struct Probed {
     open_rounds: u32,
     has_answered: bool,
     has_shaken_hands: bool,
+    /// Only while it answers: a machine that is gone says nothing about the links to its zone.
+    window: Window,
 }
 
 impl Probed {
@@ -57,7 +65,7 @@ impl Probed {
 /// The probes to send.
 #[derive(Debug, Default)]
 pub struct Round {
-    pub echoes: Vec<IpAddr>,
+    pub echoes: Vec<(IpAddr, Echo)>,
     pub handshakes: Vec<SocketAddr>,
 }
 
@@ -69,6 +77,8 @@ pub struct View {
     pub silent_zones: BTreeSet<String>,
     /// The machines about which probes tell nothing, outside of the silent zones.
     pub blocked: BTreeSet<String>,
+    /// The machines that have never answered in any way, if a machine in another zone answers.
+    pub unanswered: BTreeSet<String>,
     /// Machines have become silent, and none is left that answers.
     pub is_isolated: bool,
 }
@@ -79,9 +89,13 @@ pub struct Observer {
 }
 
 impl Observer {
-    pub fn hear_echo(&mut self, from: IpAddr) {
-        if let Some(probed) = self.probed.get_mut(&from) {
-            *probed = Probed { open_rounds: 0, has_answered: true, has_shaken_hands: false };
+    pub fn hear_echo(&mut self, answer: Answer) {
+        let Some(probed) = self.probed.get_mut(&answer.from) else { return };
+        probed.open_rounds = 0;
+        probed.has_answered = true;
+        probed.has_shaken_hands = false;
+        if let Some(round_trip) = answer.round_trip {
+            probed.window.add(round_trip);
         }
     }
 
@@ -113,8 +127,15 @@ impl Observer {
             }
             let mut probed = former.remove(&address).unwrap_or_default();
             probed.open_rounds = probed.open_rounds.saturating_add(1);
-            let is_in_doubt = (1..SILENT_AFTER_ROUNDS).contains(&probed.missed_rounds());
-            round.echoes.extend(std::iter::repeat_n(address, if is_in_doubt { ECHOES_IN_DOUBT } else { 1 }));
+            if probed.has_answered && probed.health() == Health::Alive {
+                probed.window.end_round();
+            } else {
+                probed.window = Window::default();
+            }
+            round.echoes.push((address, Echo::Regular));
+            if (1..SILENT_AFTER_ROUNDS).contains(&probed.missed_rounds()) {
+                round.echoes.extend([(address, Echo::Repeated); ECHOES_IN_DOUBT - 1]);
+            }
             if probed.missed_rounds() == HANDSHAKE_AFTER_ROUNDS {
                 round.handshakes.push(target.agent);
             }
@@ -129,6 +150,7 @@ impl Observer {
             return view;
         }
         let mut is_anyone_there = false;
+        let mut do_echoes_cross_zones = false;
         for zone in machines.by_zone.keys() {
             let is_other_zone = *zone != machines.own_zone;
             let targets = machines.usual_targets(zone).chain(machines.further_targets(zone).filter(|_| is_other_zone));
@@ -140,6 +162,8 @@ impl Observer {
             let has_silent = names(&[Health::Silent]).next().is_some();
             let has_living = names(&[Health::Alive, Health::Blocked]).next().is_some();
             is_anyone_there |= has_living;
+            do_echoes_cross_zones |= is_other_zone && names(&[Health::Alive]).next().is_some();
+            view.unanswered.extend(names(&[Health::Unanswered]));
             view.silent.extend(names(&[Health::Silent]));
             if is_other_zone && has_silent && !has_living {
                 view.silent_zones.insert(zone.clone());
@@ -148,12 +172,27 @@ impl Observer {
             }
         }
         view.is_isolated = !view.silent.is_empty() && !is_anyone_there;
+        if !do_echoes_cross_zones {
+            view.unanswered.clear();
+        }
         view
+    }
+
+    /// The links to the other zones. Of a zone's machines, the median counts, so that one machine's fault does not.
+    pub fn links(&self, machines: &Machines) -> Vec<Link> {
+        let of_zone = |zone: &String| {
+            let probed = machines.usual_targets(zone).filter_map(|machine| self.probed.get(&machine.agent.ip()));
+            let links: Vec<Link> = probed.filter_map(|probed| probed.window.link(zone)).collect();
+            Link::median(&links.iter().collect::<Vec<_>>())
+        };
+        machines.by_zone.keys().filter(|zone| **zone != machines.own_zone).filter_map(of_zone).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
     use super::{super::machines::tests::cluster, *};
@@ -171,8 +210,8 @@ mod tests {
         for _ in 0..rounds {
             let round = observer.next_round(machines);
             view = observer.view(machines);
-            for address in round.echoes.into_iter().filter(|address| echoes(name(*address))) {
-                observer.hear_echo(address);
+            for (from, echo) in round.echoes.into_iter().filter(|(address, _)| echoes(name(*address))) {
+                observer.hear_echo(Answer { from, round_trip: (echo == Echo::Regular).then_some(Duration::from_millis(1)) });
             }
             for address in round.handshakes.into_iter().filter(|address| shakes_hands(name(address.ip()))) {
                 observer.hear_handshake(address.ip());
@@ -215,7 +254,26 @@ mod tests {
     fn a_machine_that_never_answered_is_not_silent() {
         let machines = Machines::new(&cluster(&[1, 1, 1]), "a0");
         let view = run(&mut Observer::default(), &machines, 50, |_| false, |_| false);
-        assert_eq!(describe(&view), "silent ; zones ; blocked b0 c0");
+        assert_eq!((describe(&view).as_str(), view.unanswered.len()), ("silent ; zones ; blocked b0 c0", 0));
+        let view = run(&mut Observer::default(), &machines, 50, |name| name == "c0", |_| false);
+        assert_eq!(view.unanswered, ["b0".to_owned()].into());
+    }
+
+    #[test]
+    fn a_lossy_zone_has_a_bad_link_but_a_dead_machine_or_a_short_gap_does_not_make_one() {
+        let machines = Machines::new(&cluster(&[1, 3, 1]), "a0");
+        let mut observer = Observer::default();
+        let loss = |observer: &Observer| observer.links(&machines).iter().map(|link| link.loss_percent).collect::<Vec<_>>();
+        run(&mut observer, &machines, 30, |_| true, |_| true);
+        run(&mut observer, &machines, 30, |name| !["b0", "b1"].contains(&name), |_| false);
+        assert_eq!(loss(&observer), [0, 0]);
+        run(&mut observer, &machines, 30, |_| true, |_| true);
+        run(&mut observer, &machines, 4, |name| name != "c0", |_| false);
+        run(&mut observer, &machines, 2, |_| true, |_| true);
+        assert_eq!(loss(&observer), [0, 16]);
+        let mut random = SmallRng::seed_from_u64(1);
+        run(&mut observer, &machines, 30, |name| name == "c0" || random.random_bool(0.5), |_| false);
+        assert!(matches!(loss(&observer)[..], [30..=70, 0]), "{:?}", loss(&observer));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use trireme_controlloop::Lean;
-use trireme_placement::zones::{NODE_LEASE_NAMESPACE, ProbeReport, REPORT_ANNOTATION};
+use trireme_placement::zones::{Link, NODE_LEASE_NAMESPACE, ProbeReport, REPORT_ANNOTATION};
 use trireme_primitives::clock::Clock;
 
 use super::{machines::Machines, observer::View};
@@ -32,13 +32,15 @@ pub struct Testimony {
 }
 
 impl Testimony {
-    pub fn of(view: View, machines: &Machines, hollow: bool) -> Testimony {
+    pub fn of(view: View, links: &[Link], machines: &Machines, hollow: bool) -> Testimony {
+        let about_itself = ProbeReport { hollow, partial_drills: !hollow, ..ProbeReport::default() };
         if view.is_isolated {
-            return Testimony { report: ProbeReport { isolated: true, hollow, ..ProbeReport::default() }, is_repeated: true };
+            return Testimony { report: ProbeReport { isolated: true, ..about_itself }, is_repeated: true };
         }
         let reaches_no_other_zone = view.silent_zones.len() + 1 == machines.by_zone.len();
-        let View { silent, silent_zones, blocked, .. } = view;
-        let report = ProbeReport { silent, silent_zones, blocked, isolated: false, hollow };
+        let View { silent, silent_zones, blocked, unanswered, .. } = view;
+        let links = if machines.is_among_first() { links.to_vec() } else { Vec::new() };
+        let report = ProbeReport { silent, silent_zones, blocked, unanswered, links, ..about_itself };
         Testimony { report, is_repeated: reaches_no_other_zone && machines.is_among_first() }
     }
 }

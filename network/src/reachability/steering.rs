@@ -2,12 +2,15 @@
 //!
 //! A machine that answers again may have lost its pods, or may be about to stop them, because they were replaced. So the side that
 //! was away stays avoided for as long as it was away, up to a limit. That side is this node's own zone if it reached no other one.
+//!
+//! All nodes avoid an evacuated zone, with one exception: a node whose own links are bad avoids the other zones instead.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
+use trireme_placement::zones::{EvacuationCause, EvacuationSpec};
 use trireme_primitives::ip_cidr::IpCidr;
 
 use super::{
@@ -25,6 +28,13 @@ enum Place {
     Machine(String),
 }
 
+/// What is known about zones that respond, but should get no traffic.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Warnings {
+    pub evacuation: Option<EvacuationSpec>,
+    pub are_own_links_bad: bool,
+}
+
 #[derive(Debug, Default)]
 pub struct Steering {
     /// For how many more rounds each place would be avoided if it answered now.
@@ -33,13 +43,14 @@ pub struct Steering {
     own_remaining: u32,
     /// The silent and the returning places of the last round.
     places: [BTreeSet<Place>; 2],
+    warnings: Warnings,
     machines: Arc<Machines>,
     avoided: Avoided,
 }
 
 impl Steering {
     /// Returns the machines to avoid, if they have changed.
-    pub fn next_round(&mut self, view: &View, machines: &Arc<Machines>) -> Option<Avoided> {
+    pub fn next_round(&mut self, view: &View, warnings: Warnings, machines: &Arc<Machines>) -> Option<Avoided> {
         let zones = view.silent_zones.iter().cloned().map(Place::Zone);
         let silent: BTreeSet<Place> = zones.chain(view.silent.iter().cloned().map(Place::Machine)).collect();
         // With two zones, neither can tell which of them is away.
@@ -61,13 +72,21 @@ impl Steering {
         returning.extend(self.remaining.keys().filter(|place| !silent.contains(place)).cloned());
 
         let places = [silent, returning];
-        if places == self.places && Arc::ptr_eq(machines, &self.machines) {
+        if places == self.places && warnings == self.warnings && Arc::ptr_eq(machines, &self.machines) {
             return None;
         }
         let [silent, returning] = places.each_ref().map(|places| nodes_in(places, machines));
         self.places = places;
         self.machines = machines.clone();
-        let avoided = Avoided { silent, returning, is_away: self.own_remaining > 0 };
+        let evacuated_zone = warnings.evacuation.as_ref().map(|evacuation| evacuation.zone.clone());
+        let is_own_bad = |it: &EvacuationSpec| it.zone == machines.own_zone && it.cause == EvacuationCause::BadLinks;
+        let keeps_to_own_zone = warnings.are_own_links_bad || warnings.evacuation.as_ref().is_some_and(is_own_bad);
+        let is_left =
+            |zone: &&String| if keeps_to_own_zone { **zone != machines.own_zone } else { Some(*zone) == evacuated_zone.as_ref() };
+        let evacuated = nodes_in(&machines.by_zone.keys().filter(is_left).cloned().map(Place::Zone).collect(), machines);
+        let is_away = self.own_remaining > 0 || warnings.are_own_links_bad;
+        let avoided = Avoided { silent, returning, evacuated, evacuated_zone, keeps_to_own_zone, is_away };
+        self.warnings = warnings;
         (std::mem::replace(&mut self.avoided, avoided.clone()) != avoided).then_some(avoided)
     }
 }
@@ -103,7 +122,7 @@ mod tests {
         for (zones, rounds, expected) in steps {
             let view = View { silent_zones: zones.split_whitespace().map(str::to_owned).collect(), ..View::default() };
             for _ in 0..*rounds {
-                avoided = steering.next_round(&view, &machines).unwrap_or(avoided);
+                avoided = steering.next_round(&view, Warnings::default(), &machines).unwrap_or(avoided);
             }
             let list = |nodes: &NodeSet| nodes.names.iter().cloned().collect::<Vec<_>>().join(" ");
             let away = if avoided.is_away { " away" } else { "" };
@@ -117,6 +136,21 @@ mod tests {
         check(&[1, 2, 1], &[("", 3, "|"), ("b", 5, "b0 b1|"), ("", 4, "|b0 b1"), ("", 1, "|")]);
         check(&[1, 2, 1], &[("b", 1000, "b0 b1|"), ("", 49, "|b0 b1"), ("", 1, "|")]);
         check(&[1, 1], &[("b", 100, "b0|"), ("", 1, "|b0")]);
+    }
+
+    #[test]
+    fn only_the_nodes_of_a_zone_with_bad_links_keep_to_an_evacuated_zone() {
+        let machines = Arc::new(Machines::new(&cluster(&[1, 1, 1]), "a0"));
+        for (zone, cause, expected) in [
+            ("b", EvacuationCause::BadLinks, "b0"),
+            ("a", EvacuationCause::BadLinks, "b0 c0"),
+            ("a", EvacuationCause::Manual, "a0"),
+        ] {
+            let evacuation = EvacuationSpec { zone: zone.to_owned(), cause, until: None };
+            let warnings = Warnings { evacuation: Some(evacuation), are_own_links_bad: false };
+            let avoided = Steering::default().next_round(&View::default(), warnings, &machines).unwrap();
+            assert_eq!(Vec::from_iter(avoided.evacuated.names).join(" "), expected);
+        }
     }
 
     #[test]

@@ -29,7 +29,7 @@ pub fn backends(port_name: &str, slices: &[&EndpointSlice], node: &ThisNode) -> 
     let prefers_ipv4 = node.addresses.first().is_none_or(|address| address.is_ipv4());
     let all: Endpoints<'_> =
         [prefers_ipv4, !prefers_ipv4].into_iter().filter_map(of_version).find(endpoints::any_usable).unwrap_or_default();
-    let usable = endpoints::best_reached(&all);
+    let usable = endpoints::best_reached(&all, node);
     let is_lost = |address: &SocketAddr| all[address].reach == Reach::Silent && usable.binary_search(address).is_err();
     let lost = all.keys().copied().filter(is_lost).collect();
     let (near, far) = usable.iter().partition(|address| all[*address].zone == Some(node.zone.as_str()));

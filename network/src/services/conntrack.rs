@@ -64,9 +64,18 @@ pub fn end_stale_flows(serving: &Serving) -> io::Result<usize> {
 
 /// The addresses of Services that have endpoints outside of `silent`, and use only those.
 pub fn steered_addresses<'a>(plans: impl Iterator<Item = &'a ServicePlan>, silent: &RangeSet) -> HashSet<(Protocol, SocketAddr)> {
-    let is_steered = |port: &&PortPlan| port.cluster_endpoints.iter().all(|endpoint| !silent.contains(endpoint.ip()));
+    let is_steered = |port: &&PortPlan| !port.cluster_endpoints.is_empty() && !uses_silent(port, silent);
     let ports = plans.flat_map(|plan| &plan.ports).filter(is_steered);
     ports.flat_map(|port| port.frontends.iter().map(|frontend| (port.protocol, frontend.address))).collect()
+}
+
+fn uses_silent(port: &PortPlan, silent: &RangeSet) -> bool {
+    port.cluster_endpoints.iter().any(|endpoint| silent.contains(endpoint.ip()))
+}
+
+/// Whether connections to silent endpoints may have been spared, because the Service had no living endpoint.
+pub fn may_have_spared_flows(plan: &ServicePlan, silent: &RangeSet) -> bool {
+    plan.ports.iter().any(|port| port.cluster_endpoints.is_empty() || uses_silent(port, silent))
 }
 
 /// Ends the flows from these addresses to `silent` endpoints. A client's next packet then reaches a living endpoint, which completes a

@@ -108,8 +108,10 @@ pub fn any_usable(endpoints: &Endpoints<'_>) -> bool {
 /// The endpoints for traffic with the policy `Cluster`: the ready ones that this node reaches best, and of these the near ones, if the
 /// hints say so.
 pub fn for_cluster_policy(endpoints: &Endpoints<'_>, node: &ThisNode) -> Vec<SocketAddr> {
-    let Some(best_reach) = best_reach(endpoints) else { return addresses(endpoints.iter(), Endpoint::is_draining) };
-    let is_usable = |endpoint: &Endpoint<'_>| endpoint.is_ready && endpoint.reach == best_reach;
+    let Some(worst_reach) = worst_useful_reach(endpoints, node) else {
+        return addresses(endpoints.iter(), Endpoint::is_draining);
+    };
+    let is_usable = |endpoint: &Endpoint<'_>| endpoint.is_ready && endpoint.reach <= worst_reach;
     let nearness = Nearness::from_hints(endpoints.values().filter(|endpoint| is_usable(endpoint)), node);
     let is_near = |endpoint: &Endpoint<'_>| match nearness {
         Nearness::SameNode => endpoint.nodes.iter().any(|hint| *hint == node.name),
@@ -120,15 +122,15 @@ pub fn for_cluster_policy(endpoints: &Endpoints<'_>, node: &ThisNode) -> Vec<Soc
 }
 
 /// As [`for_cluster_policy`], without hints.
-pub fn best_reached(endpoints: &Endpoints<'_>) -> Vec<SocketAddr> {
-    match best_reach(endpoints) {
-        Some(best) => addresses(endpoints.iter(), |endpoint| endpoint.is_ready && endpoint.reach == best),
+pub fn best_reached(endpoints: &Endpoints<'_>, node: &ThisNode) -> Vec<SocketAddr> {
+    match worst_useful_reach(endpoints, node) {
+        Some(worst) => addresses(endpoints.iter(), |endpoint| endpoint.is_ready && endpoint.reach <= worst),
         None => addresses(endpoints.iter(), Endpoint::is_draining),
     }
 }
 
-fn best_reach(endpoints: &Endpoints<'_>) -> Option<Reach> {
-    endpoints.values().filter(|endpoint| endpoint.is_ready).map(|endpoint| endpoint.reach).min()
+fn worst_useful_reach(endpoints: &Endpoints<'_>, node: &ThisNode) -> Option<Reach> {
+    node.avoided.worst_useful_reach(endpoints.values().filter(|endpoint| endpoint.is_ready).map(|endpoint| endpoint.reach))
 }
 
 /// The endpoints for traffic with the policy `Local`.

@@ -9,6 +9,7 @@ mod conntrack_message;
 #[cfg(test)]
 mod difference_tests;
 mod endpoints;
+mod headless;
 mod health_checks;
 mod health_server;
 mod items;
@@ -27,7 +28,7 @@ mod this_node;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use trireme_containers::network::NetworkError;
@@ -43,7 +44,7 @@ pub use self::{
     this_node::ThisNode,
 };
 use self::{
-    conntrack::{end_silent_flows, former_addresses, serving_endpoints, steered_addresses},
+    conntrack::{end_silent_flows, former_addresses, may_have_spared_flows, serving_endpoints, steered_addresses},
     health_checks::HealthChecks,
     kernel::Kernel,
     node_health::NodeHealth,
@@ -78,6 +79,7 @@ async fn keep_rules(
     clock: Arc<dyn Clock>,
     shutdown: CancellationToken,
 ) {
+    let resetting = headless::keep_resetting(informers, config.avoided.clone());
     let following = async {
         let mut services = Services {
             planner: Planner::start(informers, config).await,
@@ -93,12 +95,12 @@ async fn keep_rules(
         };
         services.follow().await;
     };
-    shutdown.run_until_cancelled(following).await;
+    shutdown.run_until_cancelled(join(following, resetting)).await;
 }
 
 struct Services {
     planner: Planner,
-    /// Machines have become silent, and the connections to them have not been ended yet.
+    /// Machines have become silent, or a Service has got its first living endpoint. The connections to the silent ones must still end.
     has_flows_to_silent: bool,
     ruleset: Ruleset,
     kernel: Kernel,
@@ -147,8 +149,10 @@ impl Services {
         if has_node_moved {
             self.kernel.distrust();
         }
-        self.has_flows_to_silent |= has_more_silent_machines;
         let former = plans.iter().filter_map(|(service, _)| self.ruleset.plan(service));
+        let silent = &self.planner.node().avoided.silent;
+        let had_no_living = !silent.names.is_empty() && former.clone().any(|plan| may_have_spared_flows(plan, &silent.addresses));
+        self.has_flows_to_silent |= has_more_silent_machines || had_no_living;
         self.unchecked_flows.extend(former.flat_map(former_addresses));
         self.unchecked_flows.extend(plans.iter().flat_map(|(_, plan)| serving_endpoints(plan)));
         let changes = self.ruleset.update(plans);

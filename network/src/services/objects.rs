@@ -21,7 +21,7 @@ use super::{
 };
 
 /// Headless Services have no address, so nothing is forwarded to their endpoints.
-const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
+pub const HEADLESS_LABEL: &str = "service.kubernetes.io/headless";
 
 /// What has changed since the last question.
 #[derive(Default)]

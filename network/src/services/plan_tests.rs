@@ -59,7 +59,7 @@ pub fn node() -> ThisNode {
         avoided: Arc::new(Avoided {
             silent: nodes("silent", "10.1.8.0/24"),
             returning: nodes("returning", "10.1.9.0/24"),
-            is_away: false,
+            ..Avoided::default()
         }),
     }
 }

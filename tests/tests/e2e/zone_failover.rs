@@ -198,6 +198,51 @@ mod long {
     }
 
     #[tokio::test]
+    async fn traffic_addresses_and_the_leadership_leave_a_lossy_or_an_evacuated_zone() {
+        let demo = Demo::start(3).await;
+        let cluster = &demo.cluster;
+        let callers = demo.callers("node-1").await;
+        let evacuated = r#"{.status.conditions[?(@.type=="Evacuated")].reason}"#;
+        if cluster.leader().await != "master-3" {
+            cluster.trireme(&["leader", "move", "master-3"]);
+        }
+        assert!(cluster.trireme(&["zones", "evacuate", "zone-c", "--for", "10m"]).contains("zone-c is evacuated until"));
+        let has_left = || async { Some(cluster.leader().await).filter(|leader| leader != "master-3").ok_or("master-3 leads") };
+        until("the leadership leaves the zone", TIMEOUT, has_left).await;
+        demo.wait_for_zones(evacuated, "Manual").await;
+        let second = cluster.try_trireme(&["zones", "evacuate", "zone-a"]);
+        assert!(String::from_utf8_lossy(&second.stderr).contains("only one zone can be"), "{second:?}");
+        // Nothing depends on the zone any longer.
+        wait_until_served(&callers).await;
+        cluster.trireme(&["cut", "zone-c"]);
+        sleep(FAULT_TIME / 2).await;
+        assert_no_failure(&callers, "when an evacuated zone fails");
+        cluster.trireme(&["heal"]);
+        cluster.trireme(&["zones", "evacuate", "zone-c", "--undo"]);
+        demo.wait_for_zones("{.status.readyNodes}", "1 1 1").await;
+        demo.wait_for_zones(evacuated, "").await;
+
+        cluster.trireme(&["cut", "zone-b", "--loss", "30"]);
+        let demo = Demo { client: cluster.client("master-1").await, ..demo };
+        demo.wait_for_zones(evacuated, "BadLinks").await;
+        wait_until_served(&callers).await;
+        sleep(FAULT_TIME).await;
+        assert_no_failure(&callers, "while a zone loses packets");
+    }
+
+    #[tokio::test]
+    async fn a_drill_can_make_one_machine_flap_or_lose_packets() {
+        let demo = Demo::start(3).await;
+        let cluster = &demo.cluster;
+        let refused = cluster.try_trireme(&["drill", "zone-b", "--nodes", "node-1"]);
+        assert!(String::from_utf8_lossy(&refused.stderr).contains("has no ready node node-1"), "{refused:?}");
+        let report = cluster.trireme(&["drill", "zone-b", "--nodes", "node-2", "--loss", "50", "--flap", "3", "--for", "8s"]);
+        let (faulty, returned) = report.split_once("the zone is connected again").unwrap_or_else(|| panic!("{report}"));
+        assert!(faulty.contains("The node node-2 was losing 50% of its packets, 3 s on and 3 s off"), "{report}");
+        assert!(faulty.contains("X default/demo") && !returned.contains('X'), "{report}");
+    }
+
+    #[tokio::test]
     async fn a_drill_is_reported_and_ends_even_if_its_agent_and_all_masters_die() {
         let demo = Demo::start(3).await;
         let cluster = &demo.cluster;

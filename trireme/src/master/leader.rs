@@ -279,7 +279,7 @@ impl Leader {
             node_grace: self.node_grace,
             default_storage_class: self.default_storage_class,
             root_ca: Some(self.root_ca.clone()),
-            masters: voters.for_controllers(),
+            masters: Arc::new(voters),
             placed,
             zone_metrics: self.zone_metrics.clone(),
             // `load-balancers` is no controller's name. That controller runs without a pool, because existing Services have its

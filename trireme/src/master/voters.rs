@@ -1,6 +1,6 @@
 //! Tells the control loops about the masters, which are no objects of the API.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use futures::future::BoxFuture;
@@ -24,11 +24,28 @@ impl Voters {
     fn members(&self) -> impl Iterator<Item = GroupMember> + use<> {
         self.consensus.status().members.into_iter().filter(|member| member.voter)
     }
+}
 
-    pub fn for_controllers(self) -> Masters {
-        Masters(Arc::new(move || {
-            self.members().map(|voter| Master { name: voter.member.name, zone: voter.member.zone }).collect()
-        }))
+impl fmt::Debug for Voters {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_list().entries(self.members().map(|voter| voter.member.name)).finish()
+    }
+}
+
+impl Masters for Voters {
+    fn list(&self) -> Vec<Master> {
+        let own = self.consensus.member_id();
+        let master =
+            |voter: GroupMember| Master { is_own: voter.member_id == own, name: voter.member.name, zone: voter.member.zone };
+        self.members().map(master).collect()
+    }
+
+    fn hand_over_to<'a>(&'a self, name: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Some(voter) = self.members().find(|voter| voter.member.name == name) else { return false };
+            let transferred = self.consensus.transfer_leadership(voter.member_id).await;
+            transferred.inspect_err(|error| tracing::warn!(%error, to = name, "failed to transfer the leadership")).is_ok()
+        })
     }
 }
 

@@ -148,7 +148,7 @@ pub async fn run_hollow(
 
 async fn probe(config: ReachabilityConfig, informers: &Informers, client: Client, avoid: watch::Sender<Arc<Avoided>>) {
     let socket = reachability::open_socket(config.is_ipv4, short_seed() as u32).await;
-    reachability::run(config, &socket, informers.get(), client, Arc::new(SystemClock), avoid).await;
+    reachability::run(config, &socket, informers, client, Arc::new(SystemClock), avoid).await;
 }
 
 /// This node's master may be in a lost zone: the node's own zone has none, or that one was restarted. The leader needs this node's

@@ -1,25 +1,13 @@
 //! `trireme zones check`: says what would not survive the loss of each zone. It only reads.
 
 use anyhow::{Context, Result, bail};
-use clap::{Args, Subcommand};
+use clap::Args;
 use kube::Client;
 use trireme_output::{OutputFormat, say};
-use trireme_placement::zones::risks::{Cluster, ZoneReport};
 use trireme_primitives::plural::counted;
+use trireme_scheduler::risks::{Cluster, ZoneReport};
 
 use crate::{api_args::ApiArgs, listing::list};
-
-#[derive(Debug, Args)]
-pub struct ZonesArgs {
-    #[command(subcommand)]
-    pub command: ZonesCommand,
-}
-
-#[derive(Debug, Subcommand)]
-pub enum ZonesCommand {
-    /// List what would not survive the loss of each zone. The exit code is 1 if there are any risks.
-    Check(CheckArgs),
-}
 
 #[derive(Debug, Args)]
 pub struct CheckArgs {
@@ -29,10 +17,7 @@ pub struct CheckArgs {
     pub output: OutputFormat,
 }
 
-/// # Errors
-/// When the cluster cannot be read, or something would not survive.
-pub async fn run(args: ZonesArgs) -> Result<()> {
-    let ZonesCommand::Check(args) = args.command;
+pub async fn run(args: CheckArgs) -> Result<()> {
     let reports = read_cluster(&args.api.connect().await?).await?.reports();
     match args.output {
         OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&reports)?),
@@ -59,6 +44,7 @@ async fn read_cluster(client: &Client) -> Result<Cluster> {
         pods: list(client).await?,
         claims: list(client).await?,
         volumes: list(client).await?,
+        namespaces: list(client).await?,
         zones: list(client).await.context("the masters do not track zones if `zone-failover` is disabled")?,
     })
 }

@@ -33,6 +33,15 @@ pub struct DrillArgs {
     /// How long the drill lasts, such as `90s` or `10m`. The maximum is one hour.
     #[arg(long = "for", value_name = "DURATION", default_value = "1m")]
     pub duration: String,
+    /// Cut off only these nodes of the zone.
+    #[arg(long, value_name = "NAME", value_delimiter = ',', requires = "zone")]
+    pub nodes: Vec<String>,
+    /// Drop only this percentage of the packets, in each direction.
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=99), requires = "zone")]
+    pub loss: Option<u32>,
+    /// Switch the fault on and off, each time for this many seconds.
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(2..=1800), requires = "zone")]
+    pub flap: Option<u32>,
     /// Only check whether the drill could run, and list what would not survive it.
     #[arg(long)]
     pub dry_run: bool,
@@ -91,6 +100,9 @@ pub async fn run(args: DrillArgs) -> Result<()> {
 async fn create(client: &Client, args: &DrillArgs) -> Result<String> {
     let spec = DrillSpec {
         zone: args.zone.clone().unwrap_or_default(),
+        nodes: args.nodes.clone(),
+        loss_percent: args.loss,
+        flap_seconds: args.flap,
         duration: args.duration.clone(),
         dry_run: args.dry_run,
         stop: false,

@@ -1,4 +1,4 @@
-//! The lists and watches that a real node has beside those of its agent: for routes, Services, DNS, policies and drills.
+//! The lists and watches that a real node has beside those of its agent: for routes, Services, DNS, policies, drills and evacuations.
 //!
 //! A hollow node reads them to the end, but decodes nothing. A real one does that on its own processor, and thousands of copies of all
 //! Nodes would not fit one machine.
@@ -22,7 +22,7 @@ use kube::{
 use memchr::memmem;
 use tokio::time::sleep;
 use trireme_controlloop::{client::with_outlines, object_stream::OBJECTS_PER_PAGE, retry::Retry};
-use trireme_placement::zones::Drill;
+use trireme_placement::zones::{Drill, Evacuation};
 
 const VERSION: &[u8] = b"\"resourceVersion\":\"";
 const CONTINUE: &[u8] = b"\"continue\":\"";
@@ -31,7 +31,15 @@ const ERROR_EVENT: &[u8] = b"{\"type\":\"ERROR\"";
 /// Never returns.
 pub async fn run(node: String, client: Client) {
     let client = with_outlines(client);
-    let paths = [path::<Node>, path::<EndpointSlice>, path::<Service>, path::<Namespace>, path::<NetworkPolicy>, path::<Drill>];
+    let paths = [
+        path::<Node>,
+        path::<EndpointSlice>,
+        path::<Service>,
+        path::<Namespace>,
+        path::<NetworkPolicy>,
+        path::<Drill>,
+        path::<Evacuation>,
+    ];
     join_all(paths.map(|path| follow(&client, path(), &node))).await;
 }
 

@@ -19,8 +19,8 @@ const FAULTS: [[&str; 2]; 5] = [
     ["", ""],
 ];
 const BUSY_THREADS_PER_CORE: usize = 4;
-/// What a node logs when it begins to avoid a machine. The leader acts only after that.
-const ALARM: &str = "machines do not answer";
+/// What a node logs when it begins to avoid a machine or a zone. The leader replaces pods only after that.
+const ALARMS: [&str; 3] = ["machines do not answer", "a zone is evacuated", "the links to the other zones are bad"];
 
 pub fn run(cluster: &LocalCluster, time: Duration) -> Result<()> {
     let began = now();
@@ -38,7 +38,8 @@ pub fn run(cluster: &LocalCluster, time: Duration) -> Result<()> {
     }
     let mut alarms = 0;
     for name in cluster.layout().process_names() {
-        alarms += std::fs::read_to_string(cluster.layout().process_log(&name))?.matches(ALARM).count();
+        let log = std::fs::read_to_string(cluster.layout().process_log(&name))?;
+        alarms += ALARMS.iter().map(|alarm| log.matches(alarm).count()).sum::<usize>();
     }
     say!("false alarms in {} minutes with {faults} harmless faults: {alarms}", began.elapsed().as_secs() / 60);
     Ok(())

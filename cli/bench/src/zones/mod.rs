@@ -204,13 +204,17 @@ impl Testbed {
         let pods = Api::<Pod>::default_namespaced(self.client.clone()).list(&ListParams::default()).await?;
         let mut nodes = pods.iter().filter_map(|pod| pod.spec.as_ref()?.node_name.as_deref());
         let node = nodes.find(|name| spec.nodes.iter().any(|node| node.name == *name && node.zone == LOST_ZONE));
+        let node = node.context("the zone has no pod")?;
         let began = Instant::now();
-        self.cluster.local.run(&["cut", node.context("the zone has no pod")?])?;
-        wait_for("the pod is not ready", async || {
-            demo::ready_by_zone(&self.client).await.is_ok_and(|it| it.values().sum::<usize>() < 6)
+        self.cluster.local.run(&["cut", node])?;
+        let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
+        wait_for("the machine's pods are deleted", async || {
+            let pods = Api::<Pod>::default_namespaced(self.client.clone()).list(&on_node).await;
+            pods.is_ok_and(|pods| pods.iter().all(|pod| pod.metadata.deletion_timestamp.is_some()))
         })
         .await?;
-        self.record("machine lost → its pods are not ready".to_owned(), began.elapsed());
+        wait_for_pods(&self.client, 2).await?;
+        self.record("machine lost → its pods are ready elsewhere".to_owned(), began.elapsed());
         self.record_last_failures("machine", began).await?;
         self.cluster.local.run(&["heal"])?;
         wait_for_pods(&self.client, 2).await?;

@@ -28,12 +28,22 @@ export interface MapNode {
   pods?: MapPod[];
 }
 
+/** What probes measure on the way to another zone and back. */
+export interface ZoneLink {
+  zone: string;
+  lossPercent: number;
+  roundTripMillis: number;
+}
+
 export interface MapZone {
   /** Empty for the nodes without a zone. */
   name: string;
   state: ZoneState | null;
   since: string | null;
   masters: string[];
+  /** Why traffic avoids the zone, if it does. */
+  evacuation: string | null;
+  links: ZoneLink[];
   nodes: MapNode[];
 }
 

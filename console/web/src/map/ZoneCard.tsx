@@ -4,7 +4,7 @@ import type { ReactElement } from "react";
 import { Link } from "react-router";
 import { NODES, withQuery } from "../api/resources";
 import { RiskList } from "../cluster/RiskList";
-import { type MapZone, type RaftGroup, type ZoneRisks, zoneTitle } from "../cluster/reports";
+import { type MapZone, type RaftGroup, type ZoneLink, type ZoneRisks, zoneTitle } from "../cluster/reports";
 import { counted, formatCount } from "../lib/format";
 import { Age } from "../ui/Age";
 import { listAddress } from "../ui/addresses";
@@ -27,6 +27,10 @@ function Master({ name, raft }: { name: string; raft: RaftGroup | undefined }): 
       {name}
     </Label>
   );
+}
+
+function describeLink({ zone, lossPercent, roundTripMillis }: ZoneLink): string {
+  return `${roundTripMillis} ms to ${zone}${lossPercent > 0 ? ` with ${lossPercent}% loss` : ""}`;
 }
 
 interface ZoneCardProps {
@@ -62,6 +66,12 @@ export function ZoneCard({ zone, detail, raft, risks, mayDrill }: ZoneCardProps)
           </Link>{" "}
           and {formatCount(totals.ready)} of {counted(totals.pods, "pod")} ready
         </p>
+        {zone.links.length > 0 && <p className="subtle">{zone.links.map(describeLink).join(", ")}</p>}
+        {zone.evacuation && (
+          <p>
+            <Label status="warning">Evacuated</Label> {zone.evacuation}.
+          </p>
+        )}
       </div>
       <div className="row">
         {zone.masters.map((name) => (

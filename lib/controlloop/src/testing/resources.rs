@@ -61,6 +61,7 @@ const RESOURCES: &[ResourceKind] = &[
     cluster_scoped("RuntimeClass", "runtimeclasses", "node.k8s.io/v1"),
     cluster_scoped("CustomResourceDefinition", "customresourcedefinitions", "apiextensions.k8s.io/v1"),
     cluster_scoped("Drill", "drills", "trireme.io/v1alpha1"),
+    cluster_scoped("Evacuation", "evacuations", "trireme.io/v1alpha1"),
     cluster_scoped("PeerSlice", "peerslices", "trireme.io/v1alpha1"),
     cluster_scoped("Zone", "zones", "trireme.io/v1alpha1"),
     cluster_scoped("ZonePolicy", "zonepolicies", "trireme.io/v1alpha1"),

@@ -3,12 +3,14 @@
 use std::{net::SocketAddr, time::Duration};
 
 use k8s_openapi::{
-    api::coordination::v1::Lease,
+    api::{coordination::v1::Lease, core::v1::Node},
     apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
 };
 use serde::{Deserialize, Serialize};
-use trireme_controlloop::meta::annotation;
+use trireme_controlloop::meta::{annotation, name};
 use trireme_primitives::duration;
+
+use super::zone_label;
 
 /// The annotation of the observer's Lease with its [`Observation`].
 pub const OBSERVATION_ANNOTATION: &str = "trireme.io/drill";
@@ -17,7 +19,7 @@ pub const MAX_DRILL_DURATION: Duration = Duration::from_secs(3600);
 /// How often the observer connects to each Service.
 pub const CALLS_PER_SECOND: u32 = 10;
 
-/// Cuts a zone off for a while, on purpose.
+/// Breaks the network of a zone, or of some of its machines, for a while and on purpose.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Drill {
@@ -27,7 +29,7 @@ pub struct Drill {
 }
 
 impl Drill {
-    /// Whether the nodes of its zone should be cut off now.
+    /// Whether its nodes should have their fault now.
     pub fn is_cutting(&self) -> bool {
         self.status.phase == DrillPhase::Running && !self.spec.stop && self.metadata.deletion_timestamp.is_none()
     }
@@ -37,6 +39,15 @@ impl Drill {
 #[serde(default, rename_all = "camelCase")]
 pub struct DrillSpec {
     pub zone: String,
+    /// If empty, all nodes of the zone take part.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
+    /// The share of the packets that are dropped. `None` drops all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub loss_percent: Option<u32>,
+    /// The fault is on for this long, then off for as long, and so on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub flap_seconds: Option<u32>,
     pub duration: String,
     pub dry_run: bool,
     pub stop: bool,
@@ -46,6 +57,20 @@ pub struct DrillSpec {
 }
 
 impl DrillSpec {
+    pub fn includes(&self, node: &Node) -> bool {
+        zone_label(node) == self.zone && (self.nodes.is_empty() || self.nodes.iter().any(|listed| listed == name(&node.metadata)))
+    }
+
+    /// Whether it is anything less than the cut of a whole zone.
+    pub fn is_partial(&self) -> bool {
+        !self.nodes.is_empty() || self.loss_percent.is_some() || self.flap_seconds.is_some()
+    }
+
+    /// Whether the fault is on at this time after the start.
+    pub fn is_on_after(&self, elapsed: Duration) -> bool {
+        self.flap_seconds.is_none_or(|seconds| (elapsed.as_secs() / u64::from(seconds.max(1))).is_multiple_of(2))
+    }
+
     /// `None` if it is invalid, zero or too long.
     pub fn duration(&self) -> Option<Duration> {
         let duration = Duration::try_from(duration::parse(&self.duration)?).ok()?;

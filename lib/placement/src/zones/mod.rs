@@ -1,10 +1,10 @@
 //! What nodes, the leader and commands share about zones: the objects of the group `trireme.io`, what a node reports of its probes,
-//! how much room the nodes have, and what would not survive the loss of a zone.
+//! and how much room the nodes have.
 
 mod drill;
+mod evacuation;
 mod objects;
 mod report;
-pub mod risks;
 mod room;
 
 use k8s_openapi::api::core::v1::Node;
@@ -15,8 +15,9 @@ pub use self::{
         CALLS_PER_SECOND, Drill, DrillPhase, DrillSpec, DrillStatus, DrillTarget, FailedSecond, MAX_DRILL_DURATION,
         OBSERVATION_ANNOTATION, Observation,
     },
+    evacuation::{EVACUATION_NAME, Evacuation, EvacuationCause, EvacuationSpec},
     objects::{Zone, ZoneCondition, ZonePolicy, ZonePolicySpec, ZoneState, ZoneStatus},
-    report::{ProbeReport, REPORT_ANNOTATION},
+    report::{Link, ProbeReport, REPORT_ANNOTATION},
     room::{Demand, Room},
 };
 

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time};
 use serde::{Deserialize, Serialize};
 use trireme_controlloop::custom_kind;
 
-use super::drill::Drill;
+use super::{drill::Drill, report::Link};
 
 /// The state of the nodes with one zone label. The leader writes it.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -35,10 +35,19 @@ pub struct ZoneStatus {
     pub last_loss: Option<Time>,
     /// The zone was down, and workloads have not spread over it again.
     pub awaits_pods: bool,
+    /// The links to the other zones, as this zone's nodes measure them.
+    pub links: Vec<Link>,
     pub conditions: Vec<ZoneCondition>,
 }
 
 impl ZoneStatus {
+    /// The type of the condition that only an evacuated zone has.
+    pub const EVACUATED: &str = "Evacuated";
+
+    pub fn evacuation(&self) -> Option<&ZoneCondition> {
+        self.conditions.iter().find(|condition| condition.type_ == Self::EVACUATED)
+    }
+
     /// Whether the other masters are no majority of `all_masters`.
     pub fn is_needed_for_quorum(&self, all_masters: usize) -> bool {
         !self.masters.is_empty() && self.masters.len() * 2 >= all_masters
@@ -91,6 +100,9 @@ pub struct ZonePolicySpec {
     pub on_loss: Option<String>,
     pub when_full: Option<String>,
     pub on_return: Option<String>,
+    pub not_ready_after: Option<String>,
+    pub machines_per_minute: Option<u32>,
+    pub evacuate_on_bad_links: Option<bool>,
     pub settle_seconds: Option<u32>,
     pub moves_per_minute: Option<u32>,
     pub disruption_budget: Option<bool>,

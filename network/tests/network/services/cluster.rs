@@ -88,6 +88,17 @@ impl Cluster {
         self.avoided.send_replace(Arc::new(avoided));
     }
 
+    pub fn hear_second(&self) {
+        self.avoided.send_replace(Arc::default());
+    }
+
+    pub fn set_headless_endpoints(&self, name: &str, pods: &[&Pod]) {
+        let labels = json!({ "kubernetes.io/service-name": name, "service.kubernetes.io/headless": "" });
+        let metadata = json!({ "namespace": "default", "name": name, "labels": labels });
+        let endpoints: Vec<Value> = pods.iter().map(|pod| json!({ "addresses": [pod.address()] })).collect();
+        self.api.put(json!({ "kind": "EndpointSlice", "metadata": metadata, "addressType": "IPv4", "endpoints": endpoints }));
+    }
+
     /// Creates or changes a Service and its endpoints.
     pub fn set_service(&self, name: &str, spec: &Value, endpoints: &[&Pod]) {
         let balancer = spec["loadBalancerIP"].as_str().map(|address| json!({ "ip": address }));

@@ -337,4 +337,22 @@ fn connections_to_a_silent_machine_are_reset_unless_their_service_has_no_other_e
     eventually("the connection is reset", |is_alive: bool| !is_alive, || is_alive(&mut spread.try_clone().unwrap()));
     assert!((0..20).all(|_| answered_by(&near)(ask(&client.namespace, "10.96.0.8:80"))));
     assert!(is_alive(&mut only_far));
+
+    cluster.set_service("only-far", &tcp("10.96.0.7"), &[&near]);
+    eventually("the replacement resets it", |is_alive: bool| !is_alive, || is_alive(&mut only_far.try_clone().unwrap()));
+}
+
+#[test]
+fn connections_to_a_lost_pod_of_a_headless_service_are_reset_until_its_machine_responds_again() {
+    let cluster = Cluster::start(false);
+    let (client, near, far) = (cluster.nodes[0].add_pod("client"), server(&cluster, 0, "near"), server(&cluster, 1, "far"));
+    let address = format!("{}:{PORT}", far.address());
+    let connections = [&client.namespace, &cluster.nodes[0].machine].map(|from| open(from, &address).1.unwrap());
+    cluster.set_headless_endpoints("web", &[&near, &far]);
+    cluster.silence_second();
+    for connection in connections {
+        eventually("the connection is reset", |is_alive: bool| !is_alive, || is_alive(&mut connection.try_clone().unwrap()));
+    }
+    cluster.hear_second();
+    eventually("the pod is reached again", answered_by(&far), || ask(&client.namespace, &address));
 }

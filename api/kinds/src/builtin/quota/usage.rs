@@ -7,6 +7,7 @@ use serde_json::Value;
 use trireme_primitives::{
     pod_resources::Amounts,
     quantity::{Format, Quantity},
+    zones::LOST_CONDITION,
 };
 use trireme_schema::json::Json;
 
@@ -16,6 +17,7 @@ use crate::{
         pod::amounts::{self, merge},
         storage::classes,
     },
+    cells,
     validation::resources,
 };
 
@@ -76,10 +78,11 @@ fn count(number: impl TryInto<i64>) -> Quantity {
     Quantity::from_units(number.try_into().unwrap_or(i64::MAX), Format::default())
 }
 
-/// A pod that is stuck in its deletion, for example on a lost node, must not block its replacement.
+/// A pod on a lost machine, or one that is stuck in its deletion, must not block its replacement.
 fn has_ended(pod: &Value, now: Timestamp) -> bool {
     let grace = SignedDuration::from_secs(pod.at("metadata.deletionGracePeriodSeconds").int());
     matches!(pod.at("status.phase").text(), "Succeeded" | "Failed")
+        || cells::condition(pod, LOST_CONDITION)["status"] == "True"
         || pod.at("metadata.deletionTimestamp").time().is_some_and(|deadline| now.duration_since(deadline) > grace)
 }
 

@@ -23,10 +23,11 @@ const RULES: &[(&str, &str, &str, &[&str])] = &[
     ("", "nodes", "", READ),
     ("", "namespaces", "", READ),
     ("discovery.k8s.io", "endpointslices", "", READ),
-    // Nor do they enforce network policies, or take part in drills.
+    // Nor do they enforce network policies, take part in drills, or steer traffic away from a zone.
     ("networking.k8s.io", "networkpolicies", "", READ),
     ("trireme.io", "peerslices", "", READ),
     ("trireme.io", "drills", "", READ),
+    ("trireme.io", "evacuations", "", READ),
     ("", "nodes", "", WRITE),
     ("", "nodes", "status", &["update", "patch"]),
     ("", "pods", "", &["create", "delete"]),

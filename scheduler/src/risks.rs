@@ -1,31 +1,35 @@
-//! Finds what would not survive the loss of a zone. No I/O.
+//! Finds what would not survive the loss of a zone, by asking the scheduler's filters where the zone's pods could go. No I/O.
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
 };
 
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Namespace, Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 use serde::Serialize;
 use trireme_controlloop::{
     ObjectKey,
-    meta::{controller_of, is_deleting, name, namespace},
+    meta::{controller_of, name, namespace},
 };
-use trireme_primitives::{plural::counted, zones::ZONE_LABEL};
-
-use crate::{
-    nodes::{NodeTerm, is_ready},
+use trireme_placement::{
+    nodes::{NodeTerm, Taint, TaintEffect, is_ready},
     pod_claims::PodClaims,
-    pod_summary::PodSummary,
-    zones::{Demand, Room, Zone, ZoneStatus, zone_label},
+    zones::{Zone, ZoneStatus, zone_label},
 };
+use trireme_primitives::plural::counted;
+
+use crate::{cluster, forecast::Forecast, node::NodeSpec, pod::PodInfo, pod_devices::PodDevices};
+
+const UNREACHABLE_TAINT: &str = "node.kubernetes.io/unreachable";
 
 pub struct Cluster {
     pub nodes: Vec<Node>,
     pub pods: Vec<Pod>,
     pub claims: Vec<PersistentVolumeClaim>,
     pub volumes: Vec<PersistentVolume>,
+    pub namespaces: Vec<Namespace>,
     pub zones: Vec<Zone>,
 }
 
@@ -56,32 +60,22 @@ pub enum RiskKind {
     NoRoom,
 }
 
-/// A pod that runs on a node, and belongs to no DaemonSet.
+/// A pod that is bound to a node, and has not finished.
 struct Placed<'a> {
-    pod: &'a Pod,
-    spec: &'a PodSpec,
-    summary: PodSummary,
-    zone: &'a str,
-    workload: String,
+    info: Arc<PodInfo>,
+    node: &'a Node,
+    /// `None` for a pod that needs no replacement: it is being deleted, or belongs to its node.
+    workload: Option<String>,
 }
 
 impl Cluster {
     pub fn reports(&self) -> Vec<ZoneReport> {
-        let unfinished = self.pods.iter().filter(|pod| !matches!(phase(pod), "Succeeded" | "Failed"));
-        let summaries: Vec<PodSummary> = unfinished.clone().map(PodSummary::of).collect();
-        let room = Room::of(self.nodes.iter().filter(|node| is_ready(node)), &summaries);
-        let zone_of_node: HashMap<&str, &str> = self.nodes.iter().map(|node| (name(&node.metadata), zone_label(node))).collect();
-        let mut placed: Vec<Placed<'_>> = unfinished.filter_map(|pod| place(pod, &zone_of_node)).collect();
-        placed.sort_by_key(|placed| Reverse(placed.spec.priority.unwrap_or(0)));
+        let placed = self.placed_pods();
         let volumes = self.volumes_by_claim();
         let zones = self.zones.iter().map(|zone| &zone.status).filter(|zone| !zone.label.is_empty());
         let report = |zone: &ZoneStatus| ZoneReport {
             zone: zone.label.clone(),
-            risks: self
-                .quorum_risk(zone)
-                .into_iter()
-                .chain(self.pod_risks(&zone.label, &placed, &volumes, room.clone()))
-                .collect(),
+            risks: self.quorum_risk(zone).into_iter().chain(self.pod_risks(&zone.label, &placed, &volumes)).collect(),
             slow_failover: zone.conditions.iter().find(|it| it.status == "False" && zone.nodes > 0).map(|it| it.message.clone()),
         };
         zones.map(report).collect()
@@ -100,33 +94,57 @@ impl Cluster {
         zone.is_needed_for_quorum(all).then(|| Risk { kind: RiskKind::Quorum, subject: "masters".to_owned(), message })
     }
 
-    /// `placed` is ordered by priority.
-    fn pod_risks(
-        &self,
-        zone: &str,
-        placed: &[Placed<'_>],
-        volumes: &HashMap<ObjectKey, &PersistentVolume>,
-        mut room: Room,
-    ) -> Vec<Risk> {
-        let mut by_zone: HashMap<&str, HashMap<&str, usize>> = HashMap::new();
-        for pod in placed {
-            *by_zone.entry(&pod.workload).or_default().entry(pod.zone).or_default() += 1;
+    /// In the order in which the scheduler would take their replacements, with large pods first among equals.
+    fn placed_pods(&self) -> Vec<Placed<'_>> {
+        let nodes: HashMap<&str, &Node> = self.nodes.iter().map(|node| (name(&node.metadata), node)).collect();
+        let profile = Arc::default();
+        let mut placed = Vec::new();
+        for pod in self.pods.iter().filter(|pod| !matches!(phase(pod), "Succeeded" | "Failed")) {
+            let Some(info) = PodInfo::new(pod, &profile) else { continue };
+            let Some(node) = info.required_node.as_deref().and_then(|node| nodes.get(node)) else { continue };
+            let workload = if info.terminating { None } else { workload_of(pod) };
+            placed.push(Placed { info: Arc::new(info), node, workload });
         }
-        let other_zones: BTreeSet<&str> = self.nodes.iter().map(zone_label).filter(|other| ![zone, ""].contains(other)).collect();
+        placed.sort_by_key(|pod| Reverse((pod.info.priority, pod.info.requests.cpu_milli, pod.info.requests.memory_bytes)));
+        placed
+    }
+
+    /// The nodes of a lost zone stay, with a taint. So the zone still counts for a topology spread constraint that ignores taints.
+    fn forecast_without(&self, zone: &str, placed: &[Placed<'_>]) -> Forecast {
+        let mut view = cluster::Cluster::new();
+        for object in &self.namespaces {
+            view.set_namespace(name(&object.metadata), object.labels().clone());
+        }
+        for node in &self.nodes {
+            let mut spec = NodeSpec::new(node);
+            if zone_label(node) == zone || !is_ready(node) {
+                spec.taints.push(Taint {
+                    key: UNREACHABLE_TAINT.to_owned(),
+                    value: String::new(),
+                    effect: TaintEffect::NoSchedule,
+                });
+                // Even for a pod that tolerates the taint.
+                spec.max_pods = 0;
+            }
+            view.set_node(name(&node.metadata), Arc::new(spec));
+        }
+        for pod in placed.iter().filter(|pod| zone_label(pod.node) != zone) {
+            view.assign(&pod.info, name(&pod.node.metadata));
+        }
+        Forecast::new(view, Vec::new())
+    }
+
+    fn pod_risks(&self, zone: &str, placed: &[Placed<'_>], volumes: &HashMap<ObjectKey, &PersistentVolume>) -> Vec<Risk> {
+        let mut forecast = self.forecast_without(zone, placed);
+        let (lost, others): (Vec<_>, Vec<_>) = placed.iter().partition(|pod| zone_label(pod.node) == zone);
+        let surviving: HashSet<&String> = others.iter().filter_map(|pod| pod.workload.as_ref()).collect();
         let mut affected: BTreeMap<(RiskKind, &str), usize> = BTreeMap::new();
-        for pod in placed.iter().filter(|pod| pod.zone == zone) {
-            let counts = &by_zone[pod.workload.as_str()];
-            let obstacle = if self.is_tied_to_zone(pod, volumes) {
-                Some(RiskKind::Volume)
-            } else if spread_rule_forbids_replacement(pod, counts, &other_zones) {
-                Some(RiskKind::SpreadRule)
-            } else if !room.take(&Demand::of(&pod.summary, pod.spec), |other| other != zone) {
-                Some(RiskKind::NoRoom)
-            } else {
-                None
-            };
-            for kind in obstacle.into_iter().chain((counts.len() == 1).then_some(RiskKind::AllReplicas)) {
-                *affected.entry((kind, &pod.workload)).or_default() += 1;
+        for pod in lost {
+            let Some(workload) = &pod.workload else { continue };
+            let obstacle =
+                if self.is_tied_to_zone(pod, volumes) { Some(RiskKind::Volume) } else { replace(&pod.info, &mut forecast) };
+            for kind in obstacle.into_iter().chain((!surviving.contains(workload)).then_some(RiskKind::AllReplicas)) {
+                *affected.entry((kind, workload)).or_default() += 1;
             }
         }
         let risk = |((kind, workload), pods): ((RiskKind, &str), usize)| Risk {
@@ -142,11 +160,10 @@ impl Cluster {
             let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
             let Some(required) = required else { return true };
             let terms: Vec<NodeTerm> = required.node_selector_terms.iter().map(NodeTerm::new).collect();
-            let mut others = self.nodes.iter().filter(|node| zone_label(node) != pod.zone);
+            let mut others = self.nodes.iter().filter(|node| zone_label(node) != zone_label(pod.node));
             others.any(|node| terms.iter().any(|term| term.matches(name(&node.metadata), node.labels())))
         };
-        let claims = PodClaims::of(pod.spec);
-        let keys = claims.0.iter().map(|claim| claim.key(namespace(&pod.pod.metadata), name(&pod.pod.metadata)));
+        let keys = pod.info.claims.0.iter().map(|claim| claim.key(pod.info.namespace(), &pod.info.name));
         keys.filter_map(|key| volumes.get(&key)).any(|volume| !fits_elsewhere(volume))
     }
 }
@@ -164,21 +181,19 @@ fn describe(kind: RiskKind, pods: usize) -> String {
     }
 }
 
-/// By default, a lost zone still counts for the skew, with no pods.
-fn spread_rule_forbids_replacement(pod: &Placed<'_>, by_zone: &HashMap<&str, usize>, other_zones: &BTreeSet<&str>) -> bool {
-    let free_places =
-        |skew: usize| other_zones.iter().map(|zone| skew.saturating_sub(by_zone.get(zone).copied().unwrap_or(0))).sum::<usize>();
-    pod.spec.topology_spread_constraints.iter().flatten().any(|rule| {
-        rule.topology_key == ZONE_LABEL
-            && rule.when_unsatisfiable == "DoNotSchedule"
-            && rule.node_taints_policy.as_deref() != Some("Honor")
-            && usize::try_from(rule.max_skew).is_ok_and(|skew| free_places(skew) < by_zone[pod.zone])
-    })
+/// Places a replacement of the pod, or returns why that fails. The forecast knows no claims of volumes or devices.
+fn replace(pod: &PodInfo, forecast: &mut Forecast) -> Option<RiskKind> {
+    let replacement =
+        PodInfo { required_node: None, claims: PodClaims::default(), devices: PodDevices::default(), ..pod.clone() };
+    if forecast.add_pod(&Arc::new(replacement.clone())) {
+        return None;
+    }
+    let fits_unconstrained =
+        !pod.spread.is_empty() && forecast.would_fit(&Arc::new(PodInfo { spread: Vec::new(), ..replacement }));
+    Some(if fits_unconstrained { RiskKind::SpreadRule } else { RiskKind::NoRoom })
 }
 
-fn place<'a>(pod: &'a Pod, zone_of_node: &HashMap<&str, &'a str>) -> Option<Placed<'a>> {
-    let spec = pod.spec.as_ref().filter(|_| !is_deleting(&pod.metadata))?;
-    let zone = zone_of_node.get(spec.node_name.as_deref()?)?;
+fn workload_of(pod: &Pod) -> Option<String> {
     let hash = pod.labels().get("pod-template-hash");
     let (kind, owner) = match controller_of(&pod.metadata) {
         Some(owner) if ["DaemonSet", "Node"].contains(&owner.kind.as_str()) => return None,
@@ -188,8 +203,7 @@ fn place<'a>(pod: &'a Pod, zone_of_node: &HashMap<&str, &'a str>) -> Option<Plac
         },
         None => ("pod".to_owned(), name(&pod.metadata)),
     };
-    let workload = format!("{}/{kind}/{owner}", namespace(&pod.metadata));
-    Some(Placed { pod, spec, summary: PodSummary::of(pod), zone, workload })
+    Some(format!("{}/{kind}/{owner}", namespace(&pod.metadata)))
 }
 
 fn phase(pod: &Pod) -> &str {
@@ -202,6 +216,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::node::ZONE_LABEL;
 
     fn all<K: DeserializeOwned>(objects: impl IntoIterator<Item = Value>) -> Vec<K> {
         objects.into_iter().map(|object| serde_json::from_value(object).unwrap()).collect()
@@ -209,13 +224,14 @@ mod tests {
 
     fn pods(kind: &str, owner: &str, nodes: &str, spec: Value) -> Vec<Value> {
         let owners = json!([{ "apiVersion": "apps/v1", "kind": kind, "name": owner, "uid": owner, "controller": true }]);
-        let pod = |node: char| {
+        let pod = |(number, node): (usize, char)| {
             let mut spec = spec.clone();
             spec["nodeName"] = json!(node);
-            let labels = json!({ "pod-template-hash": "5d" });
-            json!({ "metadata": { "name": "p", "namespace": "n", "labels": labels, "ownerReferences": owners }, "spec": spec })
+            let labels = json!({ "pod-template-hash": "5d", "app": owner });
+            let uid = format!("{owner}-{number}");
+            json!({ "metadata": { "name": "p", "namespace": "n", "uid": uid, "labels": labels, "ownerReferences": owners }, "spec": spec })
         };
-        nodes.chars().map(pod).collect()
+        nodes.chars().enumerate().map(pod).collect()
     }
 
     #[test]
@@ -223,8 +239,14 @@ mod tests {
         let status =
             json!({ "conditions": [{ "type": "Ready", "status": "True" }], "allocatable": { "cpu": "2", "pods": "99" } });
         let node = |name| json!({ "metadata": { "name": name, "labels": { ZONE_LABEL: name } }, "status": status });
-        let spread = |taints: Value| {
-            let rule = json!({ "topologyKey": ZONE_LABEL, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule", "nodeTaintsPolicy": taints });
+        let of = |app: &str| json!({ "matchLabels": { "app": app } });
+        let apart = json!({ "requiredDuringSchedulingIgnoredDuringExecution": [{ "topologyKey": ZONE_LABEL, "labelSelector": of("apart") }] });
+        let port = json!({ "containers": [{ "name": "c", "ports": [{ "containerPort": 80, "hostPort": 80 }] }] });
+        let spread = |app: &str, taints: Value| {
+            let rule = json!({
+                "topologyKey": ZONE_LABEL, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule", "nodeTaintsPolicy": taints,
+                "labelSelector": of(app),
+            });
             json!({ "topologySpreadConstraints": [rule] })
         };
         let large = json!({ "containers": [{ "name": "c", "resources": { "requests": { "cpu": "1500m" } } }] });
@@ -233,7 +255,7 @@ mod tests {
         let cluster = Cluster {
             nodes: all(["a", "b", "c"].map(node)),
             pods: all([
-                pods("ReplicaSet", "web-5d", "abc", spread(json!("Honor"))),
+                pods("ReplicaSet", "web-5d", "abc", spread("web-5d", json!("Honor"))),
                 pods("DaemonSet", "logs", "a", json!({})),
                 pods("ReplicaSet", "cache-5d", "aa", json!({})),
                 pods(
@@ -242,13 +264,16 @@ mod tests {
                     "b",
                     json!({ "volumes": [{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }] }),
                 ),
-                pods("ReplicaSet", "strict", "abc", spread(Value::Null)),
-                pods("ReplicaSet", "few", "ab", spread(Value::Null)),
+                pods("ReplicaSet", "strict", "abc", spread("strict", Value::Null)),
+                pods("ReplicaSet", "few", "ab", spread("few", Value::Null)),
                 pods("ReplicaSet", "large-5d", "abc", large),
+                pods("ReplicaSet", "apart", "abc", json!({ "affinity": { "podAntiAffinity": apart } })),
+                pods("ReplicaSet", "proxy", "abc", port),
             ]
             .concat()),
             claims: all([json!({ "metadata": { "name": "c", "namespace": "n" }, "spec": { "volumeName": "v" } })]),
             volumes: all([json!({ "metadata": { "name": "v" }, "spec": { "nodeAffinity": { "required": in_b } } })]),
+            namespaces: Vec::new(),
             zones: all([("a", vec!["m1", "m2"]), ("b", vec!["m3"])]
                 .map(|(label, masters)| json!({ "status": { "label": label, "masters": masters } }))),
         };
@@ -260,10 +285,14 @@ mod tests {
             "a n/deployment/cache: all its 2 pods are here",
             "a n/replicaset/strict: a topology spread constraint would keep 1 pod Pending; set `nodeTaintsPolicy: Honor`",
             "a n/deployment/large: no node in another zone fits 1 pod",
+            "a n/replicaset/apart: no node in another zone fits 1 pod",
+            "a n/replicaset/proxy: no node in another zone fits 1 pod",
             "b n/statefulset/db: its only pod is here",
             "b n/statefulset/db: a volume ties 1 pod to this zone",
             "b n/replicaset/strict: a topology spread constraint would keep 1 pod Pending; set `nodeTaintsPolicy: Honor`",
             "b n/deployment/large: no node in another zone fits 1 pod",
+            "b n/replicaset/apart: no node in another zone fits 1 pod",
+            "b n/replicaset/proxy: no node in another zone fits 1 pod",
         ];
         assert_eq!(lines, expected);
     }
