@@ -4,10 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use trireme_primitives::zones::LOST_CONDITION;
 
 use super::{
     finding::Finding,
-    object_changes::{Change, changes, is_ready},
+    object_changes::{Change, changes, condition, is_ready},
 };
 use crate::{
     cluster::PODS_PER_NODE,
@@ -27,11 +28,14 @@ struct Pod {
     was_ready: bool,
     /// It was ready and then not ready for a while. A rollout deletes such pods first, and may do so even if they have recovered.
     was_unready: bool,
+    is_ready: bool,
     is_stopping: bool,
     /// It succeeded or failed, so it does not count towards the capacity of its node.
     has_finished: bool,
     /// It moves to a zone that has returned, or it was started for a move that failed. A ReplicaSet may have one such pod more.
     is_surplus: bool,
+    /// Its machine was lost at some time, so it may exist beside its replacement.
+    was_lost: bool,
 }
 
 impl Pod {
@@ -47,9 +51,11 @@ impl Pod {
             is_rolled: object["metadata"]["labels"]["app"] == ROLLED,
             was_ready: is_ready || before.is_some_and(|before| before.was_ready),
             was_unready: before.is_some_and(|before| before.was_unready || before.was_ready && !is_ready),
+            is_ready,
             is_stopping: !object["metadata"]["deletionTimestamp"].is_null() || has_finished,
             has_finished,
             is_surplus: is_discarded || annotations["trireme.io/moving"].is_string(),
+            was_lost: !condition(object, LOST_CONDITION).is_null(),
         }
     }
 
@@ -91,14 +97,14 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
             && let Some(wanted) = wanted.get(owner)
         {
             let active = || pods.values().filter(|pod| pod.replica_set.as_ref() == Some(owner) && !pod.is_stopping);
-            let count = active().count();
+            let count = active().filter(|pod| !pod.was_lost).count();
             if count > wanted + usize::from(active().any(|pod| pod.is_surplus)) && reported.insert(owner.clone()) {
                 find(format!("the ReplicaSet of {} has {count} pods and never wanted more than {wanted}", change.name));
             }
         }
-        if before.is_some_and(|before| before.is_serving() && !before.was_unready) && !now.is_serving() {
+        if before.is_some_and(|before| before.is_serving() && !before.was_unready && !before.was_lost) && !now.is_serving() {
             let serving = pods.values().filter(|pod| pod.is_serving()).count();
-            if serving + MAX_UNAVAILABLE < REPLICAS {
+            if serving + MAX_UNAVAILABLE < REPLICAS && !went_in_place_of_recovered_pod(&now, &mut pods) {
                 find(format!(
                     "{} was stopped and left {serving} of {REPLICAS} replicas, with maxUnavailable {MAX_UNAVAILABLE}",
                     change.name
@@ -107,6 +113,16 @@ pub fn findings(records: &[Record]) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// A rollout removes a pod that is not ready by shrinking its ReplicaSet. If that pod recovers just then, the ReplicaSet may delete any
+/// of its ready pods, as in Kubernetes. Each recovery explains only one deletion.
+fn went_in_place_of_recovered_pod(stopped: &Pod, pods: &mut BTreeMap<String, Pod>) -> bool {
+    let has_recovered =
+        |pod: &&mut Pod| pod.replica_set == stopped.replica_set && pod.was_unready && pod.is_ready && pod.is_serving();
+    let Some(recovered) = pods.values_mut().find(has_recovered) else { return false };
+    recovered.was_unready = false;
+    true
 }
 
 /// The most replicas that each ReplicaSet ever asked for, by its UID.
@@ -160,6 +176,20 @@ mod tests {
         let changes = changes.map(|(at, state)| change("core/pods", "pod", 10 + at as u64, Some(state), None));
         let records: Vec<Record> = std::iter::once(round()).chain(changes).collect();
         assert_eq!(findings(&records).len(), 0);
+    }
+
+    #[test]
+    fn a_pod_that_recovers_explains_the_stop_of_one_other_pod() {
+        let count = |states: &[(&str, bool, bool)]| {
+            let ready = ["a", "b", "c"].map(|name| (name, true, false));
+            let changes = ready.iter().chain(states).zip(10..).map(|((name, is_ready, is_stopping), revision)| {
+                change("core/pods", name, revision, Some(pod("node-0", *is_ready, *is_stopping)), None)
+            });
+            findings(&std::iter::once(round()).chain(changes).collect::<Vec<_>>()).len()
+        };
+        assert_eq!(count(&[("a", false, false), ("a", true, false), ("b", true, true)]), 0);
+        assert_eq!(count(&[("a", false, false), ("a", true, false), ("b", true, true), ("c", true, true)]), 1);
+        assert_eq!(count(&[("a", false, false), ("b", true, true)]), 1);
     }
 
     #[test]
