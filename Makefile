@@ -223,8 +223,8 @@ test-faults: jepsen ## Break a cluster for half an hour, and check that it keeps
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
 
 .PHONY: test-simulation
-test-simulation: packages-test jepsen ## Find the planted bugs in the simulator, and break simulated clusters with 200 new seeds
-	$(WITH_ROCKSDB) cargo test --locked --workspace --test jepsen -- simulate::long::
+test-simulation: packages-test jepsen ## Find the planted bugs in the simulator, compare outages with Kubernetes, and break simulated clusters with 200 new seeds
+	$(WITH_ROCKSDB) cargo test --locked --workspace --test jepsen -- simulate::long:: outages::long::
 	bin/trireme-jepsen simulate --seeds 200 --output bin/simulation
 
 PARTS := check-docs test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-clouds \

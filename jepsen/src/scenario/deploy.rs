@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Context, Result, anyhow};
+use futures::future::join_all;
 use k8s_openapi::api::core::v1::{Event, Namespace, Pod};
 use kube::{
     Api, Client, ResourceExt,
@@ -10,7 +11,7 @@ use kube::{
     discovery::{Scope, pinned_kind},
 };
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{manifests::Manifest, replicas};
 use crate::wait::within;
@@ -20,6 +21,8 @@ const FIELD_MANAGER: &str = "trireme-jepsen";
 const FIRST_KINDS: [&str; 5] = ["CustomResourceDefinition", "Namespace", "PriorityClass", "ServiceAccount", "StorageClass"];
 /// For a CRD to be established, and for a new namespace to get its service account.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Then another master is asked. Longer than a refusal takes.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The scenario begins without the missing replicas when no further one has become ready for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// For the nodes to learn the last endpoints, and to take the addresses of load balancers.
@@ -54,6 +57,28 @@ pub async fn apply(client: &Client, manifests: &[Manifest]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Applies each change at its time, counted from now, through the first master that accepts it. Returns a warning for each change
+/// that no master has accepted within `duration`.
+pub async fn apply_changes(masters: &[Client], changes: &[(Duration, Vec<Manifest>)], duration: Duration) -> Vec<String> {
+    let applying = changes.iter().map(|(at, manifests)| async move {
+        let mut failure = anyhow!("no master has responded");
+        let attempts = async {
+            sleep(*at).await;
+            for master in masters.iter().cycle() {
+                match timeout(CHANGE_TIMEOUT, apply(master, manifests)).await {
+                    Ok(Ok(())) => break,
+                    Ok(Err(error)) => failure = error,
+                    Err(_elapsed) => continue,
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        let is_late = timeout(duration, attempts).await.is_err();
+        is_late.then(|| format!("the change at {at:?} was not applied: {failure:#}"))
+    });
+    join_all(applying).await.into_iter().flatten().collect()
 }
 
 async fn apply_one(client: &Client, object: &DynamicObject) -> Result<()> {

@@ -35,6 +35,17 @@ pub struct Scenario {
     pub disable: Vec<String>,
     #[serde(default)]
     pub faults: Vec<PlannedFault>,
+    #[serde(default)]
+    pub changes: Vec<PlannedChange>,
+}
+
+/// Manifests that are applied while the scenario runs.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlannedChange {
+    #[serde(deserialize_with = "duration")]
+    pub at: Duration,
+    pub manifests: Vec<PathBuf>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -178,6 +189,9 @@ impl Scenario {
         }
         for (position, fault) in self.faults.iter().enumerate() {
             self.check_fault(fault).map_err(|mistake| anyhow!("faults[{position}].{mistake}"))?;
+        }
+        for (position, change) in self.changes.iter().enumerate() {
+            ensure!(change.at < self.duration, "changes[{position}].at: must be before the end of the scenario's duration");
         }
         Ok(())
     }

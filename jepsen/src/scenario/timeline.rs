@@ -12,6 +12,7 @@ use serde::Serialize;
 use super::{
     file::PlannedFault,
     replicas::Workloads,
+    running::RunningPods,
     traffic::{Failures, REQUESTS_PER_SECOND},
 };
 
@@ -36,6 +37,7 @@ pub struct Second {
     pub faults: Vec<String>,
     /// `None` while the API is unavailable.
     pub replicas: Option<Workloads>,
+    pub running_pods: RunningPods,
     pub failed_requests: Failures,
 }
 
@@ -50,18 +52,25 @@ impl Timeline {
         seed: u64,
         faults: &[PlannedFault],
         replicas: Vec<Option<Workloads>>,
+        running: Vec<RunningPods>,
         requests: Vec<Failures>,
         warnings: Vec<String>,
     ) -> Self {
         let mut seconds = Vec::new();
         let mut totals = BTreeMap::new();
-        for (second, (replicas, failed_requests)) in (0..).zip(replicas.into_iter().zip(requests)) {
+        for (second, ((replicas, running_pods), failed_requests)) in (0..).zip(replicas.into_iter().zip(running).zip(requests)) {
             for (target, failed) in &failed_requests {
                 *totals.entry(target.clone()).or_default() += u64::from(*failed);
             }
             let active =
                 faults.iter().filter(|fault| fault.at.as_secs() == second || fault.is_active(Duration::from_secs(second)));
-            seconds.push(Second { second, faults: active.map(ToString::to_string).collect(), replicas, failed_requests });
+            seconds.push(Second {
+                second,
+                faults: active.map(ToString::to_string).collect(),
+                replicas,
+                running_pods,
+                failed_requests,
+            });
         }
         Self { seed, trace: String::new(), requests_per_second: REQUESTS_PER_SECOND, seconds, failed_requests: totals, warnings }
     }

@@ -10,7 +10,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use trireme_containers::runtime::{
-    ContainerState, Runtime,
+    ContainerState, Runtime, SandboxStatus,
     hollow::{HollowConfig, HollowRuntime},
 };
 use trireme_network::{
@@ -88,18 +88,18 @@ impl Kernel {
         Vec::new()
     }
 
-    /// The IP addresses of the pods that have a running container.
-    pub async fn serving_pods(&self) -> Vec<IpAddr> {
+    /// The pods that have a running container.
+    pub async fn running_pods(&self) -> Vec<SandboxStatus> {
         let containers = self.pods.list_containers().await.unwrap_or_default();
         let running = containers.iter().filter(|container| container.state == ContainerState::Running);
         let running: BTreeSet<&str> = running.map(|container| container.sandbox_id.as_str()).collect();
-        let mut addresses = Vec::new();
-        for sandbox in self.pods.list_sandboxes().await.unwrap_or_default() {
-            if running.contains(sandbox.id.as_str()) {
-                // A pod in the host's network has no address of its own.
-                addresses.push(sandbox.addresses.first().copied().unwrap_or(self.host.address()));
-            }
-        }
-        addresses
+        let mut sandboxes = self.pods.list_sandboxes().await.unwrap_or_default();
+        sandboxes.retain(|sandbox| running.contains(sandbox.id.as_str()));
+        sandboxes
+    }
+
+    /// The IP addresses of the running pods. A pod in the host's network has no address of its own.
+    pub async fn serving_pods(&self) -> Vec<IpAddr> {
+        self.running_pods().await.iter().map(|pod| pod.addresses.first().copied().unwrap_or(self.host.address())).collect()
     }
 }

@@ -1,5 +1,6 @@
 //! The harness against real clusters.
 
 mod crash;
+mod outages;
 mod run;
 mod simulate;

@@ -1,0 +1,80 @@
+//! Short, partial and lossy outages in the simulator. There are three zones with one master each, and zone `b` is the one that fails.
+
+mod pairs;
+mod scenario;
+mod workloads;
+
+use serde_json::json;
+
+use self::{
+    scenario::{BEGIN, Outage, Timeline, fault},
+    workloads::{Workload, Workload::*},
+};
+
+fn assert_no_failure_from(timeline: &Timeline, workload: Workload, second: u64) {
+    let failed = timeline.failed_requests(workload);
+    assert!(failed[second as usize..].iter().all(|failed| *failed == 0), "{workload:?}: {failed:?}");
+}
+
+#[test]
+fn a_pause_costs_no_pod_that_cannot_be_replaced_in_time_and_leaves_a_database_ready() {
+    let workloads = [Single, Pinned, Apart, HardSpread, Blocked, State, Large, Small];
+    let pause = fault(BEGIN, 12, json!({ "fault": "partition", "zone": "b" }));
+    let timeline = Outage { container_start_seconds: 20, ..Outage::new(1, &workloads, &[pause], 45) }.run();
+    for workload in workloads {
+        assert_eq!(timeline.pods(workload, 44), timeline.pods(workload, 0), "{workload:?}");
+        assert_no_failure_from(&timeline, workload, BEGIN + 13);
+    }
+    assert!((0..45).all(|second| timeline.ready_replicas(State, second).is_none_or(|ready| ready == 3)));
+}
+
+#[test]
+fn the_pods_of_a_single_machine_run_elsewhere_within_30_seconds_even_if_their_quota_is_full() {
+    let loss = fault(BEGIN, 99, json!({ "fault": "power-off", "machines": ["node-3"] }));
+    let timeline = Outage::new(2, &[Single, HardSpread, FullQuota], &[loss], BEGIN + 31).run();
+    let before_and_after = |workload| [0, BEGIN + 30].map(|second| timeline.nodes(workload, second).join(" "));
+    assert_eq!(before_and_after(HardSpread), ["node-1 node-3 node-5", "node-1 node-4 node-5"]);
+    assert_eq!([Single, FullQuota].map(|workload| timeline.pods(workload, BEGIN + 30).len()), [1, 3]);
+    assert_no_failure_from(&timeline, Single, BEGIN + 30);
+}
+
+#[test]
+fn a_zone_with_one_survivor_loses_its_pods_as_soon_as_one_with_none() {
+    let loss = fault(BEGIN, 99, json!({ "fault": "power-off", "machines": ["node-4", "node-5"] }));
+    let timeline = Outage::new(3, &[Many], &[loss], BEGIN + 11).run();
+    assert_eq!([0, BEGIN, BEGIN + 10].map(|second| timeline.pods(Many, second).len()), [9, 7, 9]);
+}
+
+#[test]
+fn traffic_leaves_a_lossy_or_slow_zone_within_ten_seconds() {
+    for fields in
+        [json!({ "fault": "packet-loss", "percent": 30, "zone": "b" }), json!({ "fault": "delay", "delay": "1s", "zone": "b" })]
+    {
+        let timeline = Outage::new(1, &[Many], &[fault(BEGIN, 99, fields)], 40).run();
+        assert!(timeline.failed_requests(Many)[BEGIN as usize] > 0);
+        assert_no_failure_from(&timeline, Many, BEGIN + 10);
+    }
+}
+
+mod long {
+    use std::env;
+
+    use super::*;
+
+    /// `TRIREME_PAIRS=FIRST-LAST` chooses other seeds.
+    #[test]
+    fn no_outage_is_worse_than_without_zone_failover() {
+        let seeds = env::var("TRIREME_PAIRS").unwrap_or_else(|_| "1-30".to_owned());
+        let (first, last) = seeds.split_once('-').expect("TRIREME_PAIRS is FIRST-LAST");
+        let violations: Vec<String> = (first.parse().unwrap()..=last.parse().unwrap()).flat_map(pairs::violations).collect();
+        assert!(violations.is_empty(), "{violations:#?}");
+    }
+
+    #[test]
+    fn a_replacement_preempts_only_when_kubernetes_would_have_evicted_its_pod() {
+        let loss = fault(BEGIN, 999, json!({ "fault": "power-off", "zone": "b" }));
+        let timeline = Outage::new(1, &[Large, Small], &[loss], 370).run();
+        let running = |second| [Large, Small].map(|workload| timeline.pods(workload, second).len());
+        assert_eq!([0, 330, 369].map(running), [[3, 3], [2, 2], [3, 1]]);
+    }
+}
