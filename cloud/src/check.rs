@@ -9,7 +9,7 @@ use trireme_primitives::plural::counted;
 
 use crate::plugin::{
     Plugin,
-    messages::{Join, LoadBalancer, Machine, Operation, Port, Request},
+    messages::{Join, LoadBalancer, Machine, OFF, Operation, Port, Request},
 };
 
 /// How long a machine or a load balancer may take to appear, to stop and to go.
@@ -81,9 +81,20 @@ async fn check_machine(plugin: &Plugin, offered: &BTreeSet<Operation>, name: &st
         }
         say!("ok  add-machine, twice: {name}");
         if offered.contains(&Operation::PowerOff) {
-            wait_until("power-off reports that the machine is off", async || Ok(plugin.power_off(name).await?)).await?;
-            ensure!(plugin.power_off(name).await?, "a second power-off reports that the machine is on");
+            wait_until("power-off reports that the machine is off", async || Ok(plugin.power_off(Request::about(name)).await?))
+                .await?;
+            ensure!(plugin.power_off(Request::about(name)).await?, "a second power-off reports that the machine is on");
             say!("ok  power-off, twice");
+        }
+        if offered.contains(&Operation::PowerOn) {
+            for _ in 0..2 {
+                plugin.call(Operation::PowerOn, Request::about(name)).await?;
+            }
+            if can_list {
+                wait_until("the machine is no longer off", async || Ok(listed().await?.is_some_and(|it| it.power != OFF)))
+                    .await?;
+            }
+            say!("ok  power-on, twice");
         }
         anyhow::Ok(())
     };

@@ -78,11 +78,15 @@
                     type: object
                     properties:
                       afterSeconds:
-                        description: How long the node's condition Ready must be Unknown first.
+                        description: How long the node's condition Ready must be Unknown first. Clouds pause machines for up to 30 s.
                         type: integer
-                        default: 5
+                        default: 35
                         minimum: 0
                         maximum: 86400
+                      powerOn:
+                        description: Whether a fenced machine is started again once its pods have been deleted.
+                        type: boolean
+                        default: false
                       maxPercent:
                         description: The percentage of nodes that fencing may power off. One node is always allowed.
                         type: integer
@@ -221,7 +225,7 @@
                       properties:
                         name: {type: string}
                         zone: {type: string}
-                        phase: {type: string, enum: [Requested, Joining, Running, Missing, Draining, Removing]}
+                        phase: {type: string, enum: [Requested, Joining, Running, Unreachable, Missing, Draining, Removing]}
                         since: {type: string, format: date-time}
                   allocatable:
                     description: The allocatable resources of an existing node of this group.

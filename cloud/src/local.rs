@@ -13,8 +13,8 @@ use trireme_localcluster::{
 
 use crate::plugin::messages::{Address, Answer, Machine, OFF, ON, Operation, Request};
 
-const OPERATIONS: [Operation; 4] =
-    [Operation::ListMachines, Operation::PowerOff, Operation::AddMachine, Operation::RemoveMachine];
+const OPERATIONS: [Operation; 5] =
+    [Operation::ListMachines, Operation::PowerOff, Operation::PowerOn, Operation::AddMachine, Operation::RemoveMachine];
 const REGION: &str = "local";
 
 pub async fn answer(layout: &Layout, operation: Operation, request: Request) -> Result<Answer> {
@@ -34,6 +34,11 @@ pub async fn answer(layout: &Layout, operation: Operation, request: Request) -> 
         Operation::PowerOff => {
             ask(control::Request::PowerOff { name }).await?;
             OFF.clone_into(&mut answer.power);
+        }
+        Operation::PowerOn => {
+            if layout.powered_off(&name).exists() {
+                ask(control::Request::Act { name, action: control::Action::Start }).await?;
+            }
         }
         Operation::AddMachine => drop(ask(control::Request::AddMachine { name, zone, size: size(capacity)? }).await?),
         Operation::RemoveMachine => {

@@ -68,6 +68,7 @@ pub struct FenceAgent {
 pub struct Fencing {
     pub after_seconds: u32,
     pub max_percent: u32,
+    pub power_on: bool,
     pub node_selector: LabelMap,
 }
 
@@ -147,6 +148,8 @@ pub enum Phase {
     /// It exists, and its node is not ready yet.
     Joining,
     Running,
+    /// Its node sends no heartbeats. Another machine takes its place in the group.
+    Unreachable,
     /// Its Node has been deleted. A machine that still runs registers again.
     Missing,
     /// Its pods are being evicted.

@@ -63,7 +63,7 @@ async fn reconcile(cloud: Arc<Cloud>, name: String) -> Result<Next, ControllerEr
         Ok(finding) => finding,
         Err(error) => {
             if let Some(known) = cloud.registry.get(&name) {
-                cloud.registry.set(&name, Connected { is_healthy: false, ..Connected::clone(&known) });
+                cloud.registry.set(&name, Connected { is_healthy: false, is_list_trusted: false, ..Connected::clone(&known) });
             }
             Finding::fails("PluginFailed", format!("{error:#}"))
         }
@@ -100,22 +100,29 @@ async fn check(cloud: &Cloud, provider: &Provider, before: Option<&Connected>) -
             machines: Arc::default(),
             missing: BTreeSet::new(),
             is_healthy: false,
+            is_list_trusted: false,
         },
     };
-    // For a plug-in that lists nothing, this is the only sign that it works.
-    if !connected.is_healthy || !connected.offers(Operation::ListMachines) {
+    // For a plug-in without a list, this is the only sign that it works.
+    if !connected.is_list_trusted {
         connected.operations = connected.plugin.describe().await?;
+        connected.is_healthy = true;
     }
+    // Fencing and new machines must not wait for the list. EC2 fails to list instances while one of its zones is disrupted.
+    cloud.registry.set(own_name, connected.clone());
     if !connected.offers(Operation::ListMachines) {
-        cloud.registry.set(own_name, Connected { is_healthy: true, ..connected });
         return Ok(Finding::holds("Works", ""));
     }
-    // Fencing must not wait for the list.
-    cloud.registry.set(own_name, connected.clone());
     // Before the list, so that it can have all their machines.
     let mut nodes = cloud.nodes.list();
     nodes.retain(|node| provider_of(node) == Some(own_name));
-    connected.machines = Arc::new(connected.plugin.list_machines().await?);
+    match connected.plugin.list_machines().await {
+        Ok(machines) => connected.machines = Arc::new(machines),
+        Err(error) => {
+            cloud.registry.set(own_name, Connected { is_list_trusted: false, ..connected });
+            return Ok(Finding::fails("PluginFailed", error.to_string()));
+        }
+    }
     let names = nodes.iter().map(|node| name(&node.metadata));
     let missing = names.filter(|node| !connected.machines.contains_key(*node)).map(str::to_owned).collect();
     let missing_before = std::mem::replace(&mut connected.missing, missing);
@@ -128,7 +135,7 @@ async fn check(cloud: &Cloud, provider: &Provider, before: Option<&Connected>) -
         }
     });
     let verdict = judge(&claimed.collect::<Vec<_>>());
-    cloud.registry.set(own_name, Connected { is_healthy: matches!(verdict, Verdict::Gone(_)), ..connected });
+    cloud.registry.set(own_name, Connected { is_list_trusted: matches!(verdict, Verdict::Gone(_)), ..connected });
     match verdict {
         Verdict::Implausible(why) => Ok(Finding::fails("ImplausibleList", why)),
         Verdict::Gone(gone) => {
@@ -153,11 +160,12 @@ async fn delete_node(cloud: &Cloud, node: &Node) {
 }
 
 fn fencing(cloud: &Cloud, provider: &Provider, connected: Option<&Connected>) -> Finding {
-    if provider.spec.fencing.is_none() {
-        return Finding::fails("Off", "");
-    }
+    let Some(fencing) = &provider.spec.fencing else { return Finding::fails("Off", "") };
     if !connected.is_some_and(|connected| connected.offers(Operation::PowerOff)) {
         return Finding::fails("NotOffered", "the plugin does not offer power-off, or is not responding");
+    }
+    if fencing.power_on && !connected.is_some_and(|connected| connected.offers(Operation::PowerOn)) {
+        return Finding::fails("PowerOnNotOffered", "the plugin does not offer power-on, so fenced machines stay off");
     }
     cloud.registry.fencing_problem(name(&provider.metadata)).unwrap_or_else(|| Finding::holds("On", ""))
 }

@@ -28,8 +28,10 @@ pub struct Connected {
     pub machines: Arc<BTreeMap<String, Machine>>,
     /// The nodes whose machines that list lacked.
     pub missing: BTreeSet<String>,
-    /// Whether the last check has succeeded, and its list was believable.
+    /// Whether the plug-in has responded in the last check. Then groups may grow, even if it cannot list its machines.
     pub is_healthy: bool,
+    /// Whether the last list has succeeded, and was believable. Only then does a machine that it lacks count as gone.
+    pub is_list_trusted: bool,
 }
 
 impl Connected {
@@ -77,6 +79,7 @@ impl Registry {
                     && old.operations == connected.operations
                     && old.machines == connected.machines
                     && old.is_healthy == connected.is_healthy
+                    && old.is_list_trusted == connected.is_list_trusted
             });
             all.insert(name.to_owned(), Arc::new(connected));
             !is_same

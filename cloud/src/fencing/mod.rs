@@ -3,11 +3,12 @@
 //! 1. It gets the taint `trireme.io/fencing`, if the limits allow one more.
 //! 2. Its provider is asked to power it off, until it answers that the machine is off.
 //! 3. It gets the taint `out-of-service`. Kubernetes' controllers then delete its pods and detach its volumes.
-//! 4. Someone starts the machine. When the node is ready and its old pods are gone, it loses both taints.
+//! 4. Someone starts the machine, or its provider does. When the node is ready and its old pods are gone, it loses both taints.
 
 mod limits;
 mod pods;
 mod power_off;
+mod power_on;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -22,13 +23,14 @@ use tokio::{
     time::{Instant, sleep},
 };
 use tokio_util::task::AbortOnDropHandle;
-use trireme_controlloop::{EventKind, conditions::Finding, meta::name};
+use trireme_controlloop::{EventKind, conditions::Finding, meta::name, queue::back_off};
 use trireme_placement::nodes::{OUT_OF_SERVICE, has_taint, is_ready, is_silent};
 
 use self::{
     limits::{Census, check_numbers},
     pods::{NodePods, Owners},
     power_off::{NotOff, keeps_quorum},
+    power_on::Restarts,
 };
 use crate::{
     context::Cloud,
@@ -38,11 +40,12 @@ use crate::{
     registry::Connected,
 };
 
-/// Between two passes while any node is silent. It is also the pause between two calls for one node.
+/// Between two passes while any node is silent.
 const PASS_INTERVAL: Duration = Duration::from_millis(500);
 /// How often all pods are visited while nothing happens to the nodes.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
-const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(2);
+/// The pause between two calls for one node doubles up to this. Clouds throttle calls, most of all during an outage.
+const MAX_CALL_PAUSE: Duration = Duration::from_secs(4);
 
 struct Fencer {
     cloud: Arc<Cloud>,
@@ -52,6 +55,9 @@ struct Fencer {
     /// The nodes that have got the first taint, as they were before, until the cache shows it.
     just_marked: Vec<Arc<Node>>,
     attempts: HashMap<String, AbortOnDropHandle<Result<(), NotOff>>>,
+    /// How many calls were made for each node.
+    calls: HashMap<String, u32>,
+    restarts: Restarts,
     /// For each node that should be off: its provider, and why it is not.
     problems: BTreeMap<String, (String, Finding)>,
 }
@@ -68,6 +74,8 @@ pub async fn run(cloud: Arc<Cloud>) {
         silent_since: HashMap::new(),
         just_marked: Vec::new(),
         attempts: HashMap::new(),
+        calls: HashMap::new(),
+        restarts: Restarts::default(),
         problems: BTreeMap::new(),
     };
     loop {
@@ -97,7 +105,8 @@ impl Fencer {
         let mut concerned = all.clone();
         concerned.retain(|node| is_silent(node) || fenced_by(node).is_some());
         self.forget_all_but(&concerned);
-        let is_settled = |node: &Node| is_silent(node) && has_taint(node, OUT_OF_SERVICE);
+        let is_settled =
+            |node: &Node| is_silent(node) && has_taint(node, OUT_OF_SERVICE) && !self.restarts.is_open(&self.cloud, node);
         let mut open = concerned.clone();
         open.retain(|node| !is_settled(node) && (fenced_by(node).is_some() || self.policy(node).is_some()));
         let mut pause = None;
@@ -122,6 +131,9 @@ impl Fencer {
         let silent_since: HashMap<String, Instant> =
             silent.map(|node| name(&node.metadata)).map(|node| (node.to_owned(), since(node))).collect();
         self.attempts.retain(|node, _| silent_since.contains_key(node));
+        self.calls.retain(|node, _| silent_since.contains_key(node));
+        let off = concerned.iter().filter(|node| has_taint(node, OUT_OF_SERVICE));
+        self.restarts.forget_all_but(&off.map(|node| name(&node.metadata)).collect::<Vec<_>>());
         self.problems.retain(|node, _| silent_since.contains_key(node));
         self.silent_since = silent_since;
         self.just_marked.retain(|before| concerned.iter().any(|now| Arc::ptr_eq(now, before)));
@@ -141,6 +153,12 @@ impl Fencer {
         if has_taint(node, OUT_OF_SERVICE) {
             if is_ready(node) && !pods.has_terminating {
                 self.release(node).await;
+            } else if is_silent(node)
+                && pods.waiting.is_none()
+                && !pods.has_terminating
+                && self.restarts.is_open(&self.cloud, node)
+            {
+                self.restarts.start(&self.cloud, node);
             }
         } else if is_silent(node) && is_wanted {
             self.keep_trying(node, provider);
@@ -194,7 +212,9 @@ impl Fencer {
         let Some(connected) = self.cloud.registry.get(provider) else { return };
         let cloud = self.cloud.clone();
         let node = node.clone();
-        let pause = if self.problems.contains_key(own_name) { PAUSE_AFTER_FAILURE } else { Duration::ZERO };
+        let calls = self.calls.entry(own_name.to_owned()).or_default();
+        let pause = calls.checked_sub(1).map_or(Duration::ZERO, |repeats| back_off(repeats, PASS_INTERVAL, MAX_CALL_PAUSE));
+        *calls = calls.saturating_add(1);
         let attempt = tokio::spawn(async move {
             sleep(pause).await;
             power_off::attempt(&cloud, &connected.plugin, &node).await

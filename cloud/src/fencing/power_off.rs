@@ -12,7 +12,7 @@ use crate::{
     context::{Cloud, Voter},
     node_edits::{add_taint, taint},
     objects::fenced_by,
-    plugin::{Plugin, PluginError},
+    plugin::{Plugin, PluginError, messages::Request},
 };
 
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +45,7 @@ pub async fn keeps_quorum(cloud: &Cloud, node: &Node, also_fenced: &[Arc<Node>])
 pub async fn attempt(cloud: &Cloud, plugin: &Plugin, node: &Node) -> Result<(), NotOff> {
     let name = name(&node.metadata);
     keeps_quorum(cloud, node, &[]).await?;
-    let answer = plugin.power_off(name).await;
+    let answer = plugin.power_off(Request::about_node(node)).await;
     if !cloud.config.skips_confirmation && !answer? {
         return Err(NotOff::StillOn);
     }

@@ -53,6 +53,7 @@ async fn call(cloud: &Cloud, calls: &mut Calls, group: &Group, machine: &GroupMa
     let Some(provider) = group.provider.as_ref().filter(|_| calls.is_due(&machine.name, operation)) else { return };
     let described = Machine {
         name: machine.name.clone(),
+        id: provider.machines.get(&machine.name).map(|listed| listed.id.clone()).unwrap_or_default(),
         zone: machine.zone.clone(),
         group: group.name().to_owned(),
         capacity: spec.capacity.iter().map(|(resource, amount)| (resource.clone(), amount.text())).collect(),

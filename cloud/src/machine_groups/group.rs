@@ -46,22 +46,26 @@ impl Group {
         if is_deleting(&self.object.metadata) { (0, 0) } else { (self.object.spec.min, self.object.spec.max) }
     }
 
-    /// How many machines may be added now. One that is being removed still costs money, and counts.
+    /// How many machines may be added now. One that is being removed still costs money, and counts. Unreachable ones do not, up to
+    /// the maximum, so that the group can replace each of its machines once.
     pub fn room(&self) -> usize {
         let can_add = self.provider.is_some() && invalid_label(&self.object).is_none();
-        if can_add { self.bounds().1.saturating_sub(self.status.machines.len()) } else { 0 }
+        let max = self.bounds().1;
+        let unreachable = self.status.machines.iter().filter(|machine| machine.phase == Phase::Unreachable).count();
+        if can_add { (max + unreachable.min(max)).saturating_sub(self.status.machines.len()) } else { 0 }
     }
 
-    /// The machines that are not on their way out.
+    /// The machines that are neither unreachable nor on their way out.
     pub fn staying(&self) -> impl Iterator<Item = &GroupMachine> {
-        self.status.machines.iter().filter(|machine| !matches!(machine.phase, Phase::Draining | Phase::Removing))
+        self.status
+            .machines
+            .iter()
+            .filter(|machine| !matches!(machine.phase, Phase::Unreachable | Phase::Draining | Phase::Removing))
     }
 
     /// Whether the provider lists its machines, and no longer has this one.
     pub fn is_gone_at_provider(&self, machine: &str) -> bool {
-        self.provider
-            .as_ref()
-            .is_some_and(|provider| provider.offers(Operation::ListMachines) && !provider.machines.contains_key(machine))
+        self.provider.as_ref().is_some_and(|provider| provider.is_list_trusted && !provider.machines.contains_key(machine))
     }
 
     pub fn count_in(&self, zone: &str) -> usize {

@@ -8,6 +8,10 @@ use crate::objects::Phase;
 const MAX_ADD_FAILURES: u32 = 3;
 /// How long a machine may take to register again after its Node was deleted.
 const MISSING_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a node must be silent before another machine takes its place. Clouds pause machines for up to 30 s.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(45);
+/// How long an unreachable machine may take to return, as in Kubernetes' cluster autoscaler.
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 /// A drain that takes longer is undone.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// Bindings that were decided before the taint arrive within this time.
@@ -18,6 +22,8 @@ pub enum NodeState {
     Absent,
     /// It has registered, and takes no pods.
     NotReady,
+    /// For how long it has sent no heartbeats.
+    Silent(Duration),
     Ready,
     /// It has the taint of a drain, and only pods that belong to the node.
     Drained,
@@ -52,7 +58,10 @@ pub fn next_phase(Observed { phase, age, node, call, join_timeout, is_wanted, mu
         Phase::Requested if exists || call.has_succeeded => Phase::Joining,
         Phase::Requested if call.failures >= MAX_ADD_FAILURES => Phase::Removing,
         Phase::Requested | Phase::Joining if age > join_timeout => Phase::Removing,
-        Phase::Running | Phase::Draining if !exists => Phase::Missing,
+        Phase::Running | Phase::Unreachable | Phase::Draining if !exists => Phase::Missing,
+        Phase::Running if matches!(node, NodeState::Silent(time) if time >= SILENCE_TIMEOUT) => Phase::Unreachable,
+        Phase::Unreachable if !matches!(node, NodeState::Silent(_)) => Phase::Running,
+        Phase::Unreachable if age > UNREACHABLE_TIMEOUT || !is_wanted => Phase::Removing,
         Phase::Missing if exists => Phase::Running,
         Phase::Missing if age > MISSING_TIMEOUT => Phase::Removing,
         Phase::Draining if node == NodeState::Drained && age >= MIN_DRAIN_TIME => Phase::Removing,
@@ -76,6 +85,7 @@ mod tests {
         let waiting = CallState::default();
         let succeeded = CallState { has_succeeded: true, failures: 0 };
         let failed = |failures| CallState { has_succeeded: false, failures };
+        let silent = |seconds| Silent(Duration::from_secs(seconds));
         let cases = [
             (Requested, 1, Absent, failed(2), Requested),
             (Requested, 1, Absent, succeeded, Joining),
@@ -89,6 +99,12 @@ mod tests {
             (Joining, 301, Ready, waiting, Running),
             (Running, 9999, NotReady, waiting, Running),
             (Running, 1, Absent, waiting, Missing),
+            (Running, 9999, silent(44), waiting, Running),
+            (Running, 9999, silent(45), waiting, Unreachable),
+            (Unreachable, 1200, silent(1245), waiting, Unreachable),
+            (Unreachable, 1201, silent(1246), waiting, Removing),
+            (Unreachable, 1201, NotReady, waiting, Running),
+            (Unreachable, 1, Absent, waiting, Missing),
             (Missing, 61, NotReady, waiting, Running),
             (Missing, 61, Absent, waiting, Removing),
             (Draining, 1, Drained, waiting, Draining),
@@ -108,6 +124,7 @@ mod tests {
     fn a_machine_with_data_is_removed_in_no_phase() {
         for (phase, node, expected) in [
             (Missing, Absent, Missing),
+            (Unreachable, Silent(Duration::MAX), Unreachable),
             (Draining, Drained, Running),
             (Joining, NotReady, Joining),
             (Requested, Absent, Requested),

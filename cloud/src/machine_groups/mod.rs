@@ -12,6 +12,7 @@ mod template;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
+use jiff::Timestamp;
 use k8s_openapi::api::{apps::v1::DaemonSet, core::v1::Node};
 use kube::{
     Api,
@@ -28,7 +29,7 @@ use trireme_controlloop::{
     writes,
 };
 use trireme_placement::{
-    nodes::{UNINITIALIZED, has_taint, is_ready},
+    nodes::{UNINITIALIZED, has_taint, is_ready, is_silent, silent_for},
     pod_summary::PodSummary,
 };
 
@@ -116,14 +117,14 @@ fn follow_unschedulable(pods: &Informer<PodSummary>, has_news: Arc<Notify>) -> A
     unschedulable
 }
 
-fn node_state(node: Option<&Node>, workloads: &Workloads) -> NodeState {
+fn node_state(node: Option<&Node>, workloads: &Workloads, now: Timestamp) -> NodeState {
     match node {
         None => NodeState::Absent,
         Some(node) if has_taint(node, REMOVING) && workloads.get(name(&node.metadata)).is_none_or(Vec::is_empty) => {
             NodeState::Drained
         }
         Some(node) if is_ready(node) && !has_taint(node, UNINITIALIZED) => NodeState::Ready,
-        Some(_) => NodeState::NotReady,
+        Some(node) => silent_for(node, now).map_or(NodeState::NotReady, NodeState::Silent),
     }
 }
 
@@ -140,7 +141,8 @@ impl Autoscaler {
         }
         let nodes = cloud.nodes.list();
         let workloads = scale_down::workloads(&cloud, &groups);
-        let obstacles = Obstacles { voters: cloud.config.masters.voters(), volumes: cloud.volumes.list() };
+        let are_most_silent = nodes.iter().filter(|node| is_silent(node)).count() * 2 > nodes.len();
+        let obstacles = Obstacles { voters: cloud.config.masters.voters(), volumes: cloud.volumes.list(), are_most_silent };
         self.closed_zones.observe(&nodes);
         self.calls.collect();
         for group in &mut groups {
@@ -179,17 +181,21 @@ impl Autoscaler {
             let obstacle = match machine.phase {
                 Phase::Running | Phase::Removing => None,
                 Phase::Missing if group.is_gone_at_provider(&machine.name) => None,
+                Phase::Unreachable => {
+                    let pods = workloads.get(&machine.name).map(Vec::as_slice).unwrap_or_default();
+                    node.as_deref().and_then(|node| obstacles.to_giving_up(node, pods))
+                }
                 _ => obstacles.to_removal(&machine.name, node.as_deref()),
             };
             if let Some(why) = &obstacle
-                && matches!(machine.phase, Phase::Missing | Phase::Draining)
+                && matches!(machine.phase, Phase::Unreachable | Phase::Missing | Phase::Draining)
             {
                 group.problem.get_or_insert(Finding::fails("Blocked", format!("{} stays: {why}", machine.name)));
             }
             let phase = next_phase(Observed {
                 phase: machine.phase,
                 age: age(&machine, now),
-                node: node_state(node.as_deref(), workloads),
+                node: node_state(node.as_deref(), workloads, now),
                 call: self.calls.state(&machine.name, Operation::AddMachine),
                 join_timeout: Duration::from_secs(group.object.spec.join_timeout_seconds.into()),
                 is_wanted: !is_deleting(&group.object.metadata),
@@ -215,6 +221,17 @@ impl Autoscaler {
                     .error(&machine.name)
                     .map_or("its node did not become ready in time".to_owned(), ToString::to_string);
                 group.events.push((EventKind::Warning, "MachineFailed", format!("Giving up on {}: {why}", machine.name)));
+            }
+            (Phase::Running, Phase::Unreachable) => {
+                let message = format!("{} sends no heartbeats, and no longer counts for the group's size", machine.name);
+                group.events.push((EventKind::Warning, "MachineUnreachable", message));
+            }
+            (Phase::Unreachable, Phase::Removing) => {
+                group.events.push((
+                    EventKind::Warning,
+                    "RemovingMachine",
+                    format!("Removing {}: it is unreachable", machine.name),
+                ));
             }
             (Phase::Draining, Phase::Running) => {
                 group.events.push((

@@ -8,6 +8,7 @@ use trireme_controlloop::{
     meta::{annotation, controller_of, name},
 };
 use trireme_placement::{
+    eviction_marks::{SAFE_TO_EVICT, is_protected},
     local_volumes,
     nodes::{LabelMap, NodeTerm},
     pod_summary::PodSummary,
@@ -17,7 +18,6 @@ use trireme_placement::{
 use crate::context::{Voter, is_local};
 
 /// The annotations of Kubernetes' cluster autoscaler, which many charts set.
-const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 const SAFE_TO_EVICT_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
@@ -26,6 +26,8 @@ const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 pub struct Obstacles {
     pub voters: Vec<Voter>,
     pub volumes: Vec<Arc<Volume>>,
+    /// Then the masters may be the ones that are cut off.
+    pub are_most_silent: bool,
 }
 
 impl Obstacles {
@@ -47,6 +49,14 @@ impl Obstacles {
         self.to_removal(name(&node.metadata), Some(node)).or_else(|| pods.iter().find_map(|pod| self.to_eviction(pod)))
     }
 
+    /// Why an unreachable machine must not be destroyed. It may only be cut off, and its disk may have the only copy of some data.
+    pub fn to_giving_up(&self, node: &Node, pods: &[Arc<PodSummary>]) -> Option<String> {
+        if self.are_most_silent {
+            return Some("more than half of all nodes are unreachable".to_owned());
+        }
+        self.to_drain(node, pods)
+    }
+
     fn to_eviction(&self, pod: &PodSummary) -> Option<String> {
         let key = ObjectKey::of(pod);
         // A `hostPath` PersistentVolume needs no node affinity, so only its pod shows where the data is.
@@ -58,10 +68,11 @@ impl Obstacles {
         {
             return Some(format!("the volume {} is on its disk", name(&volume.metadata)));
         }
-        match annotation(&pod.metadata, SAFE_TO_EVICT) {
-            Some("false") => return Some(format!("the pod {key} is not safe to evict")),
-            Some("true") => return None,
-            _ => {}
+        if is_protected(&pod.metadata) {
+            return Some(format!("the pod {key} is not safe to evict"));
+        }
+        if annotation(&pod.metadata, SAFE_TO_EVICT) == Some("true") {
+            return None;
         }
         if controller_of(&pod.metadata).is_none() {
             return Some(format!("nothing would replace the pod {key}"));
@@ -110,7 +121,7 @@ mod tests {
 
     fn with_volume(metadata: Value, spec: Value) -> Obstacles {
         let volume = from_value(json!({ "metadata": metadata, "spec": spec })).unwrap();
-        Obstacles { voters: Vec::new(), volumes: vec![Arc::new(volume)] }
+        Obstacles { voters: Vec::new(), volumes: vec![Arc::new(volume)], are_most_silent: false }
     }
 
     #[test]

@@ -49,7 +49,12 @@ impl ClosedZones {
 
     fn open(&self, group: &Group) -> Vec<String> {
         let is_paused = |zone: &str| self.paused_until.contains_key(&(group.name().to_owned(), zone.to_owned()));
-        group.object.spec.zones.iter().filter(|zone| !self.lost.contains(*zone) && !is_paused(zone)).cloned().collect()
+        group.object.spec.zones.iter().filter(|zone| !self.is_avoided(group, zone) && !is_paused(zone)).cloned().collect()
+    }
+
+    /// A group that has only lost zones tries those: they may have lost no more than their last machine.
+    fn is_avoided(&self, group: &Group, zone: &str) -> bool {
+        self.lost.contains(zone) && !group.object.spec.zones.iter().all(|zone| self.lost.contains(zone))
     }
 }
 
@@ -72,7 +77,7 @@ pub fn grow(groups: &mut [Group], forecast: &mut Forecast, nodes: &[Arc<Node>], 
             let is_settling = machine.phase == Phase::Running && age(machine, now) < SETTLE_TIME;
             let is_coming = matches!(machine.phase, Phase::Requested | Phase::Joining) || is_settling;
             if let Some(template) =
-                templates.get(machine.zone.as_str()).filter(|_| is_coming && !closed.lost.contains(&machine.zone))
+                templates.get(machine.zone.as_str()).filter(|_| is_coming && !closed.is_avoided(group, &machine.zone))
             {
                 forecast.expect_node(&machine.name, template);
             }
@@ -115,5 +120,7 @@ mod tests {
             node("starting", "False"),
         ]);
         assert_eq!(closed.open(&Group::new(from_value(group).unwrap(), None)), ["degraded", "starting", "empty"]);
+        let in_one_zone = json!({"metadata": {"name": "g"}, "spec": {"zones": ["lost"]}});
+        assert_eq!(closed.open(&Group::new(from_value(in_one_zone).unwrap(), None)), ["lost"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Makes an agent of ClusterLabs' `fence-agents` a plug-in that offers `power-off`. An agent reads lines `name=value`, and answers
+//! Makes an agent of ClusterLabs' `fence-agents` a plug-in that offers `power-off` and `power-on`. An agent reads lines `name=value`, and answers
 //! with its exit code (`fence_action` in their `fencing.py`).
 
 use std::{
@@ -35,17 +35,20 @@ pub async fn call(program: &Path, nodes: &BTreeMap<String, Settings>, operation:
             // Wrong credentials must show before a node is lost.
             let node = nodes.keys().next().context("fenceAgent.nodes is empty")?;
             power(&run(node, "status").await?).with_context(|| format!("the status of {node}"))?;
-            Ok(Answer { operations: vec![Operation::PowerOff.name().to_owned()], ..Answer::default() })
+            Ok(Answer {
+                operations: [Operation::PowerOff, Operation::PowerOn].map(|it| it.name().to_owned()).into(),
+                ..Answer::default()
+            })
         }
-        Operation::PowerOff => {
+        Operation::PowerOff | Operation::PowerOn => {
             let node = &request.machine.as_ref().context("no machine is named")?.name;
-            let switched = run(node, "off").await?;
+            let switched = run(node, if operation == Operation::PowerOn { ON } else { OFF }).await?;
             if !switched.status.success() {
                 return Err(process::failure(&switched));
             }
             Ok(Answer { power: power(&run(node, "status").await?)?.to_owned(), ..Answer::default() })
         }
-        _ => bail!("a fence agent only powers machines off"),
+        _ => bail!("a fence agent only switches the power of machines"),
     }
 }
 

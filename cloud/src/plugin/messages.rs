@@ -1,5 +1,8 @@
 //! The messages of `proto/provider.proto`, and the names of its calls.
 
+use k8s_openapi::api::core::v1::Node;
+use trireme_controlloop::meta::name;
+
 include!(concat!(env!("OUT_DIR"), "/trireme.provider.v1.rs"));
 
 /// Enough for 50,000 machines.
@@ -13,6 +16,7 @@ pub enum Operation {
     Describe,
     ListMachines,
     PowerOff,
+    PowerOn,
     AddMachine,
     RemoveMachine,
     EnsureLoadBalancer,
@@ -20,10 +24,11 @@ pub enum Operation {
 }
 
 impl Operation {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Describe,
         Self::ListMachines,
         Self::PowerOff,
+        Self::PowerOn,
         Self::AddMachine,
         Self::RemoveMachine,
         Self::EnsureLoadBalancer,
@@ -36,6 +41,7 @@ impl Operation {
             Self::Describe => "describe",
             Self::ListMachines => "list-machines",
             Self::PowerOff => "power-off",
+            Self::PowerOn => "power-on",
             Self::AddMachine => "add-machine",
             Self::RemoveMachine => "remove-machine",
             Self::EnsureLoadBalancer => "ensure-load-balancer",
@@ -48,6 +54,7 @@ impl Operation {
             Self::Describe => "/trireme.provider.v1.Provider/Describe",
             Self::ListMachines => "/trireme.provider.v1.Provider/ListMachines",
             Self::PowerOff => "/trireme.provider.v1.Provider/PowerOff",
+            Self::PowerOn => "/trireme.provider.v1.Provider/PowerOn",
             Self::AddMachine => "/trireme.provider.v1.Provider/AddMachine",
             Self::RemoveMachine => "/trireme.provider.v1.Provider/RemoveMachine",
             Self::EnsureLoadBalancer => "/trireme.provider.v1.Provider/EnsureLoadBalancer",
@@ -63,5 +70,11 @@ impl Operation {
 impl Request {
     pub fn about(machine: &str) -> Self {
         Self { machine: Some(Machine { name: machine.to_owned(), ..Machine::default() }), ..Self::default() }
+    }
+
+    /// With its id, a plug-in need not search for the machine. Searches are the first calls that fail in a cloud's outage.
+    pub fn about_node(node: &Node) -> Self {
+        let id = node.spec.as_ref().and_then(|spec| spec.provider_id.clone()).unwrap_or_default();
+        Self { machine: Some(Machine { name: name(&node.metadata).to_owned(), id, ..Machine::default() }), ..Self::default() }
     }
 }

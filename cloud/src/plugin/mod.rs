@@ -91,8 +91,8 @@ impl Plugin {
     }
 
     /// Returns whether the machine is off now.
-    pub async fn power_off(&self, machine: &str) -> Result<bool, PluginError> {
-        Ok(self.call(Operation::PowerOff, Request::about(machine)).await?.power == OFF)
+    pub async fn power_off(&self, machine: Request) -> Result<bool, PluginError> {
+        Ok(self.call(Operation::PowerOff, machine).await?.power == OFF)
     }
 
     pub async fn change_load_balancer(&self, operation: Operation, balancer: LoadBalancer) -> Result<Vec<Ingress>, PluginError> {
@@ -177,7 +177,9 @@ mod tests {
             );
             let nodes = BTreeMap::from([("a".to_owned(), Settings::from([("plug".to_owned(), plug.to_owned())]))]);
             let fence_agent = Some(FenceAgent { name: "fence_test".to_owned(), nodes });
-            plugin(folder.path(), &script, ProviderSpec { fence_agent, ..ProviderSpec::default() }).power_off("a").await
+            plugin(folder.path(), &script, ProviderSpec { fence_agent, ..ProviderSpec::default() })
+                .power_off(Request::about("a"))
+                .await
         };
         assert_eq!(power_off(0, 2, "7").await, Ok(true));
         assert_eq!(power_off(0, 0, "7").await, Ok(false));

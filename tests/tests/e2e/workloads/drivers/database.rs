@@ -17,7 +17,7 @@ const FENCING: &str = "
 apiVersion: trireme.io/v1alpha1
 kind: Provider
 metadata: {name: local}
-spec: {executable: local, fencing: {}}
+spec: {executable: local, fencing: {afterSeconds: 5}}
 ";
 
 pub async fn follows_its_volume_from_a_dead_node<'a>(cluster: &'a Cluster, storage: &Storage) -> Namespace<'a> {
@@ -73,7 +73,7 @@ pub async fn moves_back_when_its_node_is_fenced(namespace: &Namespace<'_>) {
     assert_no_row_is_lost(namespace, &before).await;
 
     namespace.cluster.trireme(&["heal", "node-4"]);
-    namespace.cluster.trireme(&["start", "node-4"]);
+    namespace.apply(&FENCING.replace("afterSeconds: 5", "powerOn: true")).await;
     namespace.wait_for("/api/v1/nodes/node-4", "/spec/taints", Value::Null).await;
 }
 
