@@ -6,6 +6,7 @@ An instance belongs to the cluster if it has the tag `trireme.io/cluster` with t
 While a zone is disrupted, DescribeInstances fails unless it names only instances in other zones. So only `list-machines` depends on it.
 """
 
+import contextlib
 import hashlib
 import json
 import re
@@ -181,11 +182,15 @@ def power_off(ec2: Any, ids: list[str]) -> str:
     # Without it, EC2 first waits for a clean shutdown. Older versions of boto3 do not know it.
     if "SkipOsShutdown" in ec2.meta.service_model.operation_model("StopInstances").input_shape.members:
         options["SkipOsShutdown"] = True
+    states = []
     try:
         states = [change["CurrentState"]["Name"] for change in ec2.stop_instances(InstanceIds=ids, **options)["StoppingInstances"]]
     except ClientError as error:
+        # The instance is still starting, or is terminated.
         if error_code(error) != "IncorrectInstanceState":
             raise
+    # This fails if the instance's own zone is disrupted. A later StopInstances then shows when it has stopped.
+    with contextlib.suppress(BotoCoreError, ClientError):
         reservations = ec2.describe_instances(InstanceIds=ids)["Reservations"]
         states = [instance["State"]["Name"] for reservation in reservations for instance in reservation["Instances"]]
     return "off" if states and all(state in ("stopped", "terminated") for state in states) else "on"

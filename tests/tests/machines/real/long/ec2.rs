@@ -11,6 +11,7 @@ use crate::real::{
 
 const PROVIDER: &str = include_str!("../../../../../examples/providers/ec2.py");
 const OBJECTS: &str = include_str!("../../../../../examples/providers/ec2.yaml");
+const MOTO: &str = include_str!("moto_with_outage.py");
 const PLUGIN: &str = "/var/lib/providers/ec2.py";
 const SECRET_KEY: &str = "not-a-real-secret-key";
 
@@ -21,7 +22,8 @@ async fn an_instance_joins_by_itself_for_a_pending_pod_and_is_terminated_with_it
     let moto = cache::folder().join("moto/bin");
     assert!(moto.exists(), "run `cargo xtask moto`");
     let [m1, instance, aws] = [1, 2, 3].map(|number| lab.machine(number));
-    aws.run(&format!("{}/moto_server --host {} --port 9000 >moto.log 2>&1 &", moto.display(), aws.address));
+    fs::write(lab.path("aws.py"), MOTO).unwrap();
+    aws.run(&format!("{}/python aws.py --host {} --port 9000 >moto.log 2>&1 &", moto.display(), aws.address));
     let endpoint = format!("http://{}:9000", aws.address);
     let ec2 = |code: &str| {
         let keys = "aws_access_key_id='a', aws_secret_access_key='b'";
@@ -39,7 +41,7 @@ async fn an_instance_joins_by_itself_for_a_pending_pod_and_is_terminated_with_it
              --set cluster=check --set image={image} --set instanceType=m5.large \
              --secret-file accessKeyId=key --secret-file secretAccessKey=key"
         ));
-    assert!(checked.contains("ok  power-off") && checked.contains("ok  remove-machine"), "{checked}");
+    assert!(["ok  power-off", "ok  power-on", "ok  remove-machine"].iter().all(|line| checked.contains(line)), "{checked}");
 
     m1.run("NO_PROXY='*' trireme init --zone eu-central-1a --role master --set provider-dir=/var/lib/providers");
     fs::write(lab.path("kubeconfig"), m1.run("trireme kubeconfig")).unwrap();
@@ -47,8 +49,12 @@ async fn an_instance_joins_by_itself_for_a_pending_pod_and_is_terminated_with_it
     let objects = OBJECTS.replace("cluster: production", &format!("cluster: production\n    endpoint: {endpoint}"));
     fs::write(lab.path("ec2.yaml"), objects.replace("ami-0123456789abcdef0", &image)).unwrap();
     until("the kinds exist", TIMEOUT, || async { try_kubectl(&lab, "apply -f ec2.yaml") }).await;
+    aws.run("touch outage");
     kubectl(&lab, "create deployment app --image app:1 -- sleep 4242");
     until_prints(&lab, "get machinegroup workers -o jsonpath={.status.machines[*].phase}", "Joining").await;
+    aws.run("rm outage");
+    let check = "ec2.describe_instance_attribute(InstanceId=all[-1]['InstanceId'], Attribute='sourceDestCheck')";
+    assert_eq!(ec2(&format!("print({check}['SourceDestCheck']['Value'])")).unwrap(), "False");
 
     let attribute = "ec2.describe_instance_attribute(InstanceId=all[-1]['InstanceId'], Attribute='userData')";
     let user_data = ec2(&format!("print(base64.b64decode({attribute}['UserData']['Value']).decode())")).unwrap();
