@@ -41,6 +41,8 @@ pub struct Avoided {
     pub keeps_to_own_zone: bool,
     /// This node's own zone is cut off, is returning, or has bad links.
     pub is_away: bool,
+    /// This node's own zone was cut off a moment ago, and reaches other zones again.
+    pub is_returning: bool,
 }
 
 /// Sees each change of the avoided machines.

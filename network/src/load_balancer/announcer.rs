@@ -142,7 +142,10 @@ async fn rank_nodes(
         } else {
             readiness = None;
         }
-        places.values_mut().for_each(|place| place.is_away |= current.is_away);
+        for place in places.values_mut() {
+            place.is_away |= current.is_away;
+            place.is_returning = current.is_returning;
+        }
         let ranked = Some(places);
         ranks.send_if_modified(|ranks| {
             let is_new = *ranks != ranked;

@@ -23,6 +23,8 @@ pub struct Place {
     pub evacuated: BTreeSet<MacAddress>,
     /// This node's zone is evacuated, is cut off, or was cut off a moment ago. So the clients are with another node.
     pub is_away: bool,
+    /// It was cut off, and is connected again. Any other node that has the address would now answer a probe.
+    pub is_returning: bool,
 }
 
 /// How often [`Claim::tick`] must be called.
@@ -40,6 +42,9 @@ const ANNOUNCE_AFTER: [Duration; 4] =
 /// How often a node that finds the address on its interface asks for another holder before it announces the address. The machine
 /// may have been away together with its agent.
 const PROBES_AFTER_RESTART: u32 = 4;
+/// When a node that was cut off announces the address, if it has found no other holder. All zones may have been cut off from each other.
+/// The node that the clients use has then given the address up too.
+const ANNOUNCE_AFTER_RETURN_TICKS: [u32; 2] = [4, 9];
 /// How often to look for another node that has the address too.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long nodes from the third in line on keep an address that another node has too. One that was cut off gives it up in this time.
@@ -97,6 +102,7 @@ struct Hold {
     announcements: usize,
     /// While there are any, the clients are probably with any other node that has the address.
     probes_left: u32,
+    ticks_since_return: u32,
     next_check: Duration,
     conflict: Option<Conflict>,
 }
@@ -163,7 +169,12 @@ impl Claim {
                     // It looks out for the node that the clients use, and no longer draws them away from it.
                     (hold.next_check, hold.announcements) = (now, ANNOUNCE_AFTER.len());
                 }
-                hold.tick(now)
+                let mut actions = hold.tick(now);
+                hold.ticks_since_return = if self.place.is_returning { hold.ticks_since_return + 1 } else { 0 };
+                if ANNOUNCE_AFTER_RETURN_TICKS.contains(&hold.ticks_since_return) {
+                    actions.push(Action::Announce);
+                }
+                actions
             }
         }
     }
@@ -222,7 +233,14 @@ impl Watch {
 
 impl Hold {
     fn new(now: Duration) -> Self {
-        Self { since: now, announcements: 0, probes_left: 0, next_check: now + CHECK_INTERVAL, conflict: None }
+        Self {
+            since: now,
+            announcements: 0,
+            probes_left: 0,
+            ticks_since_return: 0,
+            next_check: now + CHECK_INTERVAL,
+            conflict: None,
+        }
     }
 
     fn tick(&mut self, now: Duration) -> Vec<Action> {

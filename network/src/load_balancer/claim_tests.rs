@@ -244,6 +244,25 @@ fn a_node_that_was_cut_off_draws_no_clients_away_when_it_returns() {
 }
 
 #[test]
+fn the_last_holder_announces_the_address_after_all_nodes_were_cut_off_from_each_other() {
+    let mut network = Network::new(&[1, 2, 3]);
+    network.run(SECOND);
+    for index in 0..3 {
+        network.cut_off(index);
+        network.nodes[index].part = index;
+    }
+    network.run(10 * SECOND);
+    assert_eq!(network.holders(), [0, 1, 2]);
+    network.announced.clear();
+    for node in &mut network.nodes {
+        node.part = 0;
+        node.claim.place.is_returning = true;
+    }
+    network.run(SECOND);
+    assert_eq!((network.holders().len(), Vec::from_iter(network.announced.clone())), (1, network.holders()));
+}
+
+#[test]
 fn an_agent_that_finds_an_old_address_leaves_it_to_the_node_that_took_over() {
     let mut network = Network::new(&[1, 2, 3]);
     network.run(SECOND);

@@ -65,7 +65,8 @@ impl Steering {
             *rounds > 0
         });
         let mut returning: BTreeSet<Place> = BTreeSet::new();
-        if self.own_remaining > 0 && !is_cut_off {
+        let is_returning = self.own_remaining > 0 && !is_cut_off;
+        if is_returning {
             self.remaining.retain(|place, _| silent.contains(place));
             returning.insert(Place::Zone(machines.own_zone.clone()));
         }
@@ -85,7 +86,7 @@ impl Steering {
             |zone: &&String| if keeps_to_own_zone { **zone != machines.own_zone } else { Some(*zone) == evacuated_zone.as_ref() };
         let evacuated = nodes_in(&machines.by_zone.keys().filter(is_left).cloned().map(Place::Zone).collect(), machines);
         let is_away = self.own_remaining > 0 || warnings.are_own_links_bad;
-        let avoided = Avoided { silent, returning, evacuated, evacuated_zone, keeps_to_own_zone, is_away };
+        let avoided = Avoided { silent, returning, evacuated, evacuated_zone, keeps_to_own_zone, is_away, is_returning };
         self.warnings = warnings;
         (std::mem::replace(&mut self.avoided, avoided.clone()) != avoided).then_some(avoided)
     }

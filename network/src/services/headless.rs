@@ -88,8 +88,8 @@ fn lost_pods(slices: &[Arc<EndpointSlice>], avoided: &Avoided) -> BTreeSet<IpAdd
     lost
 }
 
-/// Connections through the address of a Service are left to that Service's rules.
-fn rules(lost: &BTreeSet<IpAddr>) -> String {
+/// Connections through the address of a Service are left to that Service's rules. Without lost pods, the table is deleted.
+pub fn rules(lost: &BTreeSet<IpAddr>) -> String {
     let mut script = format!("add table inet {TABLE}\ndelete table inet {TABLE}\n");
     if lost.is_empty() {
         return script;

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use trireme_containers::network::NetworkError;
 
 use super::{
+    headless,
     items::{Item, Name, version_keyword},
     ruleset::{Change, Ruleset},
     script::{self, Choices, Existing, Script, TABLE},
@@ -136,7 +137,7 @@ impl Kernel {
 /// # Errors
 /// When the kernel refuses it.
 pub async fn remove_rules() -> Result<(), NetworkError> {
-    nft::run(&(delete_table(true) + &delete_table(false))).await.map(drop)
+    nft::run(&(delete_table(true) + &delete_table(false) + &headless::rules(&BTreeSet::new()))).await.map(drop)
 }
 
 /// Works also if there is no such table.

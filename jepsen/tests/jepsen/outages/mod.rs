@@ -56,6 +56,12 @@ fn traffic_leaves_a_lossy_or_slow_zone_within_ten_seconds() {
     }
 }
 
+#[test]
+fn a_load_balancer_works_again_soon_after_all_zones_were_cut_off_from_each_other() {
+    let cuts = ["a", "b", "c"].map(|zone| fault(BEGIN, 12, json!({ "fault": "partition", "zone": zone })));
+    assert_no_failure_from(&Outage::new(1, &[Many], &cuts, 30).run(), Many, BEGIN + 14);
+}
+
 mod long {
     use std::env;
 
