@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::Node;
 use parking_lot::Mutex;
 use trireme_controlloop::{Change, EventKind, WorkQueue, meta::name};
 use trireme_placement::pod_summary::PodSummary;
+use trireme_primitives::zones::FAILOVER_PART;
 
 use super::{
     health::is_unknown,
@@ -38,6 +39,7 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         clock: context.clock.clone(),
         grace: config.node_grace,
         startup_grace: config.node_startup_grace,
+        has_zone_failover: !config.disabled.contains(FAILOVER_PART),
         state: Mutex::new(State::new(Zones::new(rates))),
         must_check: AtomicBool::new(false),
     });

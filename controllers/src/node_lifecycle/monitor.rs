@@ -57,6 +57,7 @@ pub struct Monitor {
     pub clock: Arc<dyn Clock>,
     pub grace: Duration,
     pub startup_grace: Duration,
+    pub has_zone_failover: bool,
     pub state: Mutex<State>,
     /// A node has become Unknown, or no longer is. The state of its zone must not wait for the next period.
     pub must_check: AtomicBool,
@@ -69,11 +70,19 @@ pub struct State {
     zones: Zones,
     /// Nodes that may get the taint that evicts their pods.
     evictable: HashSet<String>,
+    /// No node of several zones has been heard for a while. It is more likely that the masters are cut off than that all pods are gone.
+    is_every_zone_silent: bool,
 }
 
 impl State {
     pub fn new(zones: Zones) -> Self {
-        State { heartbeats: HashMap::new(), overload: Overload::default(), zones, evictable: HashSet::new() }
+        State {
+            heartbeats: HashMap::new(),
+            overload: Overload::default(),
+            zones,
+            evictable: HashSet::new(),
+            is_every_zone_silent: false,
+        }
     }
 }
 
@@ -144,6 +153,10 @@ impl Monitor {
                 }
             })
             .await;
+        if self.has_zone_failover && self.state.lock().is_every_zone_silent {
+            // Otherwise every Service would lose all its endpoints (kubernetes#77864).
+            return HashSet::new();
+        }
         unreachable.into_inner()
     }
 
@@ -204,7 +217,10 @@ impl Monitor {
         state.evictable.retain(|node| present.contains(node.as_str()));
         let mut unresponsive = HashSet::new();
         let mut counts: BTreeMap<ZoneKey, NodeCounts> = BTreeMap::new();
-        for (node, silence) in nodes.iter().zip(self.observe_heartbeats(&mut state, nodes, now)) {
+        let silences = self.observe_heartbeats(&mut state, nodes, now);
+        // Heartbeats are not in step, so the other nodes have some time left when the first one's grace period ends.
+        let are_all_silent = silences.iter().all(|silence| *silence > self.grace / 2);
+        for (node, silence) in nodes.iter().zip(silences) {
             let grace = grace_period(node, self.grace, self.startup_grace);
             // An overload does not delay the eviction of a node whose loss is known, such as from the probes of other nodes.
             let is_unresponsive = silence > if is_unknown(node) { grace } else { state.overload.extend(grace) };
@@ -218,6 +234,7 @@ impl Monitor {
                 zone.not_ready += 1;
             }
         }
+        state.is_every_zone_silent = are_all_silent && counts.len() > 1;
         let health = state.zones.update(&counts, now);
         match health {
             ClusterHealth::NoneReady => {

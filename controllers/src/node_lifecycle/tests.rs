@@ -138,7 +138,7 @@ async fn nothing_is_evicted_while_every_zone_is_unreachable() {
     let clock = pass_time(&api, &[], clock, 120).await;
     assert!(["a", "b"].iter().all(|name| ready(api.get("nodes", name)) == "Unknown"));
     assert_eq!(taints(&api, "a"), [format!("{UNREACHABLE}:NoSchedule")]);
-    assert_eq!(api.list("pods").len(), 2);
+    assert_eq!(["on-a", "on-b"].map(|name| ready(api.get("pods", name))), ["True", "True"]);
     // One zone comes back, so the other one has really failed.
     api.edit("nodes", "b", |node| node["status"]["conditions"] = json!([{"type": "Ready", "status": "True"}]));
     pass_time(&api, &["b"], clock, 30).await;
