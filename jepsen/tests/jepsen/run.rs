@@ -83,7 +83,7 @@ fn pods_leave_a_zone_that_is_cut_off_and_no_promise_is_broken() {
         run("zones", "--faults zone-partition,one-way-zone-partition --workloads zones,sets --time 33s --seed 1");
     assert!(output.status.success(), "see {}:\n{}", folder.display(), output_text(&output));
     let history = std::fs::read_to_string(folder.join("history.jsonl")).expect("there is a history");
-    assert!(history.contains("is lost; replacing the pod"), "no pod was replaced; see {}", folder.display());
+    assert!(history.contains("is lost, and the pod's replacement is available"), "no pod was replaced; see {}", folder.display());
     std::fs::remove_dir_all(folder).expect("it was made by the run");
 }
 

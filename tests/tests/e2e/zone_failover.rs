@@ -231,6 +231,28 @@ mod long {
     }
 
     #[tokio::test]
+    async fn a_pause_of_a_zone_costs_no_pod_that_can_run_nowhere_else() {
+        let demo = Demo::start(3).await;
+        let kubectl = demo.cluster.kubectl();
+        let pinned = r#"{"spec":{"replicas":2,"template":{"spec":{"nodeSelector":{"topology.kubernetes.io/zone":"zone-b"}}}}}"#;
+        kubectl.line(&format!("patch deployment/demo --patch {pinned}"));
+        kubectl.line("rollout status deployment/demo");
+        demo.wait_for_pods([0, 2, 0]).await;
+        let pods = || kubectl.line("get pods --output=name");
+        let before =
+            until("the old pods are gone", TIMEOUT, || async { Some(pods()).filter(|it| it.lines().count() == 2).ok_or("more") })
+                .await;
+
+        demo.cluster.trireme(&["cut", "zone-b"]);
+        kubectl.until("get pods", |printed| printed.matches("Pending").count() == 2).await;
+        demo.cluster.trireme(&["heal"]);
+        until("only the original pods are left", TIMEOUT, || async {
+            Some(pods()).filter(|now| *now != before).map_or(Ok(()), Err)
+        })
+        .await;
+    }
+
+    #[tokio::test]
     async fn a_drill_can_make_one_machine_flap_or_lose_packets() {
         let demo = Demo::start(3).await;
         let cluster = &demo.cluster;
