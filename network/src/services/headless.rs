@@ -24,6 +24,9 @@ use crate::{
 };
 
 const TABLE: &str = "trireme-resets";
+/// The bit in the mark of a connection that was opened after its pod was lost. It can only succeed if the machine is back, and DNS leads
+/// there again a moment before these rules are gone.
+const OPENED_LATER: u32 = 0x2000_0000;
 /// How often to look for living pods while any machine is silent.
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// The kernel forgets an address after this time, so that an agent that dies leaves no pod unreachable.
@@ -101,10 +104,14 @@ pub fn rules(lost: &BTreeSet<IpAddr>) -> String {
         "table inet {TABLE} {{\n\
          \tset lost4 {{ type ipv4_addr; timeout {seconds}s; }}\n\
          \tset lost6 {{ type ipv6_addr; timeout {seconds}s; }}\n\
+         \tchain to_lost {{\n\
+         \t\ttcp flags & (syn | ack) == syn ct mark set ct mark | {OPENED_LATER:#x}\n\
+         \t\tct mark & {OPENED_LATER:#x} == 0 meta l4proto tcp reject with tcp reset\n\
+         \t}}\n\
          \tchain direct {{\n\
          \t\tct status dnat return\n\
-         \t\tip daddr @lost4 meta l4proto tcp reject with tcp reset\n\
-         \t\tip6 daddr @lost6 meta l4proto tcp reject with tcp reset\n\
+         \t\tip daddr @lost4 jump to_lost\n\
+         \t\tip6 daddr @lost6 jump to_lost\n\
          \t}}\n\
          \tchain forward {{ type filter hook forward priority 0; jump direct; }}\n\
          \tchain output {{ type filter hook output priority 0; jump direct; }}\n\

@@ -88,10 +88,6 @@ impl Cluster {
         self.avoided.send_replace(Arc::new(avoided));
     }
 
-    pub fn hear_second(&self) {
-        self.avoided.send_replace(Arc::default());
-    }
-
     pub fn set_headless_endpoints(&self, name: &str, pods: &[&Pod]) {
         let labels = json!({ "kubernetes.io/service-name": name, "service.kubernetes.io/headless": "" });
         let metadata = json!({ "namespace": "default", "name": name, "labels": labels });

@@ -343,7 +343,7 @@ fn connections_to_a_silent_machine_are_reset_unless_their_service_has_no_other_e
 }
 
 #[test]
-fn connections_to_a_lost_pod_of_a_headless_service_are_reset_until_its_machine_responds_again() {
+fn connections_to_a_lost_pod_of_a_headless_service_are_reset_but_new_ones_may_find_it_back() {
     let cluster = Cluster::start(false);
     let (client, near, far) = (cluster.nodes[0].add_pod("client"), server(&cluster, 0, "near"), server(&cluster, 1, "far"));
     let address = format!("{}:{PORT}", far.address());
@@ -353,6 +353,5 @@ fn connections_to_a_lost_pod_of_a_headless_service_are_reset_until_its_machine_r
     for connection in connections {
         eventually("the connection is reset", |is_alive: bool| !is_alive, || is_alive(&mut connection.try_clone().unwrap()));
     }
-    cluster.hear_second();
-    eventually("the pod is reached again", answered_by(&far), || ask(&client.namespace, &address));
+    assert!(answered_by(&far)(ask(&client.namespace, &address)));
 }
