@@ -5,7 +5,6 @@ import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import grpc
@@ -23,9 +22,12 @@ def method(operation: str) -> Callable[[Any, grpc.ServicerContext], Any]:
 
 
 def main() -> None:
-    methods = {operation.title().replace("-", ""): method(operation) for operation in ["describe", *files.OPERATIONS]}
+    # The generated class answers UNIMPLEMENTED to the operations that this provider does not offer.
+    servicer = services.ProviderServicer()
+    for operation in ["describe", *files.OPERATIONS]:
+        setattr(servicer, operation.title().replace("-", ""), method(operation))
     server = grpc.server(ThreadPoolExecutor())
-    services.add_ProviderServicer_to_server(SimpleNamespace(**methods), server)
+    services.add_ProviderServicer_to_server(servicer, server)
     server.add_insecure_port(sys.argv[1])
     server.start()
     server.wait_for_termination()
