@@ -259,7 +259,13 @@ impl Hold {
                 self.conflict = None;
                 actions.push(Action::Announce);
             }
-            Some(conflict) if conflict.is_open(now) => actions.push(Action::Probe(Some(conflict.with))),
+            Some(conflict) if conflict.is_open(now) => {
+                actions.push(Action::Probe(Some(conflict.with)));
+                // The other node's announcement was the last one that the clients have heard.
+                if conflict.last_heard > conflict.last_announced {
+                    actions.extend(self.defend(now));
+                }
+            }
             _ if now >= self.next_check => {
                 self.next_check = now + CHECK_INTERVAL;
                 self.conflict.take_if(|conflict| now.saturating_sub(conflict.last_heard) > 2 * CHECK_INTERVAL);

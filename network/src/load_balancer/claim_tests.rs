@@ -263,6 +263,20 @@ fn the_last_holder_announces_the_address_after_all_nodes_were_cut_off_from_each_
 }
 
 #[test]
+fn a_holder_has_the_last_word_after_a_node_that_cannot_hear_it() {
+    let [own, deaf] = [1, 2].map(|last| MacAddress([2, 0, 0, 0, 0, last]));
+    let mut claim = Claim::new(own, place(0));
+    let mut now = Duration::from_secs(1000);
+    for _ in 0..50 {
+        now += TICK;
+        claim.tick(now);
+    }
+    assert_eq!([claim.hear(deaf, now), claim.hear(deaf, now + TICK)], [vec![Action::Announce], Vec::new()]);
+    assert!(claim.tick(now + 2 * TICK).contains(&Action::Announce));
+    assert!(!claim.tick(now + 4 * TICK).contains(&Action::Announce));
+}
+
+#[test]
 fn an_agent_that_finds_an_old_address_leaves_it_to_the_node_that_took_over() {
     let mut network = Network::new(&[1, 2, 3]);
     network.run(SECOND);
