@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     cluster::zone_of_node,
+    fault::Fault,
     history::Record,
     workloads::zones::{GUARDED, MIN_AVAILABLE, NAMED},
 };
@@ -24,6 +25,8 @@ const CHECKER: &str = "zones";
 struct Past {
     /// The nodes whose network a fault has cut at any time of the round.
     cut_nodes: BTreeSet<String>,
+    /// Two partial partitions at once can cut off the zone on their far side, which is not among their victims.
+    may_have_cut_any_node: bool,
     /// The nodes that were not ready. A round begins with ready ones.
     unready_nodes: BTreeSet<String>,
     /// The Deployment's pods that were ready once and are not stopping. A budget learns of an unready pod only a moment later.
@@ -34,7 +37,13 @@ struct Past {
 
 pub fn findings(records: &[Record]) -> Vec<Finding> {
     let cuts = records.iter().filter_map(Record::as_fault).filter(|period| period.fault.cuts_nodes());
-    let mut past = Past { cut_nodes: cuts.flat_map(|period| period.victims.clone()).collect(), ..Past::default() };
+    let mut partial: Vec<_> = cuts.clone().filter(|period| period.fault == Fault::PartialZonePartition).collect();
+    partial.sort_by_key(|period| period.began_us);
+    let mut past = Past {
+        cut_nodes: cuts.flat_map(|period| period.victims.clone()).collect(),
+        may_have_cut_any_node: partial.windows(2).any(|pair| pair[1].began_us < pair[0].ended_us),
+        ..Past::default()
+    };
     let nodes = changes_below(records, "/registry/core/nodes/");
     let leases = changes_below(records, &format!("/registry/coordination.k8s.io/leases/{BUDGET_NAMESPACE}/"));
     let mut nodes = nodes.iter().peekable();
@@ -96,7 +105,8 @@ impl Past {
 
     fn check_cause(&self, pod: &Value) -> Result<(), String> {
         let node = node_of(pod);
-        if is_replaced(pod) && !(self.cut_nodes.contains(node) && self.unready_nodes.contains(node)) {
+        let was_cut = self.may_have_cut_any_node || self.cut_nodes.contains(node);
+        if is_replaced(pod) && !(was_cut && self.unready_nodes.contains(node)) {
             return Err(format!("was replaced although {node} was not lost"));
         }
         let is_moving = pod["metadata"]["annotations"]["trireme.io/moving"].is_string();
@@ -140,7 +150,6 @@ mod tests {
     use super::*;
     use crate::{
         checkers::object_changes::samples::{change, change_of_key, round},
-        fault::Fault,
         history::FaultPeriod,
     };
 
