@@ -28,8 +28,20 @@ pub struct NodeFacts<'a> {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     pub suspects: BTreeSet<String>,
-    /// All their nodes are suspects.
+    /// The suspects that a broken link between two zones would not explain.
+    pub lost_machines: BTreeSet<String>,
+    /// All their machines are lost.
     pub lost_zones: BTreeSet<String>,
+}
+
+/// Those against which there are enough witnesses.
+#[derive(Default)]
+struct Accused<'a> {
+    nodes: Vec<&'a str>,
+    /// The nodes whose witnesses are in two zones, or in the only other zone that has any.
+    from_several_zones: BTreeSet<&'a str>,
+    /// A zone needs the majority of the witnesses outside of it.
+    zones: Vec<&'a str>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -81,55 +93,68 @@ impl Evidence {
 
     pub fn judge(&mut self, nodes: &[NodeFacts<'_>], now: Instant) -> Verdict {
         let zones = by_zone(nodes);
-        let (accused_nodes, accused_zones) = self.accused(nodes, &zones);
+        let accused = self.accused(nodes, &zones);
         let since = |known: &HashMap<String, Instant>, accused: Vec<&str>| -> HashMap<String, Instant> {
             accused.into_iter().map(|name| (name.to_owned(), known.get(name).copied().unwrap_or(now))).collect()
         };
-        self.nodes_accused_since = since(&self.nodes_accused_since, accused_nodes);
-        self.zones_accused_since = since(&self.zones_accused_since, accused_zones);
+        self.nodes_accused_since = since(&self.nodes_accused_since, accused.nodes);
+        self.zones_accused_since = since(&self.zones_accused_since, accused.zones);
 
         let mut verdict = Verdict::default();
         for (node, since) in &self.nodes_accused_since {
             if self.is_mute(node, *since, now) {
                 verdict.suspects.insert(node.clone());
+                if accused.from_several_zones.contains(node.as_str()) {
+                    verdict.lost_machines.insert(node.clone());
+                }
             }
         }
         for (zone, since) in &self.zones_accused_since {
             let members = &zones[zone.as_str()];
             if members.iter().all(|node| self.is_mute(node.name, *since, now)) {
                 verdict.suspects.extend(members.iter().map(|node| node.name.to_owned()));
+                verdict.lost_machines.extend(members.iter().map(|node| node.name.to_owned()));
             }
         }
         for (zone, members) in &zones {
-            if members.iter().all(|node| verdict.suspects.contains(node.name)) {
+            if members.iter().all(|node| verdict.lost_machines.contains(node.name)) {
                 verdict.lost_zones.insert((*zone).to_owned());
             }
         }
         verdict
     }
 
-    /// The nodes and the zones against which there are enough witnesses. A zone needs the majority of those outside of it.
-    fn accused<'a>(&self, nodes: &[NodeFacts<'a>], zones: &NodesByZone<'a>) -> (Vec<&'a str>, Vec<&'a str>) {
+    fn accused<'a>(&self, nodes: &[NodeFacts<'a>], zones: &NodesByZone<'a>) -> Accused<'a> {
         // A node that misses most zones is itself the one that is cut off.
         let is_credible = |report: &ProbeReport| !report.isolated && report.silent_zones.len() * 2 <= zones.len();
         let witnesses: Vec<_> = self.probing(nodes).filter(|(_, report)| is_credible(report)).collect();
         let not_ready: BTreeSet<&str> = nodes.iter().filter(|node| !node.is_ready).map(|node| node.name).collect();
-        let mut votes: HashMap<&str, usize> = HashMap::new();
+        // For each accused node, the zone of each of its witnesses.
+        let mut votes: HashMap<&str, Vec<&str>> = HashMap::new();
         for (witness, report) in &witnesses {
             // A firewall could explain why a machine has never answered, but not why its heartbeats have ended too.
             let unanswered = report.unanswered.difference(&report.silent).filter(|node| not_ready.contains(node.as_str()));
             for accused in report.silent.iter().chain(unanswered).filter(|accused| *accused != witness.name) {
-                *votes.entry(accused).or_default() += 1;
+                votes.entry(accused).or_default().push(witness.zone);
             }
         }
-        let accused_nodes = zones.values().flatten().map(|node| node.name);
-        let accused_nodes = accused_nodes.filter(|name| votes.get(name).is_some_and(|votes| *votes >= MIN_WITNESSES));
+        let zones_with_witnesses: BTreeSet<&str> = witnesses.iter().map(|(witness, _)| witness.zone).collect();
+        let mut accused = Accused::default();
+        for node in zones.values().flatten() {
+            let Some(votes) = votes.get(node.name).filter(|votes| votes.len() >= MIN_WITNESSES) else { continue };
+            accused.nodes.push(node.name);
+            let other_zones = zones_with_witnesses.len() - usize::from(zones_with_witnesses.contains(node.zone));
+            if other_zones < 2 || votes.iter().any(|zone| *zone != votes[0]) {
+                accused.from_several_zones.insert(node.name);
+            }
+        }
         let is_accused = |zone: &&str| {
             let outside = witnesses.iter().filter(|(witness, _)| witness.zone != *zone);
             let votes = outside.clone().filter(|(_, report)| report.silent_zones.contains(*zone)).count();
             votes >= MIN_WITNESSES && votes * 2 > outside.count()
         };
-        (accused_nodes.collect(), zones.keys().copied().filter(is_accused).collect())
+        accused.zones = zones.keys().copied().filter(is_accused).collect();
+        accused
     }
 
     /// The ready nodes that probe, with their reports.
@@ -264,6 +289,17 @@ mod tests {
             let start = Instant::now();
             assert_eq!(evidence.judge(&nodes(), start), Verdict::default(), "the accused gets time");
             assert_eq!(describe(evidence.judge(&nodes(), start + DEFENCE_TIME)), expected, "{reports:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_witnesses_of_one_zone_make_a_node_a_suspect_but_its_machine_is_not_lost() {
+        for (witnesses, lost) in [("b1 b2", 0), ("b1 c1", 2)] {
+            let mut evidence = evidence(&[(witnesses, "a1 a2")]);
+            let start = Instant::now();
+            evidence.judge(&nodes(), start);
+            let verdict = evidence.judge(&nodes(), start + DEFENCE_TIME);
+            assert_eq!([verdict.suspects.len(), verdict.lost_machines.len(), verdict.lost_zones.len()], [2, lost, lost / 2]);
         }
     }
 

@@ -99,7 +99,7 @@ impl Replacer<'_> {
                 name,
                 zone: zone_label(node),
                 is_unknown: is_unknown(node),
-                is_confirmed: verdict.suspects.contains(name),
+                is_confirmed: verdict.lost_machines.contains(name),
                 takes_pods: takes_pods(node),
             });
         }
