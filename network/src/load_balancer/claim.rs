@@ -103,6 +103,9 @@ struct Hold {
     /// While there are any, the clients are probably with any other node that has the address.
     probes_left: u32,
     ticks_since_return: u32,
+    /// It took the address after its return, because nobody answered. So no other node has the clients, and the line decides a conflict.
+    /// Otherwise two returning nodes could take the address and give it up to each other, again and again.
+    was_vacant: bool,
     next_check: Duration,
     conflict: Option<Conflict>,
 }
@@ -161,11 +164,12 @@ impl Claim {
                 if watch.next_probe_is_due(*limit) && !preempts {
                     return watch.probes();
                 }
-                self.state = State::Holding(Hold { announcements: 1, ..Hold::new(now) });
+                self.state = State::Holding(Hold { announcements: 1, was_vacant: self.place.is_returning, ..Hold::new(now) });
                 vec![Action::Take, Action::Announce]
             }
             State::Holding(hold) => {
-                if self.place.is_away {
+                hold.was_vacant &= self.place.is_returning;
+                if self.place.is_away && !hold.was_vacant {
                     // It looks out for the node that the clients use, and no longer draws them away from it.
                     (hold.next_check, hold.announcements) = (now, ANNOUNCE_AFTER.len());
                 }
@@ -195,7 +199,7 @@ impl Claim {
                     1 => contested >= SECOND_YIELDS_AFTER,
                     _ => contested >= LATER_YIELD_AFTER,
                 };
-                if is_outranked || self.place.is_away || hold.probes_left > 0 {
+                if is_outranked || (self.place.is_away && !hold.was_vacant) || hold.probes_left > 0 {
                     let watch = Watch { holder: Some(from), has_lost: is_outranked && self.place.rank == 0, ..Watch::default() };
                     self.state = State::Watching(watch);
                     return vec![Action::GiveUp];
@@ -238,6 +242,7 @@ impl Hold {
             announcements: 0,
             probes_left: 0,
             ticks_since_return: 0,
+            was_vacant: false,
             next_check: now + CHECK_INTERVAL,
             conflict: None,
         }
