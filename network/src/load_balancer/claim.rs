@@ -265,11 +265,8 @@ impl Hold {
                 actions.push(Action::Announce);
             }
             Some(conflict) if conflict.is_open(now) => {
-                actions.push(Action::Probe(Some(conflict.with)));
-                // The other node's announcement was the last one that the clients have heard.
-                if conflict.last_heard > conflict.last_announced {
-                    actions.extend(self.defend(now));
-                }
+                // The other node may give the address up at any moment, right after an announcement that has drawn the clients to it.
+                actions.extend([Action::Probe(Some(conflict.with)), Action::Announce]);
             }
             _ if now >= self.next_check => {
                 self.next_check = now + CHECK_INTERVAL;
@@ -292,7 +289,7 @@ impl Hold {
     /// Announces the address again, but seldom: a node whose agent has stopped cannot give it up.
     fn defend(&mut self, now: Duration) -> Vec<Action> {
         let Some(conflict) = &mut self.conflict else { return Vec::new() };
-        let pause = if conflict.is_open(now) { SECOND_YIELDS_AFTER } else { 2 * CHECK_INTERVAL };
+        let pause = if conflict.is_open(now) { TICK / 2 } else { 2 * CHECK_INTERVAL };
         if now.saturating_sub(conflict.last_announced) < pause && conflict.last_announced > Duration::ZERO {
             return Vec::new();
         }

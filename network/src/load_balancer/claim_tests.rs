@@ -271,9 +271,9 @@ fn a_holder_has_the_last_word_after_a_node_that_cannot_hear_it() {
         now += TICK;
         claim.tick(now);
     }
-    assert_eq!([claim.hear(deaf, now), claim.hear(deaf, now + TICK)], [vec![Action::Announce], Vec::new()]);
-    assert!(claim.tick(now + 2 * TICK).contains(&Action::Announce));
-    assert!(!claim.tick(now + 4 * TICK).contains(&Action::Announce));
+    assert_eq!([claim.hear(deaf, now), claim.hear(deaf, now + TICK / 4)], [vec![Action::Announce], Vec::new()]);
+    let announces = [1, 2, 3, 4, 5, 6].map(|ticks| claim.tick(now + ticks * TICK).contains(&Action::Announce));
+    assert_eq!(announces, [true, true, true, true, false, false]);
 }
 
 #[test]
