@@ -2,7 +2,7 @@
 //! them to a pod that resets them.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::{BTreeSet, HashMap, HashSet},
     fmt::Write,
     net::IpAddr,
     sync::Arc,
@@ -32,18 +32,24 @@ const PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// The kernel forgets an address after this time, so that an agent that dies leaves no pod unreachable.
 const ADDRESS_LIFETIME: Duration = Duration::from_secs(10);
 
+/// The pods with a DNS name of their own that were on a silent machine, each with its namespace, Service and host name. Such a pod leaves
+/// its EndpointSlice before its successor arrives.
+type NamedPods = HashMap<IpAddr, [String; 3]>;
+
 /// Runs until it is dropped.
 pub async fn keep_resetting(informers: &Informers, mut avoided: AvoidedReceiver) {
     let slices: Arc<Informer<EndpointSlice>> = informers.get();
     let nodes: Arc<Informer<Node>> = informers.get();
+    let mut named_pods = NamedPods::default();
     let mut applied = BTreeSet::new();
     let mut applied_at = Instant::now();
     loop {
         let current = avoided.borrow_and_update().clone();
         let is_any_silent = !current.silent.names.is_empty();
         let mut lost = BTreeSet::new();
+        named_pods.retain(|address, _| current.reach(None, *address) == Reach::Silent);
         if is_any_silent {
-            lost = lost_pods(&slices.list(), &current);
+            lost = lost_pods(&slices.list(), &current, &mut named_pods);
             // Probes and the connections to masters must reach a machine as soon as it is back.
             let silent_nodes = current.silent.names.iter().filter_map(|name| nodes.get(&ObjectKey::new("", name)));
             for node in silent_nodes {
@@ -68,9 +74,9 @@ pub async fn keep_resetting(informers: &Informers, mut avoided: AvoidedReceiver)
     }
 }
 
-/// The addresses of the pods on silent machines whose headless Service has a living pod. No other pod stands in for one with a name of
-/// its own, such as a member of a StatefulSet.
-fn lost_pods(slices: &[Arc<EndpointSlice>], avoided: &Avoided) -> BTreeSet<IpAddr> {
+/// The addresses of the pods on silent machines whose headless Service has a living pod. For a pod with a name of its own, such as a member
+/// of a StatefulSet, the living pod must have the same name.
+fn lost_pods(slices: &[Arc<EndpointSlice>], avoided: &Avoided, named_pods: &mut NamedPods) -> BTreeSet<IpAddr> {
     let mut by_service: HashMap<(&str, &str), Vec<&Endpoint>> = HashMap::new();
     for slice in slices {
         let Some(labels) = slice.metadata.labels.as_ref().filter(|labels| labels.contains_key(HEADLESS_LABEL)) else { continue };
@@ -82,12 +88,21 @@ fn lost_pods(slices: &[Arc<EndpointSlice>], avoided: &Avoided) -> BTreeSet<IpAdd
     let is_silent = |endpoint: &Endpoint| address(endpoint).is_some_and(|address| avoided.reach(None, address) == Reach::Silent);
     let is_ready = |endpoint: &Endpoint| endpoint.conditions.as_ref().and_then(|conditions| conditions.ready) != Some(false);
     let mut lost = BTreeSet::new();
-    for endpoints in by_service.into_values() {
-        if endpoints.iter().any(|endpoint| is_ready(endpoint) && !is_silent(endpoint)) {
-            let replaceable = endpoints.into_iter().filter(|endpoint| endpoint.hostname.is_none() && is_silent(endpoint));
-            lost.extend(replaceable.filter_map(address));
+    let mut living_names = HashSet::new();
+    for ((namespace, service), endpoints) in by_service {
+        let has_living = endpoints.iter().any(|endpoint| is_ready(endpoint) && !is_silent(endpoint));
+        for endpoint in endpoints {
+            let Some(address) = address(endpoint) else { continue };
+            let own_name = endpoint.hostname.as_deref().map(|hostname| [namespace, service, hostname].map(str::to_owned));
+            match (own_name, is_silent(endpoint)) {
+                (None, true) if has_living => _ = lost.insert(address),
+                (Some(own_name), true) => _ = named_pods.insert(address, own_name),
+                (Some(own_name), false) if is_ready(endpoint) => _ = living_names.insert(own_name),
+                _ => {}
+            }
         }
     }
+    lost.extend(named_pods.iter().filter(|(_, own_name)| living_names.contains(*own_name)).map(|(address, _)| *address));
     lost
 }
 
@@ -137,13 +152,16 @@ mod tests {
         let lost = json!({ "addresses": ["10.1.8.1"], "conditions": { "ready": false } });
         let named = json!({ "addresses": ["10.1.8.2"], "hostname": "db-0" });
         let living = |ready: bool| json!({ "addresses": ["10.1.1.1"], "conditions": { "ready": ready } });
-        let count = |label: &str, endpoints: Value| {
+        let mut named_pods = NamedPods::default();
+        let mut count = |label: &str, endpoints: Value| {
             let metadata = json!({ "labels": { SERVICE_NAME_LABEL: "web", label: "" } });
             let slice = from_value(json!({ "metadata": metadata, "addressType": "IPv4", "endpoints": endpoints })).unwrap();
-            lost_pods(&[Arc::new(slice)], &avoided).len()
+            lost_pods(&[Arc::new(slice)], &avoided, &mut named_pods).len()
         };
         assert_eq!(count(HEADLESS_LABEL, json!([lost, named, living(true)])), 1);
         assert_eq!(count(HEADLESS_LABEL, json!([lost, named, living(false)])), 0);
         assert_eq!(count("other", json!([lost, living(true)])), 0);
+        let successor = |hostname: &str| json!([{ "addresses": ["10.1.1.2"], "hostname": hostname }]);
+        assert_eq!([count(HEADLESS_LABEL, successor("db-1")), count(HEADLESS_LABEL, successor("db-0"))], [0, 1]);
     }
 }
