@@ -6,11 +6,11 @@ use std::{collections::BTreeMap, fmt::Write, time::Duration};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use tokio_util::task::AbortOnDropHandle;
+use trireme_transport::delay_line;
 use tun_rs::{DeviceBuilder, Layer};
 
 use crate::{
     control::{Action, Cut, Direction},
-    delay_line,
     ip::ip,
     namespaces, network,
     nft::{delete_table, nft},

@@ -16,7 +16,6 @@ pub mod caller;
 pub mod command_line;
 pub mod control;
 mod cuts;
-pub mod delay_line;
 pub mod demo;
 pub mod firewall;
 pub mod harness;

@@ -209,8 +209,10 @@
                 x-kubernetes-validations:
                   - rule: >-
                       has(self.nodes) == has(oldSelf.nodes) && has(self.lossPercent) == has(oldSelf.lossPercent) &&
-                      has(self.flapSeconds) == has(oldSelf.flapSeconds)
+                      has(self.delayMillis) == has(oldSelf.delayMillis) && has(self.flapSeconds) == has(oldSelf.flapSeconds)
                     message: the fault cannot be changed
+                  - rule: "!has(self.lossPercent) || !has(self.delayMillis)"
+                    message: set either lossPercent or delayMillis
                 properties:
                   zone:
                     type: string
@@ -228,6 +230,12 @@
                     type: integer
                     minimum: 1
                     maximum: 99
+                    x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
+                  delayMillis:
+                    description: The packets that the nodes send are delayed by this many milliseconds, and none is dropped.
+                    type: integer
+                    minimum: 1
+                    maximum: 10000
                     x-kubernetes-validations: [{rule: self == oldSelf, message: cannot be changed}]
                   flapSeconds:
                     description: The fault is on for this many seconds, then off for as many, and so on.

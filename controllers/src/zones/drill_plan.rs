@@ -22,6 +22,8 @@ pub struct Situation<'a> {
     pub unknown_node: Option<String>,
     /// A ready node of the zone that would not cut itself off.
     pub absent_node: Option<String>,
+    /// A node that would have to delay its packets, and cannot.
+    pub node_without_delay: Option<String>,
     pub observer: Option<String>,
     /// Or a Service of the spec that cannot be called.
     pub targets: Result<Vec<DrillTarget>, String>,
@@ -53,13 +55,17 @@ fn describe(spec: &DrillSpec, verb: &str) -> String {
         [node] => format!("The node {node}"),
         nodes => format!("A group of {} nodes in the zone {}", nodes.len(), spec.zone),
     };
-    let fault = spec.loss_percent.map_or_else(|| "cut off".to_owned(), |percent| format!("losing {percent}% of its packets"));
+    let fault = match (spec.loss_percent, spec.delay_millis) {
+        (_, Some(millis)) => format!("delaying its packets by {millis} ms"),
+        (Some(percent), None) => format!("losing {percent}% of its packets"),
+        (None, None) => "cut off".to_owned(),
+    };
     let rhythm = spec.flap_seconds.map(|seconds| format!(", {seconds} s on and {seconds} s off")).unwrap_or_default();
     format!("{subject} {verb} {fault}{rhythm}")
 }
 
 fn check(spec: &DrillSpec, situation: Situation<'_>) -> Result<DrillStatus, String> {
-    let Situation { zones, other_drill, unknown_node, absent_node, observer, targets } = situation;
+    let Situation { zones, other_drill, unknown_node, absent_node, node_without_delay, observer, targets } = situation;
     let name = &spec.zone;
     let Some(zone) = zones.get(name).filter(|zone| zone.nodes > 0) else {
         return Err(format!("No node is in the zone {name}; `kubectl get zones` lists the zones"));
@@ -87,6 +93,9 @@ fn check(spec: &DrillSpec, situation: Situation<'_>) -> Result<DrillStatus, Stri
         return Err(format!(
             "The node {node} cannot isolate itself; drills need up-to-date Trireme agents with real pods, and two zones"
         ));
+    }
+    if let Some(node) = node_without_delay {
+        return Err(format!("The node {node} cannot delay packets; that needs Linux 5.16 or later, and an Ethernet interface"));
     }
     let observer = observer.ok_or("No node in another zone can act as the client")?;
     let targets = targets.map_err(|service| format!("There is no Service {service} with a cluster IP and a TCP port"))?;
@@ -177,6 +186,7 @@ mod tests {
             other_drill: None,
             unknown_node: None,
             absent_node: None,
+            node_without_delay: None,
             observer: Some("n".to_owned()),
             targets: Ok(Vec::new()),
         };

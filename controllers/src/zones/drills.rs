@@ -111,6 +111,10 @@ impl Drills<'_> {
             other_drill,
             unknown_node: drill.spec.nodes.iter().find(|listed| !is_in_zone(listed)).cloned(),
             absent_node: first(true, false),
+            node_without_delay: nodes
+                .iter()
+                .find(|node| drill.spec.is_impossible_on(node))
+                .map(|node| name(&node.metadata).to_owned()),
             observer: first(false, true),
             targets: self.targets(drill),
         }

@@ -4,7 +4,7 @@ use std::{net::IpAddr, path::PathBuf, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use trireme_localcluster::delay_line;
+use trireme_transport::delay_line;
 use tun_rs::DeviceBuilder;
 
 use crate::cluster::{Launch, Machine, Process};

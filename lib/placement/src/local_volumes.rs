@@ -32,3 +32,9 @@ pub fn is_to_be_emptied(volume: &PersistentVolume) -> bool {
 pub fn is_emptied(volume: &PersistentVolume) -> bool {
     discarded_claim(volume).is_some_and(|uid| volume.annotations().get(EMPTIED).is_some_and(|emptied| emptied == uid))
 }
+
+/// Whether the volume is on the disks of a node.
+pub fn is_local(volume: &PersistentVolume) -> bool {
+    let is_provisioned = volume.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(NODE_LABEL));
+    is_provisioned || volume.spec.as_ref().is_some_and(|spec| spec.local.is_some() || spec.host_path.is_some())
+}

@@ -20,10 +20,14 @@ pub type LabelMap = BTreeMap<String, String>;
 
 /// The taint that confirms that a node is off and its pods no longer run.
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
+/// The taint of a node that is being fenced, or has been. Its value names who does that. Unlike an annotation, a node cannot set it.
+pub const FENCING: &str = "trireme.io/fencing";
 /// The taint with which a node of `--cloud-provider external` registers. Its provider removes it.
 pub const UNINITIALIZED: &str = "node.cloudprovider.kubernetes.io/uninitialized";
 /// The annotation in which such a node names its own addresses, separated by commas.
 pub const PROVIDED_ADDRESSES: &str = "alpha.kubernetes.io/provided-node-ip";
+/// The annotation of a Node with the hardware address of its interface. By this, others know which node answers for an address.
+pub const HARDWARE_ADDRESS: &str = "trireme.io/hardware-address";
 /// Nodes with this label get no traffic of load balancers.
 pub const NOT_BALANCED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
@@ -275,6 +279,19 @@ pub fn has_taint(node: &core::Node, key: &str) -> bool {
 pub fn internal_addresses(node: &core::Node) -> impl Iterator<Item = IpAddr> {
     let known = node.status.iter().flat_map(|status| status.addresses.iter().flatten());
     known.filter(|address| address.type_ == "InternalIP").filter_map(|address| address.address.parse().ok())
+}
+
+/// Whether a resource is one that an operator or a device plug-in adds to a node.
+pub fn is_extended(resource: &str) -> bool {
+    resource.contains('/') && !resource.contains("kubernetes.io/")
+}
+
+/// The port of the node's kubelet API.
+pub fn agent_port(node: &core::Node) -> u16 {
+    const DEFAULT_PORT: u16 = 10250;
+    let endpoint = node.status.as_ref().and_then(|status| status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref());
+    let port = endpoint.and_then(|endpoint| u16::try_from(endpoint.port).ok());
+    port.filter(|port| *port != 0).unwrap_or(DEFAULT_PORT)
 }
 
 /// The first range comes twice, as two fields have it.

@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub mod certificates;
+pub mod delay_line;
 pub mod dial;
 pub mod http1;
 pub mod identity;

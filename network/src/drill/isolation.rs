@@ -1,4 +1,4 @@
-//! Drops the packets between this machine and the nodes, pods and masters outside of its drill. One kind of connection stays open, on
+//! Drops or delays the packets between this machine and the nodes, pods and masters outside of its drill. One kind of connection stays open, on
 //! which the agent asks whether the drill goes on. Other machines, such as that of an administrator, are not affected.
 
 use std::{collections::BTreeSet, error::Error, fmt::Write, net::SocketAddr, sync::Arc, time::Duration};
@@ -27,7 +27,10 @@ use trireme_transport::{
     tcp::TcpConnection,
 };
 
-use super::config::DrillConfig;
+use super::{
+    config::DrillConfig,
+    delay::{self, DELAYED, Detour},
+};
 use crate::{nft, ranges::without_nested};
 
 const TABLE: &str = "trireme-drill";
@@ -41,13 +44,18 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Returns when the cut has ended.
 pub async fn isolate(config: &DrillConfig, drill: &Drill, nodes: &Informer<Node>) {
     let drill_name = name(&drill.metadata);
-    tracing::warn!(drill = drill_name, "a drill drops packets between this node and the rest of the cluster");
+    tracing::warn!(drill = drill_name, "a drill disturbs the network between this node and the rest of the cluster");
     match keep_isolated(config, drill, nodes).await {
         Ok(()) => tracing::info!(drill = drill_name, "the drill has ended"),
         Err(error) => tracing::warn!(drill = drill_name, %error, "leaving the drill"),
     }
     if let Err(error) = end_isolation().await {
         tracing::warn!(%error, "failed to reconnect this node; the isolation expires within {CUT_LIFETIME:?}");
+    }
+    if drill.spec.delay_millis.is_some()
+        && let Err(error) = nft::run(&delay::delete_rules()).await
+    {
+        tracing::debug!(%error, "failed to delete the rules that delay packets");
     }
 }
 
@@ -56,7 +64,11 @@ async fn keep_isolated(config: &DrillConfig, drill: &Drill, nodes: &Informer<Nod
     for master in &config.masters {
         masters.extend(lookup_host(master).await.into_iter().flatten());
     }
-    let script = rules(&outside_of(&drill.spec, &nodes.list(), &masters), drill.spec.loss_percent);
+    let script = rules(&outside_of(&drill.spec, &nodes.list(), &masters), &drill.spec);
+    let _detour = match drill.spec.delay_millis {
+        Some(millis) => Some(Detour::start(config.node_address, Duration::from_millis(millis.into())).await?),
+        None => None,
+    };
     let tls = dial::speaking("http/1.1", config.tls.clone());
     let start = Instant::now();
     let end = start + drill.spec.duration().unwrap_or_default();
@@ -113,8 +125,15 @@ fn outside_of(drill: &DrillSpec, nodes: &[Arc<Node>], masters: &[SocketAddr]) ->
 }
 
 /// Replaces the rules, and so renews the cut. They come after connection tracking, and after a Service has chosen its endpoint.
-fn rules(outside: &BTreeSet<IpCidr>, loss_percent: Option<u32>) -> String {
-    let drop = loss_percent.map_or_else(|| "drop".to_owned(), |percent| format!("numgen random mod 100 < {percent} drop"));
+fn rules(outside: &BTreeSet<IpCidr>, drill: &DrillSpec) -> String {
+    let (arriving, leaving) = match (drill.loss_percent, drill.delay_millis) {
+        (_, Some(_)) => ("accept".to_owned(), format!("meta mark set meta mark | {DELAYED:#x}")),
+        (Some(percent), None) => {
+            let lose = format!("numgen random mod 100 < {percent} drop");
+            (lose.clone(), lose)
+        }
+        (None, None) => ("drop".to_owned(), "drop".to_owned()),
+    };
     let mut sets = String::new();
     for (set, address_type, is_ipv4) in [("outside4", "ipv4_addr", true), ("outside6", "ipv6_addr", false)] {
         let ranges: Vec<String> = outside.iter().filter(|range| range.is_ipv4() == is_ipv4).map(IpCidr::to_string).collect();
@@ -131,15 +150,15 @@ fn rules(outside: &BTreeSet<IpCidr>, loss_percent: Option<u32>) -> String {
          \tchain prerouting {{\n\
          \t\ttype filter hook prerouting priority -150;\n\
          \t\tct mark & {SPARED:#x} != 0 accept\n\
-         \t\tip saddr @outside4 {drop}\n\
-         \t\tip6 saddr @outside6 {drop}\n\
+         \t\tip saddr @outside4 {arriving}\n\
+         \t\tip6 saddr @outside6 {arriving}\n\
          \t}}\n\
          \tchain postrouting {{\n\
          \t\ttype filter hook postrouting priority 0;\n\
          \t\tmeta mark & {SPARED:#x} != 0 ct mark set ct mark | {SPARED:#x}\n\
          \t\tct mark & {SPARED:#x} != 0 accept\n\
-         \t\tip daddr @outside4 {drop}\n\
-         \t\tip6 daddr @outside6 {drop}\n\
+         \t\tip daddr @outside4 {leaving}\n\
+         \t\tip6 daddr @outside6 {leaving}\n\
          \t}}\n\
          }}\n"
     )

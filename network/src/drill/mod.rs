@@ -4,6 +4,7 @@
 //!   the drill goes on. So a cut also ends when the agent or all masters die.
 
 mod config;
+mod delay;
 mod isolation;
 mod observer;
 

@@ -21,10 +21,8 @@ use trireme_placement::{
 use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily, zones::ZONE_LABEL};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{arp::MacAddress, claim::Place};
+use super::{HARDWARE_ADDRESS, arp::MacAddress, claim::Place};
 
-/// The annotation of a Node with the hardware address of its interface. By this, others know which node answers for an address.
-pub const HARDWARE_ADDRESS: &str = "trireme.io/hardware-address";
 /// The annotation of Services whose addresses come from the cluster's own pool. Others have their own way to be reached.
 const MANAGED: &str = "trireme.io/load-balancer";
 

@@ -19,8 +19,8 @@ mod shared_address;
 
 pub use announcer::{announce, follow_services, follow_services_on, hardware_address, withdraw_all};
 pub use arp::MacAddress;
-pub use candidates::HARDWARE_ADDRESS;
 pub use claim::{Place, Rank};
 pub use link::Link;
 pub use neighbours::Holder;
 pub use shared_address::SharedAddress;
+pub use trireme_placement::nodes::HARDWARE_ADDRESS;

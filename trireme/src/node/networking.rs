@@ -54,7 +54,12 @@ pub async fn run(
     let probing = async {
         if enabled(FAILOVER_PART) {
             let probes = probe(probe_config(settings), informers, client.clone(), avoid);
-            let config = DrillConfig { node_name: settings.name.clone(), masters: settings.masters.clone(), tls };
+            let config = DrillConfig {
+                node_name: settings.name.clone(),
+                node_address: settings.address,
+                masters: settings.masters.clone(),
+                tls,
+            };
             let drills = drill::run(config, informers, client.clone());
             shutdown.run_until_cancelled(join3(probes, drills, leave_lost_masters(masters, avoided.clone()))).await;
         } else if let Err(error) = reachability::remove_crossing_rules().await {

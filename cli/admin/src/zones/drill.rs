@@ -39,6 +39,9 @@ pub struct DrillArgs {
     /// Drop only this percentage of the packets, in each direction.
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=99), requires = "zone")]
     pub loss: Option<u32>,
+    /// Delay the packets that the nodes send by this many milliseconds, and drop none.
+    #[arg(long, value_name = "MILLISECONDS", value_parser = clap::value_parser!(u32).range(1..=10_000), requires = "zone", conflicts_with = "loss")]
+    pub delay_ms: Option<u32>,
     /// Switch the fault on and off, each time for this many seconds.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(2..=1800), requires = "zone")]
     pub flap: Option<u32>,
@@ -102,6 +105,7 @@ async fn create(client: &Client, args: &DrillArgs) -> Result<String> {
         zone: args.zone.clone().unwrap_or_default(),
         nodes: args.nodes.clone(),
         loss_percent: args.loss,
+        delay_millis: args.delay_ms,
         flap_seconds: args.flap,
         duration: args.duration.clone(),
         dry_run: args.dry_run,

@@ -11,6 +11,7 @@ use trireme_controlloop::meta::{annotation, name};
 use trireme_primitives::duration;
 
 use super::zone_label;
+use crate::nodes::HARDWARE_ADDRESS;
 
 /// The annotation of the observer's Lease with its [`Observation`].
 pub const OBSERVATION_ANNOTATION: &str = "trireme.io/drill";
@@ -45,6 +46,9 @@ pub struct DrillSpec {
     /// The share of the packets that are dropped. `None` drops all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub loss_percent: Option<u32>,
+    /// The packets that the nodes send are delayed by this time, and none is dropped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delay_millis: Option<u32>,
     /// The fault is on for this long, then off for as long, and so on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub flap_seconds: Option<u32>,
@@ -63,7 +67,18 @@ impl DrillSpec {
 
     /// Whether it is anything less than the cut of a whole zone.
     pub fn is_partial(&self) -> bool {
-        !self.nodes.is_empty() || self.loss_percent.is_some() || self.flap_seconds.is_some()
+        !self.nodes.is_empty() || self.loss_percent.is_some() || self.delay_millis.is_some() || self.flap_seconds.is_some()
+    }
+
+    /// Whether the drill would need something that the node lacks. A delay needs Ethernet, and the egress hook of nftables.
+    pub fn is_impossible_on(&self, node: &Node) -> bool {
+        const FIRST_KERNEL_WITH_EGRESS_HOOK: [u32; 2] = [5, 16];
+        let info = node.status.as_ref().and_then(|status| status.node_info.as_ref());
+        let kernel = info.map_or("", |info| &info.kernel_version);
+        let version: Vec<u32> = kernel.split(['.', '-']).take(2).filter_map(|part| part.parse().ok()).collect();
+        let can_delay =
+            version[..] >= FIRST_KERNEL_WITH_EGRESS_HOOK[..] && annotation(&node.metadata, HARDWARE_ADDRESS).is_some();
+        self.delay_millis.is_some() && self.includes(node) && !can_delay
     }
 
     /// Whether the fault is on at this time after the start.
@@ -150,5 +165,30 @@ pub struct Observation {
 impl Observation {
     pub fn of(lease: &Lease) -> Option<Observation> {
         serde_json::from_str(annotation(&lease.metadata, OBSERVATION_ANNOTATION)?).ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+    use trireme_primitives::zones::ZONE_LABEL;
+
+    use super::*;
+
+    #[test]
+    fn a_delay_needs_ethernet_and_a_recent_kernel() {
+        let drill = DrillSpec { zone: "b".to_owned(), delay_millis: Some(500), ..DrillSpec::default() };
+        for (zone, kernel, annotation, expected) in [
+            ("b", "6.1.0-18-amd64", HARDWARE_ADDRESS, false),
+            ("b", "5.16-rc1", HARDWARE_ADDRESS, false),
+            ("b", "5.4.0", HARDWARE_ADDRESS, true),
+            ("b", "6.1.0", "other", true),
+            ("a", "5.4.0", "other", false),
+        ] {
+            let metadata = json!({ "labels": { ZONE_LABEL: zone }, "annotations": { annotation: "02:00:00:00:00:01" } });
+            let node =
+                from_value(json!({ "metadata": metadata, "status": { "nodeInfo": { "kernelVersion": kernel } } })).unwrap();
+            assert_eq!(drill.is_impossible_on(&node), expected, "{zone} {kernel} {annotation}");
+        }
     }
 }
