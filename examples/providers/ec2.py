@@ -9,6 +9,7 @@ While a zone is disrupted, DescribeInstances fails unless it names only instance
 import contextlib
 import hashlib
 import json
+import os
 import re
 import shlex
 import sys
@@ -234,4 +235,6 @@ if __name__ == "__main__":
     try:
         print(json.dumps(answer(sys.argv[1], json.load(sys.stdin))))
     except (BotoCoreError, ClientError) as error:
-        sys.exit(str(error))
+        print(error, file=sys.stderr)
+        is_throttled = isinstance(error, ClientError) and error_code(error) == "RequestLimitExceeded"
+        sys.exit(os.EX_TEMPFAIL if is_throttled else 1)

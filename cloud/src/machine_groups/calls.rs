@@ -25,6 +25,7 @@ struct Call {
     running: Option<AbortOnDropHandle<Result<(), PluginError>>>,
     state: CallState,
     error: Option<PluginError>,
+    retries: u32,
     retry_at: Instant,
 }
 
@@ -45,13 +46,17 @@ impl Calls {
         for call in self.by_machine.values_mut() {
             let Some(ended) = call.running.as_mut().and_then(FutureExt::now_or_never) else { continue };
             call.running = None;
-            let panicked =
-                |error: tokio::task::JoinError| Err(PluginError { operation: call.operation, cause: error.to_string() });
+            let panicked = |error: tokio::task::JoinError| {
+                Err(PluginError { operation: call.operation, cause: error.to_string(), is_throttled: false })
+            };
             call.error = ended.unwrap_or_else(panicked).err();
             call.state.has_succeeded = call.error.is_none();
-            if call.error.is_some() {
-                call.retry_at = Instant::now() + back_off(call.state.failures, FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
-                call.state.failures += 1;
+            if let Some(error) = &call.error {
+                call.retry_at = Instant::now() + back_off(call.retries, FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
+                call.retries += 1;
+                if !error.is_throttled {
+                    call.state.failures += 1;
+                }
             }
         }
     }
@@ -72,7 +77,8 @@ impl Calls {
 
     pub fn start(&mut self, provider: &str, plugin: Arc<Plugin>, operation: Operation, request: Request) {
         let machine = request.machine.as_ref().map(|machine| machine.name.clone()).unwrap_or_default();
-        let fresh = || Call { operation, running: None, state: CallState::default(), error: None, retry_at: Instant::now() };
+        let fresh =
+            || Call { operation, running: None, state: CallState::default(), error: None, retries: 0, retry_at: Instant::now() };
         let call = self.by_machine.entry(machine).or_insert_with(fresh);
         if call.operation != operation {
             *call = fresh();
@@ -93,5 +99,32 @@ impl Calls {
     /// A call that still runs is left to end, as a machine that is half made could stay so.
     pub fn forget_unless(&mut self, is_needed: impl Fn(&str) -> bool) {
         self.by_machine.retain(|machine, call| call.running.is_some() || is_needed(machine));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, os::unix::fs::PermissionsExt};
+
+    use super::*;
+    use crate::objects::{ProviderSpec, Settings};
+
+    #[tokio::test]
+    async fn a_throttled_call_is_repeated_but_does_not_count_as_a_failure() {
+        for (exit_code, failures) in [(1, 1), (75, 0)] {
+            let folder = tempfile::tempdir().unwrap();
+            let program = folder.path().join("plugin");
+            fs::write(&program, format!("#!/bin/sh\nexit {exit_code}\n")).unwrap();
+            fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+            let spec = ProviderSpec { executable: Some("plugin".to_owned()), timeout_seconds: 30, ..ProviderSpec::default() };
+            let plugin = Arc::new(Plugin::new(&spec, Settings::new(), folder.path()).unwrap());
+            let mut calls = Calls::new(Arc::default());
+            calls.start("provider", plugin, Operation::AddMachine, Request::default());
+            while !calls.is_due("", Operation::AddMachine) {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                calls.collect();
+            }
+            assert_eq!(calls.state("", Operation::AddMachine), CallState { has_succeeded: false, failures });
+        }
     }
 }

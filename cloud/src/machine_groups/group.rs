@@ -18,6 +18,9 @@ use crate::{
     registry::Connected,
 };
 
+/// A machine is named after its group and a hash of this length, in hexadecimal.
+pub const NAME_HASH_BYTES: usize = 5;
+
 pub struct Group {
     pub object: MachineGroup,
     pub status: GroupStatus,
@@ -76,7 +79,7 @@ impl Group {
     pub fn request_machine(&mut self, zone: &str, why: &str, now: Timestamp) {
         let meta = &self.object.metadata;
         let seed = format!("{} {:?} {}", uid(meta), meta.resource_version, self.status.machines.len());
-        let name = format!("{}-{}", self.name(), short_hash(seed.as_bytes(), 5));
+        let name = format!("{}-{}", self.name(), short_hash(seed.as_bytes(), NAME_HASH_BYTES));
         self.events.push((EventKind::Normal, "AddingMachine", format!("Adding {name} in {zone}: {why}")));
         self.status.machines.push(GroupMachine { name, zone: zone.to_owned(), phase: Phase::Requested, since: Time(now) });
     }

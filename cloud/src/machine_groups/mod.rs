@@ -8,6 +8,7 @@ mod lifecycle;
 mod obstacles;
 mod scale_down;
 mod scale_up;
+mod strays;
 mod template;
 
 use std::{collections::HashSet, sync::Arc, time::Duration};
@@ -29,6 +30,7 @@ use trireme_controlloop::{
     writes,
 };
 use trireme_placement::{
+    disruption_budget::DisruptionBudget,
     nodes::{UNINITIALIZED, has_taint, is_ready, is_silent, silent_for},
     pod_summary::PodSummary,
 };
@@ -37,9 +39,10 @@ use self::{
     calls::Calls,
     group::{Group, age},
     lifecycle::{NodeState, Observed, next_phase},
-    obstacles::Obstacles,
+    obstacles::{Obstacles, SYSTEM_NAMESPACE},
     scale_down::{Idleness, Workloads},
     scale_up::ClosedZones,
+    strays::Strays,
 };
 use crate::{
     context::{Cloud, node_of},
@@ -59,11 +62,13 @@ struct Autoscaler {
     cloud: Arc<Cloud>,
     api: Api<MachineGroup>,
     daemon_sets: Arc<Informer<DaemonSet>>,
+    budgets: Arc<Informer<DisruptionBudget>>,
     /// The uids of the pods for which the scheduler has found no node.
     unschedulable: Arc<Mutex<HashSet<String>>>,
     calls: Calls,
     closed_zones: ClosedZones,
     idleness: Idleness,
+    strays: Strays,
 }
 
 pub async fn run(cloud: Arc<Cloud>) {
@@ -71,16 +76,18 @@ pub async fn run(cloud: Arc<Cloud>) {
     let mut autoscaler = Autoscaler {
         api: Api::all(cloud.config.client.clone()),
         daemon_sets: cloud.config.informers.get(),
+        budgets: cloud.config.informers.get(),
         unschedulable: follow_unschedulable(&cloud.pods, has_news.clone()),
         calls: Calls::new(has_news.clone()),
         closed_zones: ClosedZones::default(),
         idleness: Idleness::default(),
+        strays: Strays::default(),
         cloud: cloud.clone(),
     };
     let of_groups = has_news.clone();
     cloud.groups.on_later_change_of(|group| Some(group.metadata.generation), move || of_groups.notify_one());
     let mut connections = cloud.registry.subscribe();
-    tokio::join!(cloud.pods.synced(), autoscaler.daemon_sets.synced());
+    tokio::join!(cloud.pods.synced(), autoscaler.daemon_sets.synced(), autoscaler.budgets.synced());
     loop {
         let pause = if cloud.groups.list().is_empty() { Ok(None) } else { autoscaler.pass().await.map(Some) };
         let pause = pause.unwrap_or_else(|error| {
@@ -142,7 +149,12 @@ impl Autoscaler {
         let nodes = cloud.nodes.list();
         let workloads = scale_down::workloads(&cloud, &groups);
         let are_most_silent = nodes.iter().filter(|node| is_silent(node)).count() * 2 > nodes.len();
-        let obstacles = Obstacles { voters: cloud.config.masters.voters(), volumes: cloud.volumes.list(), are_most_silent };
+        let obstacles = Obstacles {
+            voters: cloud.config.masters.voters(),
+            volumes: cloud.volumes.list(),
+            system_budgets: self.budgets.list_in(SYSTEM_NAMESPACE),
+            are_most_silent,
+        };
         self.closed_zones.observe(&nodes);
         self.calls.collect();
         for group in &mut groups {
@@ -150,6 +162,7 @@ impl Autoscaler {
             scale_up::fill_to_minimum(group, &self.closed_zones, cloud.now());
         }
         self.scale(&mut groups, &nodes, &workloads, &obstacles).await;
+        self.strays.report(&mut groups);
 
         let mut result = Ok(());
         for group in &mut groups {

@@ -5,27 +5,33 @@ use std::sync::Arc;
 use k8s_openapi::api::core::v1::Node;
 use trireme_controlloop::{
     ObjectKey,
-    meta::{annotation, controller_of, name},
+    claim::selector_matches,
+    meta::{annotation, controller_of, name, namespace},
 };
 use trireme_placement::{
+    disruption_budget::DisruptionBudget,
     eviction_marks::{SAFE_TO_EVICT, is_protected},
     local_volumes,
+    local_volumes::is_local,
     nodes::{LabelMap, NodeTerm},
     pod_summary::PodSummary,
     volumes::{Volume, VolumeExt},
 };
 
-use crate::context::{Voter, is_local};
+use crate::context::Voter;
 
 /// The annotations of Kubernetes' cluster autoscaler, which many charts set.
 const SAFE_TO_EVICT_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 const SCALE_DOWN_DISABLED: &str = "cluster-autoscaler.kubernetes.io/scale-down-disabled";
+pub const SYSTEM_NAMESPACE: &str = "kube-system";
 const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 /// What the cluster has that can be tied to a machine.
 pub struct Obstacles {
     pub voters: Vec<Voter>,
     pub volumes: Vec<Arc<Volume>>,
+    /// The disruption budgets in `kube-system`.
+    pub system_budgets: Vec<Arc<DisruptionBudget>>,
     /// Then the masters may be the ones that are cut off.
     pub are_most_silent: bool,
 }
@@ -55,6 +61,14 @@ impl Obstacles {
             return Some("more than half of all nodes are unreachable".to_owned());
         }
         self.to_drain(node, pods)
+    }
+
+    /// Such a pod keeps an idle machine, as with the Cluster Autoscaler: it may be the only replica of an add-on that all pods need.
+    pub fn is_unbudgeted_system_pod(&self, pod: &PodSummary) -> bool {
+        let mut selectors = self.system_budgets.iter().filter_map(|budget| budget.spec.selector.as_ref());
+        namespace(&pod.metadata) == SYSTEM_NAMESPACE
+            && annotation(&pod.metadata, SAFE_TO_EVICT) != Some("true")
+            && !selectors.any(|selector| selector_matches(selector, pod.metadata.labels.as_ref()))
     }
 
     fn to_eviction(&self, pod: &PodSummary) -> Option<String> {
@@ -121,7 +135,7 @@ mod tests {
 
     fn with_volume(metadata: Value, spec: Value) -> Obstacles {
         let volume = from_value(json!({ "metadata": metadata, "spec": spec })).unwrap();
-        Obstacles { voters: Vec::new(), volumes: vec![Arc::new(volume)], are_most_silent: false }
+        Obstacles { voters: Vec::new(), volumes: vec![Arc::new(volume)], system_budgets: Vec::new(), are_most_silent: false }
     }
 
     #[test]
@@ -149,6 +163,22 @@ mod tests {
             let case = format!("{metadata} {spec}");
             let obstacles = with_volume(metadata, spec);
             assert_eq!([Some(&node()), None].map(|node| obstacles.to_removal("m", node).is_some()), expected, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_pod_in_kube_system_keeps_an_idle_machine_unless_it_has_a_budget() {
+        let budget = json!({ "metadata": {}, "spec": { "selector": { "matchLabels": { "app": "dns" } } } });
+        let system_budgets = vec![Arc::new(from_value(budget).unwrap())];
+        let obstacles = Obstacles { system_budgets, ..with_volume(json!({}), json!({})) };
+        for (metadata, expected) in [
+            (json!({ "namespace": SYSTEM_NAMESPACE }), true),
+            (json!({ "namespace": SYSTEM_NAMESPACE, "labels": { "app": "dns" } }), false),
+            (json!({ "namespace": SYSTEM_NAMESPACE, "annotations": { SAFE_TO_EVICT: "true" } }), false),
+            (json!({ "namespace": "shop" }), false),
+        ] {
+            let pod = from_value(json!({ "metadata": metadata })).unwrap();
+            assert_eq!(obstacles.is_unbudgeted_system_pod(&pod), expected, "{metadata}");
         }
     }
 

@@ -73,6 +73,9 @@ impl Idleness {
                     if !is_calm || !is_ready(&node) || !is_idle(&node, pods, group.object.spec.idle_percent) {
                         continue;
                     }
+                    if pods.iter().any(|pod| obstacles.is_unbudgeted_system_pod(pod)) {
+                        continue;
+                    }
                     let since = before.get(&machine.name).copied().unwrap_or_else(Instant::now);
                     self.since.insert(machine.name.clone(), since);
                     if since.elapsed() < idle_time {
@@ -99,7 +102,11 @@ impl Idleness {
     }
 }
 
+/// A job on a GPU may request next to no CPU time and memory.
 fn is_idle(node: &Node, pods: &[Arc<PodSummary>], percent: u32) -> bool {
+    if pods.iter().any(|pod| pod.uses_devices()) {
+        return false;
+    }
     let allocatable = NodeSpec::new(node).allocatable;
     let is_below = |resource: &str, all_millis: i128| {
         let requested: i128 = pods.iter().map(|pod| i128::from(pod.request_millis(resource))).sum();
@@ -141,5 +148,27 @@ pub fn shrink(
         group.events.push((EventKind::Normal, "RemovingMachine", format!("Draining {machine}: {why}")));
         group.set_phase(&machine, Phase::Draining, cloud.now());
         drains += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn a_machine_whose_device_is_in_use_is_not_idle() {
+        let node = from_value(json!({ "metadata": {}, "status": { "allocatable": { "cpu": "8", "memory": "8Gi" } } })).unwrap();
+        for (limits, claims, expected) in [
+            (json!({ "cpu": "1" }), json!([]), true),
+            (json!({ "nvidia.com/gpu": "0" }), json!([]), true),
+            (json!({ "nvidia.com/gpu": "1" }), json!([]), false),
+            (json!({}), json!([{ "name": "gpu", "resourceClaimName": "gpu" }]), false),
+        ] {
+            let spec = json!({ "containers": [{ "name": "c", "resources": { "limits": limits } }], "resourceClaims": claims });
+            let pod = Arc::new(from_value(json!({ "metadata": {}, "spec": spec })).unwrap());
+            assert_eq!(is_idle(&node, &[pod], 50), expected, "{spec}");
+        }
     }
 }

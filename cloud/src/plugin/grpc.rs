@@ -10,7 +10,7 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-use super::messages::{Answer, MAX_ANSWER_BYTES, Operation, Request};
+use super::messages::{Answer, MAX_ANSWER_BYTES, Operation, Request, Throttled};
 use crate::objects::Settings;
 
 /// Connects at the first call, and again after the plug-in has restarted.
@@ -38,5 +38,8 @@ pub async fn call(channel: &Channel, operation: Operation, mut request: Request)
     client.ready().await?;
     let path = PathAndQuery::from_static(operation.grpc_path());
     let answered = client.unary(tonic::Request::new(request), path, ProstCodec::<Request, Answer>::default()).await;
-    answered.map(tonic::Response::into_inner).map_err(|status| anyhow!("{:?}: {}", status.code(), status.message()))
+    answered.map(tonic::Response::into_inner).map_err(|status| {
+        let error = anyhow!("{:?}: {}", status.code(), status.message());
+        if status.code() == tonic::Code::Aborted { error.context(Throttled) } else { error }
+    })
 }

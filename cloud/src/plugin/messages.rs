@@ -78,3 +78,8 @@ impl Request {
         Self { machine: Some(Machine { name: name(&node.metadata).to_owned(), id, ..Machine::default() }), ..Self::default() }
     }
 }
+
+/// The context of an error with which a plug-in asks to be called again later.
+#[derive(Debug, thiserror::Error)]
+#[error("throttled")]
+pub struct Throttled;

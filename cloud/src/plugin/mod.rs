@@ -17,7 +17,7 @@ use std::{
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-use self::messages::{Answer, Ingress, LoadBalancer, Machine, OFF, Operation, Request};
+use self::messages::{Answer, Ingress, LoadBalancer, Machine, OFF, Operation, Request, Throttled};
 use crate::objects::{ProviderSpec, Settings};
 
 const MAX_MESSAGE_CHARS: usize = 500;
@@ -29,6 +29,7 @@ const MIN_HIDDEN_CHARS: usize = 3;
 pub struct PluginError {
     pub operation: Operation,
     pub cause: String,
+    pub is_throttled: bool,
 }
 
 enum Form {
@@ -76,7 +77,11 @@ impl Plugin {
         let too_slow = |_| Err(anyhow::anyhow!("no response within {} s", self.time_limit.as_secs()));
         let answered = timeout(self.time_limit, calling).await.unwrap_or_else(too_slow);
         let checked = answered.and_then(|answer| validation::check(&answer).map(|()| answer));
-        checked.map_err(|error| PluginError { operation, cause: without_secrets(&format!("{error:#}"), &request) })
+        checked.map_err(|error| PluginError {
+            operation,
+            cause: without_secrets(&format!("{error:#}"), &request),
+            is_throttled: error.is::<Throttled>(),
+        })
     }
 
     /// Operations that this version does not know are left out.

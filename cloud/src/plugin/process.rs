@@ -15,7 +15,10 @@ use tokio::{
     process::Command,
 };
 
-use super::messages::{Answer, MAX_ANSWER_BYTES, Operation, Request};
+use super::messages::{Answer, MAX_ANSWER_BYTES, Operation, Request, Throttled};
+
+/// From `sysexits.h`.
+const EX_TEMPFAIL: i32 = 75;
 
 /// Kills the program and its children when a call is given up.
 struct ProcessGroup(Option<Pid>);
@@ -31,6 +34,9 @@ impl Drop for ProcessGroup {
 
 pub async fn call(program: &Path, operation: Operation, request: &Request) -> Result<Answer> {
     let output = run(program, &[operation.name()], &serde_json::to_vec(request)?).await?;
+    if output.status.code() == Some(EX_TEMPFAIL) {
+        return Err(failure(&output).context(Throttled));
+    }
     if !output.status.success() {
         return Err(failure(&output));
     }

@@ -19,7 +19,12 @@ use serde_json::{Value, json};
 use trireme_controlloop::{Lean, ObjectKey, meta::namespace, summary_of};
 use trireme_primitives::quantity::Quantity;
 
-use crate::{nodes::NodeAffinity, pod_claims::PodClaims, resource_claims::PodResourceClaims, volumes::attachment::Attachable};
+use crate::{
+    nodes::{NodeAffinity, is_extended},
+    pod_claims::PodClaims,
+    resource_claims::PodResourceClaims,
+    volumes::attachment::Attachable,
+};
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(from = "Lean<Pod>")]
@@ -40,6 +45,8 @@ pub struct HardwareSummary {
     /// The names of the `hostPath` volumes in which its containers can store files.
     pub writable_host_paths: Box<[Box<str>]>,
     pub resource_claims: PodResourceClaims,
+    /// Whether a container has a resource such as `nvidia.com/gpu`.
+    pub has_extended_resource: bool,
 }
 
 impl HardwareSummary {
@@ -52,9 +59,17 @@ impl HardwareSummary {
             has_writable_share: volumes.iter().any(is_writable_share),
             writable_host_paths: host_paths.map(|volume| volume.name.as_str().into()).collect(),
             resource_claims: PodResourceClaims::of(pod),
+            has_extended_resource: has_extended_resource(pod),
         };
         (summary != Self::default()).then(|| Box::new(summary))
     }
+}
+
+/// Such a resource must always have a limit.
+fn has_extended_resource(pod: &Pod) -> bool {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    let mut limits = containers.filter_map(|container| container.resources.as_ref()?.limits.as_ref()).flatten();
+    limits.any(|(resource, amount)| is_extended(resource) && amount.0 != "0")
 }
 
 fn is_writable_share(volume: &Volume) -> bool {
@@ -166,6 +181,13 @@ impl PodSummary {
 
     pub fn writable_host_paths(&self) -> &[Box<str>] {
         self.hardware.as_ref().map_or(&[], |hardware| &hardware.writable_host_paths)
+    }
+
+    /// Whether it holds a device, of a device plug-in or through a ResourceClaim.
+    pub fn uses_devices(&self) -> bool {
+        self.hardware
+            .as_ref()
+            .is_some_and(|hardware| hardware.has_extended_resource || !hardware.resource_claims.entries.is_empty())
     }
 
     pub fn resource_claims(&self) -> Option<&PodResourceClaims> {

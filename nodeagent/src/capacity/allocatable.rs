@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, str::FromStr};
 use k8s_openapi::api::core::v1::Node;
 use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
+use trireme_placement::nodes::is_extended;
 use trireme_primitives::quantity::Quantity;
 
 use super::eviction_thresholds::{EvictionThresholds, Signal};
@@ -104,11 +105,6 @@ impl Serialize for ResourceAmounts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(&self.text)
     }
-}
-
-/// Whether a resource is one that an operator or a device plug-in adds to a node.
-pub fn is_extended(resource: &str) -> bool {
-    resource.contains('/') && !resource.contains("kubernetes.io/")
 }
 
 /// The patch that makes the extended resources in a Node's capacity allocatable, and no others. `None` if they are. The resources

@@ -18,22 +18,20 @@ use tonic::{
     transport::{Channel, Server},
 };
 use trireme_containers::files::write_atomically;
+use trireme_placement::nodes::is_extended;
 use trireme_primitives::names::is_qualified_name;
 
-use crate::{
-    capacity::allocatable::is_extended,
-    drivers::{
-        api::device_plugin::{
-            Device, DevicePluginOptions, Empty, RegisterRequest,
-            device_plugin_client::DevicePluginClient,
-            registration_server::{self, RegistrationServer},
-        },
-        discovery::{Introduction, Registrar, Registration},
-        error::{DriverError, answer_of, shortened},
-        folder::{AGENT_SOCKET, DEVICE_PLUGINS},
-        host::DriverHost,
-        socket,
+use crate::drivers::{
+    api::device_plugin::{
+        Device, DevicePluginOptions, Empty, RegisterRequest,
+        device_plugin_client::DevicePluginClient,
+        registration_server::{self, RegistrationServer},
     },
+    discovery::{Introduction, Registrar, Registration},
+    error::{DriverError, answer_of, shortened},
+    folder::{AGENT_SOCKET, DEVICE_PLUGINS},
+    host::DriverHost,
+    socket,
 };
 
 const VERSION: &str = "v1beta1";

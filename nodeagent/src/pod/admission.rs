@@ -5,11 +5,11 @@ use std::{borrow::Cow, collections::BTreeSet};
 
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::ResourceExt;
-use trireme_placement::nodes::{HostPort, LabelMap, NodeAffinity, Taint, TaintEffect, Toleration, host_ports};
+use trireme_placement::nodes::{HostPort, LabelMap, NodeAffinity, Taint, TaintEffect, Toleration, host_ports, is_extended};
 use trireme_primitives::pod_resources::pod_requests;
 
 use crate::{
-    capacity::allocatable::{Capacity, is_extended},
+    capacity::allocatable::Capacity,
     pod::{
         model,
         qos::{QosClass, qos_class},
