@@ -171,9 +171,10 @@ test-upgrade: packages-test build ## Upgrade running clusters of the releases; b
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --ignored --test-threads=1 released::long::
 
 .PHONY: test-zones
-test-zones: packages-test build ## Cut zones off and run drills, with real containers
+test-zones: packages-test build ## Cut zones off and run drills, with real containers; test self-fencing, and its watchdog in a guest
 	@$(if $(AS_ROOT),sudo -v)
-	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --test-threads=1 zone_failover::long::
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --test-threads=1 zone_failover::long:: drivers::long::
+	cargo xtask guest bash tests/fencing/watchdog.sh
 
 .PHONY: test-machines
 test-machines: packages-test build ## Upgrade, recover and replace machines of `init` and `join`, and their CA; add one with EC2

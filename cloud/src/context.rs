@@ -10,13 +10,14 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use trireme_controlloop::{
     Informer, Informers, ObjectKey, Recorder,
-    meta::{controller_of, name},
+    meta::{annotation, controller_of, name},
 };
 use trireme_placement::{
     federation::Placed,
-    local_volumes,
+    local_volumes::is_local,
     nodes::internal_addresses,
     pod_summary::PodSummary,
+    self_fencing,
     volumes::{Claim, ClaimExt, Volume},
 };
 use trireme_primitives::clock::Clock;
@@ -104,16 +105,20 @@ impl Cloud {
         }
     }
 
-    /// Waits until the cluster has a Provider or a MachineGroup, or a Node that a provider has changed.
+    /// Waits until the cluster has a Provider or a MachineGroup, or a Node that is fenced or has self-fencing.
     pub async fn wait_until_used(&self) {
         let is_used = Arc::new(Notify::new());
-        let [of_providers, of_groups] = [is_used.clone(), is_used.clone()];
+        let [of_providers, of_groups, of_nodes] = [is_used.clone(), is_used.clone(), is_used.clone()];
         self.providers.on_change(move |_| of_providers.notify_one());
         self.groups.on_change(move |_| of_groups.notify_one());
+        self.nodes.on_change(move |change| {
+            let node = change.object();
+            if fenced_by(node).is_some() || annotation(&node.metadata, self_fencing::ANNOTATION).is_some() {
+                of_nodes.notify_one();
+            }
+        });
         tokio::join!(self.providers.synced(), self.groups.synced(), self.nodes.synced());
-        if !self.nodes.list().iter().any(|node| fenced_by(node).is_some()) {
-            is_used.notified().await;
-        }
+        is_used.notified().await;
     }
 
     pub fn now(&self) -> Timestamp {
@@ -138,12 +143,6 @@ impl Cloud {
         });
         volumes.any(|volume| is_local(&volume))
     }
-}
-
-/// Whether the volume is on the disks of a node.
-pub fn is_local(volume: &Volume) -> bool {
-    let is_provisioned = volume.metadata.labels.as_ref().is_some_and(|labels| labels.contains_key(local_volumes::NODE_LABEL));
-    is_provisioned || volume.spec.as_ref().is_some_and(|spec| spec.local.is_some() || spec.host_path.is_some())
 }
 
 pub fn node_of(pod: &PodSummary) -> Option<&str> {

@@ -5,11 +5,12 @@
 //! | --- | --- | --- |
 //! | `providers` | connects to each plug-in, lists its machines, and deletes the Nodes of those that are gone | `inventory` |
 //! | `node_setup` | gives a Node its zone, addresses, and the labels and taints of its group | |
-//! | `fencing` | powers off silent nodes with pods that must not run twice | `fencing::limits` |
+//! | `fencing` | powers off silent nodes with pods that must not run twice, or waits for their self-fencing | `fencing::limits` |
 //! | `machine_groups` | adds machines for pending pods, and removes idle ones | the scheduler's `forecast` |
 //! | `load_balancers` | gives Services the load balancers of a provider | |
 //!
-//! - **Invariant**: a node gets the taint `out-of-service` only after its plug-in has answered that it is off.
+//! - **Invariant**: a node gets the taint `out-of-service` only after its plug-in has answered that it is off, or its self-fencing
+//!   lease has ended.
 //! - **Invariant**: each machine is written down before a plug-in is asked to create, destroy or power it off. A former leader
 //!   cannot write, and a new one repeats the call with the same name.
 //! - **Invariant**: no Node is deleted, and no machine destroyed, while the last check of its provider has failed.

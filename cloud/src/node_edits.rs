@@ -7,10 +7,14 @@ use kube::{
 };
 use serde_json::{Value, json};
 use trireme_controlloop::{ControllerError, error::Doing, meta::name};
-use trireme_placement::nodes::taints;
+use trireme_placement::nodes::{OUT_OF_SERVICE, taints};
 
 pub fn taint(key: &str, value: Option<&str>, effect: &str) -> Taint {
     Taint { key: key.to_owned(), value: value.map(str::to_owned), effect: effect.to_owned(), time_added: None }
+}
+
+pub fn out_of_service() -> Taint {
+    taint(OUT_OF_SERVICE, Some("nodeshutdown"), "NoExecute")
 }
 
 /// `changes` is a merge patch.

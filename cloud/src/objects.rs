@@ -11,7 +11,7 @@ use k8s_openapi::{
 };
 use serde::{Deserialize, Serialize};
 use trireme_controlloop::{custom_kind, meta::annotation};
-use trireme_placement::nodes::{LabelMap, taints};
+use trireme_placement::nodes::{FENCING, LabelMap, taints};
 
 pub const DEFINITIONS: &str = include_str!("definitions.yaml");
 
@@ -19,8 +19,6 @@ pub const DEFINITIONS: &str = include_str!("definitions.yaml");
 pub const PROVIDER: &str = "trireme.io/provider";
 /// A label of a Node: its MachineGroup.
 pub const GROUP: &str = "trireme.io/machine-group";
-/// The taint of a node that is being powered off, or has been. Its value is the Provider. Unlike an annotation, a node cannot set it.
-pub const FENCING: &str = "trireme.io/fencing";
 /// The taint of a node whose machine is about to be removed.
 pub const REMOVING: &str = "trireme.io/removing";
 
@@ -28,6 +26,7 @@ pub fn provider_of(node: &Node) -> Option<&str> {
     annotation(&node.metadata, PROVIDER)
 }
 
+/// The name of a Provider, or [`trireme_placement::self_fencing::TAINT_VALUE`].
 pub fn fenced_by(node: &Node) -> Option<&str> {
     taints(node).iter().find(|taint| taint.key == FENCING).map(|taint| taint.value.as_deref().unwrap_or_default())
 }

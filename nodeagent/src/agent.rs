@@ -9,10 +9,7 @@ use std::{
 use futures::future::{BoxFuture, OptionFuture};
 use kube::Client;
 use parking_lot::RwLock;
-use tokio::{
-    net::TcpListener,
-    sync::{Notify, Semaphore, watch},
-};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use trireme_containers::{
     machine::huge_pages,
@@ -21,6 +18,7 @@ use trireme_containers::{
 use trireme_controlloop::RecorderSink;
 use trireme_placement::local_volumes;
 use trireme_primitives::clock::Clock;
+use trireme_transport::tcp::Listener;
 
 use crate::{
     capacity::{allocatable::Capacity, machine},
@@ -29,6 +27,7 @@ use crate::{
     drivers::host::DriverHost,
     events::KubeletEvents,
     eviction::manager::Manager,
+    fence::{Fence, WatchdogError},
     housekeeping,
     housekeeping::images,
     image_collection::pulled::PulledImages,
@@ -38,7 +37,7 @@ use crate::{
     node_drivers::NodeDrivers,
     pod::{resources, status::NodeFacts},
     references::services::Services,
-    server,
+    self_fencing, server,
     stats::{counters::Counters, sampler::Sampler, storage::StorageMeter},
     volume,
     volume::{provisioner, provisioner::Provisioner},
@@ -52,6 +51,8 @@ pub enum NodeAgentError {
     Runtime(#[source] RuntimeError),
     #[error("the capacity and the reservations leave no CPU or no memory for pods")]
     NothingAllocatable,
+    #[error("self-fencing cannot work")]
+    Watchdog(#[from] WatchdogError),
     #[error("{context}")]
     Io { context: String, source: io::Error },
 }
@@ -59,7 +60,7 @@ pub enum NodeAgentError {
 /// Runs a node agent until `shutdown` is cancelled. Its pods continue to run after that.
 ///
 /// # Errors
-/// If the runtime does not answer at the start, or the agent cannot create its data folder or listen on its address. The agent
+/// If the runtime does not answer at the start, or the agent cannot create its data folder or listen on its address, or cannot use its watchdog. The agent
 /// waits for an API server that does not answer.
 pub fn run(
     client: Client,
@@ -78,6 +79,10 @@ async fn run_agent(
     clock: Arc<dyn Clock>,
     shutdown: CancellationToken,
 ) -> Result<(), NodeAgentError> {
+    let fence = config.self_fencing.take().map(Fence::new).transpose()?;
+    if fence.is_none() {
+        config.annotations.insert(trireme_placement::self_fencing::ANNOTATION.to_owned(), None);
+    }
     let version = runtime.version().await.map_err(NodeAgentError::Runtime)?;
     if let Some(folder) = &config.data_dir {
         config.data_dir = Some(create_data_dir(folder)?);
@@ -99,7 +104,7 @@ async fn run_agent(
     config.annotations.entry(local_volumes::DIRECTORY.to_owned()).or_insert(volumes);
     let listener = match &config.serving_tls {
         None => None,
-        Some(tls) => Some((listen(&config).await?, Arc::clone(tls))),
+        Some(tls) => Some((listen(&config)?, Arc::clone(tls))),
     };
     let events = RecorderSink::new(Arc::clone(&clock));
     let recorder = KubeletEvents::new(&events.recorder("kubelet"), &config.name);
@@ -133,6 +138,7 @@ async fn run_agent(
         recorder,
         drivers,
         provisioner,
+        fence,
         facts,
         capacity,
         allocatable,
@@ -190,16 +196,23 @@ async fn run_agent(
             serve,
         )
     };
-    tokio::select! {
-        () = write_events => {}
-        _ = work => {}
-    }
+    let fencing = async {
+        let ended = self_fencing::run(&agent, &shutdown).await;
+        if ended.is_err() {
+            shutdown.cancel();
+        }
+        ended
+    };
+    let ended = tokio::select! {
+        () = write_events => Ok(()),
+        (_, fenced) = futures::future::join(work, Box::pin(fencing)) => fenced,
+    };
     for folder in &shared_folders {
         if let Err(error) = volume::shared_mount::release(folder) {
             tracing::debug!(folder = %folder.display(), %error, "failed to unmount a shared directory");
         }
     }
-    Ok(())
+    Ok(ended?)
 }
 
 async fn run_pods(agent: &Arc<AgentContext>, shutdown: CancellationToken) {
@@ -259,7 +272,7 @@ fn share_folders(data_dir: &Path) -> Vec<PathBuf> {
     folders.into()
 }
 
-async fn listen(config: &NodeAgentConfig) -> Result<TcpListener, NodeAgentError> {
-    let listener = TcpListener::bind(config.listen).await;
+fn listen(config: &NodeAgentConfig) -> Result<Listener, NodeAgentError> {
+    let listener = Listener::bind(config.listen);
     listener.map_err(|source| NodeAgentError::Io { context: format!("failed to listen on {}", config.listen), source })
 }

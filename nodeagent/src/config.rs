@@ -25,6 +25,7 @@ pub use crate::{
         allocatable::{Capacity, ResourceAmounts},
         machine::Machine,
     },
+    fence::SelfFencingConfig,
     volume::provisioner::SizeLimits,
 };
 
@@ -78,6 +79,8 @@ pub struct NodeAgentConfig {
     /// Cancel this when the machine shuts down. The agent then stops its pods, and ends.
     pub power_off: CancellationToken,
     pub shutdown_grace: ShutdownGrace,
+    /// Needs `serving_tls`, because the agent answers its peers.
+    pub self_fencing: Option<SelfFencingConfig>,
     /// The Services of the cluster, for the environment of containers and the address of the cluster's DNS. Simulated pods need
     /// none.
     pub services: Option<Arc<Informer<Service>>>,
@@ -165,6 +168,7 @@ impl NodeAgentConfig {
             system_reserved: ResourceAmounts::default(),
             power_off: CancellationToken::new(),
             shutdown_grace: ShutdownGrace::default(),
+            self_fencing: None,
             services: None,
             credential_providers: Arc::default(),
             pull_records: None,

@@ -16,6 +16,7 @@ use crate::{
     capacity::{allocatable::Capacity, eviction_thresholds::Pressure},
     config::NodeAgentConfig,
     events::KubeletEvents,
+    fence::Fence,
     image_collection::pulled::PulledImages,
     log::folders::LogFolders,
     node_drivers::NodeDrivers,
@@ -40,6 +41,8 @@ pub struct AgentContext {
     pub drivers: Option<NodeDrivers>,
     /// `None` without a data folder.
     pub provisioner: Option<Provisioner>,
+    /// `None` without self-fencing.
+    pub fence: Option<Fence>,
     pub sampler: Sampler,
     pub storage: StorageMeter,
     pub counters: Counters,

@@ -1,7 +1,7 @@
 //! The node agent runs the pods of one node. Kubernetes calls it the kubelet.
 //!
 //! The crate owns the Node object and its heartbeats, the pods' containers, volumes, probes, hooks and logs, and the agent's
-//! HTTPS API. It never knows the store, the masters or other nodes: it uses the Kubernetes API like any client, and runs
+//! HTTPS API. It never knows the store or the masters: it uses the Kubernetes API like any client, and runs
 //! containers through the [`trireme_containers::runtime::Runtime`] trait. Start with [`agent::run`], then read `pod/plan.rs`
 //! (decides the next steps for a pod) and `worker/` (does them).
 //!
@@ -48,6 +48,7 @@ pub mod devices;
 pub mod drivers;
 pub mod events;
 pub mod eviction;
+pub mod fence;
 pub mod fleet;
 mod go_text;
 pub mod housekeeping;
@@ -60,6 +61,7 @@ mod pod_metrics;
 pub mod probe;
 pub mod references;
 pub mod registry;
+pub mod self_fencing;
 pub mod server;
 pub mod setup;
 pub mod stats;

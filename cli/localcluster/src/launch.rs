@@ -15,11 +15,12 @@ use tokio::process::Child;
 use crate::{namespaces, spec::ClusterSpec};
 
 /// Settings that the processes of a local cluster inherit from `trireme up`. Their flags set everything else.
-const INHERITED_SETTINGS: [&str; 12] = [
+const INHERITED_SETTINGS: [&str; 13] = [
     "TRIREME_CONSOLE_BUNDLE",
     "TRIREME_EVENT_TTL",
     "TRIREME_STORE_SIZE_LIMIT",
     "TRIREME_LOG_FORMAT",
+    "TRIREME_SELF_FENCING",
     "TRIREME_LOG_LEVEL",
     "TRIREME_TRACING_ENDPOINT",
     "TRIREME_TRACING_RATIO",

@@ -18,6 +18,8 @@ pub enum Obstacle {
     TooMany(usize),
     #[error("its machine has a master, and the other reachable masters are not a majority")]
     Quorum,
+    #[error("it has no peers, so it keeps its pods running; self-fencing needs at least two nodes that have it")]
+    NoPeers,
 }
 
 pub fn check_numbers(census: Census, max_percent: u32) -> Result<(), Obstacle> {

@@ -1,7 +1,8 @@
 //! Node fencing. A silent node with a pod that must not run twice goes through these steps, which its taints record:
 //!
 //! 1. It gets the taint `trireme.io/fencing`, if the limits allow one more.
-//! 2. Its provider is asked to power it off, until it answers that the machine is off.
+//! 2. Its provider is asked to power it off, until it answers that the machine is off. Without a provider, a node with self-fencing is
+//!    given the time to stop those pods itself.
 //! 3. It gets the taint `out-of-service`. Kubernetes' controllers then delete its pods and detach its volumes.
 //! 4. Someone starts the machine, or its provider does. When the node is ready and its old pods are gone, it loses both taints.
 
@@ -9,6 +10,7 @@ mod limits;
 mod pods;
 mod power_off;
 mod power_on;
+mod self_fencing;
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -17,17 +19,23 @@ use std::{
 };
 
 use futures::FutureExt;
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::{
+    api::core::v1::{Node, Taint},
+    apimachinery::pkg::apis::meta::v1::Time,
+};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep},
 };
 use tokio_util::task::AbortOnDropHandle;
 use trireme_controlloop::{EventKind, conditions::Finding, meta::name, queue::back_off};
-use trireme_placement::nodes::{OUT_OF_SERVICE, has_taint, is_ready, is_silent};
+use trireme_placement::{
+    nodes::{FENCING, OUT_OF_SERVICE, has_taint, is_ready, is_silent},
+    self_fencing::{SelfFencing, TAINT_VALUE as BY_ITSELF},
+};
 
 use self::{
-    limits::{Census, check_numbers},
+    limits::{Census, Obstacle, check_numbers},
     pods::{NodePods, Owners},
     power_off::{NotOff, keeps_quorum},
     power_on::Restarts,
@@ -35,7 +43,7 @@ use self::{
 use crate::{
     context::Cloud,
     node_edits::{add_taint, remove_taints, taint},
-    objects::{FENCING, Fencing, fenced_by, provider_of},
+    objects::{Fencing, fenced_by, provider_of},
     plugin::messages::Operation,
     registry::Connected,
 };
@@ -108,7 +116,8 @@ impl Fencer {
         let is_settled =
             |node: &Node| is_silent(node) && has_taint(node, OUT_OF_SERVICE) && !self.restarts.is_open(&self.cloud, node);
         let mut open = concerned.clone();
-        open.retain(|node| !is_settled(node) && (fenced_by(node).is_some() || self.policy(node).is_some()));
+        let can_be_fenced = |node: &Node| self.policy(node).is_some() || SelfFencing::of(node).is_some();
+        open.retain(|node| !is_settled(node) && (fenced_by(node).is_some() || can_be_fenced(node)));
         let mut pause = None;
         if !open.is_empty() {
             let pods = self.owners.survey(&self.cloud, open.iter().map(|node| name(&node.metadata)));
@@ -149,7 +158,10 @@ impl Fencer {
 
     async fn step(&mut self, node: &Arc<Node>, pods: &NodePods, census: Census) {
         let Some(provider) = fenced_by(node) else { return self.consider(node, pods, census).await };
-        let is_wanted = self.cloud.provider(provider).is_some_and(|provider| provider.spec.fencing.is_some());
+        let is_wanted = match provider {
+            BY_ITSELF => SelfFencing::of(node).is_some(),
+            _ => self.cloud.provider(provider).is_some_and(|provider| provider.spec.fencing.is_some()),
+        };
         if has_taint(node, OUT_OF_SERVICE) {
             if is_ready(node) && !pods.has_terminating {
                 self.release(node).await;
@@ -167,32 +179,49 @@ impl Fencer {
         }
     }
 
+    /// Begins to fence a silent node, if it has a pod that waits for that.
     async fn consider(&mut self, node: &Arc<Node>, pods: &NodePods, census: Census) {
+        if self.just_marked.iter().any(|marked| Arc::ptr_eq(marked, node)) {
+            return;
+        }
+        if let (Some((provider, fencing)), Some(pod)) = (self.policy(node), &pods.waiting) {
+            let waited = self.silent_since.get(name(&node.metadata)).map(Instant::elapsed).unwrap_or_default();
+            if waited.as_secs() < fencing.after_seconds.into() {
+                return;
+            }
+            let allowed = match check_numbers(census, fencing.max_percent) {
+                Ok(()) => keeps_quorum(&self.cloud, node, &self.just_marked).await,
+                refused => refused,
+            };
+            if let Err(obstacle) = allowed {
+                return self.complain(node, &provider, "FencingRefused", &obstacle.to_string());
+            }
+            let message =
+                format!("The node is unreachable, and the pod {pod} must not run twice. Asking {provider} to power it off");
+            self.mark(node, &provider, message).await;
+        } else if let (Some(fencing), Some(pod)) = (SelfFencing::of(node), &pods.waiting_with_state) {
+            // No limit applies, because a node that is cut off stops its pods in any case. Its lease lets it sit out a pause.
+            if fencing.peers.is_empty() {
+                return self.complain(node, BY_ITSELF, "FencingRefused", &Obstacle::NoPeers.to_string());
+            }
+            let message =
+                format!("The node is unreachable, and the pod {pod} must not run twice. Waiting for the node to stop it");
+            self.mark(node, BY_ITSELF, message).await;
+        } else {
+            self.problems.remove(name(&node.metadata));
+        }
+    }
+
+    async fn mark(&mut self, node: &Arc<Node>, fenced_by: &str, message: String) {
         let own_name = name(&node.metadata);
-        let Some(((provider, fencing), pod)) = self.policy(node).zip(pods.waiting.as_ref()) else {
-            self.problems.remove(own_name);
-            return;
-        };
-        let waited = self.silent_since.get(own_name).map(Instant::elapsed).unwrap_or_default();
-        if waited.as_secs() < fencing.after_seconds.into() || self.just_marked.iter().any(|marked| Arc::ptr_eq(marked, node)) {
-            return;
-        }
-        let allowed = match check_numbers(census, fencing.max_percent) {
-            Ok(()) => keeps_quorum(&self.cloud, node, &self.just_marked).await,
-            refused => refused,
-        };
-        if let Err(obstacle) = allowed {
-            return self.complain(node, &provider, "FencingRefused", &obstacle.to_string());
-        }
-        let marked = add_taint(&self.cloud.config.client, node, taint(FENCING, Some(&provider), "NoSchedule")).await;
+        let mark = Taint { time_added: Some(Time(self.cloud.now())), ..taint(FENCING, Some(fenced_by), "NoSchedule") };
         // A write without an answer may have succeeded. The next pass tries again if it has not.
-        if let Err(error) = &marked {
+        if let Err(error) = add_taint(&self.cloud.config.client, node, mark).await {
             tracing::debug!(node = own_name, %error, "failed to mark a node for fencing; retrying");
             return;
         }
         self.just_marked.push(node.clone());
         self.problems.remove(own_name);
-        let message = format!("The node is unreachable, and the pod {pod} must not run twice. Asking {provider} to power it off");
         self.cloud.recorder.event(&**node, EventKind::Warning, "Fencing", message);
     }
 
@@ -209,9 +238,14 @@ impl Fencer {
             }
             return;
         }
-        let Some(connected) = self.cloud.registry.get(provider) else { return };
         let cloud = self.cloud.clone();
         let node = node.clone();
+        if provider == BY_ITSELF {
+            let attempt = tokio::spawn(async move { self_fencing::attempt(&cloud, &node).await });
+            self.attempts.insert(own_name.to_owned(), AbortOnDropHandle::new(attempt));
+            return;
+        }
+        let Some(connected) = self.cloud.registry.get(provider) else { return };
         let calls = self.calls.entry(own_name.to_owned()).or_default();
         let pause = calls.checked_sub(1).map_or(Duration::ZERO, |repeats| back_off(repeats, PASS_INTERVAL, MAX_CALL_PAUSE));
         *calls = calls.saturating_add(1);
@@ -224,7 +258,8 @@ impl Fencer {
 
     fn complain(&mut self, node: &Node, provider: &str, reason: &'static str, why: &str) {
         let own_name = name(&node.metadata);
-        let problem = (provider.to_owned(), Finding::fails(reason, format!("{own_name} is not powered off: {why}")));
+        let outcome = if provider == BY_ITSELF { "is not fenced" } else { "is not powered off" };
+        let problem = (provider.to_owned(), Finding::fails(reason, format!("{own_name} {outcome}: {why}")));
         if self.problems.get(own_name) != Some(&problem) {
             self.cloud.recorder.event(node, EventKind::Warning, reason, problem.1.message.clone());
             self.problems.insert(own_name.to_owned(), problem);

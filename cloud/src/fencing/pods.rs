@@ -16,6 +16,8 @@ use crate::context::{Cloud, is_workload, node_of};
 pub struct NodePods {
     /// One that must not run twice, and could run elsewhere.
     pub waiting: Option<ObjectKey>,
+    /// One of those that a node with self-fencing stops. A node does not know the strategy of a Deployment.
+    pub waiting_with_state: Option<ObjectKey>,
     pub has_terminating: bool,
 }
 
@@ -37,8 +39,11 @@ impl Owners {
         for pod in cloud.pods.list() {
             let Some(found) = node_of(&pod).and_then(|node| by_node.get_mut(node)) else { continue };
             found.has_terminating |= is_deleting(&pod.metadata) && pod.metadata.deletion_grace_period_seconds != Some(0);
-            if found.waiting.is_none() && is_workload(&pod) && self.replacement_must_wait(&pod) && !cloud.has_local_volume(&pod) {
-                found.waiting = Some(ObjectKey::of(&*pod));
+            if is_workload(&pod) && self.replacement_must_wait(&pod) && !cloud.has_local_volume(&pod) {
+                found.waiting.get_or_insert_with(|| ObjectKey::of(&*pod));
+                if must_not_run_twice(&pod, None) {
+                    found.waiting_with_state.get_or_insert_with(|| ObjectKey::of(&*pod));
+                }
             }
         }
         by_node

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Node;
 use trireme_controlloop::{ControllerError, EventKind, meta::name};
-use trireme_placement::nodes::OUT_OF_SERVICE;
 
 use super::limits::{Obstacle, check_quorum};
 use crate::{
     context::{Cloud, Voter},
-    node_edits::{add_taint, taint},
+    node_edits::{add_taint, out_of_service},
     objects::fenced_by,
     plugin::{Plugin, PluginError, messages::Request},
 };
@@ -19,6 +18,8 @@ use crate::{
 pub enum NotOff {
     #[error("the plugin says that it is still on")]
     StillOn,
+    #[error("too few of its peers ({0}) have confirmed that they no longer renew its lease")]
+    Unconfirmed(String),
     #[error(transparent)]
     Plugin(#[from] PluginError),
     #[error(transparent)]
@@ -49,7 +50,7 @@ pub async fn attempt(cloud: &Cloud, plugin: &Plugin, node: &Node) -> Result<(), 
     if !cloud.config.skips_confirmation && !answer? {
         return Err(NotOff::StillOn);
     }
-    add_taint(&cloud.config.client, node, taint(OUT_OF_SERVICE, Some("nodeshutdown"), "NoExecute")).await?;
+    add_taint(&cloud.config.client, node, out_of_service()).await?;
     tracing::info!(node = name, "the node is off; its pods and volumes will move");
     cloud.recorder.event(node, EventKind::Normal, "Fenced", "The machine is off. Its pods and volumes will move to other nodes");
     Ok(())

@@ -16,6 +16,7 @@ use kube::{
     api::{ListParams, Patch, PatchParams},
 };
 use serde_json::json;
+use trireme::node::WITHOUT_WATCHDOG;
 use trireme_containers::choice::RuntimeChoice;
 use trireme_localcluster::{
     command_line::{MasterCommandLine, NodeCommandLine, initial_members},
@@ -189,6 +190,9 @@ fn node_arguments(
         disabled: scenario.disable.clone(),
     };
     let mut arguments = command_line.arguments()?;
+    if scenario.self_fencing {
+        arguments.extend(["--self-fencing", WITHOUT_WATCHDOG].map(OsString::from));
+    }
     let capacity = node.zone.capacity_flag();
     if !capacity.is_empty() {
         arguments.extend(["--capacity".into(), capacity.into()]);

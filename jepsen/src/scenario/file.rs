@@ -10,7 +10,8 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use trireme::parts::Part;
-use trireme_nodeagent::{capacity::allocatable::is_extended, config::ResourceAmounts};
+use trireme_nodeagent::config::ResourceAmounts;
+use trireme_placement::nodes::is_extended;
 use trireme_text::yaml;
 
 use crate::simulated::MAX_NODES;
@@ -33,6 +34,9 @@ pub struct Scenario {
     /// As the setting `disable` of masters and nodes.
     #[serde(default)]
     pub disable: Vec<String>,
+    /// As the setting `self-fencing: without-watchdog` of all nodes.
+    #[serde(default)]
+    pub self_fencing: bool,
     #[serde(default)]
     pub faults: Vec<PlannedFault>,
     #[serde(default)]

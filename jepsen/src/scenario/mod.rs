@@ -67,7 +67,7 @@ async fn play(
     let targets = traffic::targets(cluster.client(), &manifests).await?;
     let seconds = scenario.duration.as_secs();
     let injecting = tokio::time::timeout(scenario.duration, faults::inject_all(&cluster, &scenario.faults));
-    let (injected, not_applied, replicas, running, requests) = tokio::join!(
+    let (injected, not_applied, replicas, (running, running_twice), requests) = tokio::join!(
         injecting,
         deploy::apply_changes(&cluster.clients, &changes, scenario.duration),
         replicas::record(&cluster.clients, seconds),
@@ -77,6 +77,7 @@ async fn play(
     // A fault may last longer than the scenario.
     injected.unwrap_or(Ok(()))?;
     warnings.extend(not_applied);
+    warnings.extend(running_twice);
     warnings.extend(cluster.failures());
     Ok(Timeline::new(seed, &scenario.faults, replicas, running, requests, warnings))
 }

@@ -9,11 +9,12 @@ use super::cluster::ScenarioCluster;
 /// The node of each pod that has a running container, whether or not the node is reachable. By the pod's namespace and name.
 pub type RunningPods = BTreeMap<String, String>;
 
-/// One reading at the end of each second.
-pub async fn record(cluster: &ScenarioCluster, seconds: u64) -> Vec<RunningPods> {
+/// One reading at the end of each second, and a warning for each pod of a StatefulSet that runs on two nodes at once.
+pub async fn record(cluster: &ScenarioCluster, seconds: u64) -> (Vec<RunningPods>, Vec<String>) {
     let mut end = Instant::now();
     let mut readings = Vec::new();
-    for _ in 0..seconds {
+    let mut warnings = BTreeMap::new();
+    for second in 0..seconds {
         end += Duration::from_secs(1);
         sleep_until(end).await;
         let mut running = RunningPods::new();
@@ -22,10 +23,15 @@ pub async fn record(cluster: &ScenarioCluster, seconds: u64) -> Vec<RunningPods>
                 continue;
             };
             for sandbox in kernel.running_pods().await {
-                running.insert(format!("{}/{}", sandbox.pod.namespace, sandbox.pod.name), node.simulated.name.clone());
+                let pod = format!("{}/{}", sandbox.pod.namespace, sandbox.pod.name);
+                let name = &node.simulated.name;
+                if let Some(other) = running.insert(pod.clone(), name.clone()).filter(|other| other != name) {
+                    let warning = format!("{pod} runs twice in second {second}, on {other} and on {name}");
+                    warnings.entry(pod).or_insert(warning);
+                }
             }
         }
         readings.push(running);
     }
-    readings
+    (readings, warnings.into_values().collect())
 }

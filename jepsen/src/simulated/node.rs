@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme::{
-    node::{agent_config, leave_lost_masters},
+    node::{agent_config, leave_lost_masters, self_fencing_config},
     parts::{LOAD_BALANCERS, SERVICES, is_enabled},
     settings::NodeSettings,
 };
@@ -48,8 +48,11 @@ pub async fn run(settings: NodeSettings, subnet: Arc<Subnet>, kernel: Arc<Kernel
     let informers = Informers::new(client::with_outlines(client.clone()), TaskTracker::new(), never.clone(), seed);
 
     let mut config = agent_config(&settings, certificate.server(ClientCertificates::Optional)?);
-    // The agent writes no files and serves no API. Its volumes exist only as objects.
-    config.serving_tls = None;
+    config.self_fencing = self_fencing_config(&settings, &informers, &client, certificate.client()?);
+    // The agent serves its API only for its peers in self-fencing. It writes no files, and its volumes exist only as objects.
+    if config.self_fencing.is_none() {
+        config.serving_tls = None;
+    }
     config.data_dir = None;
     config.annotations.insert(local_volumes::DIRECTORY.to_owned(), Some("/var/lib/trireme-node/pods/volumes".to_owned()));
     config.annotations.insert(HARDWARE_ADDRESS.to_owned(), Some(kernel.hardware_address().to_string()));

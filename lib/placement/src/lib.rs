@@ -12,6 +12,7 @@ pub mod nodes;
 pub mod pod_claims;
 pub mod pod_summary;
 pub mod resource_claims;
+pub mod self_fencing;
 pub mod single_writer;
 pub mod traffic;
 pub mod volumes;

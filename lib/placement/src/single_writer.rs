@@ -17,8 +17,13 @@ pub fn must_not_run_twice(pod: &PodSummary, deployment: Option<&Deployment>) -> 
 fn shares_storage_with_replacement(pod: &PodSummary) -> bool {
     let mut claims = pod.spec.iter().flat_map(|spec| spec.claims.0.iter());
     let has_named_claim = claims.any(|claim| matches!(claim, PodClaim::Named(_)));
+    has_named_claim || names_shared_storage(pod)
+}
+
+/// Whether the pod names a disk or a writable share itself, without a claim.
+pub fn names_shared_storage(pod: &PodSummary) -> bool {
     let has_writable_share = pod.hardware.as_ref().is_some_and(|hardware| hardware.has_writable_share);
-    has_named_claim || has_writable_share || !pod.inline_disks().is_empty()
+    has_writable_share || !pod.inline_disks().is_empty()
 }
 
 #[cfg(test)]

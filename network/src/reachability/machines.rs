@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Node;
 use tokio::sync::watch;
 use trireme_controlloop::{Change, Informer, meta::name};
 use trireme_placement::{
-    nodes::{internal_addresses, pod_ranges},
+    nodes::{agent_port, internal_addresses, pod_ranges},
     zones::{MAX_PROBED_ZONES, zone_label},
 };
 use trireme_primitives::ip_cidr::IpCidr;
@@ -20,7 +20,6 @@ use trireme_primitives::ip_cidr::IpCidr;
 const USUAL_TARGETS: usize = 3;
 /// How many more it probes in another zone while one of those does not answer. A few dead machines are no lost zone.
 const FURTHER_TARGETS: usize = 5;
-const KUBELET_PORT: u16 = 10250;
 /// Nodes that change within this time share one update.
 const BATCH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -40,12 +39,10 @@ impl Machine {
         let zone = Some(zone_label(node)).filter(|zone| !zone.is_empty())?;
         let addresses: Vec<IpAddr> = internal_addresses(node).filter(|address| !address.is_loopback()).collect();
         let address = *addresses.iter().find(|address| address.is_ipv4() == is_ipv4)?;
-        let endpoint = node.status.as_ref().and_then(|status| status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref());
-        let port = endpoint.and_then(|endpoint| u16::try_from(endpoint.port).ok()).filter(|port| *port != 0);
         Some(Machine {
             name: name(&node.metadata).to_owned(),
             zone: zone.to_owned(),
-            agent: SocketAddr::new(address, port.unwrap_or(KUBELET_PORT)),
+            agent: SocketAddr::new(address, agent_port(node)),
             addresses,
             pod_ranges: pod_ranges(node).collect(),
         })
@@ -157,7 +154,7 @@ pub mod tests {
                 let zone = char::from(letter).to_string();
                 let address = IpAddr::from([10, 0, letter, number]);
                 let name = format!("{zone}{number}");
-                let agent = SocketAddr::new(address, KUBELET_PORT);
+                let agent = SocketAddr::new(address, 10250);
                 all.insert(name.clone(), Machine { name, zone, agent, addresses: vec![address], pod_ranges: Vec::new() });
             }
         }

@@ -6,6 +6,9 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::pod::deadline;
 
+/// The reason in the status of a pod that its node has stopped because it was cut off.
+pub const SELF_FENCED: &str = "SelfFenced";
+
 #[derive(Clone, Debug)]
 pub struct DesiredPod {
     pub pod: Arc<Pod>,
@@ -43,8 +46,9 @@ pub struct Ending {
 impl Ending {
     fn in_status(pod: &Pod) -> Option<Self> {
         let status = pod.status.as_ref()?;
-        let reason =
-            ["Evicted", "Preempting", "Terminated"].into_iter().find(|reason| status.reason.as_deref() == Some(reason))?;
+        let reason = ["Evicted", "Preempting", "Terminated", SELF_FENCED]
+            .into_iter()
+            .find(|reason| status.reason.as_deref() == Some(reason))?;
         // The status keeps the condition that it has.
         Some(Self { reason, message: status.message.clone().unwrap_or_default(), max_grace: Duration::MAX, disruption: None })
     }

@@ -142,6 +142,11 @@ impl Ledger {
         }
     }
 
+    /// Whether the pod has a worker, and has not stopped.
+    pub fn may_run(&self, uid: &str) -> bool {
+        self.entries.lock().contains_key(uid)
+    }
+
     /// The pods that are admitted and have not stopped, with their allocated resources.
     pub fn active(&self) -> Vec<Arc<Pod>> {
         self.entries.lock().values().filter_map(|entry| Some(Arc::clone(&entry.room.as_ref()?.0))).collect()

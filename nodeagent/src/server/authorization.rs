@@ -12,7 +12,7 @@ use axum::{
 use http::{HeaderMap, Method, StatusCode, header::AUTHORIZATION, request::Parts};
 use k8s_openapi::api::authentication::v1::UserInfo;
 use trireme_primitives::clock::Clock;
-use trireme_transport::identity::{Identity, MASTERS, NODE_CLIENTS};
+use trireme_transport::identity::{Identity, MASTERS, NODE_CLIENTS, NODES};
 
 use super::reviews::{ReviewError, Reviews};
 use crate::context::AgentContext;
@@ -63,6 +63,8 @@ impl Access {
         let now = self.clock.now();
         let user = match certificate.filter(|owner| !owner.user.is_empty() && now <= owner.expires_at) {
             Some(owner) if owner.is_in(MASTERS) || owner.is_in(NODE_CLIENTS) => return Ok(()),
+            // Nodes ask each other this while no master could review them.
+            Some(owner) if owner.is_in(NODES) && request.uri.path().starts_with("/fencing/") => return Ok(()),
             Some(Identity { user, mut groups, .. }) => {
                 groups.push("system:authenticated".to_owned());
                 UserInfo { username: Some(user), groups: Some(groups), ..UserInfo::default() }

@@ -29,19 +29,19 @@ use hyper_util::{
     server::conn::auto::Builder,
     service::TowerToHyperService,
 };
-use tokio::{net::TcpListener, sync::Semaphore};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use trireme_transport::{
     identity::Identity,
     serve::{accept, handshake},
-    tcp::TcpConnection,
+    tcp::{Listener, TcpConnection},
 };
 
 use self::{
     authorization::{Access, authorize},
     open_streams::OpenStreams,
 };
-use crate::{context::AgentContext, pod_metrics::Scraper};
+use crate::{context::AgentContext, pod_metrics::Scraper, self_fencing::peers};
 
 /// How long open connections may continue after the shutdown. Streams end at once, but their clients must be told.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ const CONNECTIONS_WITHOUT_CERTIFICATE_LIMIT: usize = 128;
 const CONNECTION_WITHOUT_CERTIFICATE_AGE: Duration = Duration::from_secs(60);
 
 /// Serves until `shutdown`.
-pub async fn serve(agent: Arc<AgentContext>, listener: TcpListener, tls: Arc<rustls::ServerConfig>, shutdown: CancellationToken) {
+pub async fn serve(agent: Arc<AgentContext>, listener: Listener, tls: Arc<rustls::ServerConfig>, shutdown: CancellationToken) {
     let streams = OpenStreams::new(shutdown.clone());
     let routes = router(agent, streams.clone());
     let places = Arc::new(Semaphore::new(CONNECTIONS_WITHOUT_CERTIFICATE_LIMIT));
@@ -115,6 +115,7 @@ fn router(agent: Arc<AgentContext>, streams: OpenStreams) -> Router {
         .route("/dial/{address}/{port}", get(dial::dial))
         .route("/podMetrics", get(pod_metrics::pod_metrics).layer(Extension(Arc::<Scraper>::default())))
         .route("/images", get(images::list).post(images::load).delete(images::remove))
+        .route("/fencing/{node}", get(peers::respond))
         .route("/healthz", get(async || "ok"))
         // Without one of its own, the merged router would answer unknown paths before the caller is checked.
         .fallback(StatusCode::NOT_FOUND)

@@ -21,6 +21,7 @@ use crate::{
         plan::{PodView, terminal_phase},
         tracked::PodFailure,
     },
+    self_fencing,
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,6 +40,7 @@ impl Worker {
         self.tracked.allocation = Allocation::restore(pod, self.pod_folder().as_deref());
         self.is_admitted = true;
         self.agent.ledger.keep(&self.allocated(pod));
+        self_fencing::pods::adopt(&self.agent, pod);
     }
 
     /// The pod as it may run: with the allocated resources instead of the desired ones.

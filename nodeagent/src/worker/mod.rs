@@ -42,6 +42,7 @@ use crate::{
         tracked::{Termination, TrackedPod},
     },
     probe::manager::Probes,
+    self_fencing,
 };
 
 /// How long no status is written after an image has changed. As with the kubelet, a quick replacement leaves the pod ready.
@@ -112,6 +113,13 @@ impl Worker {
     async fn run(mut self: Box<Self>) {
         let started = self.desired.borrow().pod.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
         self.tracked.start_time = Some(started.unwrap_or_else(|| self.agent.clock.now()));
+        let pod = Arc::clone(&self.handled);
+        if self.interruptible(Box::pin(self_fencing::pods::wait_until_safe(&self.agent, &pod))).await
+            == Err(Interrupted::Shutdown)
+        {
+            return;
+        }
+        drop(pod);
         // A waiting pod does not hold the memory of the steps.
         while let Ok(next) = Box::pin(self.sync_pod()).await {
             if let NextSync::AfterChange { wake_at } = next

@@ -7,10 +7,15 @@ pub mod node_folder;
 mod power_off;
 mod runtime;
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::{Context, Result, ensure};
-use rustls::ServerConfig;
+use rustls::{ClientConfig, ServerConfig};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use trireme_containers::{choice::RuntimeChoice, mounts::unmount_under, runtime::RuntimeKind};
 use trireme_controlloop::{Informers, client};
@@ -21,13 +26,18 @@ use trireme_network::{
     policy::PolicyConfig,
 };
 use trireme_nodeagent::{
-    NodeAgentConfig, capacity::machine, config::SizeLimits, log::folders::LogFolders, registry::provider::CredentialProvider,
+    NodeAgentConfig,
+    capacity::machine,
+    config::{SelfFencingConfig, SizeLimits},
+    log::folders::LogFolders,
+    registry::provider::CredentialProvider,
     volume::mount_directories,
 };
 use trireme_placement::traffic::{AT_NODE_ADDRESS, ENFORCES_POLICIES, GATEWAY_PART, IN_POD_RANGE, POLICIES_PART, RUNS_GATEWAY};
 use trireme_primitives::clock::SystemClock;
 use trireme_transport::{
     certificates::{TlsPaths, create_private_folder, renew},
+    dial,
     tls::{ClientCertificates, LiveCertificate, reload_changed},
 };
 
@@ -42,6 +52,9 @@ use crate::{
     random_seed::short_seed,
     settings::NodeSettings,
 };
+
+/// The value of `--self-fencing` that names no device.
+pub const WITHOUT_WATCHDOG: &str = "without-watchdog";
 
 /// Runs the node agent until `stop`. The pods keep running, unless the machine shuts down.
 pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<()> {
@@ -68,6 +81,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     settings.eviction.apply(&mut config)?;
     config.certificate_file = Some(paths.certificate.clone());
     (config.power_off, config.shutdown_grace) = (power_off, grace);
+    config.self_fencing = self_fencing_config(&settings, &informers, &client, client_tls.clone());
     config.annotations.insert(ENCRYPTION_KEY.to_owned(), encryption_key.map(ToString::to_string));
     config.credential_providers = credential_providers(&settings)?.into();
     config.pull_records = Some(runtime::image_folder(&settings).join("pull-records"));
@@ -151,6 +165,20 @@ pub fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeA
     config.lease_renew_interval = Duration::from_secs(settings.heartbeat_seconds);
     config.lease_duration = config.lease_renew_interval * 4;
     config
+}
+
+pub fn self_fencing_config(
+    settings: &NodeSettings,
+    informers: &Informers,
+    client: &kube::Client,
+    tls: ClientConfig,
+) -> Option<SelfFencingConfig> {
+    let device = settings.self_fencing.as_ref()?;
+    Some(SelfFencingConfig {
+        nodes: informers.with_client(client::with_outlines_and_readiness(client.clone())).get(),
+        peer_tls: dial::speaking("http/1.1", tls),
+        watchdog: (device != Path::new(WITHOUT_WATCHDOG)).then(|| device.clone()),
+    })
 }
 
 fn credential_providers(settings: &NodeSettings) -> Result<Vec<CredentialProvider>> {

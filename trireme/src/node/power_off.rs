@@ -15,6 +15,10 @@ use trireme_nodeagent::config::ShutdownGrace;
 use crate::settings::NodeSettings;
 
 const SYSTEMD_TIMEOUT: Duration = Duration::from_secs(5);
+/// An agent that stops ends its self-fencing. If the pods outlived it, they would stay with a machine that is then off. Storage drivers
+/// are critical pods, and need the last part to unmount the volumes.
+const SELF_FENCING_GRACE: ShutdownGrace =
+    ShutdownGrace { total: Duration::from_secs(30), critical_pods: Duration::from_secs(10) };
 
 #[derive(Clone, Default)]
 pub struct Stops {
@@ -26,6 +30,9 @@ pub struct Stops {
 
 pub fn grace(settings: &NodeSettings) -> Result<ShutdownGrace> {
     let periods = [settings.shutdown_grace_period, settings.shutdown_grace_period_critical_pods];
+    if settings.self_fencing.is_some() && periods == [None, None] {
+        return Ok(SELF_FENCING_GRACE);
+    }
     let [total, critical_pods] = periods.map(|period| period.unwrap_or_default().unsigned_abs());
     ensure!(critical_pods <= total, "--shutdown-grace-period-critical-pods must not be longer than --shutdown-grace-period");
     Ok(ShutdownGrace { total, critical_pods })

@@ -266,13 +266,19 @@ pub struct NodeSettings {
     /// Resources reserved for the operating system and other programs, such as `cpu=500m,memory=1Gi`.
     #[arg(long, env = "TRIREME_SYSTEM_RESERVED", value_name = "AMOUNTS")]
     pub system_reserved: Option<ResourceAmounts>,
-    /// How long pods may take to stop when the machine shuts down, such as `30s` [default: no graceful node shutdown].
+    /// How long pods may take to stop when the machine shuts down, such as `30s` [default: `30s` with `--self-fencing`, otherwise no
+    /// graceful node shutdown].
     #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD", value_name = "DURATION", value_parser = duration_flag::parse)]
     pub shutdown_grace_period: Option<SignedDuration>,
-    /// The final part of the shutdown grace period, which is reserved for critical pods [default: 0s].
+    /// The final part of the shutdown grace period, which is reserved for critical pods [default: `10s` of the default
+    /// period, otherwise 0s].
     #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD_CRITICAL_PODS", value_name = "DURATION",
           value_parser = duration_flag::parse)]
     pub shutdown_grace_period_critical_pods: Option<SignedDuration>,
+    /// Stop the pods with state when this node is cut off, so that they can start elsewhere. The value is the watchdog that resets the
+    /// machine if that fails, such as `/dev/watchdog`. Use `without-watchdog` only to try it out.
+    #[arg(long, env = "TRIREME_SELF_FENCING", value_name = "DEVICE")]
+    pub self_fencing: Option<PathBuf>,
     #[command(flatten)]
     #[serde(flatten)]
     pub eviction: Box<EvictionSettings>,

@@ -2,6 +2,7 @@
 
 mod pairs;
 mod scenario;
+mod self_fencing;
 mod workloads;
 
 use serde_json::json;
@@ -18,7 +19,7 @@ fn assert_no_failure_from(timeline: &Timeline, workload: Workload, second: u64) 
 
 #[test]
 fn a_pause_costs_no_pod_that_cannot_be_replaced_in_time_and_leaves_a_database_ready() {
-    let workloads = [Single, Pinned, Apart, HardSpread, Blocked, State, Large, Small];
+    let workloads = [Single, Pinned, Apart, HardSpread, Blocked, NoRegistry, State, Large, Small];
     let pause = fault(BEGIN, 12, json!({ "fault": "partition", "zone": "b" }));
     let timeline = Outage { container_start_seconds: 20, ..Outage::new(1, &workloads, &[pause], 45) }.run();
     for workload in workloads {
@@ -62,18 +63,35 @@ fn a_load_balancer_works_again_soon_after_all_zones_were_cut_off_from_each_other
     assert_no_failure_from(&Outage::new(1, &[Many], &cuts, 30).run(), Many, BEGIN + 14);
 }
 
+#[test]
+fn a_load_balancer_works_again_at_once_after_a_node_that_could_not_receive_has_taken_its_address() {
+    let deafness = fault(BEGIN, 1, json!({ "fault": "partition", "machines": ["node-2"], "oneWay": "in" }));
+    let timeline = Outage { seed: 55, ..Outage::new(1, &[Many], &[deafness], 7) }.run();
+    let failed = timeline.failed_requests(Many);
+    assert!(failed[BEGIN as usize + 1] < 20, "{failed:?}");
+}
+
 mod long {
-    use std::env;
+    use std::{env, ops::RangeInclusive};
 
     use super::*;
 
-    /// `TRIREME_PAIRS=FIRST-LAST` chooses other seeds.
+    /// `TRIREME_OUTAGES=FIRST-LAST` chooses other seeds.
+    fn seeds() -> RangeInclusive<u64> {
+        let seeds = env::var("TRIREME_OUTAGES").unwrap_or_else(|_| "1-30".to_owned());
+        let (first, last) = seeds.split_once('-').expect("TRIREME_OUTAGES is FIRST-LAST");
+        first.parse().unwrap()..=last.parse().unwrap()
+    }
+
     #[test]
     fn no_outage_is_worse_than_without_zone_failover() {
-        let seeds = env::var("TRIREME_PAIRS").unwrap_or_else(|_| "1-30".to_owned());
-        let (first, last) = seeds.split_once('-').expect("TRIREME_PAIRS is FIRST-LAST");
-        let violations: Vec<String> = (first.parse().unwrap()..=last.parse().unwrap()).flat_map(pairs::violations).collect();
+        let violations: Vec<String> = seeds().flat_map(pairs::violations).collect();
         assert!(violations.is_empty(), "{violations:#?}");
+    }
+
+    #[test]
+    fn no_outage_lets_a_pod_with_state_run_twice() {
+        seeds().for_each(self_fencing::never_runs_twice);
     }
 
     #[test]

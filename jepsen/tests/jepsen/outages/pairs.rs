@@ -31,7 +31,10 @@ fn generate(seed: u64) -> Outage {
     let container_start_seconds = *[0, 2, 20].choose(&mut random).unwrap();
     let faults = generate_faults(&mut random, nodes, seconds);
     let seconds = BEGIN + seconds + container_start_seconds + AFTERMATH_SECONDS;
-    Outage { nodes, workloads, faults, container_start_seconds, seconds, seed }
+    if random.random_bool(0.7) {
+        workloads.push(NoRegistry);
+    }
+    Outage { nodes, workloads, faults, container_start_seconds, has_self_fencing: false, seconds, seed }
 }
 
 fn generate_faults(random: &mut StdRng, nodes: Nodes, seconds: u64) -> Vec<Value> {

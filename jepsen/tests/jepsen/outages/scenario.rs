@@ -15,6 +15,7 @@ pub struct Outage {
     pub workloads: Vec<Workload>,
     pub faults: Vec<Value>,
     pub container_start_seconds: u64,
+    pub has_self_fencing: bool,
     pub seconds: u64,
     pub seed: u64,
 }
@@ -22,7 +23,15 @@ pub struct Outage {
 impl Outage {
     pub fn new(nodes_per_zone: usize, workloads: &[Workload], faults: &[Value], seconds: u64) -> Self {
         let nodes = Nodes { per_zone: nodes_per_zone };
-        Self { nodes, workloads: workloads.to_vec(), faults: faults.to_vec(), container_start_seconds: 1, seconds, seed: 1 }
+        Self {
+            nodes,
+            workloads: workloads.to_vec(),
+            faults: faults.to_vec(),
+            container_start_seconds: 1,
+            has_self_fencing: false,
+            seconds,
+            seed: 1,
+        }
     }
 
     pub fn run(&self) -> Timeline {
@@ -53,6 +62,7 @@ impl Outage {
         let scenario = json!({
             "duration": format!("{}s", self.seconds), "containerStartTime": format!("{}s", self.container_start_seconds),
             "zones": zones, "manifests": ["app.yaml"], "disable": disabled, "faults": self.faults, "changes": changes,
+            "selfFencing": self.has_self_fencing,
         });
         write("scenario.yaml", &[scenario]);
         let mut command = Command::new(env!("CARGO_BIN_EXE_trireme-jepsen"));
@@ -67,7 +77,8 @@ impl Outage {
         let output = command.output().unwrap();
         assert!(output.status.success(), "{self:?}: {}", String::from_utf8_lossy(&output.stderr));
         let timeline: Value = serde_json::from_slice(&output.stdout).unwrap();
-        assert!(!timeline["warnings"].to_string().contains("panicked"), "{self:?}: {}", timeline["warnings"]);
+        let warnings = timeline["warnings"].to_string();
+        assert!(!warnings.contains("panicked") && !warnings.contains("runs twice"), "{self:?}: {warnings}");
         Timeline(timeline["seconds"].as_array().unwrap().clone())
     }
 }
@@ -90,7 +101,8 @@ impl Timeline {
 
     /// The names of the workload's running pods, with their nodes.
     pub fn pods(&self, workload: Workload, second: u64) -> Vec<(&str, &str)> {
-        let prefix = format!("{}/", workload.name());
+        // The pod `app` only brings an image to its node.
+        let prefix = format!("{}/app-", workload.name());
         let all = self.0[second as usize]["runningPods"].as_object().unwrap();
         all.iter().filter_map(|(pod, node)| Some((pod.strip_prefix(&prefix)?, node.as_str().unwrap()))).collect()
     }

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 const ZONE: &str = "topology.kubernetes.io/zone";
+const RARE_IMAGE: &str = "rare:1";
 const HOST: &str = "kubernetes.io/hostname";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,10 +21,14 @@ pub enum Workload {
     FullQuota,
     /// A webhook that is down refuses its new pods, from the first second on.
     Blocked,
+    /// One replica, whose image only the first node of zone b has, and no other node can pull.
+    NoRegistry,
     /// It begins a rollout in the second in which the outage begins.
     Rolling,
     /// A StatefulSet with a volume in each zone.
     State,
+    /// A StatefulSet with one replica on NFS, in zone b.
+    SharedStorage,
     /// On each node, one pod of a high priority. Its replacement fits only if it preempts a pod of `Small`.
     Large,
     Small,
@@ -52,7 +57,7 @@ impl Workload {
 
     pub fn replicas(self, nodes: Nodes) -> usize {
         match self {
-            Self::Single | Self::Pinned => 1,
+            Self::Single | Self::Pinned | Self::NoRegistry | Self::SharedStorage => 1,
             Self::Many | Self::Large | Self::Small => 3 * nodes.per_zone,
             Self::Apart | Self::HardSpread | Self::FullQuota | Self::Blocked | Self::Rolling | Self::State => 3,
         }
@@ -67,6 +72,10 @@ impl Workload {
             Self::Large => objects.push(json!({
                 "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": { "name": "high" }, "value": 1000,
             })),
+            Self::NoRegistry => {
+                let containers = json!([{ "name": "app", "image": RARE_IMAGE }]);
+                objects.push(self.object("v1", "Pod", json!({ "nodeName": nodes.first_in(&[1])[0], "containers": containers })));
+            }
             _ => {}
         }
         objects.push(self.controller(nodes, "app:1"));
@@ -100,6 +109,9 @@ impl Workload {
         let template = json!({ "metadata": { "labels": { "app": "app" } }, "spec": self.pod(nodes, image) });
         let mut spec =
             json!({ "replicas": self.replicas(nodes), "selector": { "matchLabels": { "app": "app" } }, "template": template });
+        if self == Self::SharedStorage {
+            return self.object("apps/v1", "StatefulSet", spec);
+        }
         if self != Self::State {
             return self.object("apps/v1", "Deployment", spec);
         }
@@ -123,6 +135,10 @@ impl Workload {
         }
         match self {
             Self::Single => {}
+            Self::NoRegistry => pod["containers"] = json!([{ "name": "app", "image": RARE_IMAGE, "imagePullPolicy": "Never" }]),
+            Self::SharedStorage => {
+                pod["volumes"] = json!([{ "name": "data", "nfs": { "server": "nfs.example.com", "path": "/" } }])
+            }
             Self::Pinned => pod["nodeSelector"] = json!({ ZONE: "b" }),
             Self::Apart | Self::State => pod["affinity"]["podAntiAffinity"] = apart(ZONE),
             Self::HardSpread => pod["topologySpreadConstraints"] = spread(ZONE, "DoNotSchedule"),

@@ -20,11 +20,15 @@ metadata: {name: local}
 spec: {executable: local, fencing: {afterSeconds: 5}}
 ";
 
-pub async fn follows_its_volume_from_a_dead_node<'a>(cluster: &'a Cluster, storage: &Storage) -> Namespace<'a> {
+async fn deploy(cluster: &Cluster) -> Namespace<'_> {
     // That node never fails.
     let writer = include_str!("../manifests/writer.yaml").replace("node-4", "node-3");
     let manifests = [&writer, include_str!("../manifests/single-postgres.yaml")];
-    let namespace = Namespace::with(cluster, "single", &manifests.join("---\n")).await;
+    Namespace::with(cluster, "single", &manifests.join("---\n")).await
+}
+
+pub async fn follows_its_volume_from_a_dead_node<'a>(cluster: &'a Cluster, storage: &Storage) -> Namespace<'a> {
+    let namespace = deploy(cluster).await;
     let before = more_rows(&namespace).await;
     assert_eq!(namespace.text(POD, "/spec/nodeName").await, "node-1");
     let volume = namespace.text("persistentvolumeclaims/data-postgres-0", "/spec/volumeName").await;
@@ -75,6 +79,28 @@ pub async fn moves_back_when_its_node_is_fenced(namespace: &Namespace<'_>) {
     namespace.cluster.trireme(&["heal", "node-4"]);
     namespace.apply(&FENCING.replace("afterSeconds: 5", "powerOn: true")).await;
     namespace.wait_for("/api/v1/nodes/node-4", "/spec/taints", Value::Null).await;
+}
+
+/// The node is only cut off, and keeps running.
+pub async fn moves_when_its_node_fences_itself(cluster: &Cluster, storage: &Storage) {
+    let namespace = deploy(cluster).await;
+    let before = more_rows(&namespace).await;
+    assert_eq!(namespace.text(POD, "/spec/nodeName").await, "node-1");
+    let mounts = || std::fs::read_to_string("/proc/thread-self/mounts").expect("the mounts can be read");
+    let is_mounted_on =
+        |node: &str| mounts().lines().any(|line| line.contains(&format!("/{node}/")) && line.contains("kubernetes.io~csi"));
+    assert!(is_mounted_on("node-1"), "{}", mounts());
+
+    cluster.trireme(&["cut", "node-1"]);
+    let lost = Instant::now();
+    namespace.wait_for(POD, "/spec/nodeName", "node-4").await;
+    assert!(!is_mounted_on("node-1"), "{}", storage.nodes["node-1"].log());
+    namespace.wait_for(POD, "/status/phase", "Running").await;
+    println!("a node is cut off → its pod runs on another node: {:.1?}", lost.elapsed());
+    assert_no_row_is_lost(&namespace, &before).await;
+
+    cluster.trireme(&["heal", "node-1"]);
+    namespace.wait_for("/api/v1/nodes/node-1", "/spec/taints", Value::Null).await;
 }
 
 async fn assert_no_row_is_lost(namespace: &Namespace<'_>, before: &BTreeSet<u64>) {

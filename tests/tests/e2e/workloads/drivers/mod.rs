@@ -33,6 +33,23 @@ async fn volumes_and_devices_come_from_drivers() {
     assert!(!storage.controller.log().contains("REFUSED SECOND ATTACHMENT"));
 }
 
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_database_leaves_a_node_that_fences_itself() {
+        isolated_network::enter();
+        let cluster = &Cluster::start(Pods::Real, 4);
+        cluster.trireme(&["down"]);
+        let started = cluster.command(&["up", "--detach"]).env("TRIREME_SELF_FENCING", "without-watchdog").output();
+        assert!(started.as_ref().is_ok_and(|output| output.status.success()), "{started:?}");
+        image::load_packaged(cluster, "patroni");
+        let storage = &Storage::start(cluster, &[("node-1", "zone-a"), ("node-4", "zone-a")]).await;
+        database::moves_when_its_node_fences_itself(cluster, storage).await;
+        assert!(!storage.controller.log().contains("REFUSED SECOND ATTACHMENT"));
+    }
+}
+
 /// A pod that waits for commands. The scheduler puts it on `node`. `container` and `spec` have more fields.
 fn pod(name: &str, node: &str, mut container: Value, mut spec: Value) -> String {
     container["name"] = json!("main");
