@@ -175,6 +175,8 @@ async fn only_a_broken_network_raises_the_alarm_and_nodes_need_no_master_for_it(
 }
 
 mod long {
+    mod incidents;
+
     use std::{io::ErrorKind, net::TcpStream, process::Stdio};
 
     use trireme_localcluster::spec::ClusterSpec;
@@ -262,6 +264,20 @@ mod long {
         let (faulty, returned) = report.split_once("the zone is connected again").unwrap_or_else(|| panic!("{report}"));
         assert!(faulty.contains("The node node-2 was losing 50% of its packets, 3 s on and 3 s off"), "{report}");
         assert!(faulty.contains("X default/demo") && !returned.contains('X'), "{report}");
+    }
+
+    #[tokio::test]
+    async fn a_drill_can_make_a_zone_slow() {
+        let demo = Demo::start(3).await;
+        let arguments = ["drill", "zone-b", "--delay-ms", "1000", "--for", "25s"];
+        let drill = demo.cluster.command(&arguments).stdout(Stdio::piped()).spawn().expect("the command starts");
+        demo.wait_for_zones(r#"{.status.conditions[?(@.type=="Evacuated")].reason}"#, "BadLinks").await;
+        let link = demo.cluster.kubectl().ok(&["get", "zone/zone-a", "-o", "jsonpath={.status.links[0].roundTripMillis}"]);
+        assert!(link.parse::<u32>().is_ok_and(|millis| millis >= 1000), "{link}");
+        let report = String::from_utf8_lossy(&drill.wait_with_output().expect("the command ends").stdout).into_owned();
+        let (slow, returned) = report.split_once("the zone is connected again").unwrap_or_else(|| panic!("{report}"));
+        assert!(slow.contains("The zone zone-b was delaying its packets by 1000 ms"), "{report}");
+        assert!(slow.contains("X default/demo") && !returned.contains('X'), "{report}");
     }
 
     #[tokio::test]
