@@ -270,8 +270,8 @@ pub struct NodeSettings {
     /// graceful node shutdown].
     #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD", value_name = "DURATION", value_parser = duration_flag::parse)]
     pub shutdown_grace_period: Option<SignedDuration>,
-    /// The final part of the shutdown grace period, which is reserved for critical pods [default: `10s` of the default
-    /// period, otherwise 0s].
+    /// The final part of the shutdown grace period, which is reserved for critical pods. With `--self-fencing` and neither
+    /// of the two settings, it is 10 seconds [default: 0s].
     #[arg(long, env = "TRIREME_SHUTDOWN_GRACE_PERIOD_CRITICAL_PODS", value_name = "DURATION",
           value_parser = duration_flag::parse)]
     pub shutdown_grace_period_critical_pods: Option<SignedDuration>,
