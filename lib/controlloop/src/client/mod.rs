@@ -1,14 +1,16 @@
 //! A Kubernetes client that knows all masters and fails over between them.
 //!
 //! All masters have certificates for the same names. So the client always connects to `kubernetes`, and its connector chooses the
-//! master: the first one that accepts a connection and finishes the TLS handshake in time. A connection ends when the master
-//! stops responding to HTTP/2 pings, or after several failed requests in a row ([`failover`]). The next request then goes to
-//! another master. The timeouts grow while the masters are slow ([`patience`]).
+//! master: the first one that accepts a connection and finishes the TLS handshake in time. The state machine in [`failover`] decides
+//! when the client leaves that master, and lengthens the timeouts while the masters are busy. The other modules only report to it.
 
 mod failover;
+#[cfg(test)]
+mod failover_tests;
+mod masters;
 mod outlines;
-mod patience;
-mod silence;
+mod ping_monitor;
+mod requests;
 
 use std::{
     future::Future,
@@ -41,17 +43,16 @@ use trireme_transport::{
     tcp::TcpConnection,
 };
 
-use self::{failover::FailoverLayer, patience::Patience, silence::Silence};
+use self::{failover::Observation, ping_monitor::PingMonitor, requests::FailoverLayer};
 pub use self::{
-    failover::{Heartbeat, Masters},
+    masters::Masters,
     outlines::{with_outlines, with_outlines_and_readiness},
+    requests::Heartbeat,
 };
 
-/// How long a master may take to accept a connection and finish the handshake before the next one is tried.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 const MAX_PING_INTERVAL: Duration = Duration::from_secs(5);
-/// `hyper` cannot change its ping timeout later. This one is so long that [`Silence`] ends a connection first.
+/// `hyper` cannot change its ping timeout later. This one is so long that [`PingMonitor`] ends a connection first.
 const FIXED_PING_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client for `masters` (`host:port`), in order of preference. Its connections run on the caller's runtime, also if a task of
@@ -77,7 +78,6 @@ fn connect_with_pings(masters: Arc<Masters>, tls: ClientConfig, ping_interval: D
         runtime: Handle::current(),
         masters: Arc::clone(&masters),
         tls: dial::speaking("h2", tls),
-        for_handshake: Arc::new(Patience::new(CONNECT_TIMEOUT)),
         ping_interval,
     };
     let http = Client::builder(SpawnOn(Handle::current()))
@@ -105,21 +105,20 @@ struct FailoverConnector {
     runtime: Handle,
     masters: Arc<Masters>,
     tls: Arc<ClientConfig>,
-    for_handshake: Arc<Patience>,
     ping_interval: Duration,
 }
 
 impl FailoverConnector {
     async fn connect(self) -> io::Result<MasterStream> {
-        self.masters.on_connecting();
-        let limit = self.for_handshake.timeout();
+        self.masters.observe(Observation::Connecting);
+        let limit = self.masters.timeouts().handshake;
         let mut failures = Vec::new();
         let mut has_expired = false;
         let mut is_one_busy = false;
         for master in self.masters.candidates() {
             // A master that cannot serve is quick to shake hands, so it would get all clients of the busy ones.
-            if is_one_busy && self.masters.is_avoided(&master) {
-                failures.push(format!("{master}: its requests failed a moment ago"));
+            if is_one_busy && self.masters.was_left_recently(&master) {
+                failures.push(format!("{master}: it failed a moment ago"));
                 continue;
             }
             let mut has_accepted = false;
@@ -131,8 +130,8 @@ impl FailoverConnector {
             match timeout(limit, dialing).await {
                 Ok(Ok(stream)) => {
                     let abandoned = self.masters.on_connected(&master);
-                    let silence = Silence::new(self.masters.ping_patience.clone(), self.ping_interval);
-                    return Ok(MasterStream::new(stream, abandoned, silence));
+                    let pings = PingMonitor::new(self.masters.clone(), master, self.ping_interval);
+                    return Ok(MasterStream::new(stream, abandoned, pings));
                 }
                 Ok(Err(error)) => failures.push(format!("{master}: {error}")),
                 Err(_elapsed) => {
@@ -144,7 +143,7 @@ impl FailoverConnector {
         }
         // Only now, so that one dead master does not make every connection slower.
         if has_expired {
-            self.for_handshake.on_expired();
+            self.masters.observe(Observation::HandshakesTimedOut);
         }
         Err(io::Error::new(io::ErrorKind::NotConnected, format!("no master responds ({})", failures.join("; "))))
     }
@@ -171,12 +170,12 @@ struct MasterStream {
     abandoned: CancellationToken,
     /// Wakes the reader when `abandoned` is cancelled.
     on_abandoned: Pin<Box<WaitForCancellationFutureOwned>>,
-    silence: Silence,
+    pings: PingMonitor,
 }
 
 impl MasterStream {
-    fn new(stream: TlsStream<TcpConnection>, abandoned: CancellationToken, silence: Silence) -> Self {
-        Self { stream: TokioIo::new(stream), on_abandoned: Box::pin(abandoned.clone().cancelled_owned()), abandoned, silence }
+    fn new(stream: TlsStream<TcpConnection>, abandoned: CancellationToken, pings: PingMonitor) -> Self {
+        Self { stream: TokioIo::new(stream), on_abandoned: Box::pin(abandoned.clone().cancelled_owned()), abandoned, pings }
     }
 }
 
@@ -193,18 +192,18 @@ impl hyper::rt::Read for MasterStream {
         }
         let read = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if read.is_ready() {
-            self.silence.on_read();
+            self.pings.on_read();
             return read;
         }
-        self.silence
-            .poll_too_long(cx)
+        self.pings
+            .poll_timed_out(cx)
             .map(|()| Err(io::Error::new(io::ErrorKind::TimedOut, "the master does not respond to pings")))
     }
 }
 
 impl hyper::rt::Write for MasterStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &[u8]) -> Poll<io::Result<usize>> {
-        self.silence.on_write(cx);
+        self.pings.on_write(cx);
         Pin::new(&mut self.stream).poll_write(cx, buffer)
     }
 
@@ -231,7 +230,7 @@ mod tests {
     use kube::{Api, api::PostParams};
     use rustls_pki_types::PrivateKeyDer;
 
-    use super::{silence::PING_TIMEOUT, *};
+    use super::{failover::NORMAL_TIMEOUTS, *};
 
     /// A master that responds to every request with `status`. Returns its address and its number of requests.
     async fn master(tls: Arc<rustls::ServerConfig>, status: StatusCode) -> (String, Arc<AtomicUsize>) {
@@ -291,13 +290,12 @@ mod tests {
     #[tokio::test]
     async fn a_slow_master_gets_more_time_at_each_attempt() {
         let (server, tls) = tls();
-        let delay = CONNECT_TIMEOUT + Duration::from_millis(200);
+        let delay = NORMAL_TIMEOUTS.handshake + Duration::from_millis(200);
         let client = connect(vec![silent_master(server, delay).await], tls).unwrap();
-        let first_ping = delay + PING_INTERVAL;
-        for expected in [CONNECT_TIMEOUT, first_ping + PING_TIMEOUT, first_ping + 2 * PING_TIMEOUT] {
+        for expected in [NORMAL_TIMEOUTS.handshake, delay + PING_INTERVAL + 2 * NORMAL_TIMEOUTS.ping] {
             let started = tokio::time::Instant::now();
             assert!(client.apiserver_version().await.is_err());
-            assert!((expected..expected + PING_TIMEOUT).contains(&started.elapsed()), "{:?}", started.elapsed());
+            assert!((expected..expected + NORMAL_TIMEOUTS.ping).contains(&started.elapsed()), "{:?}", started.elapsed());
         }
     }
 
