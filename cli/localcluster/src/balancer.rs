@@ -1,8 +1,8 @@
 //! The TCP balancer in front of the masters. The kubeconfig's default context uses it.
 //!
-//! It forwards bytes, so TLS is between the client and the master. A master that stops answering `/readyz` gets no new
-//! connections, and its open ones are closed, so that clients reconnect and reach another master. While no master answers, there
-//! is no better one, so connections stay open and new ones are still forwarded.
+//! It forwards bytes, so TLS is between the client and the master. New connections go to the masters with the best [`Health`]. The
+//! connections to a master that has failed are closed, so that clients reconnect and reach another master. Those to a slow master stay
+//! open, because reconnecting clients would add to the load. So do all connections while no master is ready.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -21,15 +21,11 @@ use tokio_util::{
 use tracing::{debug, info};
 use trireme_transport::tcp::TcpConnection;
 
-use crate::probe;
+use crate::master_health::{Health, PROBE_INTERVAL, probe};
 
-const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a connection waits if no master is live. At the start, none has been probed yet.
+/// How long a connection waits if all masters have failed. At the start, none has been probed yet.
 const LIVE_MASTER_TIMEOUT: Duration = Duration::from_secs(5);
-/// A master counts as dead after this many failed probes in a row. One may fail because the machine is busy.
-const PROBE_FAILURES_UNTIL_DEAD: u32 = 2;
 
 /// One master, and the task that probes it.
 #[derive(Clone)]
@@ -39,17 +35,17 @@ struct Backend {
     _probing: Arc<DropGuard>,
 }
 
-/// The address of a master, and whether it is live.
+/// The address of a master, and its health.
 #[derive(Clone)]
 struct Target {
     address: SocketAddr,
     /// The sender is dropped when the master is removed.
-    live: watch::Receiver<bool>,
+    health: watch::Receiver<Health>,
 }
 
 impl Target {
-    fn is_live(&self) -> bool {
-        *self.live.borrow()
+    fn health(&self) -> Health {
+        *self.health.borrow()
     }
 }
 
@@ -85,10 +81,10 @@ pub async fn serve_until_idle(
                 let addresses = masters.borrow_and_update().clone();
                 info!(%address, masters = addresses.len(), "balancer has new masters");
                 backends = update_backends(backends, &addresses, |address| {
-                    let (sender, live) = watch::channel(false);
+                    let (sender, health) = watch::channel(Health::Failed);
                     let probing = shutdown.child_token();
-                    tasks.spawn(probe(address, tls.clone(), sender, probing.clone()));
-                    Backend { target: Target { address, live }, _probing: Arc::new(probing.drop_guard()) }
+                    tasks.spawn(probing.clone().run_until_cancelled_owned(probe(address, tls.clone(), sender)));
+                    Backend { target: Target { address, health }, _probing: Arc::new(probing.drop_guard()) }
                 });
                 targets.send_replace(backends.iter().map(|backend| backend.target.clone()).collect());
                 continue;
@@ -119,33 +115,13 @@ fn update_backends(known: Vec<Backend>, addresses: &[SocketAddr], create: impl F
     addresses.iter().map(|address| existing(address).unwrap_or_else(|| create(*address))).collect()
 }
 
-async fn probe(address: SocketAddr, tls: Arc<ClientConfig>, live: watch::Sender<bool>, shutdown: CancellationToken) {
-    let mut failures = 0;
-    loop {
-        let answer = tokio::select! {
-            answer = probe::ready(address, &tls, PROBE_TIMEOUT) => answer,
-            () = shutdown.cancelled() => return,
-        };
-        failures = if answer.is_ok() { 0 } else { failures + 1 };
-        let now_live = answer.is_ok() || (*live.borrow() && failures < PROBE_FAILURES_UNTIL_DEAD);
-        let changed = live.send_if_modified(|live| std::mem::replace(live, now_live) != now_live);
-        if changed {
-            info!(%address, live = now_live, "master's health changed");
-        }
-        tokio::select! {
-            () = sleep(PROBE_INTERVAL) => {}
-            () = shutdown.cancelled() => return,
-        }
-    }
-}
-
-/// Connects a client to the first master that accepts the connection: the live ones first, starting at `first`.
+/// Connects a client to the first master that accepts the connection: the healthiest first, starting at `first`.
 async fn forward(client: TcpStream, targets: watch::Receiver<Vec<Target>>, first: usize, shutdown: CancellationToken) {
     let mut candidates = targets.borrow().clone();
     if candidates.len() > 1 {
         let any_is_live = futures::future::select_all(candidates.iter().map(|target| {
-            let mut live = target.live.clone();
-            Box::pin(async move { live.wait_for(|live| *live).await.is_ok() })
+            let mut health = target.health.clone();
+            Box::pin(async move { health.wait_for(|health| *health != Health::Failed).await.is_ok() })
         }));
         tokio::select! {
             _ = timeout(LIVE_MASTER_TIMEOUT, any_is_live) => {}
@@ -153,14 +129,14 @@ async fn forward(client: TcpStream, targets: watch::Receiver<Vec<Target>>, first
         }
         let start = first % candidates.len();
         candidates.rotate_left(start);
-        candidates.sort_by_cached_key(|target| !target.is_live());
+        candidates.sort_by_cached_key(Target::health);
     }
     for target in candidates {
         let Ok(Ok(mut master)) = timeout(CONNECT_TIMEOUT, TcpConnection::connect(target.address)).await else { continue };
         let mut client = TcpConnection::new(client);
         tokio::select! {
             ended = copy_bidirectional(&mut client, &mut master) => debug!(?ended, "connection ended"),
-            () = wait_for_better(target.live, &targets) => debug!(master = %target.address, "closed a connection to a dead master"),
+            () = wait_for_better(target.health, &targets) => debug!(master = %target.address, "closed a connection to a failed master"),
             () = shutdown.cancelled() => {}
         }
         return;
@@ -168,11 +144,11 @@ async fn forward(client: TcpStream, targets: watch::Receiver<Vec<Target>>, first
     debug!("closed a connection because no master accepts it");
 }
 
-/// Returns when a master is removed, or when it is dead and another one is live.
-async fn wait_for_better(mut live: watch::Receiver<bool>, targets: &watch::Receiver<Vec<Target>>) {
-    while live.wait_for(|live| !live).await.is_ok() && live.has_changed().is_ok() {
-        let is_any_live = targets.borrow().iter().any(Target::is_live);
-        if is_any_live && !*live.borrow() {
+/// Returns when a master is removed, or when it has failed and another one is ready.
+async fn wait_for_better(mut health: watch::Receiver<Health>, targets: &watch::Receiver<Vec<Target>>) {
+    while health.wait_for(|health| *health == Health::Failed).await.is_ok() && health.has_changed().is_ok() {
+        let is_any_ready = targets.borrow().iter().any(|target| target.health() == Health::Ready);
+        if is_any_ready && *health.borrow() == Health::Failed {
             return;
         }
         sleep(PROBE_INTERVAL).await;
@@ -202,9 +178,9 @@ mod tests {
         address
     }
 
-    fn backend(address: SocketAddr, live: bool) -> (Target, watch::Sender<bool>) {
-        let (sender, receiver) = watch::channel(live);
-        (Target { address, live: receiver }, sender)
+    fn backend(address: SocketAddr, health: Health) -> (Target, watch::Sender<Health>) {
+        let (sender, receiver) = watch::channel(health);
+        (Target { address, health: receiver }, sender)
     }
 
     async fn pair() -> (TcpStream, TcpStream) {
@@ -216,22 +192,37 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_skips_dead_masters_and_closes_only_when_another_is_better() {
-        let (dead, dead_sender) = backend(echo_server(1).await, false);
-        let (live, live_sender) = backend(echo_server(2).await, true);
+        let (dead, dead_sender) = backend(echo_server(1).await, Health::Failed);
+        let (live, live_sender) = backend(echo_server(2).await, Health::Ready);
         let (mut near, far) = pair().await;
         let (_masters, targets) = watch::channel(vec![dead, live]);
         let forwarding = tokio::spawn(forward(far, targets, 0, CancellationToken::new()));
         assert_eq!(near.read_u8().await.unwrap(), 2);
-        live_sender.send(false).unwrap();
+        live_sender.send(Health::Failed).unwrap();
         assert!(timeout(PROBE_INTERVAL, near.read(&mut [0])).await.is_err(), "the connection was closed");
-        dead_sender.send(true).unwrap();
+        dead_sender.send(Health::Ready).unwrap();
         assert_eq!(near.read(&mut [0]).await.unwrap(), 0);
         forwarding.await.unwrap();
     }
 
     #[tokio::test]
+    async fn a_slow_master_keeps_its_connections_and_gets_no_new_ones() {
+        let (first, first_sender) = backend(echo_server(1).await, Health::Ready);
+        let (second, _second_sender) = backend(echo_server(2).await, Health::Ready);
+        let (_masters, targets) = watch::channel(vec![first, second]);
+        let (mut old, far) = pair().await;
+        tokio::spawn(forward(far, targets.clone(), 0, CancellationToken::new()));
+        assert_eq!(old.read_u8().await.unwrap(), 1);
+        first_sender.send(Health::Slow).unwrap();
+        let (mut new, far) = pair().await;
+        tokio::spawn(forward(far, targets, 0, CancellationToken::new()));
+        assert_eq!(new.read_u8().await.unwrap(), 2);
+        assert!(timeout(PROBE_INTERVAL, old.read(&mut [0])).await.is_err(), "the connection was closed");
+    }
+
+    #[tokio::test]
     async fn the_only_master_gets_connections_until_it_is_removed() {
-        let (slow, sender) = backend(echo_server(1).await, false);
+        let (slow, sender) = backend(echo_server(1).await, Health::Failed);
         let (mut near, far) = pair().await;
         let (_masters, targets) = watch::channel(vec![slow]);
         tokio::spawn(forward(far, targets, 0, CancellationToken::new()));
@@ -245,10 +236,10 @@ mod tests {
         let address = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         let created = parking_lot::Mutex::new(Vec::new());
         let create = |address| {
-            let (_, live) = watch::channel(true);
+            let (_, health) = watch::channel(Health::Ready);
             let probing = CancellationToken::new();
             created.lock().push((address, probing.clone()));
-            Backend { target: Target { address, live }, _probing: Arc::new(probing.drop_guard()) }
+            Backend { target: Target { address, health }, _probing: Arc::new(probing.drop_guard()) }
         };
         let backends = update_backends(Vec::new(), &[address(1), address(2)], create);
         let backends = update_backends(backends, &[address(2), address(3)], create);

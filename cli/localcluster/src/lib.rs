@@ -24,6 +24,7 @@ pub mod kubeconfig;
 pub mod launch;
 pub mod layout;
 mod machine;
+mod master_health;
 mod namespaces;
 pub mod network;
 mod nft;

@@ -20,7 +20,7 @@ fn bench(cluster: &Cluster, flags: &str) -> Command {
     let mut command = Command::new(cluster::binary());
     command.args(["bench", "api", "--rounds=1", "-o=json", "--kubeconfig"]).arg(cluster.kubeconfig()).args(flags.split(' '));
     command.args(cluster.masters().map(|name| format!("--pids={}", cluster.pid(&name))));
-    // The kubeconfig names the balancer, which closes the connections to a master that is slow to answer.
+    // The kubeconfig names the balancer, but each master should get its share of the clients.
     command.args((1..=3).map(|master| format!("--server=https://127.0.0.1:{}", cluster.port_base() + master)));
     command
 }
