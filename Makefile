@@ -206,8 +206,9 @@ test-docs: packages-test build docs ## Build the manual, and run its examples ag
 	$(if $(AS_ROOT),sudo -E env "PATH=$$PATH") tests/isolated-network.sh tests/run-examples.sh
 
 .PHONY: test-benchmarks
-test-benchmarks: packages-test build ## Run every load of `trireme bench api` and every phase of `trireme bench scale`, at a tiny size
-	$(WITH_ROCKSDB) cargo test --locked --workspace --test e2e -- --test-threads=1 bench_api::long:: bench_scale::long::
+test-benchmarks: packages-test build ## Run every load of `trireme bench api` and `cost`, and every phase of `trireme bench scale`, at a tiny size
+	@$(if $(AS_ROOT),sudo -v)
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e -- --test-threads=1 bench_api::long:: bench_scale::long::
 
 .PHONY: test-packages
 test-packages: packages-test-packages packages ## Install the packages: in a guest with systemd, for a local cluster, and arm64 under qemu
@@ -260,6 +261,11 @@ bench-scale: dist ## Fill and break a cluster of 1,000 hollow nodes, with the re
 .PHONY: bench-soak
 bench-soak: dist ## Check in 90 minutes of churn that the masters' memory and disks level off; ARGS go to `trireme bench soak`
 	bin/trireme bench soak --report bin/soak $(ARGS)
+
+.PHONY: bench-cost
+bench-cost: build packages-bench ## Count the masters' system calls, messages and allocations for each operation; ARGS go to `trireme bench cost`
+	@$(if $(AS_ROOT),sudo -v)
+	$(if $(AS_ROOT),sudo) bin/trireme bench cost $(ARGS)
 
 .PHONY: bench-growth
 bench-growth: build ## Measure what ten times as many CRDs, namespaces and endpoints cost the masters

@@ -1,8 +1,43 @@
 //! The two allocators of this process: mimalloc for Rust, and the C library's for RocksDB.
 
+use std::alloc::{GlobalAlloc, Layout};
+
+use mimalloc::MiMalloc;
+use trireme_system::allocations;
+
 /// With the C library's allocator, a fifth of a write's time goes into many small allocations on several threads.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
+
+/// mimalloc, with a count for the metrics.
+struct CountingAllocator;
+
+// SAFETY: each method passes its arguments to the same method of mimalloc, and counting neither allocates nor panics.
+#[allow(unsafe_code)]
+unsafe impl GlobalAlloc for CountingAllocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        allocations::record();
+        // SAFETY: the caller's guarantees are those that mimalloc needs.
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        allocations::record();
+        // SAFETY: as above.
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        allocations::record();
+        // SAFETY: as above.
+        unsafe { MiMalloc.realloc(pointer, layout, new_size) }
+    }
+
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        // SAFETY: as above.
+        unsafe { MiMalloc.dealloc(pointer, layout) }
+    }
+}
 
 /// The size of the blocks of RocksDB's smallest memtables.
 const LARGE_BLOCK_BYTES: i32 = 256 << 10;

@@ -51,6 +51,9 @@ impl Collector for ProcessCollector {
         }
         let dropped = ConstCounter::new(log_writer::dropped_lines());
         dropped.encode(encoder.encode_descriptor(DROPPED_LINES_METRIC, DROPPED_LINES_HELP, None, dropped.metric_type())?)?;
+        let allocations = ConstCounter::new(trireme_system::allocations::total());
+        let help = "Memory allocations, without those of RocksDB.";
+        allocations.encode(encoder.encode_descriptor("trireme_allocations", help, None, allocations.metric_type())?)?;
         let gauges = [
             ("process_resident_memory_bytes", "Resident memory size in bytes.", own_resident_bytes()),
             ("process_open_fds", "Number of open file descriptors.", open_files()),

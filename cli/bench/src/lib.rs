@@ -35,7 +35,7 @@ use futures::future::BoxFuture;
 pub use self::local::LocalBenchmark;
 use self::{
     api::args::ApiArgs,
-    scale::{args::ScaleArgs, fleet::FleetArgs, soak::args::SoakArgs},
+    scale::{args::ScaleArgs, cost::args::CostArgs, fleet::FleetArgs, soak::args::SoakArgs},
     scheduler::SchedulerArgs,
     store::StoreArgs,
 };
@@ -57,6 +57,8 @@ impl BenchArgs {
 enum BenchCommand {
     /// Benchmark the Kubernetes API of any cluster, or of two clusters side by side.
     Api(Box<ApiArgs>),
+    /// Measure what one request, heartbeat or pod costs the masters, at a fixed rate. Needs root and perf.
+    Cost(Box<CostArgs>),
     /// Start a cluster with thousands of simulated nodes, fill it with pods, inject faults, and check Kubernetes' SLOs.
     Scale(Box<ScaleArgs>),
     /// Run the hollow nodes of one zone. `scale` starts this.
@@ -86,6 +88,7 @@ async fn dispatch(args: BenchArgs) -> anyhow::Result<()> {
             BenchCommand::Local(benchmark) => benchmark.run(),
             BenchCommand::Api(args) if args.local => local_api::run(&local_api::LocalApiArgs::of_this_process()),
             BenchCommand::Api(args) => runtime.block_on(api::run(*args)),
+            BenchCommand::Cost(args) => runtime.block_on(scale::cost::run(*args)),
             BenchCommand::Scale(args) => runtime.block_on(scale::run(*args)),
             BenchCommand::Fleet(args) => {
                 let ended = runtime.block_on(scale::fleet::run(args));

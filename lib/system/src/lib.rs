@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod allocations;
 mod blocking;
 mod facts;
 mod machine;

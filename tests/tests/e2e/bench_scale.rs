@@ -1,4 +1,4 @@
-//! `trireme bench scale`, with a tiny cluster.
+//! `trireme bench scale` and `trireme bench cost`, with a tiny cluster.
 
 use std::{
     path::Path,
@@ -26,6 +26,24 @@ fn bench_scale_leaves_a_folder_with_data_alone() {
 
 mod long {
     use super::*;
+
+    #[test]
+    fn bench_cost_counts_what_each_load_is_known_to_need() {
+        let _lock = lock_network();
+        let flags = format!("bench cost --seconds=10 --rate=20 --nodes=30 --pods=30 -o=json --port-base={}", free_ports());
+        let run = Command::new(binary()).args(flags.split(' ')).output().unwrap();
+        assert!(run.status.success(), "{run:?}");
+        let lines: Vec<Value> = serde_json::from_slice(&run.stdout).unwrap();
+        let figure = |load: &str, name: &str| lines.iter().find(|line| line["load"] == load).unwrap()[name].as_f64().unwrap();
+        assert_eq!(["idle", "create", "get", "update"].map(|load| figure(load, "writes").round()), [0.0, 1.0, 0.0, 1.0]);
+        // A pod is deleted in two steps, created, bound and started, and has five Events.
+        assert!(figure("heartbeat", "writes") > 0.5 && figure("replace-pod", "writes") >= 10.0, "{lines:?}");
+        // A write reaches two followers, which both respond.
+        assert!(figure("create", "messages") > 4.0, "{lines:?}");
+        for name in ["server_cpu_microseconds", "system_calls", "context_switches", "messages", "allocations"] {
+            assert!(figure("replace-pod", name) > figure("get", name), "{name}: {lines:?}");
+        }
+    }
 
     #[test]
     fn bench_scale_runs_every_phase_and_reports_it() {

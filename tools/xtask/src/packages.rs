@@ -71,6 +71,7 @@ const PACKAGES: &[Package] = &[
     package("busybox-static", Content::Program("busybox"), Purpose::Up, "gives a small image to try the cluster with"),
     package("kubernetes-client", Content::Program("kubectl"), Purpose::Up, "kubectl, to use the cluster"),
     package("curl", Content::Program("curl"), Purpose::Bench, "writes to the masters that are measured"),
+    package("linux-perf", Content::Program("perf"), Purpose::Bench, "counts the system calls of the masters"),
     package("dnsmasq-base", Content::Program("dnsmasq"), Purpose::Bench, "the DNS server is compared with it"),
     package("nginx-light", Content::Program("nginx"), Purpose::BenchGateway, "the gateway is compared with it"),
     package("wrk", Content::Program("wrk"), Purpose::BenchGateway, "sends the requests for that"),

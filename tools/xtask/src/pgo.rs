@@ -24,7 +24,7 @@ const API_TRAINING: &str =
     "--rounds 1 --seconds 2 --objects 2000 --clients 1,64 --watchers 1,100 --pods 2000 --lists 2 --listers 4 --roles 200";
 const STORE_TRAINING: &str = "--rounds 1 --seconds 1";
 const SCHEDULER_TRAINING: &str = "--nodes 500 --pods 1000";
-const SCALE_TRAINING: &str = "--nodes 60 --pods 1500 --churn-rate 20 --churn-seconds 10 --node-grace-seconds 15 --node-events";
+const SCALE_TRAINING: &str = "--nodes 60 --pods 1500 --churn-rate 20 --churn-seconds 10 --node-grace-seconds 15";
 /// Not the default, so that a local cluster may run at the same time.
 const PORT_BASE: &str = "25443";
 

@@ -7,7 +7,7 @@ use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
 use trireme_output::{OutputFormat, say};
 
-/// What can be measured. Processor time, syncs and the size of answers are per operation. The servers' figures are sums.
+/// What can be measured. CPU time, counts and the size of responses are per operation. The servers' figures are sums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Figure {
@@ -17,6 +17,13 @@ pub enum Figure {
     WorstMilliseconds,
     ServerCpuMicroseconds,
     ClientCpuMicroseconds,
+    SystemCalls,
+    ContextSwitches,
+    /// Writes to sockets.
+    Messages,
+    Allocations,
+    /// Transactions that changed the store.
+    Writes,
     Fsyncs,
     ResidentMebibytes,
     /// Of the one server that uses the most.
@@ -35,13 +42,18 @@ pub enum Figure {
 pub type Figures = BTreeMap<Figure, f64>;
 
 /// The columns of the table, with their headings and numbers of decimals.
-const COLUMNS: [(Figure, &str, usize); 15] = [
+const COLUMNS: [(Figure, &str, usize); 20] = [
     (Figure::OperationsPerSecond, "OPS/S", 1),
     (Figure::P50Milliseconds, "P50 MS", 2),
     (Figure::P99Milliseconds, "P99 MS", 2),
     (Figure::WorstMilliseconds, "WORST MS", 1),
     (Figure::ServerCpuMicroseconds, "SERVER CPU US/OP", 1),
     (Figure::ClientCpuMicroseconds, "CLIENT CPU US/OP", 1),
+    (Figure::SystemCalls, "SYSCALLS/OP", 1),
+    (Figure::ContextSwitches, "SWITCHES/OP", 1),
+    (Figure::Messages, "MESSAGES/OP", 1),
+    (Figure::Allocations, "ALLOCATIONS/OP", 0),
+    (Figure::Writes, "WRITES/OP", 2),
     (Figure::Fsyncs, "FSYNCS/OP", 3),
     (Figure::ResidentMebibytes, "RSS MIB", 0),
     (Figure::LargestResidentMebibytes, "LARGEST MIB", 0),

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, value_parser};
+use clap::{ArgAction, Args, value_parser};
 use trireme_output::{MAX_DURATION_SECONDS, OutputFormat};
 
 #[derive(Debug, Args)]
@@ -25,8 +25,9 @@ pub struct ScaleArgs {
     /// How long a node may miss heartbeats before it is marked NotReady. Nodes send four heartbeats in this time.
     #[arg(long, value_name = "SECONDS", default_value_t = 40, value_parser = value_parser!(u64).range(4..=3600))]
     pub node_grace_seconds: u64,
-    /// Let the nodes send events, about four for each pod. The hollow nodes of Kubernetes' own scale tests send none.
-    #[arg(long)]
+    /// Whether the nodes send Events, about four for each pod, as real nodes do.
+    #[arg(long, value_name = "BOOL", action = ArgAction::Set, num_args = 0..=1, require_equals = true)]
+    #[arg(default_value_t = true, default_missing_value = "true")]
     pub node_events: bool,
     /// A directory for the cluster. It must be new or empty, and is deleted at the end [default: a temporary directory].
     #[arg(long, value_name = "DIR")]

@@ -1,6 +1,7 @@
 //! `trireme bench scale`: starts a cluster with thousands of hollow nodes on this machine, and takes it through the [`phases`].
 
 pub mod args;
+pub mod cost;
 pub mod fleet;
 mod html;
 mod limits;

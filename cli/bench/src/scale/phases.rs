@@ -172,6 +172,11 @@ impl<'a> Run<'a> {
         self.wait_for("pods that are missing, starting or terminating", unsettled).await
     }
 
+    /// How many pods have started since the run began.
+    pub fn started_pods(&self) -> u32 {
+        self.observed.borrow().started_pods
+    }
+
     pub async fn register(&self) -> Result<()> {
         self.testbed.start_fleets(self.args)?;
         self.wait_for_ready_nodes(self.args.nodes).await
