@@ -18,8 +18,9 @@ use trireme_placement::zones::NODE_LEASE_NAMESPACE;
 
 use crate::config::NodeAgentConfig;
 
-/// At how many moments of each interval the nodes renew their Leases.
-const SLOTS_PER_INTERVAL: u32 = 100;
+/// At how many moments of each interval the nodes renew their Leases. By default, that is once a second. A Raft entry costs
+/// the masters more than several renewals in it.
+const SLOTS_PER_INTERVAL: u32 = 10;
 
 /// Renews the node's Lease with the time `now`. Creates the Lease if it does not exist.
 pub async fn renew(client: &Client, config: &NodeAgentConfig, node_uid: Option<&str>, now: Timestamp) -> Result<(), kube::Error> {
@@ -89,7 +90,7 @@ mod tests {
     fn nodes_renew_at_shared_moments_and_never_late() {
         let next =
             |millis| millis + pause(Duration::from_secs(10), Timestamp::from_millisecond(millis).unwrap()).as_millis() as i64;
-        assert_eq!([1_000, 1_003, 1_099, 1_100].map(next), [11_000, 11_000, 11_000, 11_100]);
+        assert_eq!([1_000, 1_003, 1_999, 2_000].map(next), [11_000, 11_000, 11_000, 12_000]);
         assert_eq!(pause(Duration::ZERO, Timestamp::UNIX_EPOCH), Duration::ZERO);
     }
 
