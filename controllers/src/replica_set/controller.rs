@@ -1,6 +1,6 @@
 //! The ReplicaSet controller: the reconcile of one owner.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc};
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Node;
@@ -22,6 +22,7 @@ use super::{
     plan::{Plan, decide},
     ranking::Spread,
     status::{ReplicaFailure, conditions, count},
+    status_write::StatusWrite,
 };
 use crate::{
     common::{
@@ -34,15 +35,12 @@ use crate::{
     pod_control::{PodControl, next_availability, pod_from_template},
 };
 
-/// Pods start in several steps, and many at a time. Good news within this time after a write of the status shares the next write.
-const STATUS_INTERVAL: Duration = Duration::from_millis(200);
-
 struct Controller<O> {
     control: Arc<PodControl<O>>,
     nodes: Arc<Informer<Node>>,
     clock: Arc<dyn Clock>,
-    /// When the status of each owner was last written, and what it said.
-    status_writes: Mutex<HashMap<ObjectKey, (Instant, Counts)>>,
+    /// The last write of each owner's status.
+    status_writes: Mutex<HashMap<ObjectKey, StatusWrite>>,
 }
 
 /// Starts the controller for owners of kind `O`.
@@ -83,7 +81,10 @@ impl<O: ReplicaOwner> Controller<O> {
             failure = self.manage_replicas(owner, &active).await;
         }
         let counts = count(owner, &active, terminating, self.clock.now());
-        if let Some(delay) = self.status_delay(key, counts).filter(|_| failure.is_none()) {
+        let last_write = self.status_writes.lock().get(key).copied();
+        if failure.is_none()
+            && let Some(delay) = last_write.and_then(|last| last.delay_of(counts, Instant::now()))
+        {
             return Ok(Next::After(delay));
         }
         self.write_status(owner, counts, failure.as_ref()).await?;
@@ -123,19 +124,14 @@ impl<O: ReplicaOwner> Controller<O> {
         self.control.create(owner, std::iter::repeat_n(pod, number)).await.err()
     }
 
-    /// How long the write of these counts can wait. Others must know at once of a new generation, and of fewer ready pods.
-    fn status_delay(&self, key: &ObjectKey, counts: Counts) -> Option<Duration> {
-        let (at, written) = self.status_writes.lock().get(key).copied()?;
-        let is_urgent = counts.observed_generation != written.observed_generation || counts.ready < written.ready;
-        STATUS_INTERVAL.checked_sub(at.elapsed()).filter(|delay| !is_urgent && !delay.is_zero())
-    }
-
     async fn write_status(&self, owner: &O, counts: Counts, failure: Option<&ReplicaFailure>) -> Result<(), ControllerError> {
         let conditions = conditions(owner.conditions(), failure, self.clock.now());
         if counts == owner.counts() && conditions == owner.conditions() {
             return Ok(());
         }
-        self.status_writes.lock().insert(ObjectKey::of(owner), (Instant::now(), counts));
+        let key = ObjectKey::of(owner);
+        let previous = self.status_writes.lock().get(&key).copied();
+        self.status_writes.lock().insert(key, StatusWrite::new(counts, owner.replicas(), previous, Instant::now()));
         let (api, owner_name): (Api<O>, _) = (self.control.api(owner), name(owner.meta()));
         match writes::replace_status(&self.control.client, &owner.with_status(counts, conditions.clone())).await {
             Err(failure) if is_conflict(&failure) => {

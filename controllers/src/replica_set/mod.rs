@@ -8,6 +8,7 @@ mod owner;
 mod plan;
 mod ranking;
 mod status;
+mod status_write;
 
 pub use controller::start;
 pub use owner::{Condition, Counts, ReplicaOwner};
