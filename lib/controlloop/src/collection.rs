@@ -3,13 +3,15 @@
 
 use std::any::Any;
 
-use futures::{AsyncBufReadExt, StreamExt, future::ready, stream::BoxStream};
+use futures::{AsyncBufReadExt, StreamExt, stream::BoxStream};
 use kube::{
     Api, Client, Resource,
     api::{ListParams, ObjectMeta, WatchParams},
     core::{ListMeta, Request, Status},
 };
 use serde::{Deserialize, de::DeserializeOwned};
+
+use crate::coalesce::newest_events;
 
 pub trait Object: Any + Send {
     fn metadata(&self) -> &ObjectMeta;
@@ -28,6 +30,17 @@ pub enum Event {
     Deleted(AnyObject),
     Bookmark { version: String },
 }
+
+/// Which events of a watch are decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Versions {
+    All,
+    /// See [`crate::coalesce`].
+    Newest,
+}
+
+/// Events that must be handled together.
+pub type Batch = Vec<kube::Result<Event>>;
 
 #[derive(Deserialize)]
 pub struct Page<K> {
@@ -73,15 +86,23 @@ impl Collection {
     }
 
     /// An event of the type `ERROR` becomes [`kube::Error::Api`].
-    pub async fn watch(&self, options: &WatchParams, after: &str) -> kube::Result<BoxStream<'static, kube::Result<Event>>> {
+    pub async fn watch(&self, options: &WatchParams, after: &str, versions: Versions) -> kube::Result<BoxStream<'static, Batch>> {
         let build = if self.wants_only_metadata { Request::watch_metadata } else { Request::watch };
         let request = build(&self.requests, options, after).map_err(kube::Error::BuildRequest)?;
         let lines = self.client.request_stream(request).await?.lines();
+        let batches = match versions {
+            Versions::All => lines.map(|line| vec![line]).boxed(),
+            Versions::Newest => newest_events(lines.boxed()).boxed(),
+        };
         let decode_object = self.decode_object;
-        let events = lines.map(move |line| decode_event(&line.map_err(kube::Error::ReadEvents)?, decode_object));
-        // The last line of a stream may be incomplete. The next watch gets that event again.
-        Ok(events.filter(|event| ready(!matches!(event, Err(kube::Error::SerdeError(error)) if error.is_eof()))).boxed())
+        Ok(batches.map(move |lines| decode_batch(lines, decode_object)).boxed())
     }
+}
+
+fn decode_batch(lines: Vec<std::io::Result<String>>, decode_object: DecodeObject) -> Batch {
+    let events = lines.into_iter().map(|line| decode_event(&line.map_err(kube::Error::ReadEvents)?, decode_object));
+    // The last line of a stream may be incomplete. The next watch gets that event again.
+    events.filter(|event| !matches!(event, Err(kube::Error::SerdeError(error)) if error.is_eof())).collect()
 }
 
 fn decode_event(line: &str, decode_object: DecodeObject) -> kube::Result<Event> {
@@ -127,6 +148,7 @@ fn object_in<T: DeserializeOwned>(event: &str) -> serde_json::Result<T> {
 mod tests {
     use std::convert::Infallible;
 
+    use futures::{future::ready, stream};
     use k8s_openapi::api::core::v1::ConfigMap;
     use kube::client::Body;
 
@@ -150,7 +172,8 @@ mod tests {
             (r#"{"kind":"Status","status":"Failure","code":500}"#, "500"),
         ];
         let body = cases.map(|(line, _)| line).join("\n") + "\n\n" + r#"{"type":"ADDED","object":{"meta"#;
-        let events = answering(body).watch(&WatchParams::default(), "1").await.unwrap().map(|event| match event {
+        let batches = answering(body).watch(&WatchParams::default(), "1", Versions::All).await.unwrap();
+        let events = batches.flat_map(stream::iter).map(|event| match event {
             Ok(Event::Present(object)) => format!("{} is there", name(object.metadata())),
             Ok(Event::Deleted(object)) => format!("{} is deleted", name(object.metadata())),
             Ok(Event::Bookmark { version }) => format!("at {version}"),

@@ -173,6 +173,27 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn changes_are_delayed_on_standby_and_never_afterwards() {
+        let api = FakeApi::default();
+        let first = add_pod(&api, "a");
+        let informers = Informers::on_standby(api.client(), TaskTracker::new(), CancellationToken::new(), 1);
+        let pods = informers.get::<Pod>();
+        let count_after = async |millis| {
+            tokio::time::sleep(Duration::from_millis(millis)).await;
+            pods.count()
+        };
+        assert_eq!(count_after(10).await, 1);
+        add_pod(&api, "b");
+        assert_eq!([count_after(10).await, count_after(1000).await], [1, 2]);
+        add_pod(&api, "c");
+        assert_eq!(count_after(10).await, 2);
+        informers.activate(first);
+        assert_eq!(count_after(10).await, 3);
+        add_pod(&api, "d");
+        assert_eq!(count_after(10).await, 4);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_subscriber_and_the_informer_share_one_list_and_one_watch() {
         let api = FakeApi::default();
         add_pod(&api, "a");

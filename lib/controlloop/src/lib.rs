@@ -7,6 +7,7 @@
 
 pub mod claim;
 pub mod client;
+mod coalesce;
 mod collection;
 pub mod conditions;
 mod control_loop;

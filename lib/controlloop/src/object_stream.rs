@@ -23,7 +23,7 @@ use tokio::{
 };
 
 use crate::{
-    collection::{AnyObject, Collection, Event},
+    collection::{AnyObject, Batch, Collection, Event, Versions},
     lean::Lean,
     retry::Retry,
 };
@@ -136,7 +136,7 @@ impl Reported {
 enum Step {
     List { continue_token: Option<String> },
     StartWatch,
-    Read(BoxStream<'static, kube::Result<Event>>),
+    Read(BoxStream<'static, Batch>, Versions),
 }
 
 struct Follower {
@@ -180,23 +180,32 @@ impl Follower {
         match std::mem::replace(&mut self.step, Step::StartWatch) {
             Step::List { continue_token } => Box::pin(self.list_page(continue_token)).await,
             Step::StartWatch => Box::pin(self.start_watch()).await,
-            Step::Read(mut events) => {
-                let event = tokio::select! {
-                    event = timeout(SILENCE_TIMEOUT, events.next()) => event.ok().flatten(),
+            // The standby has ended, so the next step starts a watch without delays.
+            Step::Read(_, versions) if versions != self.wanted_versions() => Ok(()),
+            Step::Read(mut batches, versions) => {
+                let batch = tokio::select! {
+                    batch = timeout(SILENCE_TIMEOUT, batches.next()) => batch.ok().flatten(),
                     // A new watch of a control loop says at once how far it is, even if none of its objects has changed.
                     Ok(()) = self.required_version.changed(), if self.is_list_unreported => None,
                 };
-                match event {
-                    Some(Err(kube::Error::SerdeError(error))) => {
-                        tracing::warn!(url = self.collection.path(), %error, "failed to decode an event; skipping it");
+                let Some(batch) = batch else { return Ok(()) };
+                for event in batch {
+                    match event {
+                        Err(kube::Error::SerdeError(error)) => {
+                            tracing::warn!(url = self.collection.path(), %error, "failed to decode an event; skipping it");
+                        }
+                        event => self.on_event(event?),
                     }
-                    Some(event) => self.on_event(event?),
-                    None => return Ok(()),
                 }
-                self.step = Step::Read(events);
+                self.step = Step::Read(batches, versions);
                 Ok(())
             }
         }
+    }
+
+    /// Nothing acts on the objects during a standby.
+    fn wanted_versions(&self) -> Versions {
+        if self.required_version.borrow().is_some() { Versions::All } else { Versions::Newest }
     }
 
     async fn list_page(&mut self, continue_token: Option<String>) -> kube::Result<()> {
@@ -229,7 +238,8 @@ impl Follower {
         let ListParams { label_selector, field_selector, .. } = self.selection.clone();
         let timeout = self.retry.jitter.up_to(LONGEST_WATCH).as_secs().try_into().ok();
         let params = WatchParams { label_selector, field_selector, timeout, ..WatchParams::default() };
-        self.step = Step::Read(self.collection.watch(&params, &self.version).await?);
+        let versions = self.wanted_versions();
+        self.step = Step::Read(self.collection.watch(&params, &self.version, versions).await?, versions);
         Ok(())
     }
 
