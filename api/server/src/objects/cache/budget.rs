@@ -1,12 +1,39 @@
 //! Limits on what the caches of all resources keep in addition to the current objects. The limits of each resource are not enough,
 //! because a cluster can have thousands of custom kinds.
 
+use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
+
+use tokio::time::sleep;
+use trireme_storage::model::Revision;
+
 use super::{Catalogue, pinned_snapshots::PINNED_LIMIT_BYTES};
 
 /// Roughly how much memory the recent events of all resources may need. About five kinds are busy in a large cluster.
 const RINGS_LIMIT_BYTES: u64 = 384 * 1024 * 1024;
 /// A check looks at every cache, so the feeder checks the limits only after this many bytes of changes.
 pub const CHECK_INTERVAL_BYTES: u64 = 8 * 1024 * 1024;
+
+/// Events stay for at least five of these intervals. That is 75 s, as in Kubernetes: a little longer than the time between bookmarks.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(15);
+const KEPT_INTERVALS: usize = 5;
+
+/// Drops the old events of all resources. `current` returns the caches and their revision. Never returns.
+pub async fn expire_events(current: impl Fn() -> (Arc<Catalogue>, Revision)) -> Infallible {
+    let mut revisions = VecDeque::new();
+    loop {
+        let (catalogue, applied) = current();
+        if revisions.len() == KEPT_INTERVALS
+            && let Some(expired) = revisions.pop_front()
+        {
+            for cache in catalogue.caches() {
+                cache.expire_events(expired);
+            }
+        }
+        revisions.push_back(applied);
+        drop(catalogue);
+        sleep(EXPIRY_INTERVAL).await;
+    }
+}
 
 /// Shrinks the largest rings and pinned snapshots until all of them fit into the limits.
 pub fn enforce(catalogue: &Catalogue) {
@@ -39,9 +66,34 @@ fn fair_share(mut sizes: Vec<u64>, limit: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use trireme_kinds::builtin;
-    use trireme_storage::model::Revision;
 
     use super::*;
+    use crate::objects::cache::Filter;
+
+    #[tokio::test(start_paused = true)]
+    async fn events_expire_after_75_seconds_except_the_newest_hundred() {
+        let catalogue = Arc::new(Catalogue::new(builtin::served(&Default::default(), &Default::default()), 10_000));
+        let cache = catalogue.cache_of_segment("core/configmaps").unwrap();
+        let write = |revisions: std::ops::RangeInclusive<u64>| {
+            for revision in revisions.map(Revision) {
+                cache.apply(revision, vec![("n/a".to_owned(), cache.parse("n/a", br#"{"metadata":{}}"#, revision))]);
+            }
+        };
+        let oldest_resumable = || (0..).find(|after| cache.subscribe(Filter::default(), Revision(*after)).is_ok()).unwrap();
+        write(1..=200);
+        let checks = async {
+            write(201..=500);
+            for (seconds, expected) in [(74, 0), (2, 200), (15, 400), (300, 400)] {
+                sleep(Duration::from_secs(seconds)).await;
+                assert_eq!(oldest_resumable(), expected);
+            }
+        };
+        tokio::select! {
+            biased;
+            never = expire_events(|| (catalogue.clone(), cache.snapshot(Revision(0)).revision)) => match never {},
+            () = checks => {}
+        }
+    }
 
     #[test]
     fn only_the_largest_sizes_are_cut() {

@@ -45,6 +45,7 @@ impl Caches {
             let fed = tokio::select! {
                 () = shutdown.cancelled() => return,
                 fed = self.feed(&store, is_stalled) => fed,
+                never = budget::expire_events(|| (self.catalogue(), self.applied())) => match never {},
             };
             match fed {
                 Ok(FarBehind) => tracing::info!("the watch cache is far behind the store; refilling it"),

@@ -211,7 +211,7 @@ impl ResourceCache {
         self.state.lock().watchers.len()
     }
 
-    /// Whether the cache has seen more events than it keeps.
+    /// Whether the ring has dropped an event, because it was full or the event was old.
     pub fn has_overflowed(&self) -> bool {
         self.state.lock().has_overflowed
     }

@@ -14,6 +14,9 @@ const LOADED_RING_LIMIT_BYTES: usize = 192 * 1024 * 1024;
 /// How long events from history are kept for other watches that resume.
 const LOADED_EVENTS_LIFETIME: Duration = Duration::from_secs(75);
 
+/// This many events stay however old they are, as in Kubernetes. So the watches of a quiet kind can always resume.
+const MIN_KEPT_EVENTS: usize = 100;
+
 /// How many revisions before the oldest event may be loaded. Bookmarks come every minute, so up to 1,700 writes a second this is
 /// enough for all clients that use them. A client with an older resourceVersion gets 410 and lists again.
 const LOADED_REVISIONS_LIMIT: u64 = 100_000;
@@ -65,6 +68,15 @@ impl ResourceCache {
         state.shrink_ring_to(usize::MAX, usize::try_from(ring_bytes).unwrap_or(usize::MAX));
         let replaced = state.replaced_bytes;
         state.pins.shrink_to(replaced, pinned_bytes);
+    }
+
+    /// Drops the events up to a revision because of their age.
+    pub fn expire_events(&self, up_to: Revision) {
+        let mut state = self.state.lock();
+        if !state.has_loaded_events() {
+            let recent_count = state.ring.len() - state.ring.partition_point(|event| event.revision <= up_to);
+            state.shrink_ring(recent_count.max(MIN_KEPT_EVENTS).min(self.ring_capacity));
+        }
     }
 
     /// The last revision whose events must be loaded from history, so that watches can resume after `after`. `None` if no events
