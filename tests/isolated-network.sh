@@ -25,6 +25,8 @@ mount -t sysfs sysfs /sys
 mount --rbind "$cgroups" /sys/fs/cgroup
 umount -l "$cgroups"
 rmdir "$cgroups"
+# The new /sys hides this mount, but perf still finds it in the list of mounts.
+if grep -q " /sys/kernel/tracing tracefs " /proc/mounts; then mount -t tracefs tracefs /sys/kernel/tracing; fi
 
 # Clusters give their nodes' network namespaces the same names.
 mkdir -p /run/netns
