@@ -49,6 +49,7 @@ pub mod load_balancer;
 mod namespace;
 mod netlink;
 mod nft;
+mod node_informers;
 mod node_network;
 mod node_watch;
 mod packet_rules;
@@ -67,6 +68,7 @@ mod uplink;
 
 pub use avoided::{Avoided, AvoidedReceiver};
 pub use cni::{CniConfig, CniNetwork};
+pub use node_informers::node_informers;
 pub use node_network::{NetworkConfig, NodeNetwork};
 pub use node_watch::{ENCRYPTION_KEY, follow_nodes};
 pub use peer::Peer;

@@ -37,6 +37,7 @@ use crate::{
         resources::{custom_resources, usage_kinds},
         state::MetricsApi,
     },
+    node_feed::NodeFeed,
     objects::{Objects, ObjectsConfig},
     outbound::Outbound,
     watched_file::WatchedFiles,
@@ -57,6 +58,7 @@ pub struct ApiServer {
     pub(crate) writer: Writer,
     pub(crate) discovery: Discovery,
     pub(crate) metrics_api: Arc<MetricsApi>,
+    pub(crate) node_feed: Arc<NodeFeed>,
     pub(crate) metrics: Metrics,
     pub(crate) settings: Settings,
     pub(crate) revoked_nodes: RevokedNodes,
@@ -101,13 +103,14 @@ impl ApiServer {
         let configurations = Arc::new(Configurations::new(security.admission.switches.clone()));
         let flow_schemas = Arc::new(metrics.register(FlowSchemas::new));
         let api_services = Arc::new(metrics.register(|registry| ApiServices::new(&kinds, registry)));
+        let node_feed = Arc::new(NodeFeed::default());
         let objects = Arc::new(Objects::new(ObjectsConfig {
             store: config.store,
             encryption: security.encryption,
             kinds,
             feature_gates: config.feature_gates,
             watch_history: config.watch_history,
-            followers: vec![rbac.clone(), configurations.clone(), flow_schemas.clone(), api_services.clone()],
+            followers: vec![rbac.clone(), configurations.clone(), flow_schemas.clone(), api_services.clone(), node_feed.clone()],
             clock: config.clock,
             random_seed: config.random_seed,
         }));
@@ -161,6 +164,7 @@ impl ApiServer {
             access,
             audit: audit.map(Arc::new),
             conversions,
+            node_feed,
             metrics,
             revoked_nodes: RevokedNodes::default(),
             settings: Settings {
@@ -201,6 +205,7 @@ impl ApiServer {
             watches.cancel();
         };
         tasks.spawn_on("watch caches", feeding, &cache_threads);
+        tasks.spawn("node feed", self.node_feed.clone().publish());
         tasks.spawn("reloading of files", self.files.clone().reload_periodically());
         tasks.spawn("count of encrypted objects", self.objects.encrypted().clone().count_objects());
         tasks.spawn("first check of webhooks", self.writer.admission().dynamic().clone().check_webhooks());
@@ -252,7 +257,7 @@ impl ApiServer {
 
     /// The text of `/metrics`, in the OpenMetrics format.
     pub fn metrics_text(&self) -> String {
-        self.metrics.encode(self.objects.caches(), self.limits.stream_count())
+        self.metrics.encode(self.objects.caches(), self.limits.stream_count(), self.node_feed.reader_count())
     }
 
     /// Waits until the caches have every acknowledged write. Returns a resourceVersion that includes them all.

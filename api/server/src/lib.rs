@@ -41,6 +41,7 @@ mod loops;
 mod metric_labels;
 mod metrics;
 mod metrics_api;
+mod node_feed;
 mod objects;
 mod outbound;
 mod query;

@@ -118,6 +118,7 @@ pub struct Metrics {
     terminated: Family<ResourceLabels, Gauge>,
     applied: Gauge<i64, AtomicI64>,
     streams: Gauge,
+    feed_readers: Gauge,
     full_lists: Counter,
     /// Set when the server begins to stop.
     pub is_stopping: AtomicBool,
@@ -138,6 +139,7 @@ impl Metrics {
             terminated: Family::default(),
             applied: Gauge::default(),
             streams: Gauge::default(),
+            feed_readers: Gauge::default(),
             full_lists: Counter::default(),
             is_stopping: AtomicBool::new(false),
         };
@@ -173,6 +175,11 @@ impl Metrics {
         let help = "The revision up to which all watch caches are current";
         registry.register("apiserver_watch_cache_resource_version", help, metrics.applied.clone());
         registry.register("apiserver_open_streams", "Open commands, logs and proxied requests", metrics.streams.clone());
+        registry.register(
+            "trireme_node_feed_readers",
+            "Nodes that read the node feed from this master",
+            metrics.feed_readers.clone(),
+        );
         let help = "Lists of all objects of a kind, also in pages or at the start of a watch";
         registry.register("trireme_full_lists", help, metrics.full_lists.clone());
         drop(registry);
@@ -233,7 +240,8 @@ impl Metrics {
     }
 
     /// The text of all metrics, in the OpenMetrics format.
-    pub fn encode(&self, caches: &Caches, open_streams: usize) -> String {
+    pub fn encode(&self, caches: &Caches, open_streams: usize, feed_readers: usize) -> String {
+        self.feed_readers.set(i64::try_from(feed_readers).unwrap_or(i64::MAX));
         self.streams.set(i64::try_from(open_streams).unwrap_or(i64::MAX));
         let registry = self.registry.lock();
         // Custom kinds come and go.

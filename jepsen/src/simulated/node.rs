@@ -6,7 +6,7 @@ use anyhow::Result;
 use kube::Client;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 use trireme::{
     node::{agent_config, leave_lost_masters, self_fencing_config},
     parts::{LOAD_BALANCERS, SERVICES, is_enabled},
@@ -19,6 +19,7 @@ use trireme_controlloop::{
 use trireme_network::{
     Avoided, AvoidedReceiver,
     load_balancer::{HARDWARE_ADDRESS, follow_services_on},
+    node_informers,
     reachability::{self, Answer, Echo, Echoes, ReachabilityConfig},
     services::{MIN_PAUSE, Planner, ServicesConfig},
 };
@@ -45,10 +46,10 @@ pub async fn run(settings: NodeSettings, subnet: Arc<Subnet>, kernel: Arc<Kernel
     let masters = Masters::new(settings.masters.clone());
     let client = client::connect_node(masters.clone(), certificate.client()?, Duration::from_secs(settings.heartbeat_seconds))?;
     let never = CancellationToken::new();
-    let informers = Informers::new(client::with_outlines(client.clone()), TaskTracker::new(), never.clone(), seed);
+    let informers = node_informers(client.clone(), never.clone(), seed);
 
     let mut config = agent_config(&settings, certificate.server(ClientCertificates::Optional)?);
-    config.self_fencing = self_fencing_config(&settings, &informers, &client, certificate.client()?);
+    config.self_fencing = self_fencing_config(&settings, &informers, certificate.client()?);
     // The agent serves its API only for its peers in self-fencing. It writes no files, and its volumes exist only as objects.
     if config.self_fencing.is_none() {
         config.serving_tls = None;
@@ -81,7 +82,7 @@ pub async fn run(settings: NodeSettings, subnet: Arc<Subnet>, kernel: Arc<Kernel
         if is_enabled(&settings.disable, LOAD_BALANCERS) {
             let link = SimulatedLink { subnet, kernel: kernel.clone() };
             let range = IpCidr::from_first(subnet::RANGE)?;
-            follow_services_on(&link, range, &informers, &client, &settings.name, avoided.clone()).await?;
+            follow_services_on(&link, range, &informers, &settings.name, avoided.clone()).await?;
         }
         anyhow::Ok(())
     };

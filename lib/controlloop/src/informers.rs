@@ -19,6 +19,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
     informer::{Informer, MetadataInformer, Watched},
+    node_feed::NodeFeed,
     object_stream::{Update, follow_up_to},
     retry::Retry,
 };
@@ -85,9 +86,11 @@ impl Informers {
         Informers { by_kind: Arc::default(), shutdown: ends, ..self.clone() }
     }
 
-    /// Further informers that share nothing with these, and use another client.
-    pub fn with_client(&self, client: Client) -> Informers {
-        Informers { client, by_kind: Arc::default(), ..self.clone() }
+    /// Starts informers that share the node feed instead of having a watch each. Their objects have only the fields that nodes need.
+    pub fn feed(&self, add_kinds: impl FnOnce(&mut FedKinds<'_>)) {
+        let mut kinds = FedKinds { informers: self, feed: NodeFeed::default() };
+        add_kinds(&mut kinds);
+        self.spawn(kinds.feed.run(self.client.clone(), self.seed));
     }
 
     /// The informer of a resource, if one has been requested.
@@ -134,6 +137,22 @@ impl Informers {
 
     fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(task));
+    }
+}
+
+/// See [`Informers::feed`].
+pub struct FedKinds<'a> {
+    informers: &'a Informers,
+    feed: NodeFeed,
+}
+
+impl FedKinds<'_> {
+    /// The kind must be one that the masters put into the feed. Call this before the first [`Informers::get`] of it.
+    pub fn add<K: Watched>(&mut self) -> &mut Self {
+        let informer = Informer::<K>::new();
+        self.informers.by_kind.lock().insert(TypeId::of::<K>(), informer.clone());
+        self.feed.add(informer);
+        self
     }
 }
 

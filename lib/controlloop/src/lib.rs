@@ -21,6 +21,7 @@ pub mod informers;
 pub mod jitter;
 mod lean;
 pub mod meta;
+pub mod node_feed;
 pub mod object_stream;
 pub mod queue;
 pub mod recorder;

@@ -28,7 +28,7 @@ use crate::{
     retry::Retry,
 };
 
-pub const OBJECTS_PER_PAGE: u32 = 500;
+const OBJECTS_PER_PAGE: u32 = 500;
 /// The server ends a watch after this time at the latest.
 const LONGEST_WATCH: Duration = Duration::from_secs(290);
 /// A watch that is silent for longer has lost its connection.
@@ -100,8 +100,8 @@ struct Reported {
 }
 
 impl Reported {
-    fn new() -> Self {
-        Self { uids: HashMap::new(), unlisted: HashSet::new(), updates: VecDeque::new() }
+    fn new(uids: HashMap<ObjectKey, String>) -> Self {
+        Self { uids, unlisted: HashSet::new(), updates: VecDeque::new() }
     }
 
     fn begin_list(&mut self) {
@@ -297,11 +297,27 @@ pub(crate) fn follow_up_to<K>(
 where
     K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
 {
+    typed(follow_collection(Collection::of(api), selection, HashMap::new(), retry, required_version))
+}
+
+/// Follows all objects for a user that has some already. `known` has their UIDs.
+pub(crate) fn follow_known<K>(
+    api: Api<Lean<K>>,
+    known: HashMap<ObjectKey, String>,
+    retry: Retry,
+) -> impl Stream<Item = Update<K>> + Send
+where
+    K: Resource + Clone + DeserializeOwned + Debug + Send + 'static,
+{
+    typed(follow_collection(Collection::of(api), ListParams::default(), known, retry, watch::channel(Some(0)).1))
+}
+
+fn typed<K: Send + 'static>(updates: BoxStream<'static, Update<AnyObject>>) -> impl Stream<Item = Update<K>> + Send {
     let typed = |object: AnyObject| match (object as Box<dyn Any>).downcast::<Lean<K>>() {
         Ok(object) => object.0,
         Err(_) => unreachable!("a collection returns objects of its own type"),
     };
-    follow_collection(Collection::of(api), selection, retry, required_version).map(move |update| match update {
+    updates.map(move |update| match update {
         Update::Present(object) => Update::Present(typed(object)),
         Update::Gone { key, uid, last_state } => Update::Gone { key, uid, last_state: last_state.map(typed) },
         Update::Listed => Update::Listed,
@@ -311,6 +327,7 @@ where
 fn follow_collection(
     collection: Collection,
     selection: ListParams,
+    known: HashMap<ObjectKey, String>,
     retry: Retry,
     required_version: watch::Receiver<Option<u64>>,
 ) -> BoxStream<'static, Update<AnyObject>> {
@@ -319,7 +336,7 @@ fn follow_collection(
         selection,
         retry,
         step: Step::List { continue_token: None },
-        reported: Reported::new(),
+        reported: Reported::new(known),
         version: String::new(),
         is_list_unreported: false,
         required_version,
@@ -349,7 +366,7 @@ mod tests {
 
     #[test]
     fn a_new_list_reports_missing_objects_as_gone() {
-        let mut reported = Reported::new();
+        let mut reported = Reported::new(HashMap::new());
         for (name, uid) in [("a", "1"), ("b", "2"), ("d", "5")] {
             reported.present(node(name, uid));
         }

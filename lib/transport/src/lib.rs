@@ -2,8 +2,8 @@
 //!
 //! This crate owns the accept loop of the servers ([`serve`]), connections to servers ([`dial`], [`http1`]), the identity of a peer
 //! ([`identity`]), and the cluster's certificates: [`certificates`] creates, stores and renews them, [`tls`] uses new ones
-//! without a restart. [`streams`] serves the protocols that kubectl uses for commands and ports in pods. It never knows what a
-//! request means. Start with [`tls`].
+//! without a restart. [`streams`] serves the protocols that kubectl uses for commands and ports in pods, and [`node_feed`] has the
+//! frames that masters send to all nodes. It never knows what a request means. Start with [`tls`].
 //!
 //! - **Invariant**: no API accepts a connection without TLS. Only DNS and the ports for health checks do, and DNS has its own
 //!   accept loop. The balancer passes on TLS connections without decrypting them.
@@ -17,6 +17,7 @@ pub mod dial;
 pub mod http1;
 pub mod identity;
 pub mod joined_writes;
+pub mod node_feed;
 pub mod serve;
 pub mod splice;
 pub mod streams;

@@ -11,7 +11,6 @@ use k8s_openapi::api::{
     core::v1::{Node, Service},
     discovery::v1::EndpointSlice,
 };
-use kube::Client;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, MissedTickBehavior, interval, sleep},
@@ -29,7 +28,6 @@ use super::{
     interface::{Interface, protect_node},
     link::{KernelLink, Link},
     neighbours::Holder,
-    readiness::{self, Readiness},
 };
 use crate::{addresses, avoided::AvoidedReceiver, netlink::Netlink};
 
@@ -51,7 +49,6 @@ pub async fn hardware_address(own: IpAddr) -> Option<MacAddress> {
 /// Answers for addresses of Services as the cluster's objects say, until `shutdown`. Works on while no master answers.
 pub async fn follow_services(
     informers: Informers,
-    client: Client,
     node: String,
     own: IpAddr,
     avoided: AvoidedReceiver,
@@ -64,7 +61,7 @@ pub async fn follow_services(
     let (sender, ranks) = watch::channel(None);
     let ranking = async {
         let Some(subnet) = subnet_of(own, &shutdown).await else { return };
-        rank_nodes(&informers, &client, &node, subnet, avoided, &sender).await;
+        rank_nodes(&informers, &node, subnet, avoided, &sender).await;
     };
     tokio::select! {
         () = ranking => {}
@@ -80,14 +77,13 @@ pub async fn follow_services_on(
     link: &dyn Link,
     subnet: IpCidr,
     informers: &Informers,
-    client: &Client,
     node: &str,
     avoided: AvoidedReceiver,
 ) -> Result<(), NetworkError> {
     let (sender, mut ranks) = watch::channel(None);
     let mut announcer = Announcer::new(link);
     tokio::select! {
-        () = rank_nodes(informers, client, node, subnet, avoided, &sender) => Ok(()),
+        () = rank_nodes(informers, node, subnet, avoided, &sender) => Ok(()),
         ended = announcer.run(&mut ranks) => ended,
     }
 }
@@ -105,7 +101,6 @@ async fn subnet_of(own: IpAddr, shutdown: &CancellationToken) -> Option<IpCidr> 
 /// Ranks the nodes after each change.
 async fn rank_nodes(
     informers: &Informers,
-    client: &Client,
     node: &str,
     subnet: IpCidr,
     mut avoided: AvoidedReceiver,
@@ -130,18 +125,11 @@ async fn rank_nodes(
     });
     nodes.on_change(move |change| notify(is_node_relevant(change), &on_node));
     tokio::join!(services.synced(), slices.synced(), nodes.synced());
-    let mut readiness = None;
     loop {
         let current = avoided.borrow_and_update().clone();
         let evacuated_zone = current.evacuated_zone.clone();
         let cluster = Cluster { services: services.list(), slices: slices.list(), nodes: nodes.list(), evacuated_zone };
         let mut places = cluster.places(node, subnet);
-        if readiness::is_needed(places.values().map(|place| place.rank), cluster.nodes.len()) {
-            let readiness = readiness.get_or_insert_with(|| Readiness::follow(informers, client.clone(), changed.clone()));
-            places = Cluster { nodes: readiness.nodes().await, ..cluster }.places(node, subnet);
-        } else {
-            readiness = None;
-        }
         for place in places.values_mut() {
             place.is_away |= current.is_away;
             place.is_returning = current.is_returning;

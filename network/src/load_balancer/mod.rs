@@ -14,7 +14,6 @@ mod interface;
 mod link;
 mod ndp;
 mod neighbours;
-mod readiness;
 mod shared_address;
 
 pub use announcer::{announce, follow_services, follow_services_on, hardware_address, withdraw_all};

@@ -16,13 +16,14 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use rustls::{ClientConfig, ServerConfig};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio_util::sync::CancellationToken;
 use trireme_containers::{choice::RuntimeChoice, mounts::unmount_under, runtime::RuntimeKind};
 use trireme_controlloop::{Informers, client};
 use trireme_machine::{control, joining::renewal, known_masters::NodeMasters};
 use trireme_network::{
     ENCRYPTION_KEY,
     load_balancer::{HARDWARE_ADDRESS, hardware_address},
+    node_informers,
     policy::PolicyConfig,
 };
 use trireme_nodeagent::{
@@ -72,7 +73,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     let client = client::connect_node(masters.clone(), client_tls.clone(), Duration::from_secs(settings.heartbeat_seconds))?;
     let OpenRuntime { runtime, network, .. } = open_runtime(&settings).await?;
     // One for the whole process: every part of the node gets a clone.
-    let informers = Informers::new(client::with_outlines(client.clone()), TaskTracker::new(), shutdown.clone(), short_seed());
+    let informers = node_informers(client.clone(), shutdown.clone(), short_seed());
 
     let encryption_key = network.as_ref().and_then(|network| network.encryption_key());
     ensure!(encryption_key.is_some() || !settings.encrypt_pods, "`encrypt-pods` needs the embedded runtime");
@@ -81,7 +82,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     settings.eviction.apply(&mut config)?;
     config.certificate_file = Some(paths.certificate.clone());
     (config.power_off, config.shutdown_grace) = (power_off, grace);
-    config.self_fencing = self_fencing_config(&settings, &informers, &client, client_tls.clone());
+    config.self_fencing = self_fencing_config(&settings, &informers, client_tls.clone());
     config.annotations.insert(ENCRYPTION_KEY.to_owned(), encryption_key.map(ToString::to_string));
     config.credential_providers = credential_providers(&settings)?.into();
     config.pull_records = Some(runtime::image_folder(&settings).join("pull-records"));
@@ -167,15 +168,10 @@ pub fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeA
     config
 }
 
-pub fn self_fencing_config(
-    settings: &NodeSettings,
-    informers: &Informers,
-    client: &kube::Client,
-    tls: ClientConfig,
-) -> Option<SelfFencingConfig> {
+pub fn self_fencing_config(settings: &NodeSettings, informers: &Informers, tls: ClientConfig) -> Option<SelfFencingConfig> {
     let device = settings.self_fencing.as_ref()?;
     Some(SelfFencingConfig {
-        nodes: informers.with_client(client::with_outlines_and_readiness(client.clone())).get(),
+        nodes: informers.get(),
         peer_tls: dial::speaking("http/1.1", tls),
         watchdog: (device != Path::new(WITHOUT_WATCHDOG)).then(|| device.clone()),
     })

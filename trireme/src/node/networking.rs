@@ -104,7 +104,6 @@ pub async fn run(
         if enabled(LOAD_BALANCERS) {
             load_balancer::follow_services(
                 informers.clone(),
-                client.clone(),
                 settings.name.clone(),
                 settings.address,
                 avoided.clone(),

@@ -8,12 +8,13 @@ use trireme_transport::identity::MASTERS;
 
 use super::{
     audit::Trail,
-    authorization::{Decision, RequestAttributes},
+    authorization::{Attributes, Decision, RequestAttributes},
 };
 use crate::{
     access::Access,
     caller::context::{ANONYMOUS, Origin, RefusedCertificate, RequestContext},
     http::router::{Route, console::ConsoleRoute},
+    node_feed::FED_KINDS,
     query::Query,
 };
 
@@ -73,12 +74,25 @@ impl Access {
         if is_console {
             return if context.user.name == ANONYMOUS { Err(Status::unauthorized()) } else { Ok(context) };
         }
+        if *route == Route::NodeFeed {
+            // A permission for all paths must not reveal objects.
+            for kind in &FED_KINDS {
+                let watch = Attributes { verb: "watch", group: kind.group, resource: kind.plural, ..Attributes::default() };
+                self.admit_request(&context, &watch).await?;
+            }
+        } else {
+            self.admit_request(&context, &attributes).await?;
+        }
+        Ok(context)
+    }
+
+    async fn admit_request(&self, context: &RequestContext, attributes: &Attributes<'_>) -> Result<(), Status> {
         // The audit log names the first binding in Kubernetes' order. Masters and nodes have no use for roles.
         let needs_chain = context.audit.is_on() || context.is_in(MASTERS) || context.node_name().is_some();
-        if !needs_chain && self.is_allowed_by_a_role(&context.user, &attributes) {
-            return Ok(context);
+        if !needs_chain && self.is_allowed_by_a_role(&context.user, attributes) {
+            return Ok(());
         }
-        let decision = self.authorize(&context.user, &attributes).await;
+        let decision = self.authorize(&context.user, attributes).await;
         if context.audit.is_on() {
             context.audit.annotate("authorization.k8s.io/reason", &decision.reason());
             if !matches!(decision, Decision::Failed(_)) {
@@ -87,8 +101,7 @@ impl Access {
         }
         decision
             .into_result(|why| attributes.forbidden(&context.user.name, why))
-            .inspect_err(|status| report_denial(&context, status))?;
-        Ok(context)
+            .inspect_err(|status| report_denial(context, status))
     }
 }
 

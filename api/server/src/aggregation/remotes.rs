@@ -14,6 +14,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use trireme_kinds::{cells, registry::Versions};
 use trireme_schema::json::Json;
+use trireme_storage::model::Revision;
 
 use crate::{
     metric_labels::Labels,
@@ -192,11 +193,11 @@ impl Follower for ApiServices {
         segment == "apiregistration.k8s.io/apiservices"
     }
 
-    fn apply(&self, changes: &[FollowedChange]) {
+    fn apply(&self, changes: &[FollowedChange], _: Revision) {
         self.change(changes, true);
     }
 
-    fn replace(&self, objects: &[FollowedChange]) {
+    fn replace(&self, objects: &[FollowedChange], _: Revision) {
         self.change(objects, false);
     }
 }

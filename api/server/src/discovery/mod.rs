@@ -61,7 +61,13 @@ pub fn answer(discovery: &Discovery, route: &Route, parts: &Parts, query: &Query
         Route::GroupVersion { group, version } => {
             legacy::resource_list(&find(group)?, version).ok_or_else(Status::unknown_path)?
         }
-        Route::Health(_) | Route::Metrics | Route::HealthMetrics | Route::Resource(_) | Route::Keys(_) | Route::Other => {
+        Route::Health(_)
+        | Route::Metrics
+        | Route::HealthMetrics
+        | Route::Resource(_)
+        | Route::Keys(_)
+        | Route::NodeFeed
+        | Route::Other => {
             return Err(Status::unknown_path());
         }
     };

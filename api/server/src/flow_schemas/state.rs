@@ -12,6 +12,7 @@ use parking_lot::{Mutex, RwLock};
 use prometheus_client::registry::Registry;
 use serde_json::{Value, json};
 use trireme_schema::json::Json;
+use trireme_storage::model::Revision;
 
 use super::{
     defaults::{
@@ -69,7 +70,7 @@ impl FlowSchemas {
             hasher: RandomState::new(),
             metrics: FairnessMetrics::new(registry),
         };
-        fairness.apply(&[]);
+        fairness.apply(&[], Revision::default());
         fairness
     }
 
@@ -141,7 +142,7 @@ impl Follower for FlowSchemas {
         segment.split_once('/').is_some_and(|(group, _)| group == GROUP)
     }
 
-    fn apply(&self, changes: &[FollowedChange]) {
+    fn apply(&self, changes: &[FollowedChange], _: Revision) {
         let mut stored = self.stored.lock();
         for FollowedChange { segment, path, object } in changes {
             let key = (segment.rsplit('/').next().unwrap_or_default().to_owned(), path.clone());
@@ -153,9 +154,9 @@ impl Follower for FlowSchemas {
         self.configure(&stored);
     }
 
-    fn replace(&self, objects: &[FollowedChange]) {
+    fn replace(&self, objects: &[FollowedChange], at: Revision) {
         self.stored.lock().clear();
-        self.apply(objects);
+        self.apply(objects, at);
     }
 }
 

@@ -5,9 +5,9 @@ mod aggregated;
 mod browser;
 mod call;
 mod console;
+mod node_feed;
 mod other_paths;
 mod resource;
-mod shared_list;
 
 use std::{panic::AssertUnwindSafe, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! The paths that are no resources: health, metrics, signing keys, discovery, and those that the binary adds.
+//! The paths that are no resources: health, metrics, signing keys, the node feed, discovery, and those that the binary adds.
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use tower::ServiceExt;
 use trireme_kinds::status::Status;
 use trireme_transport::identity::Identity;
 
-use super::call::Call;
+use super::{call::Call, node_feed};
 use crate::{
     ApiServer,
     access::key_routes,
@@ -41,6 +41,7 @@ pub async fn answer(
         }
         Route::Other => added_path(server, call, body).await,
         _ if !is_read => Err(not_allowed()),
+        Route::NodeFeed => node_feed::answer(server, call).await,
         Route::Health(route) => Ok(health::answer(server, route, call.query).await),
         Route::Metrics => Ok(metrics(server.metrics_text())),
         Route::HealthMetrics => Ok(metrics(health::metrics_text(server).await)),

@@ -9,7 +9,6 @@ use trireme_kinds::{registry::Resource, status::Status};
 use super::{
     action::Action,
     call::{Call, Notes},
-    shared_list,
 };
 use crate::{
     ApiServer,
@@ -23,7 +22,7 @@ use crate::{
         body::{
             RequestBody, ResponseBody, {self},
         },
-        negotiate::{Accepted, MediaType, negotiate},
+        negotiate::{MediaType, negotiate},
         request::ApiRequest,
         respond,
         router::path::ResourcePath,
@@ -39,11 +38,7 @@ use crate::{
         resources::CUSTOM_GROUP,
         {self},
     },
-    objects::{
-        keys,
-        outline::{OUTLINE, Outline, has_outline},
-        store_error::status_of,
-    },
+    objects::{keys, store_error::status_of},
     subresource::{connect_options, handler::StreamHandler},
     verbs,
 };
@@ -77,27 +72,13 @@ pub async fn answer(
         return Box::pin(stream(server, handler, call, (resource, path), body, &mut notes.warnings)).await;
     }
     let accepted = negotiate(WatchSocket::accept(&call.parts, &call.query).or(call.header(header::ACCEPT)), &resource)?;
-    let accepted = with_outline(accepted, Outline::requested(&call.query), action, &resource)?;
     let accepted = if call.query.flag("pretty") { accepted.pretty() } else { accepted };
     let include = IncludeObject::parse(call.query.get("includeObject"))?;
     let is_apply = call.header(header::CONTENT_TYPE).is_some_and(|media_type| media_type.contains("apply-patch"));
     notes.labels = RequestLabels::new(if is_apply && action.verb() == "patch" { "apply" } else { action.verb() }, &path);
     notes.labels.dry_run = if call.query.non_empty("dryRun").is_some() { "All" } else { "" };
 
-    let place_of_list = match (action, call.context.node_name()) {
-        (Action::Watch, Some(_)) => {
-            Box::pin(server.limits.node_feeds.start_watch(&resource)).await;
-            None
-        }
-        (Action::List, Some(node)) if accepted.outline.is_some() => {
-            Some(Box::pin(server.limits.node_feeds.start_outline_list(node, &resource)).await?)
-        }
-        _ => None,
-    };
-    // To refuse a watch that a node resumes would cost as much as to start it, and the node would ask again.
-    let resumes = matches!(action, Action::Watch) && call.query.non_empty("resourceVersion").is_some_and(|after| after != "0");
-    let needs_seat = !resumes || call.query.flag("sendInitialEvents") || call.context.node_name().is_none();
-    let seat = if needs_seat { call.wait_for_seat().await? } else { Seat::default() };
+    let seat = call.wait_for_seat().await?;
     let _in_flight = server.metrics.begin(action.verb());
     let options = call.response_options(accepted, include, server.objects.now());
     let time_limit = time_limit(&call.query)?;
@@ -119,12 +100,6 @@ pub async fn answer(
         body: bytes::Bytes::new(),
     };
     drop(call.parts);
-    if let Some(place) = &place_of_list
-        && shared_list::can_answer(&request, &options)
-    {
-        let answering = Box::pin(shared_list::answer(server, &request, &options, place.requested_at));
-        return tokio::time::timeout(time_limit, answering).await.map_err(|_| timed_out())?;
-    }
 
     let running = read_and_run(server, action, body, request, seat, &mut notes.warnings);
     let answered = tokio::time::timeout(time_limit, running).await;
@@ -141,21 +116,10 @@ pub async fn answer(
         answer = socket.serve(&server.limits, &server.shutdown, answer, accepted.encoding)?;
     }
     let response = respond::respond(server.limits.work_pool(), answer, &options).await?;
-    if place_of_list.is_none() && seats_of_list.is_none() {
+    if seats_of_list.is_none() {
         return Ok(response);
     }
-    Ok(response.map(|body| body::keeping(body, (place_of_list, seats_of_list))))
-}
-
-fn with_outline(accepted: Accepted, outline: Option<Outline>, action: Action, resource: &Resource) -> Result<Accepted, Status> {
-    if outline.is_none() {
-        return Ok(accepted);
-    }
-    if accepted != Accepted::JSON || !matches!(action, Action::List | Action::Watch) || !has_outline(resource) {
-        let supported = "lists and watches of nodes and endpointslices as JSON";
-        return Err(Status::bad_request(format!("{OUTLINE} is only supported for {supported}")));
-    }
-    Ok(Accepted { outline, ..accepted })
+    Ok(response.map(|body| body::keeping(body, seats_of_list)))
 }
 
 /// A definition that any master has acknowledged is in force here, too, unless the client accepts old data.

@@ -20,7 +20,7 @@ use super::{
     table,
 };
 use crate::{
-    limits::{caller_class::CallerClass, turns::next_round, unsent::Unsent, work_pool::WorkPool},
+    limits::{unsent::Unsent, work_pool::WorkPool},
     objects::form,
 };
 
@@ -84,11 +84,7 @@ impl ListBody {
             let mut list = unsent.take().ok_or_else(|| BodyError::new("the client has stopped reading the list"))?;
             let is_copied = list.options.accepted.form == Form::Full && list.compression.is_none();
             let (piece, list) = if is_copied {
-                if list.is_one_of_few() {
-                    next_round().await;
-                } else {
-                    pool.take_turn().await;
-                }
+                pool.take_turn().await;
                 (list.next_piece(), list)
             } else {
                 pool.run(list.options.class, move || (list.next_piece(), list)).await
@@ -96,11 +92,6 @@ impl ListBody {
             unsent.put_back(list);
             Ok(piece.map(|piece| (piece, (unsent, pool))))
         }))
-    }
-
-    /// Only few such lists are sent at a time (`limits/node_feeds.rs`).
-    fn is_one_of_few(&self) -> bool {
-        self.options.accepted.outline.is_some() && self.options.class == CallerClass::Nodes
     }
 
     /// The next bytes to send; `None` at the end.

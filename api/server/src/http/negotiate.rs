@@ -3,10 +3,7 @@
 use trireme_kinds::{registry::Resource, status::Status};
 use trireme_schema::protobuf;
 
-use crate::objects::{
-    form::{Format, METADATA_KIND},
-    outline::Outline,
-};
+use crate::objects::form::{Format, METADATA_KIND};
 
 /// The form of an answer's object or list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,12 +50,10 @@ impl Form {
 pub struct Accepted {
     pub form: Form,
     pub encoding: Encoding,
-    /// Only with full objects as JSON.
-    pub outline: Option<Outline>,
 }
 
 impl Accepted {
-    pub const JSON: Self = Self { form: Form::Full, encoding: Encoding::Json, outline: None };
+    pub const JSON: Self = Self { form: Form::Full, encoding: Encoding::Json };
 
     /// The same with indented JSON.
     pub fn pretty(self) -> Self {
@@ -73,7 +68,7 @@ impl Accepted {
         match (self.encoding, self.form) {
             (Encoding::Protobuf, Form::Full) => Format::Protobuf,
             (Encoding::Protobuf, _) => Format::MetadataProtobuf,
-            _ => self.outline.map_or(Format::Json, Format::Outline),
+            _ => Format::Json,
         }
     }
 }
@@ -148,7 +143,7 @@ fn supported(media: &MediaType<'_>) -> Option<Accepted> {
         }
         _ => return None,
     };
-    Some(Accepted { form, encoding, outline: None })
+    Some(Accepted { form, encoding })
 }
 
 #[cfg(test)]

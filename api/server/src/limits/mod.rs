@@ -2,7 +2,6 @@
 
 pub mod caller_class;
 pub mod lane;
-pub mod node_feeds;
 pub mod sending;
 mod state;
 pub mod stream_limit;

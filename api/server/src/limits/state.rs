@@ -5,7 +5,6 @@ use std::sync::Arc;
 use trireme_kinds::status::Status;
 
 use super::{
-    node_feeds::NodeFeeds,
     stream_limit::{OpenStreams, STREAMS, StreamPermit, WATCHES},
     work_pool::WorkPool,
 };
@@ -14,17 +13,11 @@ pub struct Limits {
     streams: Arc<OpenStreams>,
     watches: Arc<OpenStreams>,
     work_pool: Arc<WorkPool>,
-    pub node_feeds: NodeFeeds,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self {
-            streams: OpenStreams::new(STREAMS),
-            watches: OpenStreams::new(WATCHES),
-            work_pool: Arc::default(),
-            node_feeds: NodeFeeds::default(),
-        }
+        Self { streams: OpenStreams::new(STREAMS), watches: OpenStreams::new(WATCHES), work_pool: Arc::default() }
     }
 }
 

@@ -18,8 +18,6 @@ pub struct StreamLimits {
 pub const STREAMS: StreamLimits = StreamLimits { what: "streams", total: 2000, per_caller: 1000 };
 /// One caller can be the service account of a DaemonSet, with ten watches on each of 5,000 nodes.
 pub const WATCHES: StreamLimits = StreamLimits { what: "watches", total: 500_000, per_caller: 100_000 };
-/// Here a caller is one kind of one node, which needs one list. It must not take all places (`node_feeds.rs`).
-pub const OUTLINE_LISTS: StreamLimits = StreamLimits { what: "lists of outlines", total: usize::MAX, per_caller: 2 };
 
 pub struct OpenStreams {
     limits: StreamLimits,

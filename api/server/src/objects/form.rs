@@ -11,8 +11,6 @@ use trireme_schema::{
     types::{self, Type},
 };
 
-use super::outline::{Outline, outline};
-
 pub const METADATA_KIND: &str = "PartialObjectMetadata";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,8 +20,6 @@ pub enum Format {
     Protobuf,
     /// The message of a `PartialObjectMetadata`.
     MetadataProtobuf,
-    /// The JSON of the object's [`outline`].
-    Outline(Outline),
 }
 
 /// Encodes an object of any version of a resource in the resource's own version.
@@ -35,7 +31,6 @@ pub fn encode(resource: &Resource, json: &[u8], format: Format) -> Result<Bytes,
     };
     let encoded = match format {
         Format::Json => to_json(&object()?),
-        Format::Outline(wanted) => to_json(&outline(object()?, wanted)),
         Format::Protobuf => protobuf::message(&resource.object_type, &object()?),
         Format::MetadataProtobuf => protobuf::message(&METADATA, &parse(&partial_metadata(json, "v1"))?),
     };

@@ -18,7 +18,6 @@ pub mod endpoints;
 pub mod form;
 pub mod keys;
 pub mod metadata;
-pub mod outline;
 pub mod read_barrier;
 pub mod references;
 pub mod selector_text;

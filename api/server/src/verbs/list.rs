@@ -123,8 +123,7 @@ async fn page_of(
 ) -> Result<ListAnswer, Status> {
     let revision = snapshot.revision;
     // resourceVersion=0 has no pages, as in Kubernetes (`computeListLimit` in `k8s.io/apiserver/pkg/storage/cacher`).
-    // Nor have outlines: a busy master would refuse one of the pages, and the node would begin again.
-    let has_pages = options.revision != Some(Revision(0)) && request.accepted.outline.is_none();
+    let has_pages = options.revision != Some(Revision(0));
     let limit = options.limit.filter(|_| has_pages).unwrap_or(usize::MAX);
     let token = options.continue_token.as_ref();
     let after = token.map(|token| token.after.as_str());

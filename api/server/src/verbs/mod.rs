@@ -7,7 +7,6 @@ pub mod delete_collection;
 pub mod get;
 pub mod list;
 pub mod list_options;
-mod outline_pace;
 pub mod patch;
 pub mod update;
 pub mod watch;

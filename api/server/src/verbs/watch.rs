@@ -10,17 +10,14 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use trireme_kinds::status::Status;
 use trireme_storage::{model::Revision, planted_bug};
 
-use super::{
-    list_options::{Bookmarks, InitialEvents, ListOptions},
-    outline_pace::OutlinePace,
-};
+use super::list_options::{Bookmarks, InitialEvents, ListOptions};
 use crate::{
     ApiServer,
     caller::context::Origin,
     conversion::UnconvertedEvents,
     fairness::give_up_seat_if_slow,
     http::{answer::Answer, body, request::ApiRequest, table::IncludeObject, watch_frames::WatchFrames},
-    limits::{node_feeds::until_bookmarks, stream_limit::StreamPermit, unsent::Unsent},
+    limits::{stream_limit::StreamPermit, unsent::Unsent},
     objects::{
         cache::{CachedObject, ChangeKind, Delivery, Filter, ResourceCache, SubscribeError, Subscription, TryNext, WatchEvent},
         store_error::too_large_resource_version,
@@ -83,11 +80,8 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         |seconds| Duration::from_secs(seconds).min(MAX_WATCH_TIMEOUT),
     );
     // A new leader must know that its loops have all changes before they act.
-    let first_bookmark = match request.context.node_name() {
-        _ if request.context.origin == Origin::ControlLoop => Duration::ZERO,
-        Some(node) => until_bookmarks(node, server.settings.bookmark_period, server.objects.now()),
-        None => server.settings.bookmark_period,
-    };
+    let first_bookmark =
+        if request.context.origin == Origin::ControlLoop { Duration::ZERO } else { server.settings.bookmark_period };
     let session = Session {
         server: server.clone(),
         frames,
@@ -100,7 +94,6 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
         next_bookmark: Box::pin(sleep(first_bookmark)),
         end: timeout(duration, server.shutdown.clone().cancelled_owned()).map(drop).boxed(),
         is_finished: false,
-        pace: request.accepted.outline.map(|outline| OutlinePace::new(&cache, outline)),
         _permit: permit,
     };
     let pieces = stream::unfold(session, |mut session| async move { session.next().await.map(|piece| (piece, session)) });
@@ -182,8 +175,6 @@ struct Session {
     /// The timeout, or the shutdown of the server.
     end: BoxFuture<'static, ()>,
     is_finished: bool,
-    /// Only for a watch of outlines.
-    pace: Option<OutlinePace>,
     _permit: Option<Arc<StreamPermit>>,
 }
 
@@ -203,35 +194,15 @@ impl Session {
                 Box::pin(self.add_converted()).await;
                 continue;
             }
-            if let Some(rest) = self.pace.as_mut().and_then(OutlinePace::take_rest) {
-                self.is_finished = timeout(rest, &mut self.end).await.is_ok();
-                continue;
-            }
             tokio::select! {
                 biased;
                 () = &mut self.end => self.is_finished = true,
                 delivery = self.subscription.next() => {
-                    if self.pace.is_some() {
-                        Box::pin(self.add_outlines(delivery)).await;
-                    } else {
-                        self.add(delivery);
-                        self.add_waiting();
-                    }
+                    self.add(delivery);
+                    self.add_waiting();
                 }
                 () = &mut self.next_bookmark, if self.bookmarks == Bookmarks::Allowed => self.add_bookmark(),
             }
-        }
-    }
-
-    async fn add_outlines(&mut self, first: Option<Delivery>) {
-        if self.pace.as_ref().is_some_and(|pace| pace.should_list_again(self.subscription.waiting_count())) {
-            return self.add(Some(Delivery::Expired));
-        }
-        self.add(first);
-        self.server.limits.node_feeds.take_turn_for_outlines().await;
-        let has_all_events = self.add_waiting();
-        if let Some(pace) = &mut self.pace {
-            pace.on_piece(self.frames.encoded.size_bytes(), has_all_events);
         }
     }
 
@@ -316,10 +287,7 @@ impl Session {
         if self.add_waiting() && self.unconverted_bytes() == 0 {
             self.sent_up_to = self.sent_up_to.max(applied);
             self.frames.add_bookmark(json!({ "resourceVersion": self.sent_up_to.to_string() }));
-            let period = self.server.settings.bookmark_period;
-            // Counted from the last deadline, so that the watches of a node stay in step.
-            let next = (self.next_bookmark.deadline() + period).max(Instant::now() + period / 2);
-            self.next_bookmark.as_mut().reset(next);
+            self.next_bookmark.as_mut().reset(Instant::now() + self.server.settings.bookmark_period);
         }
     }
 

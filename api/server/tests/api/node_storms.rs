@@ -11,7 +11,6 @@ use http::{Method, Request};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
-use serde_json::json;
 use tokio::{net::TcpStream, runtime::Builder, time::timeout};
 use trireme_apiserver::RequestContext;
 
@@ -54,24 +53,6 @@ async fn only_nodes_wait_while_their_threads_are_busy() {
     let late = of_node.await;
     node_threads.shutdown_background();
     assert_eq!((early, of_user, late), (None, Some(200), 200));
-}
-
-#[tokio::test]
-async fn a_node_needs_a_seat_for_objects_but_none_to_resume_a_watch() {
-    let server = TestServer::start().await;
-    let group = "/apis/flowcontrol.apiserver.k8s.io/v1";
-    let limited = json!({ "nominalConcurrencyShares": 0, "borrowingLimitPercent": 0, "limitResponse": { "type": "Reject" } });
-    let level = json!({ "metadata": { "name": "full" }, "spec": { "type": "Limited", "limited": limited } });
-    let requests = json!({ "verbs": ["*"], "apiGroups": [""], "resources": ["services"], "clusterScope": true });
-    let rule = json!({ "subjects": [{ "kind": "User", "user": { "name": "*" } }], "resourceRules": [requests] });
-    let spec = json!({ "priorityLevelConfiguration": { "name": "full" }, "matchingPrecedence": 2, "rules": [rule] });
-    assert_eq!(server.post(&format!("{group}/prioritylevelconfigurations"), &level).await.code, 201);
-    let schema = json!({ "metadata": { "name": "full" }, "spec": spec });
-    assert_eq!(server.post(&format!("{group}/flowschemas"), &schema).await.code, 201);
-
-    let streamed = "watch=1&resourceVersion=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan";
-    let queries = ["watch=1&resourceVersion=1", "resourceVersion=1", "watch=1", "watch=1&resourceVersion=0", streamed];
-    assert_eq!(codes_for_node(&server, queries).await, [200, 429, 429, 429, 429]);
 }
 
 #[tokio::test]

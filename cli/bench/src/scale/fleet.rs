@@ -2,17 +2,18 @@
 
 use std::{cell::RefCell, path::PathBuf, sync::Arc, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use clap::Args;
 use futures::future::join_all;
 use kube::Client;
 use tokio::{
     io::{self, AsyncBufReadExt, BufReader},
     runtime::{Builder, Handle},
+    sync::Notify,
     task::JoinSet,
     time::sleep,
 };
-use trireme_controlloop::client;
+use trireme_controlloop::{client, node_feed::FeedReader, retry::Retry};
 use trireme_network::reachability::write_report;
 use trireme_nodeagent::{FleetConfig, run_hollow_fleet};
 use trireme_placement::zones::ProbeReport;
@@ -21,8 +22,6 @@ use trireme_transport::{
     certificates::{Authority, Lifetime, Subject},
     tls::LiveCertificate,
 };
-
-use super::node_watches;
 
 /// The nodes of a zone start one after the other, with this pause.
 const START_PAUSE: Duration = Duration::from_millis(10);
@@ -63,21 +62,30 @@ pub async fn run(args: FleetArgs) -> Result<()> {
     };
     let clients = RefCell::new(Vec::new());
     let watches = RefCell::new(JoinSet::new());
+    let refused = Arc::new(Notify::new());
     let connect = |name: &str| {
         let credentials = authority.issue(&Subject::node(name, Vec::new()), Lifetime::days(365), SystemClock.now())?;
         let tls = LiveCertificate::new(authority.certificate(), &credentials)?.client()?;
         let client = client::connect_node(client::Masters::new(args.masters.clone()), tls, fleet.heartbeat)?;
         clients.borrow_mut().push((name.to_owned(), client.clone()));
-        watches.borrow_mut().spawn(node_watches::run(name.to_owned(), client.clone()));
+        watches.borrow_mut().spawn(read_feed(FeedReader::new(client.clone(), Retry::new(name, 0)), refused.clone()));
         Ok(client)
     };
     let numbers = args.first..args.first.saturating_add(args.nodes);
     let ended = tokio::select! {
         ended = run_hollow_fleet(numbers, &fleet, connect, Arc::new(SystemClock)) => ended,
         ended = write_reports(&clients) => ended,
+        () = refused.notified() => Err(anyhow!("the masters do not serve the node feed")),
     };
     pod_threads.shutdown_background();
     ended
+}
+
+/// A hollow node reads the whole node feed, but decodes nothing. A real one does that on its own processor, and thousands of copies of
+/// all Nodes would not fit one machine.
+async fn read_feed(mut reader: FeedReader, refused: Arc<Notify>) {
+    while reader.next().await.is_ok() {}
+    refused.notify_one();
 }
 
 /// Returns at the end of the standard input. A new report takes the place of one that is not yet written.

@@ -5,7 +5,6 @@ pub mod cost;
 pub mod fleet;
 mod html;
 mod limits;
-mod node_watches;
 mod observer;
 mod phases;
 mod probe;

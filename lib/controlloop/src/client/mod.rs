@@ -8,7 +8,6 @@ mod failover;
 #[cfg(test)]
 mod failover_tests;
 mod masters;
-mod outlines;
 mod ping_monitor;
 mod requests;
 
@@ -44,11 +43,7 @@ use trireme_transport::{
 };
 
 use self::{failover::Observation, ping_monitor::PingMonitor, requests::FailoverLayer};
-pub use self::{
-    masters::Masters,
-    outlines::{with_outlines, with_outlines_and_readiness},
-    requests::Heartbeat,
-};
+pub use self::{masters::Masters, requests::Heartbeat};
 
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 const MAX_PING_INTERVAL: Duration = Duration::from_secs(5);

@@ -5,6 +5,7 @@ use std::{collections::HashMap, sync::Arc};
 use imbl::OrdMap;
 use parking_lot::RwLock;
 use serde_json::Value;
+use trireme_storage::model::Revision;
 
 use super::{
     policy::{Binding, BoundPolicy, Policy},
@@ -115,7 +116,7 @@ impl Follower for Configurations {
         segment.split_once('/').is_some_and(|(group, plural)| group == GROUP && self.switches.is_on(plugin_of(plural)))
     }
 
-    fn apply(&self, changes: &[FollowedChange]) {
+    fn apply(&self, changes: &[FollowedChange], _: Revision) {
         let state = self.state.read();
         let mutating = state.mutating.clone();
         let validating = state.validating.clone();
@@ -123,7 +124,7 @@ impl Follower for Configurations {
         self.change(mutating, validating, changes);
     }
 
-    fn replace(&self, objects: &[FollowedChange]) {
+    fn replace(&self, objects: &[FollowedChange], _: Revision) {
         self.change(Compiled::default(), Compiled::default(), objects);
     }
 }

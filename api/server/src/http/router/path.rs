@@ -32,6 +32,7 @@ pub enum Route {
     },
     Resource(ResourcePath),
     Keys(KeyRoute),
+    NodeFeed,
     Other,
 }
 
@@ -127,6 +128,7 @@ fn parse_segments(path: &str) -> Route {
         ["openapi", "v3", rest @ ..] => Route::OpenApiV3(rest.join("/")),
         [".well-known", "openid-configuration"] => Route::Keys(KeyRoute::Configuration),
         ["openid", "v1", "jwks"] => Route::Keys(KeyRoute::KeySet),
+        ["trireme", "v1", "feed"] => Route::NodeFeed,
         ["trireme", "v1", "signing-keys"] => Route::Keys(KeyRoute::Records),
         ["trireme", "v1", "signing-keys", id] => Route::Keys(KeyRoute::Record((*id).to_owned())),
         ["api"] => Route::CoreVersions,

@@ -1,14 +1,11 @@
 //! The sets of objects by which watchers are indexed.
 
 use super::{Filter, object::NODE_FIELD};
-use crate::objects::outline::Outline;
 
 /// The narrowest set of objects that contains everything a watcher selects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Bucket {
     All,
-    /// All objects, for the changes of their outlines.
-    Outlines(Outline),
     Namespace(String),
     /// One object, by its path below the resource.
     Object(String),
@@ -25,7 +22,7 @@ impl Bucket {
             (Some(namespace), Some(name), true) => Self::Object(format!("{namespace}/{name}")),
             (_, Some(name), false) => Self::Object(name.to_owned()),
             (Some(namespace), None, true) => Self::Namespace(namespace.clone()),
-            _ => filter.outline.filter(|_| filter.selects_everything()).map_or(Self::All, Self::Outlines),
+            _ => Self::All,
         }
     }
 }

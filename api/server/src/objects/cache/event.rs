@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 use trireme_storage::model::Revision;
 
 use super::{CachedObject, Filter};
-use crate::objects::outline::{Outline, smallest_changed};
 
 /// The memory that an event needs in addition to the JSON: names, labels, selectable fields.
 const OVERHEAD_BYTES: usize = 512;
@@ -39,7 +38,6 @@ pub struct CacheEvent {
     pub previous: Option<Arc<CachedObject>>,
     /// The object before the change with the revision of the change. It is made when the first watcher needs it.
     deleted: OnceLock<Box<CachedObject>>,
-    smallest_changed_outline: OnceLock<Option<Outline>>,
 }
 
 /// The event that one watcher gets for a change. An object that leaves its selection counts as deleted, and one that enters it as
@@ -75,7 +73,7 @@ impl Delivery {
 impl CacheEvent {
     pub fn new(revision: Revision, current: Option<Arc<CachedObject>>, previous: Option<Arc<CachedObject>>) -> Self {
         assert!(current.is_some() || previous.is_some(), "an event is about an object");
-        Self { revision, current, previous, deleted: OnceLock::new(), smallest_changed_outline: OnceLock::new() }
+        Self { revision, current, previous, deleted: OnceLock::new() }
     }
 
     /// Roughly how much memory the event needs. Only the larger of its objects counts, because the events of one object share them.
@@ -89,17 +87,10 @@ impl CacheEvent {
         let was_in = self.previous.as_ref().is_some_and(|object| filter.matches(object));
         match (was_in, is_in) {
             (false, true) => Some(ChangeKind::Added),
-            (true, true) if filter.outline.is_some_and(|outline| !self.changes(outline)) => None,
             (true, true) => Some(ChangeKind::Modified),
             (true, false) => Some(ChangeKind::Deleted),
             (false, false) => None,
         }
-    }
-
-    pub(super) fn changes(&self, outline: Outline) -> bool {
-        let (Some(previous), Some(current)) = (&self.previous, &self.current) else { return true };
-        let smallest = self.smallest_changed_outline.get_or_init(|| smallest_changed(previous.value(), current.value()));
-        smallest.is_some_and(|smallest| smallest <= outline)
     }
 }
 

@@ -133,10 +133,10 @@ impl Caches {
             let present = definitions.iter().map(|(name, object)| (name.to_string(), Some(object.clone())));
             self.define(store, removed.map(|name| (name.clone(), None)).chain(present).collect(), at, None).await?;
         }
-        follower::fill_all(&self.followers, &filled).await;
         for (cache, objects) in filled {
             cache.replace(objects, at);
         }
+        follower::fill_all(&self.followers, &self.catalogue(), at).await;
         self.applied.set(at);
         Ok(())
     }
@@ -156,7 +156,7 @@ impl Caches {
         if let Some(definitions) = changes.get(DEFINITIONS) {
             self.define(store, definitions.clone(), revision, Some(refreshes)).await?;
         }
-        follower::apply_to_all(&self.followers, &changes).await;
+        follower::apply_to_all(&self.followers, &changes, revision).await;
         let new_bytes = changes.values().flatten().filter_map(|(_, object)| object.as_deref()).map(size_bytes).sum();
         for (segment, changes) in changes {
             if let Some(cache) = catalogue.caches.get(&segment) {

@@ -7,7 +7,7 @@ use trireme_kinds::{
 use trireme_primitives::selector::{FieldSelector, LabelSelector};
 
 use super::CachedObject;
-use crate::{objects::outline::Outline, query::Query};
+use crate::query::Query;
 
 /// A namespace, a name, and selectors of labels and fields. The default selects everything.
 #[derive(Clone, Debug, Default)]
@@ -19,8 +19,6 @@ pub struct Filter {
     is_namespaced: bool,
     labels: Option<LabelSelector>,
     fields: Option<FieldSelector>,
-    /// Such a watch gets no event for a change that keeps the outline.
-    pub(super) outline: Option<Outline>,
 }
 
 impl Filter {
@@ -52,7 +50,6 @@ impl Filter {
             is_namespaced,
             labels: labels.filter(|labels| !labels.is_everything()),
             fields: fields.filter(|fields| !fields.is_everything()),
-            outline: Outline::requested(query),
         })
     }
 

@@ -5,7 +5,6 @@ use std::{collections::HashMap, sync::Arc};
 use tokio::sync::mpsc;
 
 use super::{CacheEvent, Filter, bucket::Bucket, subscription::QueuedDelivery};
-use crate::objects::outline::Outline;
 
 /// One registered watcher.
 pub struct Watcher {
@@ -47,12 +46,6 @@ impl WatcherIndex {
             return;
         }
         let mut visited = vec![Bucket::All];
-        for outline in Outline::ALL {
-            let bucket = Bucket::Outlines(outline);
-            if self.buckets.contains_key(&bucket) && events.iter().any(|event| event.changes(outline)) {
-                visited.push(bucket);
-            }
-        }
         for object in events.iter().flat_map(|event| [&event.current, &event.previous]).flatten() {
             visited.push(Bucket::Object(object.path.to_string()));
             if let Some(namespace) = object.namespace() {

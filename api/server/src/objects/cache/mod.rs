@@ -114,6 +114,12 @@ impl Caches {
         *self.filled.borrow()
     }
 
+    /// Returns when the caches can no longer follow the store. Streams must end then, so that their clients turn to other masters.
+    pub fn frozen(&self) -> impl Future<Output = ()> + use<> {
+        let mut filled = self.filled.subscribe();
+        async move { _ = filled.wait_for(|filled| !filled).await }
+    }
+
     /// Waits until the caches hold everything up to `revision`.
     ///
     /// # Errors

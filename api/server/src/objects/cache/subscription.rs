@@ -91,6 +91,7 @@ impl Subscription {
         Self { replay: replay.iter().map(QueuedDelivery::new).collect(), receiver, unsubscribe: Box::new(unsubscribe) }
     }
 
+    #[cfg(test)]
     pub fn waiting_count(&self) -> usize {
         self.replay.len() + self.receiver.len()
     }

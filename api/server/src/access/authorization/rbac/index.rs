@@ -10,6 +10,7 @@ use std::{
 
 use parking_lot::RwLock;
 use trireme_schema::projection::Projection;
+use trireme_storage::model::Revision;
 
 use super::{
     Grant, RoleRef, Rule, Rules,
@@ -131,7 +132,7 @@ impl Follower for RbacIndex {
             .is_some_and(|rest| ["/roles", "/rolebindings", "/clusterroles", "/clusterrolebindings"].contains(&rest))
     }
 
-    fn apply(&self, changes: &[FollowedChange]) {
+    fn apply(&self, changes: &[FollowedChange], _: Revision) {
         let updates: Vec<Update<'_>> = changes.iter().filter_map(Update::read).collect();
         let mut policy = self.0.write();
         for update in updates {
@@ -139,7 +140,7 @@ impl Follower for RbacIndex {
         }
     }
 
-    fn replace(&self, objects: &[FollowedChange]) {
+    fn replace(&self, objects: &[FollowedChange], _: Revision) {
         let mut policy = Policy::default();
         for update in objects.iter().filter_map(Update::read) {
             policy.apply(update);

@@ -35,7 +35,6 @@ use super::{
     replay,
     subscription::{EndReason, QueuedDelivery},
 };
-use crate::objects::outline::{Outline, has_outline};
 
 /// How many events may wait for a slow watcher before it is disconnected. The watcher does not own them, so their size does not matter.
 /// Events expire in batches of 1,000.
@@ -83,7 +82,6 @@ struct State {
     watchers: WatcherIndex,
     by_node: PathsByNode,
     node_changes: NodeChanges,
-    outline_revision: Revision,
     /// The last revision of a cache that the feeder no longer feeds.
     retired_at: Option<Revision>,
     /// The paths that have changed since the cache became stale; `None` if it is not stale (see [`refresh`]).
@@ -100,7 +98,6 @@ impl State {
 
     fn start_history_at(&mut self, revision: Revision) {
         self.node_changes = NodeChanges::starting_at(revision);
-        self.outline_revision = revision;
         self.revision = revision;
         self.ring.clear();
         self.ring_bytes = 0;
@@ -119,7 +116,6 @@ impl State {
         let is_complete = after >= self.ring_floor;
         let revisions = match bucket {
             Bucket::Node(node) => self.node_changes.after(node, after),
-            Bucket::Outlines(Outline::WithoutReadiness) if after >= self.outline_revision => Some(Vec::new()),
             Bucket::Object(path) if is_complete => {
                 self.objects.get(path.as_str()).and_then(|object| replay::revisions_of(events, object, after))
             }
@@ -183,7 +179,6 @@ impl ResourceCache {
                 watchers: WatcherIndex::default(),
                 by_node: PathsByNode::default(),
                 node_changes: NodeChanges::default(),
-                outline_revision: Revision::default(),
                 retired_at: None,
                 changed_while_stale: None,
             }),
@@ -214,11 +209,6 @@ impl ResourceCache {
     /// Whether the ring has dropped an event, because it was full or the event was old.
     pub fn has_overflowed(&self) -> bool {
         self.state.lock().has_overflowed
-    }
-
-    /// No outline without readiness has changed after this revision.
-    pub fn outline_revision(&self) -> Revision {
-        self.state.lock().outline_revision
     }
 
     pub fn object_count(&self) -> usize {
@@ -337,9 +327,6 @@ impl ResourceCache {
             state.ring_bytes += event.size_bytes();
             state.node_changes.on_new_event(&event);
             events.push(event);
-        }
-        if has_outline(self.resource()) && events.iter().any(|event| event.changes(Outline::WithoutReadiness)) {
-            state.outline_revision = revision;
         }
         let disconnected = Self::deliver(&mut state, &events);
         state.ring.extend(events);

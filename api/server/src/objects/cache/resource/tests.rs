@@ -225,19 +225,6 @@ fn the_events_of_one_revision_are_delivered_together() {
     }
 }
 
-#[test]
-fn a_watch_of_outlines_resumes_from_before_the_ring_unless_one_has_changed() {
-    let nodes = builtin::default_registry().get("", "v1", "nodes").expect("nodes").clone();
-    let cache = Arc::new(ResourceCache::new(nodes, 1).expect("a cache"));
-    for (revision, zone) in [(1, "a"), (2, "b"), (3, "b"), (4, "b")] {
-        let stored = format!(r#"{{"apiVersion":"v1","kind":"Node","metadata":{{"labels":{{"zone":"{zone}"}}}}}}"#);
-        cache.apply(Revision(revision), vec![("n".to_owned(), cache.parse("n", stored.as_bytes(), Revision(revision)))]);
-    }
-    let query = Query::parse(Some("trireme.io/outline=without-readiness"));
-    let filter = Filter::parse(cache.resource(), None, None, &query).expect("a filter");
-    assert_eq!([1, 2].map(|after| cache.subscribe(filter.clone(), Revision(after)).is_ok()), [false, true]);
-}
-
 #[tokio::test]
 async fn a_watcher_that_does_not_read_keeps_no_objects_and_never_skips() {
     let cache = cache(2);
