@@ -205,6 +205,25 @@ mod tests {
     }
 
     #[test]
+    fn partial_partitions_explain_the_loss_of_another_zone_only_if_they_overlap() {
+        let replace = |second_began_us| {
+            let cut = |began_us| {
+                let victims = vec!["node-1".to_owned()];
+                Record::Fault(FaultPeriod {
+                    fault: Fault::PartialZonePartition,
+                    victims,
+                    began_us,
+                    ended_us: began_us + 10,
+                    failure: None,
+                })
+            };
+            let [unready, _] = lost(Fault::Pause);
+            check(6, &[unready, cut(0), cut(second_began_us)], &pod(GUARDED, None), Some(pod(GUARDED, Some("ZoneLost"))))
+        };
+        assert_eq!([replace(9), replace(10)], ["", "was replaced although node-4 was not lost"]);
+    }
+
+    #[test]
     fn pods_are_replaced_and_moved_only_after_a_fault() {
         let ready = pod(GUARDED, None);
         let replace = |between: &[Record]| check(6, between, &ready, Some(pod(GUARDED, Some("ZoneLost"))));
