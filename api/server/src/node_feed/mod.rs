@@ -33,8 +33,9 @@ use crate::{
 };
 
 const LIMITS: LogLimits = LogLimits { batch_bytes: 256 * 1024, small_bytes: 256 * 1024, deletions: 2000 };
-const PAUSE_PER_READER: Duration = Duration::from_micros(250);
-const MAX_PAUSE_FOR_READERS: Duration = Duration::from_millis(500);
+const PAUSE_PER_READER: Duration = Duration::from_millis(1);
+/// The same as kube-proxy's default `minSyncPeriod`.
+const MAX_PAUSE_FOR_READERS: Duration = Duration::from_secs(1);
 /// For all readers together. Their heartbeats need the same connections and threads.
 const BYTES_PER_SECOND: f64 = 100e6;
 
