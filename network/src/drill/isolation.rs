@@ -12,7 +12,7 @@ use rustls::ClientConfig;
 use socket2::SockRef;
 use tokio::{
     net::{TcpSocket, lookup_host},
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informer, meta::name};
@@ -86,14 +86,14 @@ async fn keep_isolated(config: &DrillConfig, drill: &Drill, nodes: &Informer<Nod
                 } else {
                     end_isolation().await?;
                 }
-                sleep(RENEW_INTERVAL).await;
+                sleep_until(end.min(Instant::now() + RENEW_INTERVAL)).await;
             }
             failed => {
                 tracing::debug!(master = %masters[0], ?failed, "failed to check the state of the drill; trying the next master");
                 masters.rotate_left(1);
             }
         }
-        sleep(RENEW_INTERVAL / 10).await;
+        sleep_until(end.min(Instant::now() + RENEW_INTERVAL / 10)).await;
     }
     Ok(())
 }

@@ -263,7 +263,9 @@ mod long {
         let report = cluster.trireme(&["drill", "zone-b", "--nodes", "node-2", "--loss", "50", "--flap", "3", "--for", "8s"]);
         let (faulty, returned) = report.split_once("the zone is connected again").unwrap_or_else(|| panic!("{report}"));
         assert!(faulty.contains("The node node-2 was losing 50% of its packets, 3 s on and 3 s off"), "{report}");
-        assert!(faulty.contains("X default/demo") && !returned.contains('X'), "{report}");
+        // The fault is on until some moment of the first second after that line.
+        let later_failures = returned.trim_start().lines().skip(1).filter(|line| line.contains('X')).count();
+        assert!(faulty.contains("X default/demo") && later_failures == 0, "{report}");
     }
 
     #[tokio::test]
