@@ -21,7 +21,7 @@ pub async fn answer(server: &Arc<ApiServer>, call: Call) -> Result<Response<Resp
     let after = call.query.non_empty(AFTER).map_or(Ok(0), str::parse::<u64>);
     let after = after.map_err(|_| Status::bad_request(format!("{AFTER} must be a revision")))?;
     server.first_catch_up.admit().await?;
-    let permit = server.limits.open_watch(&call.context.user.name)?;
+    let permit = server.limits.open_node_feed(&call.context.user.name)?;
     server.objects.catch_up().await?;
     // A position in the future is from other data, for example from before a restore.
     let after = if after > server.objects.caches().applied().0 { 0 } else { after };

@@ -5,19 +5,25 @@ use std::sync::Arc;
 use trireme_kinds::status::Status;
 
 use super::{
-    stream_limit::{OpenStreams, STREAMS, StreamPermit, WATCHES},
+    stream_limit::{NODE_FEEDS, OpenStreams, STREAMS, StreamPermit, WATCHES},
     work_pool::WorkPool,
 };
 
 pub struct Limits {
     streams: Arc<OpenStreams>,
     watches: Arc<OpenStreams>,
+    node_feeds: Arc<OpenStreams>,
     work_pool: Arc<WorkPool>,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { streams: OpenStreams::new(STREAMS), watches: OpenStreams::new(WATCHES), work_pool: Arc::default() }
+        Self {
+            streams: OpenStreams::new(STREAMS),
+            watches: OpenStreams::new(WATCHES),
+            node_feeds: OpenStreams::new(NODE_FEEDS),
+            work_pool: Arc::default(),
+        }
     }
 }
 
@@ -29,6 +35,10 @@ impl Limits {
 
     pub fn open_watch(&self, caller: &str) -> Result<Arc<StreamPermit>, Status> {
         self.watches.open(caller)
+    }
+
+    pub fn open_node_feed(&self, caller: &str) -> Result<Arc<StreamPermit>, Status> {
+        self.node_feeds.open(caller)
     }
 
     pub fn stream_count(&self) -> usize {

@@ -18,6 +18,8 @@ pub struct StreamLimits {
 pub const STREAMS: StreamLimits = StreamLimits { what: "streams", total: 2000, per_caller: 1000 };
 /// One caller can be the service account of a DaemonSet, with ten watches on each of 5,000 nodes.
 pub const WATCHES: StreamLimits = StreamLimits { what: "watches", total: 500_000, per_caller: 100_000 };
+/// A node needs one, and more while its broken connections linger. Every reader lengthens the feed's pause for all others.
+pub const NODE_FEEDS: StreamLimits = StreamLimits { what: "node feeds", total: 100_000, per_caller: 10 };
 
 pub struct OpenStreams {
     limits: StreamLimits,

@@ -38,6 +38,8 @@ const PAUSE_PER_READER: Duration = Duration::from_millis(1);
 const MAX_PAUSE_FOR_READERS: Duration = Duration::from_secs(1);
 /// For all readers together. Their heartbeats need the same connections and threads.
 const BYTES_PER_SECOND: f64 = 100e6;
+/// A client that writes large objects must not hold back the changes of endpoints for longer.
+const MAX_PAUSE: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub struct NodeFeed {
@@ -81,7 +83,7 @@ impl NodeFeed {
 /// The time after a batch in which further changes are collected. Each batch wakes every reader.
 fn pause(readers: usize, size_bytes: usize) -> Duration {
     let waking = PAUSE_PER_READER.mul_f64(readers as f64).min(MAX_PAUSE_FOR_READERS);
-    waking.max(Duration::from_secs_f64((readers * size_bytes) as f64 / BYTES_PER_SECOND))
+    waking.max(Duration::from_secs_f64((readers * size_bytes) as f64 / BYTES_PER_SECOND)).min(MAX_PAUSE)
 }
 
 impl Follower for NodeFeed {

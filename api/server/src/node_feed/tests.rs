@@ -148,7 +148,9 @@ fn a_reader_that_keeps_up_gets_each_change_once_and_a_late_one_skips_versions() 
 
 #[test]
 fn the_pause_grows_with_the_readers_and_with_the_bytes_that_they_all_get() {
-    for (readers, size_bytes, millis) in [(0, 1000, 0), (8, 1000, 8), (5000, 1000, 1000), (5000, 40_000, 2000)] {
+    for (readers, size_bytes, millis) in
+        [(0, 1000, 0), (8, 1000, 8), (5000, 1000, 1000), (5000, 40_000, 2000), (5000, 4_000_000, 10_000)]
+    {
         assert_eq!(pause(readers, size_bytes).as_millis(), millis, "{readers} readers, {size_bytes} bytes");
     }
 }

@@ -24,7 +24,7 @@ use trireme_transport::node_feed::{Frame, PATH};
 use crate::support::{TestServer, empty_store};
 
 const NODES: &str = "/api/v1/nodes";
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn node_caller() -> RequestContext {
     RequestContext::authenticated("system:node:a".to_owned(), ["system:nodes".to_owned()])
@@ -45,7 +45,7 @@ async fn fed<K: Watched>(server: &TestServer) -> (Arc<Informer<K>>, DropGuard) {
         Informers::new(kube::Client::new(server.api.service(node_caller()), "default"), TaskTracker::new(), stop.clone(), 1);
     informers.feed(|kinds| _ = kinds.add::<K>());
     let informer = informers.get::<K>();
-    timeout(PATIENCE, informer.synced()).await.unwrap();
+    timeout(TIMEOUT, informer.synced()).await.unwrap();
     (informer, stop.drop_guard())
 }
 
@@ -56,7 +56,7 @@ async fn read(server: &TestServer, resource: &str, after: &str, up_to: &str) -> 
     let mut frames = StreamReader::new(body.map_err(std::io::Error::other).into_data_stream());
     let mut seen = Vec::new();
     loop {
-        match timeout(PATIENCE, Frame::read(&mut frames)).await.unwrap().unwrap() {
+        match timeout(TIMEOUT, Frame::read(&mut frames)).await.unwrap().unwrap() {
             Frame::Restart => seen.push("restart".to_owned()),
             Frame::Complete(_) => return seen,
             Frame::Batch(batch) => {
@@ -101,7 +101,7 @@ async fn a_node_hears_of_every_change_that_it_needs_and_of_no_routine_report() {
             let known = fed::<Node>(&server).await.0.list();
             assert_ne!(known[0].metadata.resource_version, Some(version(&reply.json())), "{patch}");
         } else {
-            assert_eq!(timeout(PATIENCE, versions.recv()).await.unwrap(), Some(Some(version(&reply.json()))), "{patch}");
+            assert_eq!(timeout(TIMEOUT, versions.recv()).await.unwrap(), Some(Some(version(&reply.json()))), "{patch}");
         }
     }
     let status = json!({
@@ -111,7 +111,7 @@ async fn a_node_hears_of_every_change_that_it_needs_and_of_no_routine_report() {
     });
     assert_eq!(json!(nodes.list()[0].status), status);
     server.delete(&format!("{NODES}/a")).await;
-    assert_eq!(timeout(PATIENCE, versions.recv()).await.unwrap(), Some(None));
+    assert_eq!(timeout(TIMEOUT, versions.recv()).await.unwrap(), Some(None));
 }
 
 #[tokio::test]
@@ -188,4 +188,15 @@ async fn a_permission_for_all_paths_does_not_open_the_feed() {
         "{}",
         refused.message()
     );
+}
+
+#[tokio::test]
+async fn a_node_can_read_only_ten_feeds_at_once() {
+    let server = TestServer::start().await;
+    let open = || server.api.service(node_caller()).oneshot(Request::get(PATH).body(Empty::<Bytes>::new()).unwrap());
+    let feeds = futures::future::try_join_all((0..10).map(|_| open())).await.unwrap();
+    assert!(feeds.iter().all(|feed| feed.status() == 200));
+    assert_eq!(open().await.unwrap().status(), 429);
+    drop(feeds);
+    assert_eq!(open().await.unwrap().status(), 200);
 }
