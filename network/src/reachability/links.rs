@@ -16,6 +16,8 @@ const MIN_LOSS_CHANGE_PERCENT: u32 = 5;
 const MIN_ROUND_TRIP_CHANGE_MILLIS: u32 = 5;
 /// How long this node's links count as bad after they last were: half a minute.
 const HOLD_ROUNDS: u32 = 150;
+/// Links that lose few packets can lose less than this in one window by chance. Such a loss counts only if it outlasts the window.
+const CLEAR_LOSS_PERCENT: u32 = 30;
 
 /// What has come back from one machine in the last rounds. An answer counts for the round in which it arrives, so a steady delay is no
 /// loss.
@@ -59,19 +61,26 @@ impl Window {
 pub struct OwnLinks {
     /// The shortest round trip to each zone so far. Zones that have always been far apart have no bad links.
     best_millis: HashMap<String, u32>,
+    /// For how many rounds in a row all links have looked bad.
+    bad_rounds: usize,
     remaining_rounds: u32,
 }
 
 impl OwnLinks {
     /// To be called in each round. With two zones, neither can tell whose links are bad.
     pub fn are_bad(&mut self, measured: &[Link]) -> bool {
-        let mut are_all_bad = measured.len() >= 2;
+        let mut look_bad = measured.len() >= 2;
+        let mut is_clear = true;
         for link in measured {
             let best = self.best_millis.entry(link.zone.clone()).or_insert(u32::MAX);
             *best = link.round_trip_millis.min(*best);
-            are_all_bad &= link.is_much_worse_than(&Link { round_trip_millis: *best, ..Link::default() });
+            let best = Link { round_trip_millis: *best, ..Link::default() };
+            look_bad &= link.is_much_worse_than(&best);
+            is_clear &= link.loss_percent >= CLEAR_LOSS_PERCENT || link.is_much_slower_than(&best);
         }
-        self.remaining_rounds = if are_all_bad { HOLD_ROUNDS } else { self.remaining_rounds.saturating_sub(1) };
+        self.bad_rounds = if look_bad { self.bad_rounds.saturating_add(1) } else { 0 };
+        let are_bad = look_bad && (is_clear || self.bad_rounds > WINDOW_ROUNDS);
+        self.remaining_rounds = if are_bad { HOLD_ROUNDS } else { self.remaining_rounds.saturating_sub(1) };
         self.remaining_rounds > 0
     }
 }
@@ -105,7 +114,31 @@ fn is_close(new: &Link, old: &Link) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use rand::{RngExt, SeedableRng, rngs::SmallRng};
+
     use super::*;
+
+    /// Whether a node with one machine to probe in each of two zones finds its links bad. The loss begins after a clean window.
+    fn raises_alarm(seed: u64, loss_each_way: f64, rounds: usize) -> bool {
+        let mut random = SmallRng::seed_from_u64(seed);
+        let mut windows = [("b", Window::default()), ("c", Window::default())];
+        let mut own = OwnLinks::default();
+        (0..WINDOW_ROUNDS + rounds).any(|round| {
+            for (_, window) in &mut windows {
+                if round < WINDOW_ROUNDS || random.random_bool((1.0 - loss_each_way).powi(2)) {
+                    window.add(Duration::from_millis(1));
+                }
+                window.end_round();
+            }
+            own.are_bad(&windows.iter().filter_map(|(zone, window)| window.link(zone)).collect::<Vec<_>>())
+        })
+    }
+
+    #[test]
+    fn a_small_loss_raises_no_alarm_by_chance_and_a_large_one_is_noticed_within_ten_seconds() {
+        let alarms = |loss, seconds: usize| (0..200).filter(|seed| raises_alarm(*seed, loss, seconds * 5)).count();
+        assert_eq!([alarms(0.05, 15), alarms(0.3, 10), alarms(0.15, 120)], [0, 200, 200]);
+    }
 
     #[test]
     fn the_last_five_seconds_count() {

@@ -62,9 +62,11 @@ pub struct Link {
 impl Link {
     pub fn is_much_worse_than(&self, other: &Link) -> bool {
         let is_lossy = self.loss_percent >= MIN_LOSS_PERCENT.max(other.loss_percent.saturating_mul(LOSS_FACTOR));
-        let is_slow =
-            self.round_trip_millis >= MIN_ROUND_TRIP_MILLIS.max(other.round_trip_millis.saturating_mul(ROUND_TRIP_FACTOR));
-        is_lossy || is_slow
+        is_lossy || self.is_much_slower_than(other)
+    }
+
+    pub fn is_much_slower_than(&self, other: &Link) -> bool {
+        self.round_trip_millis >= MIN_ROUND_TRIP_MILLIS.max(other.round_trip_millis.saturating_mul(ROUND_TRIP_FACTOR))
     }
 
     /// The median loss and delay of several measurements of one link. Of two middle values, the better one counts.
