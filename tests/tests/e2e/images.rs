@@ -29,3 +29,15 @@ fn a_loaded_image_is_listed_until_it_is_removed() {
     cluster.trireme(&["image", "remove", BUSYBOX]);
     assert_eq!(names(&cluster), Vec::<String>::new());
 }
+
+#[test]
+#[ignore = "needs root"]
+fn loading_an_image_again_prints_the_new_name() {
+    let cluster = Cluster::start_with(Pods::Real, 1, &["--masters", "1"]);
+    let archive = cluster.folder().join("image.tar");
+    image::busybox().write_docker_archive(&archive, BUSYBOX).unwrap();
+    for name in ["example.test/a:1", "example.test/b:1"] {
+        let printed = cluster.trireme(&["image", "load", archive.to_str().unwrap(), "--name", name]);
+        assert!(printed.starts_with(name), "{printed}");
+    }
+}

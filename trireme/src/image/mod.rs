@@ -50,6 +50,7 @@ pub async fn load(args: ImageLoadArgs) -> Result<()> {
     let shared = open_store(&args.cluster)?;
     ensure!(args.file.exists(), "{} does not exist", args.file.display());
     let Some((store, nodes)) = shared else { return remote::load(&args).await };
+    let given_name = args.name.clone();
     let loading = trireme_system::spawn_blocking(move || {
         let loaded = match args.name {
             Some(name) => store.load(&args.file, &name).map(|image| vec![image]),
@@ -58,7 +59,8 @@ pub async fn load(args: ImageLoadArgs) -> Result<()> {
         loaded.with_context(|| format!("cannot load {}", args.file.display()))
     });
     for image in loading.await?? {
-        say!("{} is on all {nodes} nodes ({})", image.references.iter().next().map_or("the image", String::as_str), image.id);
+        let name = given_name.as_ref().or(image.references.iter().next()).map_or("the image", String::as_str);
+        say!("{name} is on all {nodes} nodes ({})", image.id);
     }
     Ok(())
 }

@@ -121,7 +121,7 @@ pub async fn load(args: &ImageLoadArgs) -> Result<()> {
     remove_tree(&scratch).with_context(|| format!("cannot delete {}", scratch.display()))?;
     let answers = answers?;
     for (image, nodes) in &answers.nodes_by_image {
-        let name = shown_names(&image.names).next().map_or("the image", String::as_str);
+        let name = args.name.as_ref().or_else(|| shown_names(&image.names).next()).map_or("the image", String::as_str);
         say!("{name} is on {} ({})", counted(nodes.len(), "node"), image.id);
     }
     answers.finish()
