@@ -55,17 +55,21 @@ async fn create_and_wait(pods: &Collection, clients: Vec<Client>, count: u64, mu
         let mut unread = Vec::new();
         let path = format!("{}?watch=true&fieldSelector=spec.nodeName!%3D", pods.path);
         let mut watch = watcher.stream(&path).await?;
+        let mut last_bound_at = Instant::now();
         while latencies.len() < count {
-            let chunk = timeout(BINDING_TIMEOUT, next_chunk(&mut watch)).await.context("no scheduler binds the pods")??;
+            let left = BINDING_TIMEOUT.saturating_sub(last_bound_at.elapsed());
+            let chunk = timeout(left, next_chunk(&mut watch)).await.context("no scheduler binds the pods")??;
             match chunk {
                 Some(chunk) => unread.extend_from_slice(&chunk),
-                // A busy server ends slow watches. The next one starts with all pods that are bound.
-                None => (watch, unread) = (watcher.stream(&path).await?, Vec::new()),
+                // A busy server ends slow watches. The next one starts with all bound pods of its cache, because kube-apiserver may
+                // never confirm that the cache is up to date if its etcd is old.
+                None => (watch, unread) = (watcher.stream(&format!("{path}&resourceVersion=0")).await?, Vec::new()),
             }
             let complete = memchr::memrchr(b'\n', &unread).map_or(0, |end| end + 1);
             for number in unread[..complete].split(|byte| *byte == b'\n').filter_map(|event| number_of(event, pods)) {
                 if let Some(sent) = sent.borrow_mut().remove(&number) {
                     latencies.saturating_record(load::micros(sent.elapsed()));
+                    last_bound_at = Instant::now();
                 }
             }
             unread.drain(..complete);
