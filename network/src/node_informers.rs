@@ -11,7 +11,7 @@ use trireme_controlloop::Informers;
 use trireme_placement::zones::{Drill, Evacuation};
 
 /// The informers for all parts of a node. Those of the kinds below share the node feed, and have only the fields in
-/// `api/server/src/node_feed/outline.rs`.
+/// `api/server/src/node_feed/projection.rs`.
 pub fn node_informers(client: Client, shutdown: CancellationToken, seed: u64) -> Informers {
     let informers = Informers::new(client, TaskTracker::new(), shutdown, seed);
     informers.feed(|kinds| {

@@ -21,14 +21,14 @@ const COMPLETE: u8 = 3;
 /// The newest state of one object.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Row {
-    /// When the object got this outline, or was deleted.
+    /// When the object got this projection, or was deleted.
     pub revision: u64,
     /// The plural of its kind.
     pub resource: String,
     /// `default/web`, or `node-1`.
     pub path: String,
     /// The JSON of the fields that nodes need. `None` if the object was deleted.
-    pub outline: Option<String>,
+    pub projection: Option<String>,
 }
 
 /// Rows in the order of their revisions. The rows of one revision are all in one batch.

@@ -47,7 +47,7 @@ impl Missing {
         let (mut batch, mut size_bytes) = (Vec::new(), 0);
         for (index, row) in self.rows.iter().enumerate() {
             batch.push(&**row);
-            size_bytes += row.path.len() + row.outline.as_ref().map_or(0, String::len);
+            size_bytes += row.path.len() + row.projection.as_ref().map_or(0, String::len);
             let is_last = self.rows.get(index + 1).is_none_or(|next| {
                 let is_full = size_bytes >= limits.batch_bytes && next.revision > row.revision;
                 is_full || (row.revision..next.revision).contains(&self.old_head)

@@ -4,7 +4,7 @@
 //! Invariant: a reader can resume on any master. It never gets an older version of an object after a newer one.
 
 mod log;
-mod outline;
+mod projection;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -21,10 +21,10 @@ use tokio::{
 use trireme_storage::model::Revision;
 use trireme_transport::node_feed::Row;
 
-pub use self::outline::FED_KINDS;
+pub use self::projection::FED_KINDS;
 use self::{
     log::{Log, LogLimits, Position},
-    outline::FedKind,
+    projection::FedKind,
     rows::Rows,
 };
 use crate::{
@@ -109,9 +109,9 @@ impl Follower for NodeFeed {
 fn rows_of(changes: &[FollowedChange], at: Revision) -> Vec<Row> {
     let row = |FollowedChange { segment, path, object }: &FollowedChange| {
         let kind = FedKind::of_segment(segment)?;
-        let outline = object.as_ref().map(|object| kind.outline(object.value()).to_string());
+        let projection = object.as_ref().map(|object| kind.project(object.value()).to_string());
         let revision = object.as_ref().map_or(at, |object| object.revision).0;
-        Some(Row { revision, resource: kind.plural.to_owned(), path: path.clone(), outline })
+        Some(Row { revision, resource: kind.plural.to_owned(), path: path.clone(), projection })
     };
     changes.iter().filter_map(row).collect()
 }

@@ -25,11 +25,11 @@ impl Rows {
         filled
     }
 
-    /// Does nothing if the object has this outline already.
+    /// Does nothing if the object has this projection already.
     pub fn set(&mut self, row: Row) {
         let key = format!("{}/{}", row.resource, row.path);
         let known = self.by_key.get(&key);
-        if known.and_then(|known| known.outline.as_ref()) == row.outline.as_ref() {
+        if known.and_then(|known| known.projection.as_ref()) == row.projection.as_ref() {
             return;
         }
         if let Some(known) = known {
@@ -47,7 +47,7 @@ impl Rows {
 
     /// Of the deletions up to a revision, keeps only the newest `kept`.
     pub fn forget_deletions(&mut self, up_to: u64, kept: usize) {
-        let deletions = self.by_revision.range(..(up_to + 1, String::new())).filter(|(_, row)| row.outline.is_none());
+        let deletions = self.by_revision.range(..(up_to + 1, String::new())).filter(|(_, row)| row.projection.is_none());
         let old: Vec<_> = deletions.rev().skip(kept).map(|(place, _)| place.clone()).collect();
         for place in old {
             self.by_revision.remove(&place);

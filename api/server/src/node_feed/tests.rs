@@ -12,7 +12,7 @@ const TINY: LogLimits = LogLimits { batch_bytes: 4, small_bytes: 200, deletions:
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// One transaction: for each object its new outline, or its deletion.
+    /// One transaction: for each object its new projection, or its deletion.
     Write(BTreeMap<u8, Option<u8>>),
     Publish(usize),
     Refill(usize),
@@ -30,12 +30,12 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Outlines by path.
+/// Projections by path.
 type State = BTreeMap<String, String>;
 
-fn row(revision: usize, path: u8, outline: Option<u8>) -> Row {
-    let outline = outline.map(|outline| outline.to_string());
-    Row { revision: revision as u64, resource: "nodes".into(), path: path.to_string(), outline }
+fn row(revision: usize, path: u8, projection: Option<u8>) -> Row {
+    let projection = projection.map(|projection| projection.to_string());
+    Row { revision: revision as u64, resource: "nodes".into(), path: path.to_string(), projection }
 }
 
 #[derive(Default)]
@@ -68,10 +68,10 @@ impl Reader {
                 assert!(batch.revision > self.revision);
                 let objects = self.incomplete.as_mut().unwrap_or(&mut self.objects);
                 for row in batch.rows().unwrap().into_iter().filter(|row| row.revision > self.revision) {
-                    let outline = row.outline;
-                    assert_eq!(outline.as_ref(), history[row.revision as usize].get(&row.path));
-                    match outline {
-                        Some(outline) => objects.insert(row.path, outline),
+                    let projection = row.projection;
+                    assert_eq!(projection.as_ref(), history[row.revision as usize].get(&row.path));
+                    match projection {
+                        Some(projection) => objects.insert(row.path, projection),
                         None => objects.remove(&row.path),
                     };
                 }
@@ -102,16 +102,16 @@ proptest! {
             match step {
                 Step::Write(changes) => {
                     let revision = history.len();
-                    for (path, outline) in changes {
-                        stored.insert(path, (revision, outline));
-                        masters.iter_mut().for_each(|master| master.rows.set(row(revision, path, outline)));
+                    for (path, projection) in changes {
+                        stored.insert(path, (revision, projection));
+                        masters.iter_mut().for_each(|master| master.rows.set(row(revision, path, projection)));
                     }
-                    let existing = stored.iter().filter_map(|(path, (_, outline))| Some((path.to_string(), outline.as_ref()?.to_string())));
+                    let existing = stored.iter().filter_map(|(path, (_, projection))| Some((path.to_string(), projection.as_ref()?.to_string())));
                     history.push(existing.collect());
                 }
                 Step::Publish(master) => _ = masters[master].publish(),
                 Step::Refill(master) => {
-                    let rows = stored.iter().map(|(path, (revision, outline))| row(*revision, *path, *outline)).collect();
+                    let rows = stored.iter().map(|(path, (revision, projection))| row(*revision, *path, *projection)).collect();
                     masters[master].rows = Rows::filled(rows, history.len() as u64 - 1);
                 }
                 Step::Connect(other) => {

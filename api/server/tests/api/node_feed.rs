@@ -61,7 +61,7 @@ async fn read(server: &TestServer, resource: &str, after: &str, up_to: &str) -> 
             Frame::Complete(_) => return seen,
             Frame::Batch(batch) => {
                 let rows = batch.rows().unwrap().into_iter().filter(|row| row.resource == resource);
-                seen.extend(rows.map(|row| format!("{}{}", if row.outline.is_some() { "+" } else { "-" }, row.path)));
+                seen.extend(rows.map(|row| format!("{}{}", if row.projection.is_some() { "+" } else { "-" }, row.path)));
                 if batch.revision.to_string() == up_to {
                     return seen;
                 }

@@ -88,7 +88,7 @@ impl NodeFeed {
             Frame::Complete(revision) => {
                 let rows = self.incomplete.take().unwrap_or_default();
                 for (resource, target) in &self.targets {
-                    let is_listed = |row: &&Row| row.resource == *resource && row.outline.is_some();
+                    let is_listed = |row: &&Row| row.resource == *resource && row.projection.is_some();
                     target.replace(&rows.values().filter(is_listed).collect::<Vec<_>>());
                 }
                 self.revision = revision;

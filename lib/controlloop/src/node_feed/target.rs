@@ -36,7 +36,7 @@ fn remove<K: Watched>(informer: &Informer<K>, key: ObjectKey) {
 
 impl<K: Watched> Target for Arc<Informer<K>> {
     fn apply_row(&self, row: &Row) {
-        match row.outline.as_deref().map(serde_json::from_str::<K>) {
+        match row.projection.as_deref().map(serde_json::from_str::<K>) {
             None => remove(self, key_of(row)),
             Some(Ok(mut object)) => {
                 object.meta_mut().resource_version = Some(row.revision.to_string());

@@ -18,8 +18,8 @@ use crate::{Change, Informers, testing::FakeApi};
 /// Rows of Nodes: the revision, the name, and whether it exists.
 fn batch(rows: &[(u64, &str, bool)]) -> Frame {
     let row = |&(revision, name, exists): &(u64, &str, bool)| {
-        let outline = exists.then(|| json!({ "metadata": { "name": name, "uid": name } }).to_string());
-        Row { revision, resource: "nodes".into(), path: name.into(), outline }
+        let projection = exists.then(|| json!({ "metadata": { "name": name, "uid": name } }).to_string());
+        Row { revision, resource: "nodes".into(), path: name.into(), projection }
     };
     Frame::Batch(Batch::of(&rows.iter().map(row).collect::<Vec<_>>().iter().collect::<Vec<_>>()))
 }

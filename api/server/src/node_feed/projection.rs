@@ -32,7 +32,7 @@ impl FedKind {
     }
 
     /// Nodes hear of a write only if it changes this.
-    pub fn outline(&self, mut object: Value) -> Value {
+    pub fn project(&self, mut object: Value) -> Value {
         object.remove_at("metadata.managedFields");
         if let Some(reduce) = self.reduce {
             for path in ["metadata.resourceVersion", "metadata.generation", "metadata.ownerReferences"] {
