@@ -182,10 +182,6 @@ impl Admission {
         request: &Request<'_>,
         draft: &mut Draft<'_>,
     ) -> Result<(), Status> {
-        if !draft.is_whole {
-            // The first rule for this resource has arrived since the object was read. The write plans again.
-            return Err(Status::internal("webhooks and policies need the whole object"));
-        }
         if let Some(earlier) = request.attempts.and_then(|attempts| attempts.mutated()) {
             draft.object = earlier;
             return Ok(());

@@ -38,8 +38,6 @@ pub struct Draft<'a> {
     pub warnings: Vec<String>,
     /// Whether the client has left the name of a new object to the server.
     pub has_generated_name: bool,
-    /// Otherwise both objects lack what [`unread_by_status`](crate::objects::untouched::unread_by_status) names.
-    pub is_whole: bool,
     /// `None` if webhooks and policies do not see this object.
     pub dynamic_request: Option<Request<'a>>,
 }
@@ -53,7 +51,6 @@ impl<'a> Draft<'a> {
             extras: TransactionExtras::default(),
             warnings: Vec::new(),
             has_generated_name: false,
-            is_whole: true,
             dynamic_request: None,
         }
     }

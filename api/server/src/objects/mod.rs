@@ -25,6 +25,5 @@ mod state;
 pub mod store_error;
 pub mod stored_json;
 pub mod target;
-pub mod untouched;
 
 pub use state::{Objects, ObjectsConfig};

@@ -56,7 +56,7 @@ fn metadata_start(json: &[u8]) -> Option<usize> {
 }
 
 /// The offset after the closing quote of the string that opens at `start`.
-pub(super) fn string_end(json: &[u8], start: usize) -> Option<usize> {
+fn string_end(json: &[u8], start: usize) -> Option<usize> {
     let mut position = start + 1;
     loop {
         position += memchr::memchr2(b'\\', b'"', json.get(position..)?)?;

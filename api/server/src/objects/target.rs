@@ -7,7 +7,7 @@ use serde_json::Value;
 use trireme_kinds::{registry::Resource, status::Status};
 use trireme_storage::model::{Compare, Operation, Revision};
 
-use super::{keys, metadata, untouched::Untouched};
+use super::{keys, metadata};
 
 /// The object that a write is about.
 #[derive(Clone)]
@@ -50,8 +50,6 @@ pub struct Current {
     pub revision: Revision,
     /// The object's bytes in the store.
     pub stored: Bytes,
-    /// What `value` lacks, if the write has said that it does not read it.
-    pub untouched: Option<Untouched>,
 }
 
 /// What the transaction contains in addition to the write of the object: comparisons and writes of other keys.

@@ -5,7 +5,6 @@ use serde_json::Value;
 use trireme_kinds::{
     builtin::pod::binding::{BindError, bind as bind_pod},
     names::BuiltIn,
-    registry::Resource,
     status::Status,
     validation::Findings,
 };
@@ -19,11 +18,7 @@ use crate::{
         decode_body,
         request::ApiRequest,
     },
-    objects::{
-        metadata,
-        target::Current,
-        untouched::{SpecFields, UNREAD_BY_BINDING},
-    },
+    objects::{metadata, target::Current},
     write::{Modification, Plan, Write},
 };
 
@@ -52,10 +47,6 @@ struct Binding {
 
 #[async_trait]
 impl Modification for Binding {
-    fn unread(&self, _: &Resource) -> SpecFields {
-        UNREAD_BY_BINDING
-    }
-
     async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
         let target = &write.target;
         let resource = &target.resource;

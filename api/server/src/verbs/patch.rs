@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use serde_json::Value;
 use trireme_kinds::{
-    registry::{Part, Resource},
+    registry::Part,
     status::{Cause, Details, Reason, Status},
 };
 use trireme_primitives::field::FieldError;
@@ -24,10 +24,7 @@ use crate::{
         negotiate::MediaType,
         request::{ApiRequest, FieldValidation, invalid_options},
     },
-    objects::{
-        target::Current,
-        untouched::{SpecFields, unread_by_status},
-    },
+    objects::target::Current,
     write::{Modification, Plan, Write, phases::plan_update},
 };
 
@@ -128,13 +125,6 @@ impl Edit {
 
 #[async_trait]
 impl Modification for Edit {
-    fn unread(&self, resource: &Resource) -> SpecFields {
-        // A JSON patch is a list, and can read any field.
-        let names = self.body.value.as_object().map(|patch| patch.keys());
-        let leaves_spec = names.is_some_and(|mut names| names.all(|name| matches!(name.as_str(), "status" | "metadata")));
-        if self.part == Part::Status && leaves_spec { unread_by_status(resource) } else { &[] }
-    }
-
     async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
         let target = &write.target;
         let resource = &write.target.resource;

@@ -2,10 +2,7 @@
 
 use async_trait::async_trait;
 use serde_json::Value;
-use trireme_kinds::{
-    registry::{Part, Resource},
-    status::Status,
-};
+use trireme_kinds::{registry::Part, status::Status};
 use trireme_primitives::field::FieldError;
 
 use super::create::check_namespace;
@@ -13,11 +10,7 @@ use crate::{
     ApiServer,
     access::authorization::Attributes,
     http::{answer::Answer, decode_body, request::ApiRequest},
-    objects::{
-        metadata,
-        target::Current,
-        untouched::{SpecFields, unread_by_status},
-    },
+    objects::{metadata, target::Current},
     write::{
         Modification, Plan, Write,
         phases::{plan_create, plan_update},
@@ -81,10 +74,6 @@ impl Replacement<'_> {
 
 #[async_trait]
 impl Modification for Replacement<'_> {
-    fn unread(&self, resource: &Resource) -> SpecFields {
-        if self.part == Part::Status { unread_by_status(resource) } else { &[] }
-    }
-
     async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
         let resource = &write.target.resource;
         let name = &write.target.name;

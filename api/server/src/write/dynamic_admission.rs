@@ -36,12 +36,6 @@ impl Write<'_> {
         Some(Request { subresource: subresource_name(part), ..request })
     }
 
-    /// Whether any webhook or policy names the resource.
-    pub(super) fn has_dynamic_rules(&self) -> bool {
-        let request = self.dynamic_request(Operation::Update);
-        request.is_some_and(|request| self.admission().dynamic().concerns(&Request { attempts: None, ..request }))
-    }
-
     /// Passes a document that is not stored through webhooks and policies: a binding, an eviction, a token request or a review.
     pub async fn admit_document(&self, document: &mut Value) -> Result<(), Status> {
         let Some(request) = self.dynamic_request(Operation::Create) else { return Ok(()) };

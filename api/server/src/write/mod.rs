@@ -46,7 +46,6 @@ use crate::{
         store_error::status_of,
         stored_json::with_revision,
         target::{Current, Target, TransactionExtras},
-        untouched::SpecFields,
     },
 };
 
@@ -70,12 +69,6 @@ pub trait Modification: Send {
 
     fn kind(&self) -> WriteKind {
         WriteKind::Write
-    }
-
-    /// What the first plan may lack of the current object. Only a plan that changes the object counts without it: errors, dry runs
-    /// and all further attempts get the whole object.
-    fn unread(&self, _resource: &Resource) -> SpecFields {
-        &[]
     }
 }
 
@@ -196,9 +189,7 @@ impl<'a> Write<'a> {
         // A webhook can be slow. Such a write plans as rarely as possible, and holds no turn that others could wait for.
         let has_converter = self.converter().is_some();
         let mut turns = if has_converter { Turns::never() } else { Turns::default() };
-        let unread = Some(modification.unread(&target.resource)).filter(|unread| !unread.is_empty() && !self.has_dynamic_rules());
-        let mut basis =
-            if is_dry_run || has_converter { self.newest().await? } else { self.local(unread.unwrap_or_default()).await? };
+        let mut basis = if is_dry_run || has_converter { self.newest().await? } else { self.local().await? };
         loop {
             let seen = basis.current.as_ref().map_or(Revision::default(), |current| current.revision);
             // The review of a POST has no stored object that could be out of date.
@@ -248,13 +239,13 @@ impl<'a> Write<'a> {
             }
             basis = self.after_conflict(result).await?;
             if turns.waited_after_conflict(writer, &key).await {
-                basis = self.local(&[]).await?;
+                basis = self.local().await?;
             }
         }
     }
 
-    async fn local(&self, unread: SpecFields) -> Result<Basis, Status> {
-        Ok(Basis { current: self.writer.read_local_part(&self.target, unread).await?, is_newest: false })
+    async fn local(&self) -> Result<Basis, Status> {
+        Ok(Basis { current: self.writer.read_local(&self.target).await?, is_newest: false })
     }
 
     async fn newest(&self) -> Result<Basis, Status> {
@@ -327,11 +318,7 @@ impl EncodedPlan {
             Change::Remove(object) => (Effect::Removed, object),
             Change::Put(object) => (if current.is_some() { Effect::Updated } else { Effect::Created }, object),
         };
-        let stored = match current.and_then(|current| current.untouched.as_ref()) {
-            Some(_) if effect == Effect::Removed => return Err(Status::internal("a removal needs the whole object")),
-            Some(untouched) => untouched.join(resource, object)?,
-            None => to_stored(resource, object)?,
-        };
+        let stored = to_stored(resource, object)?;
         let before = current.map_or(&[][..], |current| &current.stored);
         let stored = if kind == WriteKind::Apply { stored } else { without_excess_owners(stored)? };
         // An object that is too large already may still be made smaller, or deleted.

@@ -53,9 +53,6 @@ pub async fn plan_create_with_owners(write: &Write<'_>, mut object: Value) -> Re
 /// # Errors
 /// 400, 403, 409 or 422.
 pub async fn plan_update(write: &Write<'_>, mut new: Value, current: &Current, part: Part) -> Result<Plan, Status> {
-    if let Some(untouched) = &current.untouched {
-        untouched.remove_from(&mut new);
-    }
     write.record_owners(part, Some(&current.value), &mut new).await?;
     plan_update_with_owners(write, new, current, part).await
 }
@@ -65,7 +62,7 @@ pub async fn plan_update_with_owners(write: &Write<'_>, mut new: Value, current:
     let old = &current.value;
     check_version(&write.target, &new, current)?;
     metadata::carry_over(&mut new, old);
-    let mut draft = Draft { is_whole: current.untouched.is_none(), ..Draft::new(new, Some(old), part) };
+    let mut draft = Draft::new(new, Some(old), part);
     draft.dynamic_request = write.dynamic_request_for(Operation::Update, part);
     prepare_and_validate(write, &mut draft).await?;
     if completes_deletion(&write.target.resource, &draft.object) {

@@ -14,7 +14,6 @@ use crate::{
     objects::{
         Objects, form, keys,
         target::{Current, Target},
-        untouched::{SpecFields, Untouched},
     },
 };
 
@@ -50,18 +49,6 @@ impl Writer {
         self.decode(target, self.objects.read_local(target).await?).await
     }
 
-    /// The same, without `unread` if that is possible.
-    pub(super) async fn read_local_part(&self, target: &Target, unread: SpecFields) -> Result<Option<Current>, Status> {
-        let found = self.objects.read_local(target).await?;
-        if let Some(KeyValue { value: stored, mod_revision: revision, .. }) = found.as_ref().filter(|_| !unread.is_empty())
-            && let Some((mut value, untouched)) = Untouched::split(&target.resource, stored, unread)
-        {
-            value.set("metadata.resourceVersion", revision.to_string());
-            return Ok(Some(Current { value, revision: *revision, stored: stored.clone(), untouched: Some(untouched) }));
-        }
-        self.decode(target, found).await
-    }
-
     /// As [`Objects::read_newest`], in the version of the target.
     pub async fn read_newest(&self, target: &Target) -> Result<Option<Current>, Status> {
         self.decode(target, self.objects.read_newest(target).await?).await
@@ -83,6 +70,6 @@ impl Writer {
             form::convert(resource, form::parse(&stored)?, &resource.api_version)?
         };
         value.set("metadata.resourceVersion", revision.to_string());
-        Ok(Some(Current { value, revision, stored, untouched: None }))
+        Ok(Some(Current { value, revision, stored }))
     }
 }

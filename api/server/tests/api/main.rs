@@ -45,7 +45,6 @@ mod service_addresses;
 mod services;
 mod signing_requests;
 mod size_limit;
-mod small_writes;
 mod stalled_clients;
 mod stolen_node;
 mod storage_protection;
