@@ -36,8 +36,10 @@ fn loading_an_image_again_prints_the_new_name() {
     let cluster = Cluster::start_with(Pods::Real, 1, &["--masters", "1"]);
     let archive = cluster.folder().join("image.tar");
     image::busybox().write_docker_archive(&archive, BUSYBOX).unwrap();
-    for name in ["example.test/a:1", "example.test/b:1"] {
+    for (name, full_name) in
+        [("example.test/a:1", "example.test/a:1"), ("example.test/b:1", "example.test/b:1"), ("c", "docker.io/library/c:latest")]
+    {
         let printed = cluster.trireme(&["image", "load", archive.to_str().unwrap(), "--name", name]);
-        assert!(printed.starts_with(name), "{printed}");
+        assert!(printed.starts_with(full_name), "{printed}");
     }
 }

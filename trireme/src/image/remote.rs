@@ -120,8 +120,9 @@ pub async fn load(args: &ImageLoadArgs) -> Result<()> {
     let answers = loading.await.with_context(|| format!("cannot load {}", args.file.display()));
     remove_tree(&scratch).with_context(|| format!("cannot delete {}", scratch.display()))?;
     let answers = answers?;
+    let given_name = super::full_name(args);
     for (image, nodes) in &answers.nodes_by_image {
-        let name = args.name.as_ref().or_else(|| shown_names(&image.names).next()).map_or("the image", String::as_str);
+        let name = given_name.as_ref().or_else(|| shown_names(&image.names).next()).map_or("the image", String::as_str);
         say!("{name} is on {} ({})", counted(nodes.len(), "node"), image.id);
     }
     answers.finish()
