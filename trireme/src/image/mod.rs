@@ -8,10 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use comfy_table::{Table, presets};
 use serde_json::json;
 use trireme_admin::{api_args::ApiArgs, installed};
-use trireme_containers::{
-    choice::RuntimeChoice,
-    image::{ImageReference, ImageStore},
-};
+use trireme_containers::{choice::RuntimeChoice, image::ImageStore};
 use trireme_localcluster::{layout::Layout, spec::ClusterSpec};
 use trireme_output::{OutputFormat, say};
 
@@ -49,16 +46,11 @@ fn open_store(cluster: &ApiArgs) -> Result<Option<(ImageStore, usize)>> {
     }
 }
 
-/// The value of `--name` with its registry and tag. The image may already have other names.
-fn full_name(args: &ImageLoadArgs) -> Option<String> {
-    Some(ImageReference::parse(args.name.as_ref()?).ok()?.to_string())
-}
-
 pub async fn load(args: ImageLoadArgs) -> Result<()> {
     let shared = open_store(&args.cluster)?;
     ensure!(args.file.exists(), "{} does not exist", args.file.display());
     let Some((store, nodes)) = shared else { return remote::load(&args).await };
-    let given_name = full_name(&args);
+    let given_name = remote::full_name(&args);
     let loading = trireme_system::spawn_blocking(move || {
         let loaded = match args.name {
             Some(name) => store.load(&args.file, &name).map(|image| vec![image]),

@@ -16,7 +16,10 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
 use tower::{BoxError, ServiceBuilder, ServiceExt};
-use trireme_containers::{files::remove_tree, image::ImageStore};
+use trireme_containers::{
+    files::remove_tree,
+    image::{ImageReference, ImageStore},
+};
 use trireme_nodeagent::server::images::ListedImage;
 use trireme_output::{OutputFormat, say};
 use trireme_primitives::plural::counted;
@@ -101,6 +104,11 @@ fn query_of(key: &str, values: &[String]) -> String {
     Serializer::new(String::new()).extend_pairs(values.iter().map(|value| (key, value))).finish()
 }
 
+/// The value of `--name` with its registry and tag. The image may already have other names.
+pub fn full_name(args: &ImageLoadArgs) -> Option<String> {
+    Some(ImageReference::parse(args.name.as_ref()?).ok()?.to_string())
+}
+
 pub async fn load(args: &ImageLoadArgs) -> Result<()> {
     let config = args.cluster.config().await?;
     let scratch = std::env::temp_dir().join(format!("trireme-image-{}", uuid::Uuid::new_v4()));
@@ -120,7 +128,7 @@ pub async fn load(args: &ImageLoadArgs) -> Result<()> {
     let answers = loading.await.with_context(|| format!("cannot load {}", args.file.display()));
     remove_tree(&scratch).with_context(|| format!("cannot delete {}", scratch.display()))?;
     let answers = answers?;
-    let given_name = super::full_name(args);
+    let given_name = full_name(args);
     for (image, nodes) in &answers.nodes_by_image {
         let name = given_name.as_ref().or_else(|| shown_names(&image.names).next()).map_or("the image", String::as_str);
         say!("{name} is on {} ({})", counted(nodes.len(), "node"), image.id);
