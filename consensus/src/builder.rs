@@ -281,13 +281,8 @@ impl MemberBuilder {
                 admin: admin.clone(),
             },
         };
-        let server = PeerListener {
-            member_id: self.context.id,
-            channels: self.context.channels.clone(),
-            services: Arc::new(services),
-            keep_alive_interval: self.timing.keep_alive_interval,
-            keep_alive_timeout: self.timing.keep_alive_timeout,
-        };
+        let server =
+            PeerListener { member_id: self.context.id, channels: self.context.channels.clone(), services: Arc::new(services) };
         self.tasks.spawn(|shutdown| server.run(listener, shutdown));
     }
 

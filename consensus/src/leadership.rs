@@ -115,12 +115,15 @@ impl LeadershipMonitor {
         let mut quorum_check = tokio::time::interval(self.quorum_timeout / 4);
         quorum_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            self.announce(self.observe().leadership());
+            let observation = self.observe();
+            let leadership = observation.leadership();
+            self.announce(leadership);
+            let is_elected = observation.state == ServerState::Leader;
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 changed = server.changed() => if changed.is_err() { break },
-                changed = self.applied.changed() => if changed.is_err() { break },
-                _ = quorum_check.tick() => {}
+                changed = self.applied.changed(), if is_elected && leadership.role != Role::Leader => if changed.is_err() { break },
+                _ = quorum_check.tick(), if is_elected => {}
             }
         }
         self.announced.send_modify(|current| *current = Leadership { role: Role::Stopped, term: current.term, leader: None });

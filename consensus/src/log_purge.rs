@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use openraft::{errors::Fatal, type_config::async_runtime::watch::WatchReceiver};
 use tokio::{
     sync::watch,
-    time::{Duration, MissedTickBehavior},
+    time::{Duration, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use trireme_primitives::member::MemberId;
@@ -19,6 +19,8 @@ use crate::{
 
 /// How often the log is measured. It may exceed its limits by what is written in between.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The same while nothing is applied.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A purge must free more than the kept bytes divided by this.
 const MIN_PURGE_DIVISOR: u64 = 4;
 /// A purge by the number of entries must delete at least this many, or as many as come between two snapshots if that is less.
@@ -62,18 +64,23 @@ pub struct LogPurger {
 impl LogPurger {
     /// Keeps the log within its limits until `shutdown`.
     pub async fn run(self, shutdown: CancellationToken) {
-        let mut ticks = tokio::time::interval(CHECK_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut applied = self.applied.clone();
         loop {
-            tokio::select! {
-                () = shutdown.cancelled() => return,
-                _ = ticks.tick() => {}
-            }
             let purger = self.clone();
             let plan = trireme_system::spawn_blocking(move || purger.plan()).await.unwrap_or_default();
             if let Err(error) = self.execute(plan).await {
                 // Consensus has stopped, and logs the reason itself.
                 tracing::debug!(%error, "log purging stopped");
+                return;
+            }
+            let next_check = async {
+                // A snapshot allows a purge, which is planned by the next check.
+                if !plan.snapshot {
+                    let _changed_or_late = timeout(IDLE_CHECK_INTERVAL, applied.changed()).await;
+                }
+                sleep(CHECK_INTERVAL).await;
+            };
+            if shutdown.run_until_cancelled(next_check).await.is_none() {
                 return;
             }
         }

@@ -4,6 +4,7 @@
 use std::{collections::HashMap, time::Duration};
 
 use bytes::Bytes;
+use futures::TryStreamExt;
 use openraft::{raft::TransferLeaderRequest, type_config::async_runtime::watch::WatchReceiver};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -11,7 +12,6 @@ use tokio::{
 };
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::Streaming;
 use trireme_storage::{codec, fail_point, planted_bug};
 
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
         },
     },
     requests::{leader_contact::LeaderContact, queue::ProposalReceiver},
-    transport::{FORWARD_MESSAGE_BYTES, Lane, ReconnectBackoff},
+    transport::{FORWARD_MESSAGE_BYTES, ReconnectBackoff, protocol::MessageStream},
 };
 
 /// How many forwarded proposals may wait for their answers.
@@ -110,15 +110,14 @@ impl Forwarder {
     async fn session(&mut self, target: &KnownLeader, shutdown: &CancellationToken) -> SessionEnd {
         let mut server = self.context.raft.server_metrics();
         let (outgoing, requests) = mpsc::unbounded_channel();
-        let mut client = self.context.channels.client(target.addressee(), Lane::Forward);
-        let opening = client.forward(UnboundedReceiverStream::new(requests));
+        let opening = self.context.channels.forward(target.addressee(), UnboundedReceiverStream::new(requests));
         let opened = tokio::select! {
             () = shutdown.cancelled() => return SessionEnd::ShuttingDown,
             () = self.leader_changes(target) => return SessionEnd::LeaderChanged,
             opened = opening => opened,
         };
         let answers = match opened {
-            Ok(response) => response.into_inner(),
+            Ok(answers) => answers,
             Err(status) => {
                 // Nothing was sent, so the callers may try again.
                 while let Some(pending) = self.queue.try_next() {
@@ -184,7 +183,7 @@ impl Forwarder {
 /// Proposals that were sent to one leader, and the callers that wait for its answers.
 struct ForwardStream {
     outgoing: mpsc::UnboundedSender<ForwardRequest>,
-    answers: Streaming<ForwardResponse>,
+    answers: MessageStream<ForwardResponse>,
     unanswered: HashMap<u64, oneshot::Sender<ProposalOutcome>>,
     next_id: u64,
     applied: watch::Receiver<Applied>,
@@ -218,7 +217,7 @@ impl ForwardStream {
     /// # Errors
     /// Why there will be no more answers.
     async fn receive_answers(&mut self) -> Result<(), String> {
-        let answers = self.answers.message().await.map_err(|status| status.to_string())?;
+        let answers = self.answers.try_next().await.map_err(|status| status.to_string())?;
         let answers = answers.ok_or_else(|| "the leader closed the stream".to_owned())?;
         fail_point!("forward/answer/after");
         let outcomes = answers.outcomes.into_iter();

@@ -2,19 +2,18 @@
 
 use std::sync::Arc;
 
-use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use futures::{FutureExt, StreamExt, TryStreamExt, stream::FuturesUnordered};
 use prost::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::Status;
 use trireme_storage::fail_point;
 
-use super::response::AnswerStream;
 use crate::{
     raft::wire::proto,
     requests::{forward::outcome_message, proposals::Proposals},
-    transport::protocol::FORWARD_MESSAGE_BYTES,
+    transport::protocol::{FORWARD_MESSAGE_BYTES, MessageStream},
 };
 
 /// How many proposals of one follower may wait for their outcome.
@@ -31,7 +30,7 @@ pub struct ForwardingService {
 }
 
 impl ForwardingService {
-    pub fn forward(&self, requests: Streaming<proto::ForwardRequest>) -> AnswerStream<proto::ForwardResponse> {
+    pub fn forward(&self, requests: MessageStream<proto::ForwardRequest>) -> MessageStream<proto::ForwardResponse> {
         let (answers, outgoing) = mpsc::channel(MAX_QUEUED_RESPONSES);
         let proposals = self.proposals.clone();
         let shutdown = self.shutdown.clone();
@@ -45,7 +44,7 @@ impl ForwardingService {
 /// Proposes what a follower forwards, and answers each proposal when its outcome is known, until the follower closes the stream.
 async fn propose_all(
     proposals: &Proposals,
-    mut requests: Streaming<proto::ForwardRequest>,
+    mut requests: MessageStream<proto::ForwardRequest>,
     answers: mpsc::Sender<Result<proto::ForwardResponse, Status>>,
 ) {
     let mut waiting = FuturesUnordered::new();
@@ -53,7 +52,7 @@ async fn propose_all(
     loop {
         let has_room = waiting.len() < MAX_WAITING_PROPOSALS && waiting_bytes < MAX_WAITING_BYTES;
         tokio::select! {
-            request = requests.message(), if has_room => match request {
+            request = requests.try_next(), if has_room => match request {
                 Ok(Some(request)) => {
                     waiting_bytes += request.proposals.iter().map(|proposal| proposal.command.len()).sum::<usize>();
                     waiting.extend(request.proposals.into_iter().map(|proposal| async move {

@@ -1,13 +1,15 @@
 //! Accepts the connections of other members.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::conn::auto,
     service::TowerToHyperService,
 };
+use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
+use tonic::Status;
 use trireme_primitives::member::MemberId;
 use trireme_transport::{
     serve::{accept, handshake},
@@ -16,11 +18,16 @@ use trireme_transport::{
 
 use super::{
     peer_server::{PeerServer, PeerServices},
+    replication::without_repetitions,
     target_check::{ExpectedTarget, TargetCheck},
 };
 use crate::{
-    raft::wire::proto::peer_server,
-    transport::{channel::Channels, protocol::MAX_MESSAGE_BYTES},
+    raft::wire::proto::{open_stream::Call, peer_server},
+    transport::{
+        channel::Channels,
+        frames::FramedConnection,
+        protocol::{FRAMES, MAX_MESSAGE_BYTES},
+    },
 };
 
 /// Serves the protocol between members.
@@ -29,8 +36,6 @@ pub struct PeerListener {
     pub member_id: MemberId,
     pub channels: Channels,
     pub services: Arc<PeerServices>,
-    pub keep_alive_interval: Duration,
-    pub keep_alive_timeout: Duration,
 }
 
 impl PeerListener {
@@ -61,7 +66,12 @@ impl PeerListener {
             folder: self.services.folder.ids().own.to_string(),
             other_folder_expected: self.services.folder.other_folder_expected.clone(),
         });
-        let server = peer_server::PeerServer::new(PeerServer { services: self.services })
+        let server = PeerServer { services: self.services };
+        if stream.get_ref().1.alpn_protocol() == Some(FRAMES) {
+            let connection = FramedConnection::new(stream, self.channels.timing());
+            return serve_frames(connection, &server, &expected).await.map_err(|status| status.to_string());
+        }
+        let server = peer_server::PeerServer::new(server)
             .max_decoding_message_size(MAX_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_MESSAGE_BYTES);
         let mut builder = auto::Builder::new(TokioExecutor::new()).http2_only();
@@ -70,11 +80,31 @@ impl PeerListener {
             .timer(TokioTimer::new())
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(8 << 20)
-            .keep_alive_interval(self.keep_alive_interval)
-            .keep_alive_timeout(self.keep_alive_timeout);
+            .keep_alive_interval(self.channels.timing().keep_alive_interval)
+            .keep_alive_timeout(self.channels.timing().keep_alive_timeout);
         builder
             .serve_connection(TokioIo::new(stream), TowerToHyperService::new(TargetCheck { expected, inner: server }))
             .await
             .map_err(|error| error.to_string())
+    }
+}
+
+async fn serve_frames(
+    mut connection: FramedConnection<TlsStream<TcpConnection>>,
+    server: &PeerServer,
+    expected: &ExpectedTarget,
+) -> Result<(), Status> {
+    let opening = connection.opening().await?;
+    let checked = expected.check_opening(&opening);
+    match opening.call() {
+        Call::AppendStream => {
+            let checked = checked.and_then(|()| server.check_admitted());
+            let append = |requests| checked.map(|()| without_repetitions(server.services.replication.append_stream(requests)));
+            connection.serve(append).await
+        }
+        Call::Forward => connection.serve(|requests| checked.map(|()| server.services.forwarding.forward(requests))).await,
+        Call::Unspecified => {
+            connection.serve::<(), ()>(|_| Err(Status::unimplemented("this member does not know the call"))).await
+        }
     }
 }

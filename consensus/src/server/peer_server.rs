@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
     elections::ElectionService, forwarding::ForwardingService, group::GroupService, replication::ReplicationService,
-    response::AnswerStream, snapshots::SnapshotService,
+    snapshots::SnapshotService,
 };
 use crate::{
     membership::folder::FolderRecord,
     raft::wire::proto::{self, peer_server::Peer},
-    transport::questions::MAX_UNANSWERED,
+    transport::{protocol::MessageStream, questions::MAX_UNANSWERED},
 };
 
 /// The services behind the protocol.
@@ -33,21 +33,35 @@ pub struct PeerServer {
 
 impl PeerServer {
     /// A member that is not admitted yet must not vote or acknowledge anything: its data folder may have been emptied.
-    fn check_admitted(&self) -> Result<(), Status> {
+    pub fn check_admitted(&self) -> Result<(), Status> {
         if self.services.folder.is_admitted() { Ok(()) } else { Err(Status::unavailable("not yet a part of the group")) }
     }
 }
 
 #[tonic::async_trait]
 impl Peer for PeerServer {
-    type AppendStreamStream = AnswerStream<proto::AppendResponse>;
-    type ForwardStream = AnswerStream<proto::ForwardResponse>;
-    type ReadIndexStreamStream = AnswerStream<proto::ReadIndexResponse>;
-    type VotedTermStreamStream = AnswerStream<proto::VotedTermResponse>;
+    type AppendStreamStream = MessageStream<proto::AppendResponse>;
+    type HeartbeatStreamStream = MessageStream<proto::AppendResponse>;
+    type ForwardStream = MessageStream<proto::ForwardResponse>;
+    type ReadIndexStreamStream = MessageStream<proto::ReadIndexResponse>;
+    type VotedTermStreamStream = MessageStream<proto::VotedTermResponse>;
 
     async fn append(&self, request: Request<proto::AppendRequest>) -> Result<Response<proto::AppendResponse>, Status> {
         self.check_admitted()?;
         self.services.replication.append(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn heartbeat_stream(
+        &self,
+        request: Request<Streaming<proto::AppendRequest>>,
+    ) -> Result<Response<Self::HeartbeatStreamStream>, Status> {
+        self.check_admitted()?;
+        let services = self.services.clone();
+        let answers = request.into_inner().and_then(move |request| {
+            let services = services.clone();
+            async move { services.replication.append(request).await }
+        });
+        Ok(Response::new(answers.boxed()))
     }
 
     async fn append_stream(
@@ -55,7 +69,7 @@ impl Peer for PeerServer {
         request: Request<Streaming<proto::AppendRequest>>,
     ) -> Result<Response<Self::AppendStreamStream>, Status> {
         self.check_admitted()?;
-        Ok(Response::new(self.services.replication.append_stream(request.into_inner())))
+        Ok(Response::new(self.services.replication.append_stream(request.into_inner().boxed())))
     }
 
     async fn vote(&self, request: Request<proto::VoteRequest>) -> Result<Response<proto::VoteResponse>, Status> {
@@ -114,7 +128,7 @@ impl Peer for PeerServer {
     }
 
     async fn forward(&self, request: Request<Streaming<proto::ForwardRequest>>) -> Result<Response<Self::ForwardStream>, Status> {
-        Ok(Response::new(self.services.forwarding.forward(request.into_inner())))
+        Ok(Response::new(self.services.forwarding.forward(request.into_inner().boxed())))
     }
 
     async fn read_index(&self, request: Request<proto::ReadIndexRequest>) -> Result<Response<proto::ReadIndexResponse>, Status> {

@@ -5,18 +5,19 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt};
 use openraft::raft::AppendError;
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
-use super::response::{AnswerStream, no_space, stopped};
+use super::response::{no_space, stopped};
 use crate::{
     context::MemberContext,
     health::{disk_space::DiskSpace, unanswered_heartbeats::HeartbeatWatchdog},
     membership::removal::{Removal, RemovalReason},
     raft::wire::{self, proto},
     requests::leader_contact::LeaderContact,
+    transport::protocol::MessageStream,
 };
 
 /// Appends the leader's entries to the log of this member.
@@ -48,11 +49,11 @@ impl ReplicationService {
         Ok(wire::append_response(&answer))
     }
 
-    pub fn append_stream(&self, incoming: Streaming<proto::AppendRequest>) -> AnswerStream<proto::AppendResponse> {
+    pub fn append_stream(&self, incoming: MessageStream<proto::AppendRequest>) -> MessageStream<proto::AppendResponse> {
         let rejected = Arc::new(AtomicBool::new(false));
         let state = (incoming, self.disks.clone(), self.contact.clone(), rejected.clone());
         let requests = futures::stream::unfold(state, |(mut incoming, disks, contact, rejected)| async move {
-            match incoming.message().await.map(|message| message.map(wire::parse_append_request)) {
+            match incoming.try_next().await.map(|message| message.map(wire::parse_append_request)) {
                 Ok(Some(Ok(request))) if !request.entries.is_empty() && disks.rejects_entries() => {
                     rejected.store(true, Ordering::Release);
                     None
@@ -80,5 +81,24 @@ impl ReplicationService {
         let end = futures::stream::once(async move { rejected.load(Ordering::Acquire).then(|| Err(no_space())) });
         let answers = answers.chain(end.filter_map(std::future::ready));
         Box::pin(answers.take_until(self.shutdown.clone().cancelled_owned()))
+    }
+}
+
+/// Leaves out each answer that repeats the one before, as that to a request which only announces a commit does.
+pub fn without_repetitions(answers: MessageStream<proto::AppendResponse>) -> MessageStream<proto::AppendResponse> {
+    let mut previous = None;
+    answers.try_filter(move |answer| std::future::ready(previous.replace(*answer) != Some(*answer))).boxed()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::types::log_id;
+
+    #[tokio::test]
+    async fn an_acknowledgement_is_sent_only_once() {
+        let matched = |index| wire::append_response(&Ok(Some(log_id(1, index))));
+        let answers = futures::stream::iter([1, 1, 2, 3, 3, 3].map(matched).map(Ok)).boxed();
+        assert_eq!(without_repetitions(answers).try_collect::<Vec<_>>().await.unwrap(), [1, 2, 3].map(matched));
     }
 }

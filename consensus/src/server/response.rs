@@ -1,12 +1,6 @@
 //! Answers that several calls give.
 
-use std::pin::Pin;
-
-use futures::Stream;
 use tonic::Status;
-
-/// The answers to a stream of requests.
-pub type AnswerStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// The consensus core does not answer.
 pub fn stopped(error: impl std::fmt::Display) -> Status {

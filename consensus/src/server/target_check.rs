@@ -14,7 +14,10 @@ use tonic::{
 };
 use tower::Service;
 
-use crate::transport::protocol::{ANY_MEMBER, CLUSTER_HEADER, FOLDER_HEADER, TARGET_HEADER};
+use crate::{
+    raft::wire::proto::OpenStream,
+    transport::protocol::{ANY_MEMBER, CLUSTER_HEADER, FOLDER_HEADER, TARGET_HEADER},
+};
 
 /// The member that requests must be for, as the headers name it.
 pub struct ExpectedTarget {
@@ -26,20 +29,34 @@ pub struct ExpectedTarget {
 }
 
 impl ExpectedTarget {
-    fn check<Body>(&self, request: &http::Request<Body>) -> Result<(), &'static str> {
+    fn check<Body>(&self, request: &http::Request<Body>) -> Result<(), Status> {
         let header = |name: &str| request.headers().get(name).map(|value| value.as_bytes());
-        if header(CLUSTER_HEADER) != Some(self.cluster.as_encoded_bytes()) {
-            return Err("this is a member of another cluster");
-        }
+        self.check_cluster(header(CLUSTER_HEADER))?;
         if request.uri().path().ends_with("/Join") && header(TARGET_HEADER) == Some(ANY_MEMBER.0.to_string().as_bytes()) {
             return Ok(());
         }
-        if header(TARGET_HEADER) != Some(self.member.as_bytes()) {
-            return Err("another member has this address now");
+        self.check_member(header(TARGET_HEADER), header(FOLDER_HEADER))
+    }
+
+    pub fn check_opening(&self, opening: &OpenStream) -> Result<(), Status> {
+        self.check_cluster(Some(opening.cluster.as_bytes()))?;
+        self.check_member(Some(opening.target.as_bytes()), opening.folder.as_deref().map(str::as_bytes))
+    }
+
+    fn check_cluster(&self, cluster: Option<&[u8]>) -> Result<(), Status> {
+        if cluster != Some(self.cluster.as_encoded_bytes()) {
+            return Err(Status::failed_precondition("this is a member of another cluster"));
         }
-        if header(FOLDER_HEADER).is_some_and(|folder| folder != self.folder.as_bytes()) {
+        Ok(())
+    }
+
+    fn check_member(&self, member: Option<&[u8]>, folder: Option<&[u8]>) -> Result<(), Status> {
+        if member != Some(self.member.as_bytes()) {
+            return Err(Status::failed_precondition("another member has this address now"));
+        }
+        if folder.is_some_and(|folder| folder != self.folder.as_bytes()) {
             self.other_folder_expected.notify_waiters();
-            return Err("the member at this address has a different data directory");
+            return Err(Status::failed_precondition("the member at this address has a different data directory"));
         }
         Ok(())
     }
@@ -67,7 +84,7 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         match self.expected.check(&request) {
             Ok(()) => Either::Left(self.inner.call(request)),
-            Err(reason) => Either::Right(ready(Ok(Status::failed_precondition(reason).into_http()))),
+            Err(refusal) => Either::Right(ready(Ok(refusal.into_http()))),
         }
     }
 }

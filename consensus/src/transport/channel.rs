@@ -1,11 +1,11 @@
 //! Connections to other members: opened when needed, one for each lane, so that a large message never delays a heartbeat.
 
-use std::{collections::HashMap, io, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::HashMap, io, pin::Pin, sync::Arc};
 
+use futures::{Stream, StreamExt};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::ClientConfig;
-use rustls_pki_types::ServerName;
 use tokio::runtime::Handle;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::{
@@ -18,20 +18,25 @@ use trireme_primitives::member::MemberId;
 
 use super::{
     dialer::{Dialer, PeerStream},
+    frames::FramedConnection,
     peer_metrics::PeerMetrics,
-    protocol::{ANY_MEMBER, CLUSTER_HEADER, FOLDER_HEADER, MAX_MESSAGE_BYTES, TARGET_HEADER},
+    protocol::{ANY_MEMBER, CLUSTER_HEADER, FOLDER_HEADER, FRAMES, MAX_MESSAGE_BYTES, MessageStream, TARGET_HEADER},
     tls::{PeerTls, TlsEnds, TlsError},
 };
-use crate::{member::Member, raft::wire::proto::peer_client::PeerClient, timing::Timing};
+use crate::{
+    member::Member,
+    raft::wire::proto::{self, open_stream::Call, peer_client::PeerClient},
+    timing::Timing,
+};
 
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
     /// Heartbeats, votes, read indexes, status: small and urgent.
     Control,
-    /// Log entries.
+    /// Log entries for a member that does not know frames.
     Replication,
-    /// Proposals for the leader.
+    /// Proposals for such a leader.
     Forward,
     Snapshot,
 }
@@ -97,10 +102,26 @@ struct Shared {
     dialer: Arc<dyn Dialer>,
     tls: TlsEnds,
     cluster: MetadataValue<Ascii>,
-    connect_timeout: Duration,
-    keep_alive_interval: Duration,
-    keep_alive_timeout: Duration,
+    timing: Timing,
     open: Mutex<HashMap<ChannelKey, Channel>>,
+}
+
+type Connection = TlsStream<Box<dyn PeerStream>>;
+
+impl Shared {
+    async fn connect(&self, target: MemberId, address: &str, tls: &Arc<ClientConfig>) -> io::Result<Connection> {
+        let connecting = async {
+            let stream = self.dialer.dial(target, address).await?;
+            TlsConnector::from(tls.clone()).connect(self.tls.name.clone(), stream).await
+        };
+        match tokio::time::timeout(self.timing.connect_timeout, connecting).await {
+            Ok(Ok(stream)) if !self.tls.is_member(stream.get_ref().1.peer_certificates()) => {
+                Err(io::Error::other(format!("the certificate at {address} does not belong to a member")))
+            }
+            Ok(connected) => connected,
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("connecting to {address} took too long"))),
+        }
+    }
 }
 
 /// The connections of this member, opened when first used and again whenever they break.
@@ -123,9 +144,7 @@ impl Channels {
             dialer,
             tls,
             cluster,
-            connect_timeout: timing.connect_timeout,
-            keep_alive_interval: timing.keep_alive_interval,
-            keep_alive_timeout: timing.keep_alive_timeout,
+            timing: timing.clone(),
             open: Mutex::new(HashMap::new()),
         };
         Ok(Self { metrics: PeerMetrics::default(), shared: Arc::new(shared) })
@@ -138,6 +157,10 @@ impl Channels {
 
     pub(crate) fn tls(&self) -> &TlsEnds {
         &self.shared.tls
+    }
+
+    pub(crate) fn timing(&self) -> &Timing {
+        &self.shared.timing
     }
 
     pub(crate) fn cluster(&self) -> &MetadataValue<Ascii> {
@@ -158,30 +181,68 @@ impl Channels {
             .max_encoding_message_size(MAX_MESSAGE_BYTES)
     }
 
+    /// Opens the stream that replicates the log to a member.
+    ///
+    /// # Errors
+    /// When the member cannot be reached, or refuses the stream.
+    pub async fn append_stream(
+        &self,
+        addressee: Addressee<'_>,
+        requests: impl Stream<Item = proto::AppendRequest> + Send + 'static,
+    ) -> Result<MessageStream<proto::AppendResponse>, Status> {
+        match self.connect_with_frames(addressee).await? {
+            Some(connection) => connection.call(&self.opening(Call::AppendStream, addressee), requests).await,
+            None => Ok(self.client(addressee, Lane::Replication).append_stream(requests).await?.into_inner().boxed()),
+        }
+    }
+
+    /// Opens the stream that forwards proposals to the leader.
+    ///
+    /// # Errors
+    /// When the leader cannot be reached, or refuses the stream.
+    pub async fn forward(
+        &self,
+        addressee: Addressee<'_>,
+        requests: impl Stream<Item = proto::ForwardRequest> + Send + 'static,
+    ) -> Result<MessageStream<proto::ForwardResponse>, Status> {
+        match self.connect_with_frames(addressee).await? {
+            Some(connection) => connection.call(&self.opening(Call::Forward, addressee), requests).await,
+            None => Ok(self.client(addressee, Lane::Forward).forward(requests).await?.into_inner().boxed()),
+        }
+    }
+
+    /// `None` if the member knows only gRPC.
+    async fn connect_with_frames(&self, addressee: Addressee<'_>) -> Result<Option<FramedConnection<Connection>>, Status> {
+        let connected = self.shared.connect(addressee.id, addressee.address, &self.shared.tls.frames_client).await;
+        let connection = connected.map_err(|error| Status::unavailable(error.to_string()))?;
+        let has_frames = connection.get_ref().1.alpn_protocol() == Some(FRAMES);
+        Ok(has_frames.then(|| FramedConnection::new(connection, &self.shared.timing)))
+    }
+
+    fn opening(&self, call: Call, addressee: Addressee<'_>) -> proto::OpenStream {
+        proto::OpenStream {
+            call: call.into(),
+            cluster: String::from_utf8_lossy(self.shared.cluster.as_encoded_bytes()).into_owned(),
+            target: addressee.id.0.to_string(),
+            folder: addressee.folder.map(|folder| folder.to_string()),
+        }
+    }
+
     fn channel(&self, target: MemberId, address: &str) -> Channel {
         let shared = self.shared.clone();
         let address = address.to_owned();
         let connector = tower::service_fn(move |_uri: http::Uri| {
             let shared = shared.clone();
             let address = address.clone();
-            async move {
-                let connect = connect(&*shared.dialer, target, &address, &shared.tls.client, &shared.tls.name);
-                match tokio::time::timeout(shared.connect_timeout, connect).await {
-                    Ok(Ok(stream)) if !shared.tls.is_member(stream.get_ref().1.peer_certificates()) => {
-                        Err(io::Error::other(format!("the certificate at {address} does not belong to a member")))
-                    }
-                    Ok(connected) => connected.map(TokioIo::new),
-                    Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("connecting to {address} took too long"))),
-                }
-            }
+            async move { shared.connect(target, &address, &shared.tls.grpc_client).await.map(TokioIo::new) }
         });
         // The URI is never resolved: the connector knows the address.
         Endpoint::from_static("http://peer")
             .executor(self.shared.executor.clone())
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(8 << 20)
-            .http2_keep_alive_interval(self.shared.keep_alive_interval)
-            .keep_alive_timeout(self.shared.keep_alive_timeout)
+            .http2_keep_alive_interval(self.shared.timing.keep_alive_interval)
+            .keep_alive_timeout(self.shared.timing.keep_alive_timeout)
             .keep_alive_while_idle(true)
             .connect_with_connector_lazy(connector)
     }
@@ -189,7 +250,7 @@ impl Channels {
     /// Whether the machine at `address` refuses connections, so that the process of `target` must be dead.
     pub async fn is_refused(&self, target: MemberId, address: &str) -> bool {
         let dial = self.shared.dialer.dial(target, address);
-        match tokio::time::timeout(self.shared.connect_timeout, dial).await {
+        match tokio::time::timeout(self.shared.timing.connect_timeout, dial).await {
             Ok(Err(error)) => error.kind() == io::ErrorKind::ConnectionRefused,
             Ok(Ok(_)) | Err(_) => false,
         }
@@ -199,15 +260,4 @@ impl Channels {
     pub fn close(&self) {
         self.shared.open.lock().clear();
     }
-}
-
-async fn connect(
-    dialer: &dyn Dialer,
-    target: MemberId,
-    address: &str,
-    tls: &Arc<ClientConfig>,
-    name: &ServerName<'static>,
-) -> io::Result<TlsStream<Box<dyn PeerStream>>> {
-    let stream = dialer.dial(target, address).await?;
-    TlsConnector::from(tls.clone()).connect(name.clone(), stream).await
 }

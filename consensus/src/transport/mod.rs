@@ -1,9 +1,11 @@
-//! Connections between members: mutual TLS, gRPC channels, and openraft's network trait over them.
+//! Connections between members: mutual TLS, gRPC channels, plain frames, and openraft's network trait over them.
 
 pub mod answer_deadline;
 pub mod backoff;
 pub mod channel;
 pub mod dialer;
+pub mod frames;
+mod heartbeats;
 pub mod network;
 mod outgoing_snapshot;
 mod peer_metrics;

@@ -1,4 +1,4 @@
-//! openraft's network trait over gRPC. Replication is one pipelined, bidirectional stream to each member. Heartbeats and votes
+//! openraft's network trait. Replication is one pipelined, bidirectional stream to each member. Heartbeats and votes
 //! share another connection, and snapshots have a third one.
 
 use std::{
@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, StreamExt};
+use futures::{Stream, StreamExt, TryFutureExt};
 use openraft::{
     OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2,
     base::{BoxFuture, BoxStream},
@@ -29,6 +29,7 @@ use super::{
     answer_deadline::Unanswered,
     backoff,
     channel::{Addressee, Channels, Client, Lane},
+    heartbeats::Heartbeats,
     snapshot_sender,
 };
 use crate::{
@@ -71,6 +72,7 @@ impl NetworkFactory {
             channels: self.channels.clone(),
             membership: self.membership.clone(),
             acknowledged: None,
+            heartbeats: Heartbeats::default(),
             answer_timeout: self.answer_timeout,
         }
     }
@@ -105,18 +107,22 @@ pub struct Network {
     membership: LazyMembership,
     /// The newest entry that the target has acknowledged to this leader.
     acknowledged: Option<LogId>,
+    heartbeats: Heartbeats,
     answer_timeout: Duration,
 }
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
 impl Network {
-    /// A client of the target at its current address: openraft keeps this `Network` as long as this member leads, and the address
-    /// may change.
-    fn client(&self, lane: Lane) -> Client {
+    /// The target with its current address: openraft keeps this `Network` as long as this member leads, and the address may change.
+    fn current_member(&self) -> Member {
         let server = self.membership.get().map(|server| server.borrow_watched());
         let member = server.as_ref().and_then(|metrics| metrics.membership_config.membership().get_node(&self.target));
-        self.channels.client(Addressee::new(self.target, member.unwrap_or(&self.member)), lane)
+        member.unwrap_or(&self.member).clone()
+    }
+
+    fn client(&self, lane: Lane) -> Client {
+        self.channels.client(Addressee::new(self.target, &self.current_member()), lane)
     }
 
     fn timed_out(&self, action: RPCTypes, timeout: Duration) -> RPCError<TypeConfig> {
@@ -199,8 +205,9 @@ impl RaftNetworkV2<TypeConfig> for Network {
         option: RPCOption,
     ) -> RpcResult<AppendResult<TypeConfig>> {
         let request = wire::append_request(&rpc).map_err(malformed)?;
-        let mut client = self.client(self.lane);
-        let response = self.with_timeout(RPCTypes::AppendEntries, &option, client.append(request)).await?;
+        let sending = std::mem::take(&mut self.heartbeats).send(|| self.client(self.lane), request).map_ok(tonic::Response::new);
+        let (heartbeats, response) = self.with_timeout(RPCTypes::AppendEntries, &option, sending).await?;
+        self.heartbeats = heartbeats;
         wire::parse_append_response(response).map_err(malformed)
     }
 
@@ -226,20 +233,17 @@ impl RaftNetworkV2<TypeConfig> for Network {
             let input = stop_when_purged(futures::stream::iter([first]).chain(input), move || log.purged());
             let unanswered = Unanswered::default();
             let sent = unanswered.clone();
-            let requests = futures::stream::unfold((input, sent), |(mut input, sent)| async move {
-                match wire::append_request(&input.next().await?) {
-                    Ok(request) => {
-                        sent.record_sent();
-                        Some((request, (input, sent)))
-                    }
-                    Err(error) => {
-                        tracing::error!(%error, "failed to encode entries for replication");
-                        None
-                    }
+            let requests = input.enumerate().scan((), move |(), (number, request)| {
+                // A later request without entries only announces a commit. Its answer would repeat the one before.
+                if number == 0 || !request.entries.is_empty() {
+                    sent.record_sent();
                 }
+                let log = |error: &WireError| tracing::error!(%error, "failed to encode entries for replication");
+                futures::future::ready(wire::append_request(&request).inspect_err(log).ok())
             });
-            let mut client = self.client(Lane::Replication);
-            let answers = client.append_stream(requests).await.map_err(|status| rpc_error(&status))?.into_inner();
+            let member = self.current_member();
+            let opening = self.channels.append_stream(Addressee::new(self.target, &member), requests);
+            let answers = opening.await.map_err(|status| rpc_error(&status))?;
             let acknowledged = &mut self.acknowledged;
             let answers = unanswered.limit(answers, self.answer_timeout).map(move |answer| match answer {
                 Ok(answer) => check_progress(acknowledged, wire::parse_append_response(answer).map_err(malformed)?),

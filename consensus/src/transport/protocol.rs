@@ -1,7 +1,16 @@
 //! Limits and metadata that both ends of a connection use.
 
+use futures::stream::BoxStream;
+use tonic::Status;
 use trireme_primitives::member::MemberId;
 use trireme_storage::codec;
+
+/// The requests or the answers of a call that streams them.
+pub type MessageStream<T> = BoxStream<'static, Result<T, Status>>;
+
+/// The protocols that TLS negotiates (ALPN). Masters up to 0.3.0 know only gRPC.
+pub const GRPC: &[u8] = b"h2";
+pub const FRAMES: &[u8] = b"trireme-frames";
 
 /// A message takes waiting proposals, or their outcomes, up to this many bytes, and one more.
 pub const FORWARD_MESSAGE_BYTES: usize = 1 << 20;

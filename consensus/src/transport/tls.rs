@@ -11,6 +11,8 @@ use trireme_transport::{
     tls::{ClientCertificates, LiveCertificate},
 };
 
+use super::protocol::{FRAMES, GRPC};
+
 /// The certificates of one member.
 #[derive(Clone)]
 pub struct PeerTls {
@@ -35,7 +37,9 @@ pub enum TlsError {
 #[derive(Clone)]
 pub(crate) struct TlsEnds {
     pub server: Arc<ServerConfig>,
-    pub client: Arc<ClientConfig>,
+    pub grpc_client: Arc<ClientConfig>,
+    /// It also offers gRPC, so that the handshake with an older member succeeds.
+    pub frames_client: Arc<ClientConfig>,
     certificate: Arc<LiveCertificate>,
     /// The name that the certificate at the other end must have.
     pub name: ServerName<'static>,
@@ -59,10 +63,15 @@ impl TlsEnds {
         check_name(&tls.credentials, &name)?;
         let certificate = LiveCertificate::new(&tls.ca_pem, &tls.credentials).map_err(unusable)?;
         let mut server = certificate.server(ClientCertificates::Required).map_err(unusable)?;
-        let mut client = certificate.client().map_err(unusable)?;
-        server.alpn_protocols = vec![b"h2".to_vec()];
-        client.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Self { server: Arc::new(server), client: Arc::new(client), certificate, name })
+        server.alpn_protocols = vec![FRAMES.to_vec(), GRPC.to_vec()];
+        let client = |protocols: Vec<Vec<u8>>| {
+            let mut client = certificate.client().map_err(unusable)?;
+            client.alpn_protocols = protocols;
+            Ok(Arc::new(client))
+        };
+        let grpc_client = client(vec![GRPC.to_vec()])?;
+        let frames_client = client(server.alpn_protocols.clone())?;
+        Ok(Self { server: Arc::new(server), grpc_client, frames_client, certificate, name })
     }
 
     /// Uses the certificate of `tls` in new connections. The authority stays the same.
