@@ -96,12 +96,13 @@ impl ApiServer {
         let route = router::parse(request.uri().path());
         let query = Query::parse(request.uri().query());
         if !self.first_catch_up.is_done() && connection.origin == Origin::Client && matches!(route, Route::Resource(_)) {
-            // Such a read needs no leader.
-            let reads_cache = request.method() == Method::GET && query.non_empty("resourceVersion").is_some() && self.is_ready();
-            // A node would soon leave for its heartbeats, and the history that was loaded for its watches would delay the catching up.
-            let is_watch_of_node = connection.node_name().is_some() && query.flag("watch");
+            // Such a read needs no leader. A watch would stay behind, and the history that it loads would delay the catching up.
+            let reads_cache = request.method() == Method::GET
+                && query.non_empty("resourceVersion").is_some()
+                && !query.flag("watch")
+                && self.is_ready();
             // A master with corrupt data never catches up, and has an answer of its own.
-            if (!reads_cache || is_watch_of_node) && self.objects.store().check_serving().is_ok() {
+            if !reads_cache && self.objects.store().check_serving().is_ok() {
                 Box::pin(self.first_catch_up.admit()).await?;
             }
         }

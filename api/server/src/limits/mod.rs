@@ -5,7 +5,7 @@ pub mod lane;
 pub mod sending;
 mod state;
 pub mod stream_limit;
-pub mod turns;
+mod turns;
 pub mod unsent;
 pub mod work_pool;
 

@@ -61,7 +61,7 @@ impl Default for WorkPool {
         Self {
             threads: CallerClass::ALL.map(threads).into(),
             starts: CallerClass::ALL.map(threads).into(),
-            turns: Turns::per_thread(1),
+            turns: Turns::default(),
         }
     }
 }

@@ -1,8 +1,5 @@
 //! The listener: TLS with optional client certificates, HTTP/1.1 and HTTP/2.
 
-mod handshakes;
-mod read_ahead;
-
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -33,7 +30,6 @@ use trireme_transport::{
     tcp::{Listener, TcpConnection},
 };
 
-use self::{handshakes::Handshakes, read_ahead::ReadAhead};
 use crate::{
     ApiServer,
     access::authentication::certificate,
@@ -103,9 +99,8 @@ impl ApiServer {
         let address = listener.local_addr()?;
         tracing::info!(%address, "serving the API");
         let tls = with_protocols(tls);
-        let handshakes = Handshakes::start();
         let connections = accept(listener, &shutdown, |stream, peer| {
-            self.clone().connection(stream, peer, handshakes.turn(), tls.clone(), node_threads.clone(), shutdown.clone())
+            self.clone().connection(stream, peer, tls.clone(), node_threads.clone(), shutdown.clone())
         });
         let connections = connections.await;
         self.metrics.is_stopping.store(true, Ordering::Relaxed);
@@ -118,16 +113,10 @@ impl ApiServer {
         self: Arc<Self>,
         stream: TcpConnection,
         peer: SocketAddr,
-        turn: impl Future<Output = ()>,
         tls: Arc<rustls::ServerConfig>,
         node_threads: Handle,
         shutdown: CancellationToken,
     ) {
-        let mut stream = ReadAhead::new(stream);
-        tokio::select! {
-            () = stream.closed() => return,
-            () = turn => {}
-        }
         let Some(mut stream) = handshake(stream, peer, tls).await else { return };
         let client = Identity::of_client(stream.get_ref().1);
         let expires_at = client.as_ref().map(|client| client.expires_at);
@@ -144,7 +133,7 @@ impl ApiServer {
         }
         let server = self.clone();
         let serving = node_threads.spawn(async move {
-            match stream.get_mut().0.get_mut().move_to_current_runtime() {
+            match stream.get_mut().0.move_to_current_runtime() {
                 Ok(()) => server.serve_stream(stream, client, shutdown).await,
                 Err(error) => tracing::warn!(%peer, %error, "failed to move the connection of a node to its threads"),
             }
@@ -163,12 +152,7 @@ impl ApiServer {
         }
     }
 
-    async fn serve_stream(
-        self: Arc<Self>,
-        stream: TlsStream<ReadAhead<TcpConnection>>,
-        client: Client,
-        shutdown: CancellationToken,
-    ) {
+    async fn serve_stream(self: Arc<Self>, stream: TlsStream<TcpConnection>, client: Client, shutdown: CancellationToken) {
         let peer = client.peer;
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
         // HTTP/1.1 can pass its stream to another task, in an upgrade.

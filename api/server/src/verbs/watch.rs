@@ -67,7 +67,7 @@ pub async fn watch(server: &Arc<ApiServer>, request: &ApiRequest) -> Result<Answ
             }
             (subscription, snapshot.revision)
         }
-        Start::After(revision) => match resume(server, request, &cache, &cache_filter, last_known(revision)).await {
+        Start::After(revision) => match resume(server, &cache, &cache_filter, last_known(revision)).await {
             Ok(subscription) => (subscription, revision),
             Err(SubscribeError::TooOld { requested, oldest }) => {
                 frames.add_error(&Status::expired(format!("too old resource version: {requested} ({oldest})")));
@@ -105,17 +105,15 @@ fn last_known(revision: Revision) -> Revision {
     if planted_bug!("watch/late-start") { revision.next() } else { revision }
 }
 
-/// Starts a watch after a revision. Loads events from the store's history if the cache no longer has them, except for a node that
-/// has few objects or has missed very many events. To list again then costs less, and a whole zone of nodes may have been away.
+/// Starts a watch after a revision. Loads events from the store's history if the cache no longer has them.
 async fn resume(
     server: &ApiServer,
-    request: &ApiRequest,
     cache: &Arc<ResourceCache>,
     filter: &Filter,
     after: Revision,
 ) -> Result<Subscription, SubscribeError> {
     let subscribed = cache.subscribe(filter.clone(), after);
-    if subscribed.is_ok() || request.context.node_name().is_some() && (cache.selects_few(filter) || cache.has_overflowed()) {
+    if subscribed.is_ok() {
         return subscribed;
     }
     if let Err(error) = give_up_seat_if_slow(server.objects.caches().load_events(server.objects.store(), after)).await {

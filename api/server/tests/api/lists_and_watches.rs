@@ -261,7 +261,7 @@ async fn history_is_loaded_although_each_client_gives_up() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_away_lists_its_pods_again() {
+async fn a_node_resumes_from_history_like_any_other_client() {
     let server = TestServer::start().await;
     let start = make(&server, "a", json!({})).await;
     let pod = json!({ "metadata": { "name": "p" }, "spec": { "nodeName": "n", "containers": [{ "name": "c", "image": "i" }] } });
@@ -269,22 +269,8 @@ async fn a_node_that_was_away_lists_its_pods_again() {
     let restarted = TestServer::over(server.store.clone()).await;
     let path = format!("/api/v1/pods?watch=1&resourceVersion={start}&fieldSelector=spec.nodeName%3Dn&timeoutSeconds=1");
     let node = RequestContext::authenticated("system:node:n", ["system:nodes".to_owned()]);
-    assert_eq!(restarted.send_as(node, http::Method::GET, &path, &[], "").await.json()["object"]["code"], 410);
-    assert_eq!(restarted.watch(&path).await.summary().await, ("ADDED".into(), "p".into()), "other clients get the history");
-}
-
-#[tokio::test]
-async fn a_node_that_has_missed_more_events_than_are_kept_lists_again() {
-    let server = TestServer::with(Arc::new(LocalStore::in_memory().expect("a store")), 2, Duration::from_secs(60)).await;
-    let start = make(&server, "a", json!({})).await;
-    for name in ["a", "b", "c"] {
-        assert_eq!(server.post("/api/v1/nodes", &json!({ "metadata": { "name": name } })).await.code, 201);
-    }
-    assert_eq!(server.get("/api/v1/nodes").await.code, 200, "the cache has all three");
-    let path = format!("/api/v1/nodes?watch=1&resourceVersion={start}&timeoutSeconds=1");
-    let node = RequestContext::authenticated("system:node:n", ["system:nodes".to_owned()]);
-    assert_eq!(server.send_as(node, http::Method::GET, &path, &[], "").await.json()["object"]["code"], 410);
-    assert_eq!(server.watch(&path).await.summary().await, ("ADDED".into(), "a".into()), "other clients get the history");
+    let event = restarted.send_as(node, http::Method::GET, &path, &[], "").await.json();
+    assert_eq!((&event["type"], &event["object"]["metadata"]["name"]), (&json!("ADDED"), &json!("p")));
 }
 
 #[tokio::test]

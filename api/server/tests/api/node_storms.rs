@@ -7,24 +7,15 @@ use std::{
 
 use bytes::Bytes;
 use futures::FutureExt;
-use http::{Method, Request};
+use http::Request;
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use tokio::{net::TcpStream, runtime::Builder, time::timeout};
-use trireme_apiserver::RequestContext;
 
 use crate::support::{Authority, TestServer};
 
 const SERVICES: &str = "/api/v1/services";
-
-async fn codes_for_node<const N: usize>(server: &TestServer, queries: [&str; N]) -> Vec<u16> {
-    let get = async |query| {
-        let node = RequestContext::authenticated("system:node:n", ["system:nodes".to_owned()]);
-        server.send_as(node, Method::GET, &format!("{SERVICES}?timeoutSeconds=1&{query}"), &[], "").await.code
-    };
-    futures::future::join_all(queries.map(get)).await
-}
 
 #[tokio::test]
 async fn only_nodes_wait_while_their_threads_are_busy() {
@@ -56,12 +47,13 @@ async fn only_nodes_wait_while_their_threads_are_busy() {
 }
 
 #[tokio::test]
-async fn the_watch_of_a_node_waits_until_a_master_has_caught_up() {
+async fn a_watch_waits_until_a_master_has_caught_up() {
     let server = TestServer::start().await;
     let catching_up = server.api.clone().catch_up_first();
-    let watch = codes_for_node(&server, ["watch=1&resourceVersion=1"]).shared();
+    let code_of = async |query| server.get(&format!("{SERVICES}?timeoutSeconds=1&{query}")).await.code;
+    let watch = code_of("watch=1&resourceVersion=1").shared();
     assert!(timeout(Duration::from_secs(2), watch.clone()).await.is_err());
-    assert_eq!(codes_for_node(&server, ["resourceVersion=0"]).await, [200]);
+    assert_eq!(code_of("resourceVersion=0").await, 200);
     catching_up.await;
-    assert_eq!(watch.await, [200]);
+    assert_eq!(watch.await, 200);
 }

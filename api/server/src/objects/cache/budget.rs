@@ -120,7 +120,7 @@ mod tests {
         enforce_limits(&catalogue, LIMIT_BYTES, LIMIT_BYTES);
         let ring_bytes: u64 = caches.iter().map(|cache| cache.ring_bytes()).sum();
         assert!((LIMIT_BYTES * 9 / 10..=LIMIT_BYTES).contains(&ring_bytes), "{ring_bytes}");
-        assert_eq!(caches.map(|cache| cache.has_overflowed()), [true, true, false]);
+        assert_eq!(caches.map(|cache| cache.subscribe(Filter::default(), Revision(0)).is_ok()), [false, false, true]);
         assert_eq!(caches.map(|cache| cache.pinned(Revision(0)).is_some()), [false, false, true]);
     }
 }

@@ -60,9 +60,8 @@ pub enum Delivery {
 
 impl Delivery {
     /// What a watcher with this filter gets for the changes of one revision.
-    pub(super) fn of(changes: &[Arc<CacheEvent>], filter: &Filter) -> Option<Self> {
-        let mut events =
-            changes.iter().filter_map(|change| Some(WatchEvent { kind: change.kind_for(filter)?, change: change.clone() }));
+    pub(super) fn of<'a>(changes: impl Iterator<Item = &'a Arc<CacheEvent>>, filter: &Filter) -> Option<Self> {
+        let mut events = changes.filter_map(|change| Some(WatchEvent { kind: change.kind_for(filter)?, change: change.clone() }));
         match (events.next()?, events.next()) {
             (only, None) => Some(Self::Event(only)),
             (first, Some(second)) => Some(Self::Transaction([first, second].into_iter().chain(events).collect())),

@@ -192,11 +192,14 @@ impl Caches {
         }
         self.catalogue.send_replace(after.clone());
         for cache in names.iter().filter_map(|name| before.cache_not_in(&after, name)) {
-            let events = cache.retire(self.applied());
-            tokio::spawn(async move {
-                tokio::time::sleep(RETIRED_EVENTS_LIFETIME).await;
-                drop(events);
-            });
+            let has_unread_events = cache.retire(self.applied());
+            if has_unread_events {
+                let cache = cache.clone();
+                tokio::spawn(async move {
+                    tokio::time::sleep(RETIRED_EVENTS_LIFETIME).await;
+                    drop(cache);
+                });
+            }
         }
         Ok(())
     }

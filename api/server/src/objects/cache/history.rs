@@ -208,6 +208,7 @@ impl LoadedEvents {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
     use trireme_kinds::builtin;
     use trireme_storage::{
         local::LocalStore,
@@ -234,8 +235,10 @@ mod tests {
             cache.replace(cache.read(&store, store.revision()).await.unwrap().0, store.revision());
         }
         caches.load_events_within(&store, Revision(0), 100_000).await.unwrap();
-        let missed_events =
-            |cache: &Arc<ResourceCache>| Some(cache.subscribe(Filter::default(), Revision(0)).ok()?.waiting_count());
+        let missed_events = |cache: &Arc<ResourceCache>| {
+            let mut watch = cache.subscribe(Filter::default(), Revision(0)).ok()?;
+            Some(std::iter::from_fn(|| watch.next().now_or_never()?).count())
+        };
         assert_eq!(kinds.map(missed_events), [Some(10), None, Some(10)]);
         assert_eq!(kinds[1].begin_loading(Revision(0)), None, "the next watch must not read the same history again");
     }

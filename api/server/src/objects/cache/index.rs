@@ -2,33 +2,25 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use tokio::sync::mpsc;
-
-use super::{CacheEvent, Filter, bucket::Bucket, subscription::QueuedDelivery};
-
-/// One registered watcher.
-pub struct Watcher {
-    pub filter: Filter,
-    pub sender: mpsc::Sender<QueuedDelivery>,
-}
+use super::{CacheEvent, bucket::Bucket, watcher::Watcher};
 
 /// The watchers of one resource by bucket.
 #[derive(Default)]
 pub struct WatcherIndex {
-    buckets: HashMap<Bucket, HashMap<u64, Watcher>>,
+    buckets: HashMap<Bucket, HashMap<u64, Arc<Watcher>>>,
     count: usize,
 }
 
 impl WatcherIndex {
-    pub fn insert(&mut self, bucket: Bucket, id: u64, watcher: Watcher) {
-        self.buckets.entry(bucket).or_default().insert(id, watcher);
+    pub fn insert(&mut self, watcher: Arc<Watcher>) {
+        self.buckets.entry(watcher.bucket.clone()).or_default().insert(watcher.id, watcher);
         self.count += 1;
     }
 
     /// Returns whether the watcher was still registered.
-    pub fn remove(&mut self, bucket: &Bucket, id: u64) -> bool {
+    pub fn remove(&mut self, Watcher { bucket, id, .. }: &Watcher) -> bool {
         let Some(watchers) = self.buckets.get_mut(bucket) else { return false };
-        let was_registered = watchers.remove(&id).is_some();
+        let was_registered = watchers.remove(id).is_some();
         self.count -= usize::from(was_registered);
         if watchers.is_empty() {
             self.buckets.remove(bucket);
@@ -68,7 +60,7 @@ impl WatcherIndex {
     }
 
     /// Removes and returns all watchers.
-    pub fn drain(&mut self) -> Vec<Watcher> {
+    pub fn drain(&mut self) -> Vec<Arc<Watcher>> {
         self.count = 0;
         self.buckets.drain().flat_map(|(_, watchers)| watchers.into_values()).collect()
     }

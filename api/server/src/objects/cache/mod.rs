@@ -17,11 +17,11 @@ mod index;
 mod node_changes;
 mod object;
 mod pinned_snapshots;
-mod replay;
 mod resource;
 mod snapshot;
 mod subscription;
 mod texts;
+mod watcher;
 
 use std::{
     sync::{

@@ -1,7 +1,10 @@
 //! At which revisions the pods of each node have changed. After the loss of a master, thousands of nodes resume their watches at once.
 //! This tells what each has missed without a search through the events of all others.
 
-use std::collections::{HashMap, VecDeque};
+use std::{
+    collections::{HashMap, VecDeque},
+    ops::RangeInclusive,
+};
 
 use trireme_storage::model::Revision;
 
@@ -31,10 +34,15 @@ impl NodeChanges {
         Self { by_node: HashMap::new(), floor }
     }
 
-    /// The revisions of the node's events after a revision; `None` if they are not all known.
-    pub fn after(&self, node: &str, after: Revision) -> Option<Vec<Revision>> {
-        let Some(changes) = self.by_node.get(node) else { return (after >= self.floor).then(Vec::new) };
-        (after >= changes.floor).then(|| changes.revisions.iter().copied().filter(|revision| *revision > after).collect())
+    /// Whether the ring has all events of the node after a revision.
+    pub fn is_complete(&self, node: &str, after: Revision) -> bool {
+        after >= self.by_node.get(node).map_or(self.floor, |changes| changes.floor)
+    }
+
+    /// The first and the last revision of the node's events after a revision.
+    pub fn after(&self, node: &str, after: Revision) -> Option<RangeInclusive<Revision>> {
+        let revisions = &self.by_node.get(node)?.revisions;
+        Some(*revisions.iter().find(|revision| **revision > after)?..=*revisions.back()?)
     }
 
     pub fn on_new_event(&mut self, event: &CacheEvent) {

@@ -4,41 +4,22 @@ mod refresh;
 mod ring;
 #[cfg(test)]
 mod tests;
+mod watchers;
 
 use std::{
     collections::{HashSet, VecDeque},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::AtomicU64},
 };
 
 use parking_lot::Mutex;
-use tokio::{
-    sync::{
-        Notify,
-        mpsc::{self, error::TrySendError},
-    },
-    time::Instant,
-};
+use tokio::{sync::Notify, time::Instant};
 use trireme_kinds::registry::{Resource, Scope};
 use trireme_storage::model::Revision;
 
 use super::{
-    CacheEvent, CachedObject, Delivery, Filter, ObjectMap, Snapshot, Subscription,
-    bucket::Bucket,
-    by_node::PathsByNode,
-    index::{Watcher, WatcherIndex},
-    node_changes::NodeChanges,
-    object::ObjectReader,
-    pinned_snapshots::PinnedSnapshots,
-    replay,
-    subscription::{EndReason, QueuedDelivery},
+    CacheEvent, CachedObject, Filter, ObjectMap, Snapshot, bucket::Bucket, by_node::PathsByNode, index::WatcherIndex,
+    node_changes::NodeChanges, object::ObjectReader, pinned_snapshots::PinnedSnapshots,
 };
-
-/// How many events may wait for a slow watcher before it is disconnected. The watcher does not own them, so their size does not matter.
-/// Events expire in batches of 1,000.
-const WATCHER_BUFFER_EVENTS: usize = 4096;
 
 /// The memory that an object needs in addition to its JSON: path, labels, fields, and the copied nodes of the map.
 const OBJECT_OVERHEAD_BYTES: u64 = 4096;
@@ -69,8 +50,6 @@ struct State {
     ring_floor: Revision,
     /// The size of all events in `ring`.
     ring_bytes: usize,
-    /// Whether the ring has dropped an event since the cache was filled.
-    has_overflowed: bool,
     /// When events were last loaded from history.
     loaded_at: Option<Instant>,
     /// Events up to this revision need too much memory to be loaded.
@@ -101,30 +80,10 @@ impl State {
         self.revision = revision;
         self.ring.clear();
         self.ring_bytes = 0;
-        self.has_overflowed = false;
         self.ring_floor = revision;
         self.pins.clear();
         for watcher in self.watchers.drain() {
-            // A watcher whose buffer is full finds out when its channel closes.
-            let _ = watcher.sender.try_send(QueuedDelivery::Expired);
-        }
-    }
-
-    /// A whole zone of nodes may resume at once. Their watches must not each search the ring.
-    fn missed(&mut self, bucket: &Bucket, filter: &Filter, after: Revision) -> Result<VecDeque<Delivery>, SubscribeError> {
-        let events = &*self.ring.make_contiguous();
-        let is_complete = after >= self.ring_floor;
-        let revisions = match bucket {
-            Bucket::Node(node) => self.node_changes.after(node, after),
-            Bucket::Object(path) if is_complete => {
-                self.objects.get(path.as_str()).and_then(|object| replay::revisions_of(events, object, after))
-            }
-            _ => None,
-        };
-        match revisions {
-            Some(revisions) => Ok(replay::at(events, &revisions, filter)),
-            None if is_complete => Ok(replay::after(events, after, filter)),
-            None => Err(SubscribeError::TooOld { requested: after, oldest: self.ring_floor }),
+            watcher.expire();
         }
     }
 
@@ -171,7 +130,6 @@ impl ResourceCache {
                 ring: VecDeque::new(),
                 ring_floor: Revision::default(),
                 ring_bytes: 0,
-                has_overflowed: false,
                 loaded_at: None,
                 unloadable: Revision::default(),
                 pins: PinnedSnapshots::default(),
@@ -202,22 +160,8 @@ impl ResourceCache {
         self.reader.read(path, stored, revision).inspect_err(log).ok().map(Arc::new)
     }
 
-    pub fn watcher_count(&self) -> usize {
-        self.state.lock().watchers.len()
-    }
-
-    /// Whether the ring has dropped an event, because it was full or the event was old.
-    pub fn has_overflowed(&self) -> bool {
-        self.state.lock().has_overflowed
-    }
-
     pub fn object_count(&self) -> usize {
         self.state.lock().objects.len()
-    }
-
-    /// How many slow watchers were disconnected since the start.
-    pub fn terminated_count(&self) -> u64 {
-        self.terminated.load(Ordering::Relaxed)
     }
 
     pub fn object(&self, path: &str) -> Option<Arc<CachedObject>> {
@@ -248,11 +192,6 @@ impl ResourceCache {
         self.state.lock().snapshot_of(&self.bucket(filter), applied)
     }
 
-    /// Whether the filter selects no more than one object, or the objects of one node.
-    pub fn selects_few(&self, filter: &Filter) -> bool {
-        matches!(self.bucket(filter), Bucket::Object(_) | Bucket::Node(_))
-    }
-
     fn bucket(&self, filter: &Filter) -> Bucket {
         Bucket::of(filter, self.resource().scope == Scope::Namespaced)
     }
@@ -267,41 +206,6 @@ impl ResourceCache {
         let mut state = self.state.lock();
         let replaced = state.replaced_bytes;
         state.pins.pin(snapshot, replaced, own_bytes);
-    }
-
-    /// Starts a watch with the first event after `after`.
-    ///
-    /// # Errors
-    /// When the ring no longer has all events since then.
-    pub fn subscribe(self: &Arc<Self>, filter: Filter, after: Revision) -> Result<Subscription, SubscribeError> {
-        let mut state = self.state.lock();
-        let replay = state.missed(&self.bucket(&filter), &filter, after)?;
-        Ok(self.register(&mut state, filter, &replay))
-    }
-
-    /// The current objects (at least those that the filter selects), and a watch of all later changes.
-    pub fn snapshot_and_subscribe(self: &Arc<Self>, filter: Filter, applied: Revision) -> (Snapshot, Subscription) {
-        let mut state = self.state.lock();
-        let snapshot = state.snapshot_of(&self.bucket(&filter), applied);
-        let subscription = self.register(&mut state, filter, &VecDeque::new());
-        (snapshot, subscription)
-    }
-
-    fn register(self: &Arc<Self>, state: &mut State, filter: Filter, replay: &VecDeque<Delivery>) -> Subscription {
-        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let bucket = self.bucket(&filter);
-        let (sender, receiver) = mpsc::channel(WATCHER_BUFFER_EVENTS);
-        if state.retired_at.is_none() {
-            state.watchers.insert(bucket.clone(), id, Watcher { filter, sender });
-        }
-        let cache = Arc::downgrade(self);
-        Subscription::new(replay, receiver, move |reason| {
-            let Some(cache) = cache.upgrade() else { return };
-            let was_registered = cache.state.lock().watchers.remove(&bucket, id);
-            if was_registered && reason == EndReason::TooSlow {
-                cache.report_slow_watchers(1);
-            }
-        })
     }
 
     /// Applies the changes that one transaction made to this resource.
@@ -328,7 +232,7 @@ impl ResourceCache {
             state.node_changes.on_new_event(&event);
             events.push(event);
         }
-        let disconnected = Self::deliver(&mut state, &events);
+        let disconnected = state.notify_watchers(&events, revision);
         state.ring.extend(events);
         state.revision = revision;
         state.shrink_ring(self.ring_capacity);
@@ -338,39 +242,17 @@ impl ResourceCache {
         self.report_slow_watchers(disconnected);
     }
 
-    /// Queues the events for their watchers. Returns how many watchers were disconnected, because their queues were full.
-    fn deliver(state: &mut State, events: &[Arc<CacheEvent>]) -> u64 {
-        let mut disconnected = 0;
-        state.watchers.for_each_candidate(events, |watcher| {
-            let Some(delivery) = Delivery::of(events, &watcher.filter) else { return true };
-            match watcher.sender.try_send(QueuedDelivery::new(&delivery)) {
-                Ok(()) => true,
-                Err(TrySendError::Full(_)) => {
-                    disconnected += 1;
-                    false
-                }
-                Err(TrySendError::Closed(_)) => false,
-            }
-        });
-        disconnected
-    }
-
-    /// Call it without the lock, because writing a log line can be slow.
-    fn report_slow_watchers(&self, count: u64) {
-        if count > 0 {
-            self.terminated.fetch_add(count, Ordering::Relaxed);
-            tracing::warn!(resource = self.segment(), count, "disconnected slow watchers");
-        }
-    }
-
     /// Ends every watch without an error, also those that start later. Their clients resume with the cache that replaces this one.
-    /// Returns the recent events. The watchers can read those that they have not received yet for as long as the caller keeps them.
-    pub(super) fn retire(&self, last: Revision) -> VecDeque<Arc<CacheEvent>> {
+    /// Returns whether any watcher has unread events, which it can read for as long as the caller keeps the cache.
+    pub(super) fn retire(&self, last: Revision) -> bool {
         let mut state = self.state.lock();
         state.retired_at = Some(last);
-        state.watchers.drain();
+        let mut has_unread_events = false;
+        for watcher in state.watchers.drain() {
+            has_unread_events |= watcher.disconnect();
+        }
         self.refresh_ended.notify_waiters();
-        state.ring.clone()
+        has_unread_events
     }
 
     /// Ends every watch, and drops all events and pinned snapshots. The objects stay.

@@ -35,13 +35,17 @@ impl State {
         }
     }
 
-    /// The newest event stays even if it is larger than the limit, because its watchers may not have read it yet.
+    /// Drops whole transactions. The newest one stays even if it exceeds a limit, because its watchers may not have read it yet.
     fn shrink_ring_to(&mut self, capacity: usize, limit_bytes: usize) {
-        while self.ring.len() > capacity || self.ring_bytes > limit_bytes && self.ring.len() > 1 {
-            let Some(dropped) = self.ring.pop_front() else { return };
+        loop {
+            let is_too_large = self.ring.len() > capacity || self.ring_bytes > limit_bytes;
+            let newest = self.ring.back().map(|event| event.revision);
+            let must_go = |oldest: &mut Arc<CacheEvent>| {
+                oldest.revision <= self.ring_floor || is_too_large && Some(oldest.revision) < newest
+            };
+            let Some(dropped) = self.ring.pop_front_if(must_go) else { return };
             self.ring_bytes = self.ring_bytes.saturating_sub(dropped.size_bytes());
             self.ring_floor = dropped.revision;
-            self.has_overflowed = true;
             self.node_changes.on_dropped_event(&dropped, |node| self.by_node.on(node).next().is_some());
             if self.has_loaded_events() {
                 self.unloadable = dropped.revision;
@@ -103,11 +107,6 @@ impl ResourceCache {
         // The cache may have been rebuilt in the meantime.
         if state.ring_floor != floor {
             return;
-        }
-        // The ring may still have a part of the transaction at `floor`, of which the rest was dropped.
-        while state.ring.front().is_some_and(|event| event.revision <= floor) {
-            let known = state.ring.pop_front();
-            state.ring_bytes = state.ring_bytes.saturating_sub(known.map_or(0, |event| event.size_bytes()));
         }
         for event in events.into_iter().rev() {
             state.ring_bytes += event.size_bytes();

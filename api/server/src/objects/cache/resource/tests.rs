@@ -4,7 +4,10 @@ use proptest::prelude::*;
 use trireme_kinds::builtin;
 
 use super::{ring::RING_LIMIT_BYTES, *};
-use crate::{objects::cache::TryNext, query::Query};
+use crate::{
+    objects::cache::{Delivery, Subscription, TryNext},
+    query::Query,
+};
 
 fn cache(ring_capacity: usize) -> Arc<ResourceCache> {
     let registry = builtin::default_registry();
@@ -24,23 +27,17 @@ fn filter(cache: &ResourceCache, namespace: Option<&str>) -> Filter {
 
 #[tokio::test]
 async fn only_slow_watchers_are_disconnected() {
-    let cache = cache(10_000);
+    let cache = cache(100);
     let mut slow = cache.subscribe(filter(&cache, None), Revision(0)).expect("a watch");
     let mut elsewhere = cache.subscribe(filter(&cache, Some("other")), Revision(0)).expect("a watch");
-    let events = u64::try_from(WATCHER_BUFFER_EVENTS).expect("a number") + 1;
+    let events = 101;
     for revision in 1..=events {
         put(&cache, "n/a", revision);
     }
     put(&cache, "other/a", events + 1);
     assert_eq!((cache.terminated_count(), cache.watcher_count()), (1, 1));
-    let mut read = 0;
-    while let TryNext::Delivery(Delivery::Event(event)) = slow.try_next() {
-        read += 1;
-        assert_eq!(event.change.revision, Revision(read), "the delivered events have no gap");
-    }
     assert!(matches!(slow.try_next(), TryNext::Disconnected), "not the same as a watcher that has received everything");
     assert!(slow.next().await.is_none());
-    assert_eq!(read, events - 1);
     assert!(matches!(elsewhere.next().await, Some(Delivery::Event(event)) if event.change.revision == Revision(events + 1)));
     assert!(matches!(elsewhere.try_next(), TryNext::Empty));
     drop(elsewhere);
@@ -100,19 +97,21 @@ fn change_pods(cache: &ResourceCache, revision: u64, changes: impl IntoIterator<
     cache.apply(Revision(revision), changes.collect());
 }
 
+/// The paths and revisions in up to `limit` deliveries.
+fn read_changes(watch: &mut Subscription, limit: usize) -> Vec<String> {
+    let deliveries = std::iter::from_fn(|| match watch.try_next() {
+        TryNext::Delivery(Delivery::Event(event)) => Some(vec![event]),
+        TryNext::Delivery(Delivery::Transaction(events)) => Some(events.into_vec()),
+        _ => None,
+    });
+    deliveries.take(limit).flatten().map(|event| format!("{} {}", event.object().path, event.change.revision)).collect()
+}
+
 /// What the watch of a node gets when it resumes; `None` if it is too old.
 fn missed_by(cache: &Arc<ResourceCache>, node: u8, after: u64) -> Option<Vec<String>> {
     let query = Query::parse(Some(&format!("fieldSelector=spec.nodeName%3D{node}")));
     let mut watch = cache.subscribe(Filter::parse(cache.resource(), None, None, &query).ok()?, Revision(after)).ok()?;
-    let mut events = Vec::new();
-    while let TryNext::Delivery(delivery) = watch.try_next() {
-        match delivery {
-            Delivery::Event(event) => events.push(event),
-            Delivery::Transaction(all) => events.extend(all),
-            Delivery::Expired => return None,
-        }
-    }
-    Some(events.iter().map(|event| format!("{:?} {} {}", event.kind, event.object().path, event.change.revision)).collect())
+    Some(read_changes(&mut watch, usize::MAX))
 }
 
 #[test]
@@ -121,7 +120,7 @@ fn a_node_resumes_although_the_events_of_other_nodes_are_gone() {
     for (revision, pod) in (1..).zip([1, 2, 2, 2, 1, 2]) {
         change_pods(&cache, revision, [(pod, Some(pod))]);
     }
-    assert_eq!(missed_by(&cache, 1, 1), Some(vec!["Modified n/1 5".to_owned()]));
+    assert_eq!(missed_by(&cache, 1, 1), Some(vec!["n/1 5".to_owned()]));
     assert_eq!(missed_by(&cache, 3, 1), Some(Vec::new()));
     assert_eq!((missed_by(&cache, 1, 0), missed_by(&cache, 2, 1)), (None, None));
 }
@@ -148,20 +147,38 @@ proptest! {
     }
 
     #[test]
-    fn a_watch_of_one_object_or_node_resumes_with_what_a_search_of_all_events_finds(
-        transactions in prop::collection::vec(prop::collection::btree_map(0..3_u8, prop::option::of(0..2_u8), 1..3), 1..20),
+    fn a_watcher_reads_each_selected_change_once_and_in_order_or_is_disconnected(
+        steps in prop::collection::vec((prop::collection::btree_map(0..3_u8, prop::option::of(0..2_u8), 1..3), 0..3_usize), 1..30),
+        start in 0..10_u64,
+        lag in 0..4_u64,
+        ring_capacity in prop::sample::select(vec![3, 100]),
+        (name, query) in prop::sample::select(vec![(None, None), (Some("1"), None), (None, Some("fieldSelector=spec.nodeName%3D1"))]),
     ) {
-        let cache = pod_cache(100);
-        for (revision, changes) in (1..).zip(&transactions) {
-            change_pods(&cache, revision, changes.clone());
-        }
-        let mut state = cache.state.lock();
-        for (name, query) in [(Some("1"), None), (None, Some("fieldSelector=spec.nodeName%3D1"))] {
-            let filter = Filter::parse(cache.resource(), Some("n"), name, &Query::parse(query)).expect("a filter");
-            for after in (0..=transactions.len() as u64).map(Revision) {
-                let [found, searched] = [cache.bucket(&filter), Bucket::All].map(|bucket| state.missed(&bucket, &filter, after));
-                prop_assert_eq!(format!("{found:?}"), format!("{searched:?}"));
+        let cache = pod_cache(ring_capacity);
+        let filter = Filter::parse(cache.resource(), Some("n"), name, &Query::parse(query)).expect("a filter");
+        let mut nodes = [None; 3];
+        let (mut expected, mut read) = (Vec::new(), Vec::new());
+        let mut watch = None;
+        for (revision, (changes, reads)) in (1..).zip(steps) {
+            if revision == start + lag + 1 {
+                watch = cache.subscribe(filter.clone(), Revision(start)).ok();
+                prop_assert!(watch.is_some() || ring_capacity == 3);
             }
+            change_pods(&cache, revision, changes.clone());
+            for (pod, node) in changes {
+                let places = [std::mem::replace(&mut nodes[usize::from(pod)], node), node];
+                let is_selected = |node: &u8| (name.is_none() || pod == 1) && (query.is_none() || *node == 1);
+                if revision > start && places.iter().flatten().any(is_selected) {
+                    expected.push(format!("n/{pod} {revision}"));
+                }
+            }
+            read.extend(watch.iter_mut().flat_map(|watch| read_changes(watch, reads)));
+        }
+        let Some(mut watch) = watch else { return Ok(()) };
+        read.extend(read_changes(&mut watch, usize::MAX));
+        match watch.try_next() {
+            TryNext::Empty => prop_assert_eq!(read, expected),
+            _ => prop_assert!(ring_capacity == 3 && expected.starts_with(&read), "{read:?} of {expected:?}"),
         }
     }
 }
@@ -213,6 +230,16 @@ fn the_ring_drops_the_oldest_events() {
 }
 
 #[test]
+fn the_ring_drops_whole_transactions_but_never_the_newest() {
+    let cache = pod_cache(2);
+    change_pods(&cache, 1, [(1, Some(1)), (2, Some(2)), (3, Some(2))]);
+    assert_eq!(missed_by(&cache, 1, 0), Some(vec!["n/1 1".to_owned()]));
+    change_pods(&cache, 2, [(1, Some(1))]);
+    assert_eq!(cache.state.lock().ring.len(), 1);
+    assert_eq!(missed_by(&cache, 2, 0), None);
+}
+
+#[test]
 fn the_events_of_one_revision_are_delivered_together() {
     let cache = cache(10);
     let subscribe = || cache.subscribe(filter(&cache, None), Revision(0)).expect("a watch");
@@ -260,8 +287,7 @@ fn the_watchers_of_a_retired_cache_get_their_last_events() {
     let cache = cache(10);
     let mut watch = cache.subscribe(filter(&cache, None), Revision(0)).expect("a watch");
     put(&cache, "n/a", 1);
-    let _events = cache.retire(Revision(1));
-    drop(cache);
+    assert!(cache.retire(Revision(1)));
     assert!(matches!(watch.try_next(), TryNext::Delivery(Delivery::Event(_))));
     assert!(matches!(watch.try_next(), TryNext::Disconnected));
 }
