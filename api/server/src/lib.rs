@@ -59,6 +59,7 @@ pub use access::{
     service_account::{claims::LEGACY_ISSUER, config::ServiceAccountConfig, signing_key::SigningKey},
 };
 pub use admission::{
+    ingress_warnings::IngressReview,
     limited_resources::LimitedResources,
     pod_security::PodSecurityConfig,
     service::cidrs::{ConfigError, ServiceCidrs},

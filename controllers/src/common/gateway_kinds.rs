@@ -17,7 +17,7 @@ use trireme_controlloop::{
     summary_of,
 };
 use trireme_gateway_rules::kinds::{
-    BackendTLSPolicy, GROUP, GRPCRoute, Gateway, GatewayClass, HTTPRoute, Object, ReferenceGrant, TCPRoute, TLSRoute,
+    BackendTLSPolicy, GROUP, GRPCRoute, Gateway, GatewayClass, HTTPRoute, Object, ReferenceGrant, TCPRoute, TLSRoute, older,
 };
 
 const BUNDLE_VERSION: &str = "gateway.networking.k8s.io/bundle-version";
@@ -116,10 +116,10 @@ impl GatewayKinds {
             self.follow::<Gateway>(),
             self.follow::<HTTPRoute>(),
             self.follow::<GRPCRoute>(),
-            self.follow::<TLSRoute>(),
-            self.follow::<TCPRoute>(),
+            self.follow::<TLSRoute>().or_else(|| self.follow::<older::TLSRoute>()),
+            self.follow::<TCPRoute>().or_else(|| self.follow::<older::TCPRoute>()),
             self.follow::<ReferenceGrant>(),
-            self.follow::<BackendTLSPolicy>(),
+            self.follow::<BackendTLSPolicy>().or_else(|| self.follow::<older::BackendTLSPolicy>()),
         ];
         // With a part of them, routes that work would be taken away.
         let listed = timeout(SYNC_TIMEOUT, join_all(kinds.iter().flatten().map(|kind| kind.synced()))).await;
@@ -140,6 +140,12 @@ impl GatewayKinds {
             informer.on_later_change(move |_| notify());
             informer as Arc<dyn Followed>
         };
-        Some(self.followed.lock().entry(name(&definition.metadata).to_owned()).or_insert_with(start).clone())
+        Some(
+            self.followed
+                .lock()
+                .entry(format!("{}/{}", name(&definition.metadata), K::version(&())))
+                .or_insert_with(start)
+                .clone(),
+        )
     }
 }

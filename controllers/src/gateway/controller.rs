@@ -58,6 +58,8 @@ pub const GATEWAY_API_PART: &str = "gateway-api";
 /// The next pass writes the others, so that many statuses do not hold up a change of the table.
 const STATUSES_PER_PASS: usize = 250;
 const CONCURRENT_WRITES: usize = 8;
+/// The recorder drops the events of an object beyond a burst of 25, and merges those beyond 10 with one reason.
+const WARNINGS_PER_OBJECT: usize = 8;
 /// Events expire after an hour.
 const WARNING_INTERVAL: Duration = Duration::from_secs(1800);
 
@@ -216,11 +218,11 @@ impl Controller {
             inputs.namespaces = self.namespaces.list().iter().map(labels).collect();
         }
         let has = |kind: &str| inputs.gateway_objects.iter().any(|object| object.kind() == kind);
-        let has_policies = has("BackendTLSPolicy");
-        if !inputs.ingresses.is_empty() || has("Gateway") {
+        let needs_config_maps = inputs.needs_config_maps();
+        if !inputs.ingresses.is_empty() || has("Gateway") || needs_config_maps {
             inputs.secrets = self.secrets.begin_pass(informers, &self.passes).await;
         }
-        if has_policies {
+        if needs_config_maps {
             inputs.config_maps = self.config_maps.begin_pass(informers, &self.passes).await;
         }
         Ok(inputs)
@@ -277,7 +279,7 @@ impl Controller {
             *since = Instant::now();
             warned.clear();
         }
-        let warnings: BTreeSet<Warning> = warnings.into_iter().collect();
+        let warnings = summarized(warnings.into_iter().collect());
         for Warning { subject, reason, message } in warnings.difference(warned) {
             recorder.event_about(subject.reference(), EventKind::Warning, reason, message);
         }
@@ -302,4 +304,24 @@ impl Controller {
             );
         }
     }
+}
+
+/// Replaces the warnings of an object beyond the first few with one that counts them. Those that close routes come first.
+fn summarized(warnings: BTreeSet<Warning>) -> BTreeSet<Warning> {
+    let mut warnings = Vec::from_iter(warnings);
+    let mut kept = BTreeSet::new();
+    for of_object in warnings.chunk_by_mut(|left, right| left.subject == right.subject) {
+        of_object.sort_by_key(|warning| !warning.closes_routes());
+        let (shown, rest) = of_object.split_at(of_object.len().min(WARNINGS_PER_OBJECT));
+        kept.extend(shown.iter().cloned());
+        kept.extend(rest.first().map(|first| Warning {
+            subject: first.subject.clone(),
+            reason: "MoreProblems",
+            message: format!(
+                "{} more problems are shown once these are corrected, or by kubectl apply --dry-run=server",
+                rest.len()
+            ),
+        }));
+    }
+    kept
 }

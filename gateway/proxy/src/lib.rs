@@ -5,19 +5,22 @@
 //! never sees an Ingress.
 //! Start reading at `proxy/exchange.rs`, which has the steps of a request.
 //!
-//! - **Invariant**: a request is sent to a second endpoint only if the first has not got it, or it has no body and may be repeated.
+//! - **Invariant**: a request is sent to a second endpoint only if the first has not got it, or it may be repeated and the gateway has its whole body.
 //! - **Invariant**: a request uses one version of the table from start to end, and no change of the table closes a connection.
 //! - **Invariant**: a backend gets the path that was matched, or one that means the same.
+//! - **Invariant**: no URL in an annotation and no external name leads to a node, a master or a metadata service (`upstream/guard.rs`).
 
 #![forbid(unsafe_code)]
 
 mod filters;
+mod interned;
 pub mod messages;
 pub mod node;
 mod path;
 pub mod proxy;
 mod routes;
 mod sequence;
+mod tls;
 mod upstream;
 
 /// The hidden sub-command of `trireme` that runs the proxy.

@@ -1,7 +1,7 @@
 //! What the agent and its proxy say to each other: one line of JSON, and one line in reply. Both are the same program.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io,
     net::IpAddr,
     path::{Path, PathBuf},
@@ -25,6 +25,16 @@ pub struct Update {
     pub settings: Settings,
     pub shards: BTreeMap<String, Option<Arc<Vec<Item>>>>,
     pub backends: Vec<(ServicePort, Option<Backends>)>,
+    pub protected: Option<Protected>,
+}
+
+/// The addresses that no annotation may lead to, besides those of metadata services.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Protected {
+    pub nodes: BTreeSet<IpAddr>,
+    /// Those of the masters, and those that this machine has without reporting them.
+    pub others: BTreeSet<IpAddr>,
+    pub has_loopback: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

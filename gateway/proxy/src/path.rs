@@ -5,8 +5,11 @@
 
 use std::{borrow::Cow, ops::Range};
 
-use percent_encoding::{percent_decode_str, percent_encode_byte};
-use regex::bytes::Regex;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode_byte};
+use trireme_gateway_rules::patterns::{PathRegex, TooComplex};
+
+/// What must be encoded in a text that becomes the value of a parameter.
+pub const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct Path<'a> {
@@ -31,7 +34,7 @@ impl Path<'_> {
     }
 
     /// The groups of an expression that [`is_match`], each as the client has encoded it.
-    pub fn groups(&self, regex: &Regex) -> Vec<String> {
+    pub fn groups(&self, regex: &PathRegex) -> Vec<String> {
         let Some(ranges) = decoded_ranges(regex, &self.key) else { return Vec::new() };
         let spelling = Spelling::of(&self.sent);
         ranges.into_iter().map(|range| spelling.of_range(range).to_owned()).collect()
@@ -39,16 +42,18 @@ impl Path<'_> {
 }
 
 /// nginx matches the decoded path, so `/büro` must match. An expression may also name a character by its escape, as in `/a%20b`.
-pub fn is_match(regex: &Regex, key: &str) -> bool {
-    regex.is_match(key.as_bytes()) || (key.contains('%') && regex.is_match(&Cow::from(percent_decode_str(key))))
+/// With look-around, only the decoded path counts: otherwise `/(?!büro)` would match `/b%C3%BCro`.
+pub fn is_match(regex: &PathRegex, key: &str) -> Result<bool, TooComplex> {
+    if matches!(regex, PathRegex::Backtracking(_)) {
+        return regex.is_match(&Cow::from(percent_decode_str(key)));
+    }
+    Ok(regex.is_match(key.as_bytes())? || (key.contains('%') && regex.is_match(&Cow::from(percent_decode_str(key)))?))
 }
 
 /// Where the groups `$0` to `$9` are in the decoded key. A group that has not matched is empty.
-fn decoded_ranges(regex: &Regex, key: &str) -> Option<Vec<Range<usize>>> {
-    let ranges_in = |text: &[u8]| -> Option<Vec<Range<usize>>> {
-        Some(regex.captures(text)?.iter().take(10).map(|group| group.map_or(0..0, |group| group.range())).collect())
-    };
-    let Some(in_key) = ranges_in(key.as_bytes()) else { return ranges_in(&Cow::from(percent_decode_str(key))) };
+fn decoded_ranges(regex: &PathRegex, key: &str) -> Option<Vec<Range<usize>>> {
+    let in_key = if matches!(regex, PathRegex::Linear(_)) { regex.groups(key.as_bytes()) } else { None };
+    let Some(in_key) = in_key else { return regex.groups(&Cow::from(percent_decode_str(key))) };
     // Each `%` of a key starts an escape.
     let is_inside_escape = |offset: usize| key.as_bytes()[offset.saturating_sub(2)..offset].contains(&b'%');
     let decoded_offset = |end: usize| (0..end).filter(|offset| !is_inside_escape(*offset)).count();
@@ -163,7 +168,7 @@ mod tests {
 
     use super::*;
 
-    static TWO_PARTS: LazyLock<Regex> = LazyLock::new(|| Regex::new("^(.?.?.?)(.*)").unwrap());
+    static TWO_PARTS: LazyLock<PathRegex> = LazyLock::new(|| PathRegex::new("^(.?.?.?)(.*)").unwrap());
 
     #[test]
     fn spellings_of_one_path_have_one_key() {

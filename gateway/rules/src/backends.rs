@@ -16,6 +16,7 @@ const HTTP2_PROTOCOLS: [&str; 3] = ["kubernetes.io/h2c", "h2c", "grpc"];
 pub enum PortReference<'a> {
     Number(i64),
     Name(&'a str),
+    First,
 }
 
 /// Whether the Service leads to the gateway itself.
@@ -24,22 +25,37 @@ pub fn is_front(inputs: &Inputs, key: &ObjectKey) -> bool {
     inputs.claims.ports.iter().any(|port| port.front == name)
 }
 
+/// The name that a Service of the type ExternalName stands for.
+pub fn external_name<'a>(inputs: &'a Inputs, key: &ObjectKey) -> Option<&'a str> {
+    let spec = inputs.services.get(key)?.spec.as_ref().filter(|spec| spec.type_.as_deref() == Some("ExternalName"))?;
+    spec.external_name.as_deref()
+}
+
 /// The error is a sentence for a status or an event.
-pub fn upstream(inputs: &Inputs, key: &ObjectKey, port: PortReference<'_>) -> Result<Upstream, String> {
+pub fn service_port<'a>(inputs: &'a Inputs, key: &ObjectKey, port: PortReference<'_>) -> Result<&'a core::ServicePort, String> {
     let service = inputs.services.get(key).ok_or_else(|| format!("the Service {key} does not exist"))?;
-    let spec = service.spec.as_ref().filter(|spec| spec.type_.as_deref() != Some("ExternalName"));
-    // Its name could lead into any namespace (CVE-2021-25740).
-    let spec = spec.ok_or_else(|| format!("the Service {key} has the type ExternalName; give it an EndpointSlice instead"))?;
     let is_meant = |candidate: &&core::ServicePort| match port {
         PortReference::Number(number) => i64::from(candidate.port) == number,
         PortReference::Name(name) => candidate.name.as_deref() == Some(name),
+        PortReference::First => true,
     };
-    let mut tcp_ports =
-        spec.ports.iter().flatten().filter(|port| port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"));
-    let found = tcp_ports.find(is_meant).ok_or_else(|| match port {
+    let ports = service.spec.iter().flat_map(|spec| spec.ports.iter().flatten());
+    let mut tcp_ports = ports.filter(|port| port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"));
+    tcp_ports.find(is_meant).ok_or_else(|| match port {
         PortReference::Number(number) => format!("the Service {key} has no TCP port {number}"),
         PortReference::Name(name) => format!("the Service {key} has no TCP port with the name {name:?}"),
-    })?;
+        PortReference::First => format!("the Service {key} has no TCP port"),
+    })
+}
+
+/// The error is a sentence for a status or an event.
+pub fn upstream(inputs: &Inputs, key: &ObjectKey, port: PortReference<'_>) -> Result<Upstream, String> {
+    // Its name could lead into any namespace (CVE-2021-25740).
+    if external_name(inputs, key).is_some() {
+        return Err(format!("the Service {key} has the type ExternalName; give it an EndpointSlice instead"));
+    }
+    let found = service_port(inputs, key, port)?;
+    let zone_setting = inputs.services.get(key).and_then(|service| annotation(&service.metadata, PREFER_ZONE));
     Ok(Upstream {
         service: ServicePort {
             namespace: key.namespace.clone(),
@@ -47,7 +63,7 @@ pub fn upstream(inputs: &Inputs, key: &ObjectKey, port: PortReference<'_>) -> Re
             port: found.name.clone().unwrap_or_default(),
         },
         is_http2: found.app_protocol.as_deref().is_some_and(|protocol| HTTP2_PROTOCOLS.contains(&protocol)),
-        tls: None,
-        prefers_zone: annotation(&service.metadata, PREFER_ZONE) != Some("false"),
+        prefers_zone: zone_setting != Some("false"),
+        ..Upstream::default()
     })
 }

@@ -1,7 +1,10 @@
 //! How clients reach the gateway. Each IngressClass and each Gateway has a front: a Service whose endpoints are the gateways of the
 //! nodes, at ports that only this front has.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use k8s_openapi::{api::core::v1::Service, apimachinery::pkg::apis::meta::v1::ObjectMeta};
 use sha2::{Digest, Sha256};
@@ -83,6 +86,12 @@ impl Front {
         self.host_ports.as_ref().is_some_and(|allowed| allowed.contains(&public))
     }
 
+    /// Empty on the ports of the nodes.
+    pub(crate) fn balancer_addresses(&self, inputs: &Inputs) -> Vec<IpAddr> {
+        let addresses = if self.host_ports.is_some() { Vec::new() } else { self.addresses(inputs) };
+        addresses.iter().filter_map(|address| if let Address::Ip(text) = address { text.parse().ok() } else { None }).collect()
+    }
+
     pub(crate) fn addresses(&self, inputs: &Inputs) -> Vec<Address> {
         if self.host_ports.is_some() {
             return inputs.node_addresses.iter().take(SHOWN_ADDRESSES).map(|address| Address::Ip(address.to_string())).collect();
@@ -158,7 +167,7 @@ impl Ports {
         self.internal.insert(key, internal);
         self.taken.insert(internal);
         front.ports.insert(public, internal);
-        Ok(Port { front: name, public, internal, is_on_host: front.host_ports.is_some() })
+        Ok(Port { front: name, public, internal, is_on_host: front.host_ports.is_some(), ..Port::default() })
     }
 
     /// The search starts at a hash, so that a new front rarely gets the port of one that was just deleted.

@@ -17,18 +17,21 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kube::Resource;
+use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde::Deserialize;
 use trireme_controlloop::{ObjectKey, summary_of};
-use trireme_transport::certificates::{Credentials, certified};
+use trireme_transport::trusted_tls;
 
-use crate::{claims::Claims, kinds::Object, table::Certificate};
+use crate::{claims::Claims, keys, kinds::Object, table::Certificate};
 
 /// The keys of Secrets and ConfigMaps that routes read.
-const KEPT_KEYS: [&str; 4] = ["tls.crt", "tls.key", "ca.crt", "auth"];
+const KEPT_KEYS: [&str; 5] = ["tls.crt", "tls.key", "ca.crt", "ca.crl", "auth"];
 /// A hash of `htpasswd` is shorter. With `auth-secret-type: auth-map`, any key can have one.
 const SHORT_VALUE_BYTES: usize = 128;
 /// A chain of four certificates with the largest RSA keys has a fifth of this.
 const CERTIFICATE_LIMIT_BYTES: usize = 64 * 1024;
+/// The leader keeps the smaller ConfigMaps in memory. Settings and headers need a few hundred bytes.
+const SETTINGS_LIMIT_BYTES: usize = 16 * 1024;
 
 #[derive(Default)]
 pub struct Inputs {
@@ -48,6 +51,19 @@ pub struct Inputs {
     pub node_addresses: Vec<IpAddr>,
     /// Whether anything gives addresses to Services of type LoadBalancer.
     pub has_load_balancers: bool,
+}
+
+impl Inputs {
+    /// Whether any of the routes and classes can name a ConfigMap.
+    pub fn needs_config_maps(&self) -> bool {
+        let names_one = |key: &String| key.ends_with("/custom-headers") || key.ends_with("/auth-proxy-set-headers");
+        let can_name_one = |object: &Arc<dyn Object>| {
+            object.kind() == "BackendTLSPolicy" || ["tls", "parametersRef"].iter().any(|field| !object.spec()[field].is_null())
+        };
+        self.ingress_classes.iter().any(|class| class.spec.as_ref().is_some_and(|spec| spec.parameters.is_some()))
+            || self.ingresses.iter().any(|ingress| ingress.metadata.annotations.iter().flat_map(BTreeMap::keys).any(names_one))
+            || self.gateway_objects.iter().any(can_name_one)
+    }
 }
 
 /// The objects of a kind. It notes which of them were asked for: only their changes matter.
@@ -91,10 +107,17 @@ fn identity(metadata: ObjectMeta) -> ObjectMeta {
 pub struct SecretSummary {
     metadata: ObjectMeta,
     texts: BTreeMap<String, String>,
-    certificate: OnceLock<Result<Certificate, String>>,
+    certificate: OnceLock<Result<Named, String>>,
 }
 
 summary_of!(SecretSummary, Secret);
+
+/// A certificate, and the host names that it is valid for.
+#[derive(Clone, Debug)]
+pub struct Named {
+    pub certificate: Certificate,
+    pub names: Arc<[String]>,
+}
 
 impl std::fmt::Debug for SecretSummary {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -121,45 +144,66 @@ impl SecretSummary {
         &self.texts
     }
 
-    fn read_certificate(&self) -> Result<Certificate, String> {
-        let text = |key: &str| self.texts.get(key).cloned().ok_or_else(|| format!("it has no key {key}"));
-        let credentials = Credentials { certificate: text("tls.crt")?, key: text("tls.key")? };
-        if credentials.certificate.len() + credentials.key.len() > CERTIFICATE_LIMIT_BYTES {
+    fn read_certificate(&self) -> Result<Named, String> {
+        let text = |key: &str| self.texts.get(key).map(String::as_str).ok_or_else(|| format!("it has no key {key}"));
+        let certificate = Certificate { chain: text("tls.crt")?.into(), key: text("tls.key")?.into() };
+        if certificate.chain.len() + certificate.key.len() > CERTIFICATE_LIMIT_BYTES {
             return Err(format!("its certificate and key have more than {CERTIFICATE_LIMIT_BYTES} bytes"));
         }
-        match certified(&credentials) {
-            Ok(Some(_)) => Ok(Certificate { chain: credentials.certificate.into(), key: credentials.key.into() }),
-            Ok(None) => Err("its key does not belong to its certificate".to_owned()),
-            Err(error) => Err(error.to_string()),
-        }
+        let names = keys::names(&keys::load(&certificate)?.cert[0]).into();
+        Ok(Named { certificate, names })
     }
 }
 
+/// Each error is a sentence for a status or an event.
 impl Lookup<SecretSummary> {
-    /// # Errors
-    /// A sentence for a status or an event.
-    pub fn certificate(&self, key: &ObjectKey) -> Result<Certificate, String> {
-        let secret = self.get(key).ok_or_else(|| format!("the Secret {key} does not exist"))?;
+    pub(crate) fn existing(&self, key: &ObjectKey) -> Result<&SecretSummary, String> {
+        self.get(key).ok_or_else(|| format!("the Secret {key} does not exist"))
+    }
+
+    pub(crate) fn certificate(&self, key: &ObjectKey) -> Result<Named, String> {
+        let secret = self.existing(key)?;
         let read = secret.certificate.get_or_init(|| secret.read_certificate());
         read.clone().map_err(|why| format!("the Secret {key} cannot be used: {why}"))
     }
 }
 
-/// The authorities in a ConfigMap.
+/// Whether the PEM has a certificate that can be a CA's.
+pub(crate) fn has_authority(text: &str) -> bool {
+    trusted_tls::verifier(CertificateDer::pem_slice_iter(text.as_bytes()).flatten().collect()).is_some()
+}
+
+/// What routes can use of a ConfigMap.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(from = "ConfigMap")]
 pub struct ConfigMapSummary {
     metadata: ObjectMeta,
     pub authorities: Option<String>,
+    /// `None` if they are too large.
+    entries: Option<BTreeMap<String, String>>,
 }
 
 summary_of!(ConfigMapSummary, ConfigMap);
 
 impl From<ConfigMap> for ConfigMapSummary {
     fn from(map: ConfigMap) -> Self {
-        let text = map.data.and_then(|mut data| data.remove("ca.crt"));
+        let mut entries = map.data.unwrap_or_default();
+        let text = entries.remove("ca.crt");
         let authorities = text.and_then(|text| trireme_text::decode(text.as_bytes()).map(|clean| clean.into_owned()));
-        ConfigMapSummary { metadata: identity(map.metadata), authorities }
+        let bytes: usize = entries.iter().map(|(key, value)| key.len() + value.len()).sum();
+        ConfigMapSummary {
+            metadata: identity(map.metadata),
+            authorities,
+            entries: (bytes <= SETTINGS_LIMIT_BYTES).then_some(entries),
+        }
+    }
+}
+
+impl Lookup<ConfigMapSummary> {
+    /// The error is a sentence for a status or an event.
+    pub(crate) fn entries(&self, key: &ObjectKey) -> Result<&BTreeMap<String, String>, String> {
+        let map = self.get(key).ok_or_else(|| format!("the ConfigMap {key} does not exist"))?;
+        map.entries.as_ref().ok_or_else(|| format!("the ConfigMap {key} has more than {SETTINGS_LIMIT_BYTES} bytes"))
     }
 }
 

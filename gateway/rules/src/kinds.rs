@@ -74,6 +74,15 @@ kind!(BackendTLSPolicy, "v1" / "backendtlspolicies", NamespaceResourceScope);
 // Older definitions have only this version.
 kind!(ReferenceGrant, "v1beta1" / "referencegrants", NamespaceResourceScope);
 
+/// The versions in the experimental channel of older releases, for the kinds whose fields have stayed the same since.
+pub mod older {
+    use super::*;
+
+    kind!(TLSRoute, "v1alpha2" / "tlsroutes", NamespaceResourceScope);
+    kind!(TCPRoute, "v1alpha2" / "tcproutes", NamespaceResourceScope);
+    kind!(BackendTLSPolicy, "v1alpha3" / "backendtlspolicies", NamespaceResourceScope);
+}
+
 /// The group, the kind and the key in a reference to another object.
 #[derive(Debug)]
 pub struct Reference<'a> {
@@ -101,3 +110,4 @@ impl<'a> Reference<'a> {
 pub const GATEWAY: (&str, &str) = (GROUP, "Gateway");
 pub const SERVICE: (&str, &str) = ("", "Service");
 pub const SECRET: (&str, &str) = ("", "Secret");
+pub const CONFIG_MAP: (&str, &str) = ("", "ConfigMap");

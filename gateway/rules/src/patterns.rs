@@ -1,6 +1,68 @@
-//! What can be said about a path that may be a regular expression, without compiling it.
+//! Regular expressions, and what can be said about a path that may be one.
 
+use std::ops::Range;
+
+use regex::bytes::{Regex, RegexBuilder};
+
+/// The limits of one regular expression. Those of real routes need a tenth.
+const REGEX_LIMIT_BYTES: usize = 256 * 1024;
+const REGEX_CACHE_BYTES: usize = 64 * 1024;
+/// Together they bound the time that an expression with look-around needs. The length is nginx's limit for a request line.
+const BACKTRACKING_LIMIT_STEPS: usize = 20_000;
+const BACKTRACKING_LIMIT_BYTES: usize = 8 * 1024;
 const OPERATORS: &str = "\\.+*?()|[]{}^$";
+
+/// The time that such an expression needs is linear in the text.
+///
+/// # Errors
+/// One line that says what is wrong with it.
+pub fn regex(pattern: &str) -> Result<Regex, String> {
+    let built = RegexBuilder::new(pattern).unicode(false).size_limit(REGEX_LIMIT_BYTES).dfa_size_limit(REGEX_CACHE_BYTES).build();
+    built.map_err(|error| error.to_string().lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
+}
+
+/// The expression of a path. That of an Ingress may use PCRE's look-around and backreferences.
+pub enum PathRegex {
+    Linear(Regex),
+    Backtracking(fancy_regex::Regex),
+}
+
+/// It is unknown whether a path matches.
+#[derive(Debug)]
+pub struct TooComplex;
+
+impl PathRegex {
+    /// # Errors
+    /// One line that says what is wrong with it.
+    pub fn new(pattern: &str) -> Result<PathRegex, String> {
+        regex(pattern).map(PathRegex::Linear).or_else(|why| {
+            let mut builder = fancy_regex::RegexBuilder::new(pattern);
+            builder.bytes_mode(fancy_regex::BytesMode::Ascii).backtrack_limit(BACKTRACKING_LIMIT_STEPS);
+            builder.delegate_size_limit(REGEX_LIMIT_BYTES).delegate_dfa_size_limit(REGEX_CACHE_BYTES);
+            builder.build().map(PathRegex::Backtracking).map_err(|_| why)
+        })
+    }
+
+    pub fn is_match(&self, text: &[u8]) -> Result<bool, TooComplex> {
+        match self {
+            PathRegex::Linear(regex) => Ok(regex.is_match(text)),
+            PathRegex::Backtracking(_) if text.len() > BACKTRACKING_LIMIT_BYTES => Err(TooComplex),
+            PathRegex::Backtracking(regex) => regex.is_match(text).map_err(|_| TooComplex),
+        }
+    }
+
+    /// Where the groups `$0` to `$9` are. A group that has not matched is empty.
+    pub fn groups(&self, text: &[u8]) -> Option<Vec<Range<usize>>> {
+        Some(match self {
+            PathRegex::Linear(regex) => {
+                regex.captures(text)?.iter().take(10).map(|group| group.map_or(0..0, |group| group.range())).collect()
+            }
+            PathRegex::Backtracking(regex) => {
+                regex.captures(text).ok()??.iter().take(10).map(|group| group.map_or(0..0, |group| group.range())).collect()
+            }
+        })
+    }
+}
 
 /// A dot, a plus or a `$` alone is common in plain paths, such as `/index.html`, `/c++` and `/$metadata`.
 pub fn looks_like_regex(path: &str) -> bool {

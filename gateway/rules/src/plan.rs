@@ -7,7 +7,7 @@ use trireme_schema::json::Json;
 use crate::{
     front::Front,
     subject::Subject,
-    table::{Item, Rule},
+    table::{Item, Rule, UNAVAILABLE},
 };
 
 #[derive(Debug, Default)]
@@ -32,6 +32,13 @@ pub struct Warning {
     pub subject: Subject,
     pub reason: &'static str,
     pub message: String,
+}
+
+impl Warning {
+    /// Each warning about a closed route names the code of its responses.
+    pub fn closes_routes(&self) -> bool {
+        self.message.contains(&format!(" {UNAVAILABLE}"))
+    }
 }
 
 impl Plan {

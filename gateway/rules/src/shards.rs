@@ -10,7 +10,10 @@ use k8s_openapi::api::core::v1::Secret;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use crate::table::{Filter, Host, Item, Listener, Match, Rule, Source, UNAVAILABLE};
+use crate::{
+    compatibility::{add_stand_ins, remove_stand_ins},
+    table::{Filter, Host, Item, Listener, Match, Rule, Source, Target, UNAVAILABLE},
+};
 
 pub const NAMESPACE: &str = "kube-system";
 /// The API server lets nodes read the Secrets of this type.
@@ -47,11 +50,13 @@ pub fn split(items: Vec<Item>) -> BTreeMap<String, Vec<Item>> {
 pub fn encode(mut items: Vec<Item>) -> io::Result<(Vec<u8>, Vec<Omitted>)> {
     let mut omitted = Vec::new();
     loop {
+        add_stand_ins(&mut items);
         let json = serde_json::to_vec(&items)?;
         let compressed = zstd::bulk::compress(&json, 3)?;
         if json.len() <= DECODED_LIMIT_BYTES && compressed.len() <= SHARD_LIMIT_BYTES {
             return Ok((compressed, omitted));
         }
+        remove_stand_ins(&mut items);
         if items.extract_if(.., |item| matches!(item, Item::Host(host) if host.rules.is_empty())).count() > 0 {
             continue;
         }
@@ -103,7 +108,7 @@ fn shrink(host: &mut Host, source: &Source) {
     let closed = [Filter::Refuse(UNAVAILABLE)];
     let is_own = |rule: &Rule| rule.source == *source;
     let own = || host.rules.iter().filter(|rule| is_own(rule));
-    if !own().any(|rule| rule.filters.iter().any(Filter::restricts_access)) {
+    if !own().any(|rule| rule.all_filters().any(Filter::restricts_access)) {
         host.rules.retain(|rule| !is_own(rule));
     } else if own().all(|rule| rule.filters == closed) {
         give_up(host, source);
@@ -111,6 +116,10 @@ fn shrink(host: &mut Host, source: &Source) {
         for rule in host.rules.iter_mut().filter(|rule| is_own(rule)) {
             rule.filters = closed.to_vec();
             rule.affinity = None;
+            for backend in &mut rule.backends {
+                backend.filters.clear();
+                backend.target = Target::Invalid(UNAVAILABLE);
+            }
         }
     }
 }
@@ -135,5 +144,7 @@ pub fn stored(secret: &Secret) -> Option<&[u8]> {
 pub fn decode(secret: &Secret) -> io::Result<Vec<Item>> {
     let compressed = stored(secret).ok_or_else(|| io::Error::other(format!("it has no key {KEY}")))?;
     let limited = io::Read::take(zstd::Decoder::new(compressed)?, DECODED_LIMIT_BYTES as u64);
-    Ok(serde_json::from_str(&io::read_to_string(limited)?)?)
+    let mut items: Vec<Item> = serde_json::from_str(&io::read_to_string(limited)?)?;
+    remove_stand_ins(&mut items);
+    Ok(items)
 }

@@ -73,7 +73,7 @@ const PACKAGES: &[Package] = &[
     package("curl", Content::Program("curl"), Purpose::Bench, "writes to the masters that are measured"),
     package("linux-perf", Content::Program("perf"), Purpose::Bench, "counts the system calls of the masters"),
     package("dnsmasq-base", Content::Program("dnsmasq"), Purpose::Bench, "the DNS server is compared with it"),
-    package("nginx-light", Content::Program("nginx"), Purpose::BenchGateway, "the gateway is compared with it"),
+    package("nginx-light", Content::Program("nginx"), Purpose::Test, "the gateway is compared with it"),
     package("wrk", Content::Program("wrk"), Purpose::BenchGateway, "sends the requests for that"),
     package("etcd-server", Content::Program("etcd"), Purpose::BenchStore, "the store is compared with it"),
     package("protobuf-compiler", Content::Program("protoc"), Purpose::Check, "compiles the client of etcd that tests use"),

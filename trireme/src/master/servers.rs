@@ -11,10 +11,11 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
 use trireme_admin::installed::Master;
 use trireme_apiserver::{
-    ApiServer, ApiServerConfig, Console, NodeClientConfig, NodeReach, SecurityConfig, ServiceCidrs, VersionInfo,
+    ApiServer, ApiServerConfig, Console, IngressReview, NodeClientConfig, NodeReach, SecurityConfig, ServiceCidrs, VersionInfo,
 };
 use trireme_consensus::{Consensus, MemberStatus};
 use trireme_console::server::MasterConsole;
+use trireme_controllers::gateway::INGRESS_PART;
 use trireme_etcd::{EtcdServer, EtcdServerConfig};
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_machine::{
@@ -22,6 +23,7 @@ use trireme_machine::{
     joining::{revocations, server::JoinServer},
     snapshots::Schedule,
 };
+use trireme_placement::traffic::GATEWAY_PART;
 use trireme_primitives::{clock::SystemClock, ip_cidr::IpCidr};
 use trireme_transport::{
     certificates::renew,
@@ -81,6 +83,9 @@ impl ServersConfig {
         let service_cidrs: ServiceCidrs = settings.service_cidr.parse().context("--service-cidr")?;
         certificates.warn_unless_valid_for_pods(service_cidrs.kubernetes_service());
         let mut security = settings.security.load()?;
+        if is_enabled(&settings.disable, GATEWAY_PART) && is_enabled(&settings.disable, INGRESS_PART) {
+            security.admission.ingress_reviewer = Some(review_ingress);
+        }
         security.service_accounts.root_ca = Some(certificates.ca_pem.clone());
         if let Some(auditor) = &mut security.auditor {
             settings.security.audit.start_backends(auditor, &security.files, &settings.name)?;
@@ -301,4 +306,10 @@ fn status_route(consensus: Arc<Consensus>, api: SocketAddr) -> Router {
         ([("content-type", "application/json")], serde_json::to_string(&status).unwrap_or_default())
     };
     Router::new().route("/trireme/v1/status", get(status)).with_state(consensus)
+}
+
+fn review_ingress(objects: &[serde_json::Value]) -> IngressReview {
+    let review = trireme_gateway_rules::review::review(objects);
+    let references = review.references.into_iter().map(|(kind, key)| (kind, key.to_string()));
+    IngressReview { warnings: review.warnings, references: references.collect() }
 }

@@ -14,6 +14,7 @@ pub mod dynamic;
 mod dynamic_plugin;
 mod escalation;
 mod external_ips;
+pub mod ingress_warnings;
 mod limit_ranger;
 pub mod limited_resources;
 mod limits_fence;
@@ -115,6 +116,7 @@ impl Admission {
             (ALWAYS, Arc::new(certificate_signers::SignerRights { access: access(), switches: switches.clone() })),
             ("CertificateSubjectRestriction", Arc::new(certificate_subject::SubjectRestriction)),
             ("DefaultIngressClass", Arc::new(default_class::OF_INGRESSES)),
+            (ALWAYS, Arc::new(ingress_warnings::IngressWarnings(settings.ingress_reviewer))),
             (ALWAYS, Arc::new(external_ips::ExternalIps { pod_cidrs, denies_all })),
             ("PodTopologyLabels", Arc::new(pod_topology::PodTopologyLabels)),
             ("PodGroupWorkloadExists", Arc::new(pod_groups::WorkloadExists)),

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::{
     config_file::load_plugin,
+    ingress_warnings::IngressReviewer,
     limited_resources::LimitedResources,
     optional::{event_rate::EventLimits, image_policy::ImagePolicy, node_selector::NodeSelectors, tolerations::TolerationLists},
     pod_security::PodSecurityConfig,
@@ -16,6 +17,8 @@ pub struct AdmissionSettings {
     pub switches: PluginSwitches,
     pub pod_security: WatchedFile<PodSecurityConfig>,
     pub limited_resources: WatchedFile<LimitedResources>,
+    /// `None` in a cluster without the built-in gateway.
+    pub ingress_reviewer: Option<IngressReviewer>,
     pub(super) event_limits: WatchedFile<EventLimits>,
     pub(super) image_policy: WatchedFile<Option<ImagePolicy>>,
     pub(super) node_selectors: WatchedFile<NodeSelectors>,

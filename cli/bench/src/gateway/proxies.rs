@@ -15,8 +15,8 @@ use serde_json::{Map, Value, json};
 use trireme_gateway_rules::{
     shards,
     table::{
-        Backend, Certificate, Host, Item, Listener, Port, Protocol, Rule, ServicePort, Source, Target, Timeouts, Upstream,
-        Wildcard,
+        Backend, Certificate, Handling, Host, Item, Listener, ListenerTls, Port, Protocol, Rule, ServicePort, Source, Target,
+        Timeouts, Upstream, Wildcard,
     },
 };
 use trireme_primitives::clock::{Clock, SystemClock};
@@ -167,23 +167,25 @@ impl Setup {
         let certificate =
             Certificate { chain: self.credentials.certificate.as_str().into(), key: self.credentials.key.as_str().into() };
         let listener = |offset: u16, protocol, certificates| {
-            let port = Port { front: String::new(), public: 80, internal: self.port_base + offset, is_on_host: false };
-            Item::Listener(Listener {
+            let port = Port { front: String::new(), public: 80, internal: self.port_base + offset, ..Port::default() };
+            Item::Listener(Box::new(Listener {
                 port,
                 hostname: String::new(),
                 protocol,
                 certificates,
                 routes: String::new(),
                 holder: None,
-            })
+                tls: ListenerTls::default(),
+            }))
         };
         let mut items = vec![listener(4, Protocol::Http, Vec::new()), listener(5, Protocol::Https, vec![certificate])];
         for route in 0..routes {
-            let target = Target::Upstream(Upstream { service: service.clone(), is_http2: false, tls: None, prefers_zone: true });
+            let target = Target::Upstream(Upstream { service: service.clone(), prefers_zone: true, ..Upstream::default() });
             let rule = Rule {
                 source: Source { kind: "Ingress".to_owned(), namespace: "default".to_owned(), name: format!("route-{route}") },
-                backends: vec![Backend { weight: 1, target, filters: Vec::new() }],
+                backends: vec![Backend::new(target)],
                 timeouts: Timeouts { read: Some(60_000), ..Timeouts::default() },
+                handling: Handling::of_ingress().into(),
                 ..Rule::default()
             };
             items.push(Item::Host(Host {

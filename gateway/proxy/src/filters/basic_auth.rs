@@ -57,7 +57,7 @@ impl BasicAuth {
 }
 
 /// `user:password`.
-fn credentials(headers: &HeaderMap) -> Option<Vec<u8>> {
+pub fn credentials(headers: &HeaderMap) -> Option<Vec<u8>> {
     let value = headers.get(AUTHORIZATION).filter(|value| value.len() <= CREDENTIALS_LIMIT_BYTES)?;
     let (scheme, encoded) = value.to_str().ok()?.split_once(' ')?;
     STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))

@@ -7,20 +7,52 @@ use http::{
 };
 use trireme_gateway_rules::table::Cors;
 
-pub fn is_preflight(request: &Parts) -> bool {
-    request.method == Method::OPTIONS
-        && request.headers.contains_key(ORIGIN)
-        && request.headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD)
+pub struct Grant {
+    /// Empty for an origin that is not allowed.
+    headers: HeaderMap,
+    /// The gateway answers the request itself.
+    pub is_preflight: bool,
+    keeps_backends_grant: bool,
 }
 
-/// The headers for the response. An origin that is not allowed gets none.
-pub fn grant(cors: &Cors, request: &Parts) -> HeaderMap {
+impl Grant {
+    pub fn new(cors: &Cors, request: &Parts) -> Grant {
+        let is_public = has_star(&cors.origins) && !cors.allows_credentials;
+        let is_listed =
+            |origin: &&HeaderValue| origin.to_str().is_ok_and(|origin| cors.origins.iter().any(|it| covers(cors, it, origin)));
+        let star = HeaderValue::from_static("*");
+        let origin = match request.headers.get(ORIGIN).filter(is_listed) {
+            Some(_) if is_public => Some(&star),
+            None if is_public && cors.is_like_nginx => Some(&star),
+            origin => origin,
+        };
+        let asks = request.headers.contains_key(ORIGIN) && request.headers.contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
+        let is_preflight = request.method == Method::OPTIONS && if cors.is_like_nginx { origin.is_some() } else { asks };
+        Grant {
+            headers: origin.map(|origin| granted(cors, origin, &request.headers, is_preflight)).unwrap_or_default(),
+            is_preflight,
+            keeps_backends_grant: cors.is_like_nginx && origin.is_none(),
+        }
+    }
+
+    /// Replaces what the backend has said about origins.
+    pub fn apply(self, response: &mut HeaderMap) {
+        if !self.keeps_backends_grant {
+            response.remove(header::ACCESS_CONTROL_ALLOW_ORIGIN);
+            response.remove(header::ACCESS_CONTROL_ALLOW_CREDENTIALS);
+        }
+        response.extend(self.headers);
+        response.append(VARY, HeaderValue::from_static("Origin"));
+    }
+}
+
+fn has_star(list: &[String]) -> bool {
+    list.iter().any(|item| item == "*")
+}
+
+fn granted(cors: &Cors, origin: &HeaderValue, request: &HeaderMap, is_preflight: bool) -> HeaderMap {
     let mut granted = HeaderMap::new();
-    let is_allowed = |origin: &&HeaderValue| origin.to_str().is_ok_and(|origin| cors.origins.iter().any(|it| covers(it, origin)));
-    let Some(origin) = request.headers.get(ORIGIN).filter(is_allowed) else { return granted };
-    let has_star = |list: &[String]| list.iter().any(|item| item == "*");
-    let is_public = has_star(&cors.origins) && !cors.allows_credentials;
-    granted.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, if is_public { HeaderValue::from_static("*") } else { origin.clone() });
+    granted.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
     if cors.allows_credentials {
         granted.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
     }
@@ -30,31 +62,25 @@ pub fn grant(cors: &Cors, request: &Parts) -> HeaderMap {
         granted.extend(value.filter(|value| !value.is_empty()).map(|value| (name, value)));
     };
     let star = HeaderValue::from_static("*");
-    list(header::ACCESS_CONTROL_EXPOSE_HEADERS, &cors.exposed_headers, Some(&star).filter(|_| !cors.allows_credentials));
-    if is_preflight(request) {
-        list(header::ACCESS_CONTROL_ALLOW_METHODS, &cors.methods, request.headers.get(header::ACCESS_CONTROL_REQUEST_METHOD));
-        list(header::ACCESS_CONTROL_ALLOW_HEADERS, &cors.headers, request.headers.get(header::ACCESS_CONTROL_REQUEST_HEADERS));
+    let may_expose_all = cors.is_like_nginx || !cors.allows_credentials;
+    list(header::ACCESS_CONTROL_EXPOSE_HEADERS, &cors.exposed_headers, may_expose_all.then_some(&star));
+    if is_preflight || cors.is_like_nginx {
+        list(header::ACCESS_CONTROL_ALLOW_METHODS, &cors.methods, request.get(header::ACCESS_CONTROL_REQUEST_METHOD));
+        list(header::ACCESS_CONTROL_ALLOW_HEADERS, &cors.headers, request.get(header::ACCESS_CONTROL_REQUEST_HEADERS));
         granted.insert(header::ACCESS_CONTROL_MAX_AGE, cors.max_age_seconds.into());
     }
     granted
 }
 
-/// Replaces what the backend has said about origins.
-pub fn apply(granted: HeaderMap, response: &mut HeaderMap) {
-    response.remove(header::ACCESS_CONTROL_ALLOW_ORIGIN);
-    response.remove(header::ACCESS_CONTROL_ALLOW_CREDENTIALS);
-    response.extend(granted);
-    response.append(VARY, HeaderValue::from_static("Origin"));
-}
-
 /// `https://*.example.com` has the names below `example.com`, with that scheme and its usual port.
-fn covers(pattern: &str, origin: &str) -> bool {
-    if pattern == "*" {
+fn covers(cors: &Cors, pattern: &str, origin: &str) -> bool {
+    let origin = origin.to_lowercase();
+    if pattern == "*" || pattern == origin {
         return true;
     }
-    let origin = origin.to_lowercase();
     let (Some((scheme, host, port)), Some(origin)) = (split(pattern), split(&origin)) else { return false };
-    let has_host = host == origin.1 || host.strip_prefix('*').is_some_and(|suffix| origin.1.ends_with(suffix));
+    let labels = host.strip_prefix('*').and_then(|suffix| origin.1.strip_suffix(suffix));
+    let has_host = host == origin.1 || labels.is_some_and(|labels| !cors.is_like_nginx || !labels.contains('.'));
     scheme == origin.0 && has_host && port == origin.2
 }
 

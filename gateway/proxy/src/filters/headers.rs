@@ -6,10 +6,11 @@ use http::{
 };
 use trireme_gateway_rules::table;
 
+#[derive(Clone, Default)]
 pub struct HeaderChanges {
-    set: Vec<(HeaderName, HeaderValue)>,
-    add: Vec<(HeaderName, HeaderValue)>,
-    remove: Vec<HeaderName>,
+    pub set: Vec<(HeaderName, HeaderValue)>,
+    pub add: Vec<(HeaderName, HeaderValue)>,
+    pub remove: Vec<HeaderName>,
 }
 
 impl HeaderChanges {
@@ -36,13 +37,22 @@ impl HeaderChanges {
 }
 
 /// The items of all lines of a header whose value is a list.
-fn items<'a>(headers: &'a HeaderMap, name: &HeaderName, separator: char) -> impl Iterator<Item = &'a str> + use<'a> {
+pub fn items<'a>(headers: &'a HeaderMap, name: &HeaderName, separator: char) -> impl Iterator<Item = &'a str> + use<'a> {
     let lines = headers.get_all(name).into_iter().filter_map(|value| std::str::from_utf8(value.as_bytes()).ok());
     lines.flat_map(move |line| line.split(separator)).map(str::trim)
 }
 
 pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     items(headers, &COOKIE, ';').find_map(|cookie| cookie.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Removes a header in all spellings that a server in the style of CGI takes for it.
+pub fn remove_all_spellings(headers: &mut HeaderMap, name: &HeaderName) {
+    let plain = |name: &HeaderName| name.as_str().replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+    let is_alike = |other: &&HeaderName| other.as_str().len() == name.as_str().len() && plain(other) == plain(name);
+    for other in headers.keys().filter(is_alike).cloned().collect::<Vec<_>>() {
+        headers.remove(other);
+    }
 }
 
 /// HTTP/2 may send each cookie by itself, and HTTP/1 may not.
@@ -89,4 +99,12 @@ pub fn remove_hop_by_hop(headers: &mut HeaderMap) {
     if takes_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
+}
+
+pub fn remove_hop_by_hop_of_response(headers: &mut HeaderMap) {
+    // hyper has read the chunks, so a length beside them is wrong.
+    if headers.contains_key(header::TRANSFER_ENCODING) {
+        headers.remove(header::CONTENT_LENGTH);
+    }
+    remove_hop_by_hop(headers);
 }

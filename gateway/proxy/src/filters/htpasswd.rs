@@ -3,9 +3,12 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use md5::{Digest, Md5};
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
+use sha_crypt::{PasswordVerifier, ShaCrypt};
 
 /// `htpasswd` takes 5. Each step doubles the time, which is about a second here.
 const MAX_BCRYPT_COST: u32 = 14;
+/// `htpasswd` takes 5,000.
+const MAX_SHA_ROUNDS: u32 = 1_000_000;
 const CRYPT_ALPHABET: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 pub fn verify(password: &[u8], hash: &str) -> bool {
@@ -13,10 +16,20 @@ pub fn verify(password: &[u8], hash: &str) -> bool {
         let is_affordable = hash.parse::<bcrypt::HashParts>().is_ok_and(|parts| parts.get_cost() <= MAX_BCRYPT_COST);
         return is_affordable && bcrypt::verify(password, hash).unwrap_or(false);
     }
+    if hash.starts_with("$5$") || hash.starts_with("$6$") {
+        let rounds = hash[3..].strip_prefix("rounds=").and_then(|rest| rest.split('$').next());
+        let is_affordable = rounds.is_none_or(|rounds| rounds.parse().is_ok_and(|rounds: u32| rounds <= MAX_SHA_ROUNDS));
+        return is_affordable && ShaCrypt::default().verify_password(password, hash).is_ok();
+    }
     let computed = if let Some(magic) = ["$apr1$", "$1$"].into_iter().find(|magic| hash.starts_with(magic)) {
         md5_crypt(password, magic, hash[magic.len()..].split('$').next().unwrap_or_default()).into_bytes()
     } else if hash.starts_with("{SHA}") {
         format!("{{SHA}}{}", STANDARD.encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, password))).into_bytes()
+    } else if let Some(encoded) = hash.strip_prefix("{SSHA}") {
+        let decoded = STANDARD.decode(encoded).unwrap_or_default();
+        let salt = decoded.get(SHA1_FOR_LEGACY_USE_ONLY.output_len()..).unwrap_or_default();
+        let salted = digest(&SHA1_FOR_LEGACY_USE_ONLY, &[password, salt].concat());
+        format!("{{SSHA}}{}", STANDARD.encode([salted.as_ref(), salt].concat())).into_bytes()
     } else {
         [b"{PLAIN}", password].concat()
     };
@@ -62,6 +75,9 @@ mod tests {
             ("open sesame", "$1$x7Kq.z/1$7CtbypCN4gxHDLXXXDdW40"),
             ("open sesame", "$2y$05$abcdefghijklmnopqrstuupx2xBUC4954936wVIjyyPHmUBFu0wCW"),
             ("open sesame", "{SHA}W8r/fyL/UzygmbNAjq2HbA67qac="),
+            ("open sesame", "$5$x7Kq.z/1$96e5ZbgllGVuE9YE3Mvz0NWHl6HE/43w4Y.wDIu3zxD"),
+            ("open sesame", "$6$x7Kq.z/1$jqUMxr5HpJWRC3ifWjk46W0r5wLK8Gfxzdce6oN4QloKz4h18bEqU8EadY046iXR75FjgNA9.XC/0IRSePJw31"),
+            ("open sesame", "{SSHA}hN5uxFJUEWCPg56kk42tnVCdJ61zYWx0"),
             ("open sesame", "{PLAIN}open sesame"),
         ] {
             assert!(verify(password.as_bytes(), hash), "{hash}");

@@ -1,76 +1,69 @@
 //! The new paths of rewrites, and the locations of redirects.
 
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use regex::bytes::Regex;
-use trireme_gateway_rules::table::{PathChange, Redirect};
+use http::uri::Authority;
+use trireme_gateway_rules::table::Redirect;
 
-use crate::path::{self, Path};
+use super::templates::{Facts, Template};
+use crate::path;
 
-/// Plain characters in a path that have a meaning in a query.
-const QUERY_SYNTAX: &AsciiSet = &CONTROLS.add(b'&').add(b'=').add(b';').add(b'+');
-
-/// What a request has matched.
-pub struct Matched<'a> {
-    pub path: &'a Path<'a>,
-    pub query: Option<&'a str>,
-    pub prefix: &'a str,
-    pub regex: Option<&'a Regex>,
+pub enum PathChange {
+    Whole(String),
+    Prefix(String),
+    Template(Template),
 }
 
 /// The new path with its query. `None` if the client's part of it could lead above the route's part.
-pub fn target(change: Option<&PathChange>, matched: &Matched<'_>) -> Option<String> {
+pub fn target(change: Option<&PathChange>, facts: &Facts<'_>) -> Option<String> {
+    let mut keeps_query = true;
     let mut target = match change {
-        None => matched.path.sent.to_string(),
+        None => facts.path.sent.to_string(),
         Some(PathChange::Whole(path)) => path.clone(),
         Some(PathChange::Prefix(prefix)) => {
-            prefix.trim_end_matches('/').to_owned() + path::after_prefix(&matched.path.sent, matched.prefix)
+            prefix.trim_end_matches('/').to_owned() + path::after_prefix(&facts.path.sent, facts.prefix)
         }
         Some(PathChange::Template(template)) => {
-            let expanded = expand(template, matched);
-            Some(expanded).filter(|target| !path::has_dot_segment(&path::key(target.split('?').next().unwrap_or_default())))?
+            let filled = checked_path(template, facts)?;
+            keeps_query = !template.has_query() && !filled.ends_with('?');
+            filled.strip_suffix('?').map(str::to_owned).unwrap_or(filled)
         }
     };
     if !target.starts_with('/') {
         target.insert(0, '/');
     }
-    if let Some(query) = matched.query {
-        target.push(if target.contains('?') { '&' } else { '?' });
-        target += query;
+    Some(if keeps_query { with_query(target, facts) } else { target })
+}
+
+/// `None` if the client's part of the path could lead above the template's part.
+pub fn checked_path(template: &Template, facts: &Facts<'_>) -> Option<String> {
+    let filled = template.url(facts);
+    (!path::has_dot_segment(&path::key(filled.split('?').next().unwrap_or_default()))).then_some(filled)
+}
+
+/// A browser takes a location that starts with two slashes for another host, so a client's path cannot make one.
+pub fn redirect_url(template: &Template, keeps_query: bool, facts: &Facts<'_>) -> String {
+    let mut url = template.url(facts);
+    if url.starts_with('/') {
+        url = format!("/{}", url.trim_start_matches(['/', '\\']));
     }
-    Some(target)
+    if keeps_query && !template.has_query() { with_query(url, facts) } else { url }
 }
 
-/// What the client has encoded stays encoded, and a group in the query cannot add a parameter.
-fn expand(template: &str, matched: &Matched<'_>) -> String {
-    let groups = matched.regex.map(|regex| matched.path.groups(regex)).unwrap_or_default();
-    let mut parts = template.split('$');
-    let mut expanded = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let mut characters = part.chars();
-        let number = characters.next().and_then(|digit| digit.to_digit(10));
-        let group = number.and_then(|number| groups.get(number as usize)).map_or("", String::as_str);
-        if expanded.contains('?') {
-            expanded.extend(utf8_percent_encode(group, QUERY_SYNTAX));
-        } else {
-            expanded += group;
-        }
-        expanded += characters.as_str();
+fn with_query(mut url: String, facts: &Facts<'_>) -> String {
+    if let Some(query) = facts.query {
+        url.push(if url.contains('?') { '&' } else { '?' });
+        url += query;
     }
-    expanded
+    url
 }
 
-/// Where the request has arrived.
-pub struct Origin<'a> {
-    pub scheme: &'a str,
-    pub hostname: &'a str,
-    pub port: u16,
-}
-
-pub fn location(redirect: &Redirect, origin: &Origin<'_>, matched: &Matched<'_>) -> Option<String> {
+pub fn location(redirect: &Redirect, change: Option<&PathChange>, facts: &Facts<'_>) -> Option<String> {
+    let forwarded = facts.forwarded;
     let usual_port = |scheme: &str| if scheme == "https" { 443 } else { 80 };
-    let scheme = redirect.scheme.as_deref().unwrap_or(origin.scheme);
-    let port = redirect.port.or(redirect.scheme.as_deref().map(usual_port)).unwrap_or(origin.port);
+    let scheme = redirect.scheme.as_deref().unwrap_or(forwarded.scheme());
+    let own_port = forwarded.port.to_str().ok().and_then(|port| port.parse().ok()).unwrap_or(facts.listener_port);
+    let port = redirect.port.or(redirect.scheme.as_deref().map(usual_port)).unwrap_or(own_port);
     let port = if port == usual_port(scheme) { String::new() } else { format!(":{port}") };
-    let hostname = redirect.hostname.as_deref().unwrap_or(origin.hostname);
-    Some(format!("{scheme}://{hostname}{port}{}", target(redirect.path.as_ref(), matched)?))
+    let reported = forwarded.host.as_ref().and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let hostname = redirect.hostname.as_deref().or(reported.as_ref().map(Authority::host)).unwrap_or(facts.hostname);
+    Some(format!("{scheme}://{hostname}{port}{}", target(change, facts)?))
 }

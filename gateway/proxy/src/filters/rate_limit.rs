@@ -36,26 +36,28 @@ impl Drop for Running {
 }
 
 impl Clients {
-    pub fn admit(self: &Arc<Self>, limit: &RateLimit, address: IpAddr, now: Instant) -> Option<Running> {
+    /// The error is the code of the response, if the limit sets one.
+    pub fn admit(self: &Arc<Self>, limit: &RateLimit, address: IpAddr, now: Instant) -> Result<Running, Option<u16>> {
+        let [above_rate, above_concurrency] = limit.codes;
         let client = IpCidr::new(address, IPV6_CLIENT_BITS).map_or(address, IpCidr::first);
         let mut clients = self.0.lock();
         if clients.len() >= MAX_CLIENTS && !clients.contains_key(&client) {
-            return None;
+            return Err(above_rate);
         }
         let usage = clients.entry(client).or_insert(Usage { caught_up: [now; 2], running: 0 });
         if limit.concurrent > 0 && usage.running >= limit.concurrent {
-            return None;
+            return Err(above_concurrency);
         }
         let mut caught_up = usage.caught_up;
         let rates = [(limit.per_second, Duration::from_secs(1)), (limit.per_minute, Duration::from_secs(60))];
         for ((requests, period), time) in rates.into_iter().zip(&mut caught_up).filter(|((requests, _), _)| *requests > 0) {
             if time.saturating_duration_since(now) > period.saturating_mul(limit.burst_factor) {
-                return None;
+                return Err(above_rate);
             }
             *time = now.max(*time) + period / requests;
         }
         *usage = Usage { caught_up, running: usage.running + 1 };
-        Some(Running { clients: self.clone(), client })
+        Ok(Running { clients: self.clone(), client })
     }
 
     pub fn forget_idle(&self, now: Instant) {
@@ -76,7 +78,7 @@ mod tests {
         let start = Instant::now();
         let admitted = |address: &str, seconds: u64| {
             let now = start + Duration::from_secs(seconds);
-            (0..100).filter_map(|_| clients.admit(&limit, address.parse().unwrap(), now)).count()
+            (0..100).filter_map(|_| clients.admit(&limit, address.parse().unwrap(), now).ok()).count()
         };
         assert_eq!([admitted("192.0.2.1", 0), admitted("192.0.2.2", 0), admitted("192.0.2.1", 3)], [11, 11, 6]);
         assert_eq!([admitted("2001:db8::1", 0), admitted("2001:db8::2", 0), admitted("2001:db8:1::1", 0)], [11, 0, 11]);

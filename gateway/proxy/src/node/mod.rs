@@ -1,6 +1,7 @@
 //! The agent's part of the gateway. It runs a proxy while the table has a listener, and keeps it up to date.
 
 mod child;
+mod protected;
 mod table;
 
 use std::{

@@ -8,7 +8,10 @@ use std::{
     },
 };
 
-use k8s_openapi::api::{core::v1::Secret, discovery::v1::EndpointSlice};
+use k8s_openapi::api::{
+    core::v1::{Node, Secret, Service},
+    discovery::v1::EndpointSlice,
+};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -23,12 +26,17 @@ use trireme_gateway_rules::{
 use trireme_network::services::{Backends, ThisNode, backends};
 use trireme_placement::traffic::SERVICE_NAME_LABEL;
 
-use crate::messages::Update;
+use super::protected;
+use crate::messages::{Protected, Update};
 
 pub struct Table {
     secrets: Arc<Informer<Secret>>,
     slices: Arc<Informer<EndpointSlice>>,
+    nodes: Arc<Informer<Node>>,
+    services: Arc<Informer<Service>>,
     is_synced: Arc<AtomicBool>,
+    /// The proxy lacks the present addresses of the machines.
+    have_machines_changed: Arc<AtomicBool>,
     changed_services: Arc<Mutex<BTreeSet<ObjectKey>>>,
     shards: BTreeMap<String, Shard>,
     /// What the proxy has.
@@ -49,7 +57,10 @@ impl Table {
         let table = Table {
             secrets: informers.until(stop.clone()).selected(&shards::field_selector()),
             slices: informers.get(),
+            nodes: informers.get(),
+            services: informers.get(),
             is_synced: Arc::default(),
+            have_machines_changed: Arc::new(true.into()),
             changed_services: Arc::default(),
             shards: BTreeMap::new(),
             backends: BTreeMap::new(),
@@ -57,6 +68,13 @@ impl Table {
         };
         let notified = changed.clone();
         table.secrets.on_later_change(move |_| notified.notify_one());
+        let (flag, notified) = (Arc::downgrade(&table.have_machines_changed), changed.clone());
+        table.nodes.on_later_change_of(protected::addresses_of, move || {
+            if let Some(flag) = flag.upgrade() {
+                flag.store(true, Ordering::Relaxed);
+                notified.notify_one();
+            }
+        });
         let (services, secrets, notified) = (Arc::downgrade(&table.changed_services), table.secrets.clone(), changed.clone());
         table.slices.on_later_change(move |change| {
             // A cluster without a table has no work with this.
@@ -66,8 +84,10 @@ impl Table {
             notified.notify_one();
         });
         let (secrets, slices, is_synced) = (table.secrets.clone(), table.slices.clone(), table.is_synced.clone());
+        let nodes = table.nodes.clone();
+        let services = table.services.clone();
         tokio::spawn(stop.run_until_cancelled_owned(async move {
-            tokio::join!(secrets.synced(), slices.synced());
+            tokio::join!(secrets.synced(), slices.synced(), nodes.synced(), services.synced());
             is_synced.store(true, Ordering::Relaxed);
             changed.notify_one();
         }));
@@ -86,6 +106,7 @@ impl Table {
     pub fn send_everything_again(&mut self) {
         self.shards.values_mut().for_each(|shard| shard.is_sent = false);
         self.backends.clear();
+        self.have_machines_changed.store(true, Ordering::Relaxed);
     }
 
     /// `None` until all objects are known.
@@ -95,6 +116,10 @@ impl Table {
         }
         let mut update = Update { shards: self.take_shards(), ..Update::default() };
         let changed = std::mem::take(&mut *self.changed_services.lock());
+        let api = ObjectKey::new("default", "kubernetes");
+        if !self.is_empty() && (self.have_machines_changed.swap(false, Ordering::Relaxed) || changed.contains(&api)) {
+            update.protected = Some(self.protected(&api));
+        }
         let has_node_changed = std::mem::take(&mut self.has_node_changed);
         let mut due: BTreeSet<ServicePort> = BTreeSet::new();
         if !update.shards.is_empty() {
@@ -116,6 +141,12 @@ impl Table {
         }
         update.backends.extend(self.choose_endpoints(due, node));
         Some(update)
+    }
+
+    fn protected(&self, api: &ObjectKey) -> Protected {
+        let mut slices = self.slices.list_in(&api.namespace);
+        slices.retain(|slice| service_of(slice).as_ref() == Some(api));
+        protected::collect(&self.nodes.list(), self.services.get(api).as_deref(), &slices)
     }
 
     fn take_shards(&mut self) -> BTreeMap<String, Option<Arc<Vec<Item>>>> {

@@ -5,19 +5,18 @@ use std::{
     io,
     net::SocketAddr,
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
 };
 
-use http::HeaderValue;
 use hyper::service::service_fn;
 use hyper_util::{
     rt::{TokioExecutor, TokioIo},
     server::conn::auto,
 };
-use rustls::server::{Accepted, Acceptor};
+use rustls::{
+    pki_types::UnixTime,
+    server::{Accepted, Acceptor},
+};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite},
     net::TcpStream,
@@ -30,11 +29,13 @@ use trireme_gateway_rules::table::Protocol;
 use trireme_transport::tcp::TcpConnection;
 
 use super::{
+    access_log::Line,
     context::{Client, Context},
-    exchange,
+    exchange, proxy_protocol,
+    request_line::Lenient,
     streams::Passage,
 };
-use crate::{filters::forwarded::Forwarded, routes::Listener};
+use crate::{filters::forwarded::Forwarded, routes::Listener, tls::ClientCertificate, upstream::MAX_HEADERS};
 
 /// The limit of a request's head, and of what is buffered of a body.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -44,14 +45,26 @@ const STREAMS_PER_CONNECTION: u32 = 128;
 const IDLE_CHECKS: u32 = 5;
 
 /// `any` is one of the port's listeners.
-pub async fn serve(context: Arc<Context>, stream: TcpStream, address: SocketAddr, any: Arc<Listener>) -> io::Result<()> {
+pub async fn serve(context: Arc<Context>, mut stream: TcpStream, peer: SocketAddr, any: Arc<Listener>) -> io::Result<()> {
+    let mut forwarded = Forwarded::new(peer.ip(), any.protocol.starts_with_tls(), any.port.public);
+    if any.proxies.expects_proxy_protocol(peer.ip()) {
+        let read = timeout(context.limits.handshake, Box::pin(proxy_protocol::read(&mut stream))).await?;
+        if let Some(error) = read.as_ref().err().filter(|error| error.kind() == io::ErrorKind::InvalidData) {
+            log_failure(&context, &forwarded, "TCP", None, error);
+        }
+        if let Some((address, port)) = read? {
+            // As in ingress-nginx, port 443 of the proxy means that it has ended TLS.
+            forwarded = Forwarded::new(address, forwarded.is_secure || port == 443, port);
+        }
+    }
+    let address = forwarded.address;
     let mut stream = TcpConnection::new(stream);
     if any.protocol == Protocol::Tcp {
         Box::pin(Passage { context: &context, listener: &any, address, server_name: "", start: &[] }.pass(stream)).await;
         return Ok(());
     }
     if any.protocol == Protocol::Http {
-        serve_http(client(context, address, &any, None), Either::Left::<_, TlsStream>(stream)).await;
+        serve_http(client(context, forwarded, &any, None, None), Either::Left::<_, TlsStream>(stream)).await;
         return Ok(());
     }
     let (accepted, start) = timeout(context.limits.handshake, Box::pin(read_hello(&mut stream))).await??;
@@ -63,20 +76,26 @@ pub async fn serve(context: Arc<Context>, stream: TcpStream, address: SocketAddr
         Box::pin(passage.pass(stream)).await;
         return Ok(());
     }
-    let mut config = context.tls.clone();
-    config.cert_resolver = listener.clone();
-    if listener.protocol == Protocol::Https {
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    }
-    let handshake = Box::pin(StartHandshake::from_parts(accepted, stream).into_stream(Arc::new(config)));
+    let config = listener.tls.config(listener.protocol, listener.clone());
+    let config = config.ok_or_else(|| io::Error::other("the listener allows no version of TLS"))?;
+    let handshake = Box::pin(StartHandshake::from_parts(accepted, stream).into_stream(config));
     let stream = Box::new(timeout(context.limits.handshake, handshake).await??);
     if listener.protocol == Protocol::Https {
         drop(start);
-        serve_http(client(context, address, &listener, Some(server_name)), Either::Right::<TcpConnection, _>(stream)).await;
+        let now = UnixTime::since_unix_epoch(context.clock.now().as_duration().unsigned_abs());
+        let certificate = listener.tls.client_certificate(stream.get_ref().1, now);
+        let client = client(context, forwarded, &listener, Some(server_name), certificate);
+        serve_http(client, Either::Right::<TcpConnection, _>(stream)).await;
     } else {
         Box::pin(Passage { start: &[], ..passage }.pass(stream)).await;
     }
     Ok(())
+}
+
+/// For what fails before there is a request.
+fn log_failure(context: &Context, forwarded: &Forwarded, protocol: &str, code: Option<u16>, error: &dyn ToString) {
+    let client = forwarded.client.to_str().unwrap_or_default();
+    context.log.add(&Line { client, protocol, code, error: Some(&error.to_string()), ..Line::default() });
 }
 
 /// With or without TLS, one type, so that the server is compiled once.
@@ -101,21 +120,21 @@ async fn read_hello(stream: &mut TcpConnection) -> io::Result<(Accepted, Vec<u8>
     Err(io::ErrorKind::UnexpectedEof.into())
 }
 
-fn client(context: Arc<Context>, address: SocketAddr, listener: &Listener, server_name: Option<String>) -> Arc<Client> {
-    let forwarded = Forwarded {
-        client: HeaderValue::try_from(address.ip().to_string()).unwrap_or(HeaderValue::from_static("unknown")),
-        scheme: HeaderValue::from_static(if server_name.is_some() { "https" } else { "http" }),
-        port: listener.port.public.into(),
-    };
+fn client(
+    context: Arc<Context>,
+    forwarded: Forwarded,
+    listener: &Listener,
+    server_name: Option<String>,
+    certificate: Option<ClientCertificate>,
+) -> Arc<Client> {
     Arc::new(Client {
         context,
-        address,
         internal_port: listener.port.internal,
         server_name,
-        forwarded,
-        begun_requests: AtomicUsize::new(0),
-        ended_requests: AtomicUsize::new(0),
-        is_http2: AtomicBool::new(false),
+        certificate: certificate.map(Arc::new),
+        forwarded: Arc::new(forwarded),
+        is_own: false,
+        counts: Arc::default(),
     })
 }
 
@@ -131,12 +150,12 @@ async fn serve_http(client: Arc<Client>, stream: impl AsyncRead + AsyncWrite + U
         tokio::select! {
             _ = &mut connection => return,
             () = sleep(context.limits.idle / IDLE_CHECKS) => {
-                let begun = client.begun_requests.load(Ordering::Relaxed);
-                let is_idle = begun == begun_before && begun == client.ended_requests.load(Ordering::Relaxed);
+                let begun = client.counts.begun.load(Ordering::Relaxed);
+                let is_idle = begun == begun_before && begun == client.counts.ended.load(Ordering::Relaxed);
                 idle_checks = if is_idle { idle_checks + 1 } else { 0 };
                 begun_before = begun;
             }
-            () = context.draining.cancelled(), if finish.is_some() && client.is_http2.load(Ordering::Relaxed) => drop(finish.take()),
+            () = context.draining.cancelled(), if finish.is_some() && client.counts.is_http2.load(Ordering::Relaxed) => drop(finish.take()),
         }
         if idle_checks == IDLE_CHECKS {
             finish = None;
@@ -151,21 +170,35 @@ async fn speak_http(
     finishing: oneshot::Receiver<()>,
 ) {
     let mut builder = auto::Builder::new(TokioExecutor::new());
-    builder.http1().max_buf_size(BUFFER_BYTES).header_read_timeout(None);
+    builder.http1().max_buf_size(BUFFER_BYTES).max_headers(MAX_HEADERS).header_read_timeout(None);
+    builder.http1().preserve_header_case(true).title_case_headers(true);
     builder
         .http2()
         .max_header_list_size(BUFFER_BYTES as u32)
         .max_send_buf_size(BUFFER_BYTES)
         .max_concurrent_streams(STREAMS_PER_CONNECTION);
-    let service = service_fn(move |request| {
-        let responding = exchange::respond(client.clone(), request);
+    let service = service_fn(|request| {
+        let responding = exchange::respond(&client, request);
         async move { Ok::<_, Infallible>(responding.await) }
     });
-    let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-    tokio::select! {
+    let mut connection =
+        pin!(builder.serve_connection_with_upgrades(TokioIo::new(Lenient::new(stream, client.counts.clone())), service));
+    let ended = tokio::select! {
         biased;
-        _ = connection.as_mut() => return,
-        _ = finishing => connection.as_mut().graceful_shutdown(),
+        ended = connection.as_mut() => ended,
+        _ = finishing => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    // hyper has answered such a request itself.
+    if let Some(error) = ended.err().and_then(|error| error.downcast::<hyper::Error>().ok()).filter(|error| error.is_parse()) {
+        log_failure(
+            &client.context,
+            &client.forwarded,
+            "HTTP/1",
+            Some(if error.is_parse_too_large() { 431 } else { 400 }),
+            &error,
+        );
     }
-    drop(connection.await);
 }

@@ -5,45 +5,71 @@ use std::{
     sync::{Arc, atomic::Ordering},
 };
 
+use futures::future::BoxFuture;
 use http::{
-    HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
-    header::{self, CONNECTION, HOST, TRANSFER_ENCODING},
+    HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
+    header::{self, CONNECTION, HOST, TRANSFER_ENCODING, UPGRADE},
     request::Parts,
 };
+use http_body_util::BodyExt;
 use hyper::{body::Incoming, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
 use tokio::time::Instant;
 use trireme_gateway_rules::table::{PathMatch, Protocol};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    body::{Content, Record, ResponseBody},
-    context::Client,
+    auth_request::Asking,
+    context::{BoxedBody, Client},
+    download::{Content, ResponseBody},
+    effects::Effects,
+    error_pages,
     forward::{Forward, Forwarded},
+    record::Record,
     refusal::Refusal,
-    steps::{Effects, Filtered},
+    steps::Filtered,
     streams::relay,
+    upload::{ClientBody, Payload},
 };
 use crate::{
     filters::{
-        forwarded::{HeaderNames, Hops},
-        headers,
-        locations::{self, Matched, Origin},
+        affinity,
+        forwarded::{Hops, REQUEST_ID, new_request_id},
+        headers, locations,
+        templates::Facts,
     },
     path::{self, Path},
-    routes::{Backend, Listener, Router, Rule},
-    upstream::Endpoint,
+    routes::{Backend, Balance, Listener, Router, Rule},
+    upstream::{Choice, Endpoint},
 };
 
 /// nginx's code for a request whose client has left.
 const CLIENT_HAS_LEFT: u16 = 499;
 
-pub async fn respond(client: Arc<Client>, request: Request<Incoming>) -> Response<ResponseBody> {
+/// Counts the request at once, because hyper reads on before it polls the future.
+pub fn respond(client: &Arc<Client>, request: Request<Incoming>) -> impl Future<Output = Response<ResponseBody>> + use<> {
     let (head, body) = request.into_parts();
-    client.begun_requests.fetch_add(1, Ordering::Relaxed);
-    client.is_http2.store(head.version == Version::HTTP_2, Ordering::Relaxed);
+    let counts = &client.counts;
+    let number = counts.begun.fetch_add(1, Ordering::Relaxed) + 1;
+    counts.is_http2.store(head.version == Version::HTTP_2, Ordering::Relaxed);
+    let is_followed_by_request = !head.headers.contains_key(UPGRADE);
+    let payload = Payload::new(ClientBody { body, end: is_followed_by_request.then(|| (counts.clone(), number)) });
+    if is_followed_by_request && payload.is_empty() {
+        counts.read.store(number, Ordering::Relaxed);
+    }
+    exchange(client.clone(), head, payload)
+}
+
+pub fn respond_to_own(client: Arc<Client>, head: Parts) -> BoxFuture<'static, Response<BoxedBody>> {
+    Box::pin(async { exchange(client, head, Payload::default()).await.map(BodyExt::boxed_unsync) })
+}
+
+async fn exchange(client: Arc<Client>, head: Parts, payload: Payload) -> Response<ResponseBody> {
     let router = client.context.router();
     let mut record = Box::new(Record {
-        client,
+        client: client.clone(),
+        forwarded: client.forwarded.clone(),
+        is_logged: true,
         began: Instant::now(),
         method: head.method.clone(),
         version: head.version,
@@ -57,79 +83,165 @@ pub async fn respond(client: Arc<Client>, request: Request<Incoming>) -> Respons
         error: None,
     });
     let mut effects = Effects::default();
-    let routed = route(&router, head, body, &mut effects, &mut record).await;
-    let mut response = routed.unwrap_or_else(|refusal| own_response(refusal, &mut record));
-    effects.change_response(response.headers_mut());
+    let routed = route(&router, &client, head, payload, &mut effects, &mut record).await;
+    let mut response = effects.change_response(routed.unwrap_or_else(|refusal| own_response(refusal, &mut record)));
+    *response.version_mut() = Version::HTTP_11;
     record.code = response.status().as_u16();
     // The client then opens its next connection to the newer proxy. Closing an idle one could lose a request.
-    let is_draining = record.client.context.is_draining.load(Ordering::Relaxed);
+    let is_draining = client.context.is_draining.load(Ordering::Relaxed);
     if is_draining && record.version != Version::HTTP_2 && response.status() != StatusCode::SWITCHING_PROTOCOLS {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response.map(|content| ResponseBody { content, record })
 }
 
+fn invalid(why: &str) -> Refusal {
+    Refusal::because(StatusCode::BAD_REQUEST, why)
+}
+
 async fn route<'r>(
     router: &'r Router,
+    client: &Client,
     mut head: Parts,
-    body: Incoming,
+    mut payload: Payload,
     effects: &mut Effects<'r>,
     record: &mut Record,
 ) -> Result<Response<Content>, Refusal> {
-    let invalid = |why: &str| Refusal::because(StatusCode::BAD_REQUEST, why);
     check_form(&head)?;
     let host = record.host.clone().ok_or_else(|| invalid("the request has no host, or several"))?;
     let hostname = hostname(&host).ok_or_else(|| invalid("the host is invalid"))?;
+    if head.uri.authority().is_some() || head.version == Version::HTTP_10 {
+        head.headers.insert(HOST, host.clone());
+    }
     let uri = record.uri.clone();
     let path = Path::parse(uri.path()).ok_or_else(|| invalid("the path is ambiguous"))?;
-    let listener = listener(router, &record.client, &hostname)?;
-    let rule = router.rule(listener, &hostname, &head, &path.key).ok_or(StatusCode::NOT_FOUND)?;
-    record.source = Some(rule.source.clone());
-    let loosely_matched = path::loose_key(&path.key).and_then(|key| router.rule(listener, &hostname, &head, &key));
-    if loosely_matched.is_some_and(|other| !std::ptr::eq(other, rule) && !other.steps.is_empty()) {
-        return Err(invalid("the backend may read the path as that of another rule, whose filters it has not passed"));
+    let listener = listener(router, client, &hostname)?;
+    if let Some(reported) = listener.proxies.report(&client.forwarded, &head.headers).filter(|_| !client.is_own) {
+        record.forwarded = Arc::new(reported);
     }
-
+    let rule = find_rule(router, listener, &hostname, &head, &path, record)?;
     let hops = Hops::of(&head.headers);
     if hops.is_loop() {
         return Err(Refusal::because(StatusCode::LOOP_DETECTED, "the request has returned to the gateway too often"));
     }
 
-    let prefix = if let PathMatch::Prefix(prefix) = &rule.path { prefix.as_str() } else { "" };
-    let matched = Matched { path: &path, query: uri.query(), prefix, regex: rule.regex.as_deref() };
+    let handling = &rule.handling;
+    effects.hides_server = handling.settings.hides_server_header;
+    effects.hsts = handling.hsts.as_ref().filter(|_| client.server_name.is_some());
     let upgrade =
         head.extensions.remove::<OnUpgrade>().and_then(|connection| Some((headers::upgrade(&head.headers)?, connection)));
-    prepare(&mut head, &host, &matched, &record.client, rule.header_names).ok_or_else(|| invalid("the path is invalid"))?;
-    let scheme = if record.client.server_name.is_some() { "https" } else { "http" };
-    let origin = Origin { scheme, hostname: &hostname, port: listener.port.public };
-    let mut filtered = Filtered { rule, origin, matched, head: &mut head, effects };
-    filtered.run(&rule.steps, record).await?;
-    let (backend, preferred) = choose(rule, filtered.head)?;
-    filtered.run(&backend.steps, record).await?;
-    hops.write(&mut head.headers);
+    let own_id = head.headers.get(REQUEST_ID).filter(|id| !id.is_empty()).cloned();
+    let request_id = own_id.or_else(|| handling.settings.generates_request_id.then(new_request_id));
+    let original_headers = if rule.needs_headers { head.headers.clone() } else { HeaderMap::new() };
+    let forwarded = record.forwarded.clone();
+    let facts = Facts {
+        method: &record.method.clone(),
+        version: head.version,
+        host: &host,
+        hostname: &hostname,
+        path: &path,
+        query: uri.query(),
+        headers: &original_headers,
+        request_id: request_id.as_ref(),
+        forwarded: &forwarded,
+        has_tls: client.server_name.is_some(),
+        certificate: client.certificate.as_deref(),
+        listener_port: listener.port.public,
+        source: &rule.source.source,
+        prefix: if let PathMatch::Prefix(prefix) = &rule.path { prefix } else { "" },
+        regex: rule.regex.as_deref(),
+        clock: &*client.context.clock,
+    };
+    prepare(&mut head, &facts, rule, client).ok_or_else(|| invalid("the path is invalid"))?;
+    let asking = Asking { router, listener, client, facts: &facts, hops: &hops, timeouts: &handling.timeouts };
+    let unfiltered = rule.has_error_pages.then(|| Box::new(head.clone()));
+    let mut outcome = serve(rule, asking, head, &mut payload, upgrade, effects, record).await;
+    if let (Some(pages), Some(mut head)) = (effects.error_pages, unfiltered) {
+        hops.write(&mut head.headers);
+        outcome = Box::pin(error_pages::replace(outcome, pages, *head, rule, &facts, &client.context)).await;
+    }
+    if let Ok(response) = &mut outcome {
+        effects.change_backend_response(response.headers_mut());
+    }
+    outcome
+}
 
-    let pool = backend.pool.as_ref().map_err(|status| Refusal::because(*status, "the route's backend is invalid"))?;
+fn find_rule<'r>(
+    router: &'r Router,
+    listener: &Listener,
+    hostname: &str,
+    head: &Parts,
+    path: &Path<'_>,
+    record: &mut Record,
+) -> Result<&'r Rule, Refusal> {
+    let rule = router.rule(listener, hostname, head, &path.key).ok_or(StatusCode::NOT_FOUND)?;
+    record.source = Some(rule.source.clone());
+    record.is_logged = !rule.handling.settings.skips_access_log;
+    if !rule.is_sure_of(&path.key) {
+        return Err(Refusal::because(
+            StatusCode::URI_TOO_LONG,
+            "the path is too long or too complex for an expression with look-around",
+        ));
+    }
+    let loosely_matched = path::loose_key(&path.key).and_then(|key| router.rule(listener, hostname, head, &key));
+    // The paths of one Ingress have the same protection, except those of no-auth-locations, which have fewer steps.
+    let is_of_same_ingress =
+        |other: &Rule| rule.is_ingress && Arc::ptr_eq(&other.source, &rule.source) && other.steps.len() == rule.steps.len();
+    if loosely_matched.is_some_and(|other| other.may_protect && !std::ptr::eq(other, rule) && !is_of_same_ingress(other)) {
+        return Err(invalid("the backend may read the path as that of another rule, whose filters it has not passed"));
+    }
+    Ok(rule)
+}
+
+/// Runs the filters, and gets the response of a backend.
+async fn serve<'r>(
+    rule: &'r Rule,
+    asking: Asking<'_>,
+    mut head: Parts,
+    payload: &mut Payload,
+    upgrade: Option<(HeaderValue, OnUpgrade)>,
+    effects: &mut Effects<'r>,
+    record: &mut Record,
+) -> Result<Response<Content>, Refusal> {
+    let facts = asking.facts;
+    let mut filtered = Filtered { rule, asking, head: &mut head, payload, effects, running: &mut record.running };
+    filtered.run(&rule.steps).await?;
+    let (backend, preferred) = choose(rule, filtered.head)?;
+    filtered.run(&backend.steps).await?;
+    asking.hops.write(&mut head.headers);
+
+    let fallback = effects.error_pages.filter(|pages| pages.settings.is_fallback && backend.has_no_endpoint());
+    let pool = match fallback {
+        Some(pages) => {
+            error_pages::describe_error(pages, StatusCode::SERVICE_UNAVAILABLE, facts, &mut head.headers);
+            &pages.pool
+        }
+        None => backend.pool.as_ref().map_err(|status| Refusal::because(*status, "the route's backend is invalid"))?,
+    };
     if let Some((protocol, _)) = &upgrade {
         headers::ask_for_upgrade(&mut head.headers, protocol.clone());
     }
+    let sticky = rule.affinity.as_deref().filter(|_| !backend.ignores_affinity && fallback.is_none());
+    let cookie = sticky.map(|it| (it, affinity::attributes(it, &head.headers, facts.forwarded.is_secure)));
     let known_id = preferred.as_ref().map(|endpoint| endpoint.id);
-    let forward = Forward { pool, preferred, timeouts: &rule.timeouts, effects };
-    let Forwarded { response, endpoint } = forward.send(head, body, record).await?;
+    let mut forward = Forward {
+        choice: choice(&backend.balance, facts),
+        preferred,
+        body_limit: effects.body_limit.unwrap_or(u64::MAX),
+        mirrors: std::mem::take(&mut effects.mirrors),
+        ..Forward::new(&asking.client.context, pool, asking.timeouts, &rule.handling.settings, record.began)
+    };
+    let Forwarded { response, endpoint } = forward.send(head, payload, &mut record.endpoint).await?;
     let mut response = response.map(Content::Backend);
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let (_, connection) =
             upgrade.ok_or_else(|| Refusal::because(StatusCode::BAD_GATEWAY, "the backend has switched protocols"))?;
         join_upgraded(record, connection, hyper::upgrade::on(&mut response), endpoint.clone());
     } else {
-        // hyper has read the chunks, so a length beside them is wrong.
-        if response.headers().contains_key(TRANSFER_ENCODING) {
-            response.headers_mut().remove(header::CONTENT_LENGTH);
-        }
-        headers::remove_hop_by_hop(response.headers_mut());
+        headers::remove_hop_by_hop_of_response(response.headers_mut());
     }
-    *response.version_mut() = Version::HTTP_11;
-    if let Some(affinity) = rule.affinity.as_ref().filter(|_| known_id != Some(endpoint.id))
-        && let Ok(cookie) = HeaderValue::try_from(format!("{}={:x}{}", affinity.cookie, endpoint.id, affinity.attributes))
+    if let Some((affinity, attributes)) = cookie.filter(|_| known_id != Some(endpoint.id))
+        && let Some(cookie) = affinity::set_cookie(affinity, endpoint.id, &attributes)
     {
         response.headers_mut().append(header::SET_COOKIE, cookie);
     }
@@ -188,26 +300,31 @@ fn listener<'r>(router: &'r Router, client: &Client, hostname: &str) -> Result<&
 }
 
 /// Makes the head that of a request to a backend.
-fn prepare(head: &mut Parts, host: &HeaderValue, matched: &Matched<'_>, client: &Client, allowed: HeaderNames) -> Option<()> {
+fn prepare(head: &mut Parts, facts: &Facts<'_>, rule: &Rule, client: &Client) -> Option<()> {
     headers::remove_hop_by_hop(&mut head.headers);
     if head.version == Version::HTTP_2 {
         headers::join_cookies(&mut head.headers);
     }
-    client.forwarded.apply(&mut head.headers, host, allowed);
-    if head.uri.authority().is_some() || head.version == Version::HTTP_10 {
-        head.headers.insert(HOST, host.clone());
+    // The gateway's own request has the headers that its authentication server should see.
+    if !client.is_own {
+        facts.forwarded.apply(&mut head.headers, facts.client_host(), rule.header_names(), rule.is_ingress);
     }
-    if head.uri.authority().is_some() || matched.path.sent != head.uri.path() {
-        head.uri = Uri::try_from(locations::target(None, matched)?).ok()?;
+    if let Some(reported) = &facts.forwarded.host {
+        head.headers.insert(HOST, reported.clone());
+    }
+    if let Some(id) = facts.request_id {
+        head.headers.insert(REQUEST_ID, id.clone());
+    }
+    if head.uri.authority().is_some() || facts.path.sent != head.uri.path() {
+        head.uri = Uri::try_from(locations::target(None, facts)?).ok()?;
     }
     Some(())
 }
 
 /// A cookie decides before the weights.
 fn choose<'r>(rule: &'r Rule, head: &Parts) -> Result<(&'r Backend, Option<Arc<Endpoint>>), Refusal> {
-    let cookie = rule.affinity.as_ref().and_then(|affinity| headers::cookie(&head.headers, &affinity.cookie));
-    if let Some(id) = cookie.and_then(|cookie| u64::from_str_radix(cookie, 16).ok()) {
-        for backend in rule.backends.iter().filter(|backend| backend.weight > 0) {
+    if let Some(id) = rule.affinity.as_ref().and_then(|it| affinity::endpoint_id(it, &head.headers)) {
+        for backend in rule.backends.iter().filter(|backend| backend.weight > 0 && !backend.ignores_affinity) {
             if let Some(endpoint) = backend.pool.as_ref().ok().and_then(|pool| pool.find(id)) {
                 return Ok((backend, Some(endpoint)));
             }
@@ -216,6 +333,14 @@ fn choose<'r>(rule: &'r Rule, head: &Parts) -> Result<(&'r Backend, Option<Arc<E
     let backend =
         rule.choose_backend().ok_or_else(|| Refusal::because(StatusCode::INTERNAL_SERVER_ERROR, "the rule has no backend"))?;
     Ok((backend, None))
+}
+
+fn choice(balance: &Balance, facts: &Facts<'_>) -> Choice {
+    match balance {
+        Balance::RoundRobin => Choice::RoundRobin,
+        Balance::LeastLatency => Choice::LeastLatency,
+        Balance::Hash { key, subset } => Choice::Hash { key: xxh3_64(&key.bytes(facts)), subset: *subset as usize },
+    }
 }
 
 fn join_upgraded(record: &mut Record, from_client: OnUpgrade, to_backend: OnUpgrade, endpoint: Arc<Endpoint>) {
@@ -233,14 +358,16 @@ fn join_upgraded(record: &mut Record, from_client: OnUpgrade, to_backend: OnUpgr
 }
 
 fn own_response(refusal: Refusal, record: &mut Record) -> Response<Content> {
-    let Refusal { status, header, cause } = refusal;
+    let Refusal { status, headers, body, cause } = refusal;
     record.error = cause;
-    let is_error = status.is_client_error() || status.is_server_error();
-    let text = (is_error && record.method != Method::HEAD).then(|| format!("{status}\n").into());
-    let mut response = Response::new(Content::Text(text));
+    let has_own_text = body.is_none() && (status.is_client_error() || status.is_server_error());
+    let text = if has_own_text { Some(format!("{status}\n").into()) } else { body };
+    let mut response = Response::new(Content::Text(text.filter(|text| !text.is_empty() && record.method != Method::HEAD)));
     *response.status_mut() = status;
-    response.headers_mut().extend(header);
-    if is_error {
+    for (name, value) in headers {
+        response.headers_mut().append(name, value);
+    }
+    if has_own_text {
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     }
     response

@@ -1,43 +1,44 @@
 //! Sends a request to an endpoint, and to another one if that is safe.
 
-use std::{error::Error, pin::pin, sync::Arc, time::Duration};
+use std::{error::Error, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use http::{
-    HeaderValue, Request, Response, StatusCode, Uri, Version,
-    header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE},
+    HeaderMap, Request, Response, StatusCode, Version,
+    header::{CONTENT_LENGTH, CONTENT_TYPE, UPGRADE},
     request::Parts,
-    uri::{Authority, Scheme},
 };
-use http_body::Body;
-use http_body_util::{BodyExt, Empty};
-use hyper::body::Incoming;
+use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use tokio::{
     sync::mpsc,
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, sleep, timeout_at},
 };
-use trireme_gateway_rules::table::Timeouts;
+use trireme_gateway_rules::table::{Handling, Retry, Timeouts};
 
 use super::{
-    body::{Copy, Download, Piece, Progress, Record, Upload},
-    context::Context,
+    context::{BoxedBody, Context},
+    download::Download,
+    mirror::Mirror,
     refusal::Refusal,
-    steps::Effects,
+    upload::{Buffering, Payload, Piece, Progress, SharedProgress, Upload, empty},
 };
-use crate::upstream::{Endpoint, Lease, Pool, RequestBody, SendError};
+use crate::upstream::{Choice, Endpoint, Pool, SendError, for_pool};
 
-/// As in ingress-nginx.
-pub const ATTEMPTS: usize = 3;
-/// How many pieces of a body may wait for a mirror.
-const MIRROR_PIECES: usize = 16;
-const MIRROR_TIMEOUT: Duration = Duration::from_secs(30);
+/// For a body that is buffered only so that it can be sent again.
+const DEFAULT_MEMORY_BYTES: u64 = 64 * 1024;
 
 pub struct Forward<'a> {
+    pub context: &'a Context,
     pub pool: &'a Pool,
+    pub choice: Choice,
     /// The one that the client's cookie names.
     pub preferred: Option<Arc<Endpoint>>,
     pub timeouts: &'a Timeouts,
-    pub effects: &'a Effects<'a>,
+    pub handling: &'a Handling,
+    pub body_limit: u64,
+    pub mirrors: Vec<Mirror>,
+    /// When the client's request arrived.
+    pub began: Instant,
 }
 
 pub struct Forwarded {
@@ -45,69 +46,203 @@ pub struct Forwarded {
     pub endpoint: Arc<Endpoint>,
 }
 
-fn empty() -> RequestBody {
-    Empty::new().map_err(|never| match never {}).boxed_unsync()
+/// A request with the progress of its body.
+type Attempt = (Request<BoxedBody>, Option<SharedProgress>);
+
+/// How an attempt has failed.
+struct Failure {
+    /// What the client gets unless another attempt succeeds.
+    outcome: Result<Forwarded, Refusal>,
+    next: Next,
 }
 
-impl Forward<'_> {
-    pub async fn send(mut self, head: Parts, body: Incoming, record: &mut Record) -> Result<Forwarded, Refusal> {
-        let limit = self.effects.body_limit.unwrap_or(u64::MAX);
-        if body.size_hint().lower() > limit {
-            return Err(StatusCode::PAYLOAD_TOO_LARGE.into());
+enum Next {
+    Stop,
+    /// The endpoint has only closed an idle connection.
+    SameEndpoint(Option<Box<Attempt>>),
+    /// With the request, if the endpoint has not seen it.
+    OtherEndpoint(Option<Box<Attempt>>),
+}
+
+impl<'a> Forward<'a> {
+    /// For the gateway's own requests, and as the start for those of clients.
+    pub fn new(context: &'a Context, pool: &'a Pool, timeouts: &'a Timeouts, handling: &'a Handling, began: Instant) -> Self {
+        Forward {
+            context,
+            pool,
+            choice: Choice::RoundRobin,
+            preferred: None,
+            timeouts,
+            handling,
+            body_limit: u64::MAX,
+            mirrors: Vec::new(),
+            began,
         }
-        let has_body = !body.is_end_stream();
-        let mirrors = self.effects.mirrors.iter().filter_map(|pool| mirror(&record.client.context, pool, &head, has_body));
-        let mirrors = mirrors.collect();
-        let progress = has_body.then(|| Arc::new(Mutex::new(Progress::Sending(record.began))));
-        let body = progress
-            .clone()
-            .map_or_else(empty, |progress| Upload { body, remaining_bytes: limit, progress, mirrors }.boxed_unsync());
-        let head = for_pool(head, self.pool, has_body)?;
-        let spare = (!has_body && head.method.is_idempotent()).then(|| head.clone());
-        let mut request = Request::from_parts(head, body);
-        let mut failed = Vec::new();
-        let mut refusal = Refusal::because(StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoint");
-        for attempt in 0..ATTEMPTS {
-            let Some(endpoint) = self.preferred.take().or_else(|| self.pool.choose(&failed)) else { break };
-            record.endpoint = Some(endpoint.address);
-            let began = if attempt == 0 { record.began } else { Instant::now() };
-            let deadline = self.deadline(record.began, began);
-            let sending = endpoint.send(request, Duration::from_millis(self.timeouts.connect), attempt == 0);
-            let (again, is_stale, cause) = match self.in_time(sending, began, deadline, progress.as_deref()).await? {
-                Ok((response, lease)) => return Ok(Forwarded { response: self.download(response, lease, deadline), endpoint }),
-                Err(SendError::Unsent { request, cause, is_stale }) => (Some(*request), is_stale, gateway_failure(&cause)),
-                Err(SendError::Failed { cause, is_stale }) => {
-                    let again = spare.clone().map(|head| Request::from_parts(head, empty()));
-                    (again, is_stale, client_failure(progress.as_deref()).unwrap_or_else(|| gateway_failure(&cause)))
-                }
+    }
+
+    /// `last_endpoint` follows the attempts, for the access log.
+    pub async fn send(
+        &mut self,
+        mut head: Parts,
+        payload: &mut Payload,
+        last_endpoint: &mut Option<SocketAddr>,
+    ) -> Result<Forwarded, Refusal> {
+        if !payload.is_empty() {
+            Box::pin(self.prepare_body(&mut head, payload)).await?;
+        }
+        if self.pool.is_external() {
+            Box::pin(self.pool.look_up()).await.map_err(|error| Refusal::because(StatusCode::SERVICE_UNAVAILABLE, error))?;
+        }
+        let mirrors = self.mirrors.drain(..).filter_map(|mirror| mirror.send(self.context, &head, payload)).collect();
+        let mut head =
+            for_pool(head, self.pool, !payload.is_empty()).map_err(|error| Refusal::because(StatusCode::BAD_REQUEST, error))?;
+        if self.handling.uses_http_1_0 && head.version == Version::HTTP_11 && payload.size_hint().exact().is_some() {
+            head.version = Version::HTTP_10;
+        }
+        let retry = &self.handling.retry;
+        let spare = (payload.is_whole() && may_repeat(retry, &head)).then(|| head.clone());
+        let mut attempt = self.attempt(head, payload, mirrors);
+        let mut tried = Vec::new();
+        let mut outcome = None;
+        let mut may_reuse = true;
+        let mut attempts = 0;
+        loop {
+            // An endpoint that has answered with an error may get the request again if there is no other.
+            let another = || self.pool.choose(self.choice, &tried);
+            let again =
+                || outcome.as_ref().filter(|_| is_about_responses(retry)).and_then(|_| self.pool.choose(self.choice, &[]));
+            let Some(endpoint) = self.preferred.take().or_else(another).or_else(again) else { break };
+            drop(outcome.take());
+            *last_endpoint = Some(endpoint.address);
+            let failure = match self.try_endpoint(&endpoint, attempt, may_reuse).await {
+                Ok(forwarded) => return Ok(forwarded),
+                Err(failure) => *failure,
             };
-            refusal = cause;
-            let Some(again) = again else { break };
-            request = again;
-            record.client.context.metrics.retries.inc();
-            // An endpoint that has closed an idle connection is well.
-            if is_stale && !endpoint.lost.is_cancelled() {
-                self.preferred = Some(endpoint);
-            } else {
-                failed.push(endpoint.address);
+            outcome = Some(failure.outcome);
+            let unsent = match failure.next {
+                Next::SameEndpoint(unsent) if may_reuse => {
+                    self.preferred = Some(endpoint);
+                    unsent
+                }
+                Next::OtherEndpoint(unsent) | Next::SameEndpoint(unsent) if self.may_try_again(attempts + 1) => {
+                    attempts += 1;
+                    tried.push(endpoint.address);
+                    unsent
+                }
+                _ => break,
+            };
+            attempt = match (unsent, &spare) {
+                (Some(unsent), _) => *unsent,
+                (None, Some(head)) => self.attempt(head.clone(), payload, Vec::new()),
+                (None, None) => break,
+            };
+            may_reuse = false;
+            self.context.metrics.retries.inc();
+            if retry.backoff_ms > 0 && self.preferred.is_none() {
+                Box::pin(sleep(Duration::from_millis(retry.backoff_ms))).await;
             }
         }
-        Err(refusal)
+        outcome.unwrap_or_else(|| Err(Refusal::because(StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoint")))
     }
 
-    /// When the exchange must be complete.
-    fn deadline(&self, request_began: Instant, attempt_began: Instant) -> Option<Instant> {
-        after(request_began, self.timeouts.request).into_iter().chain(after(attempt_began, self.timeouts.attempt)).min()
+    /// Buffers the body if that is needed, and gives the head its length.
+    async fn prepare_body(&self, head: &mut Parts, payload: &mut Payload) -> Result<(), Refusal> {
+        let size = payload.size_hint();
+        if size.lower() > self.body_limit {
+            return Err(StatusCode::PAYLOAD_TOO_LARGE.into());
+        }
+        let retry = &self.handling.retry;
+        // Servers in the style of WSGI take a body in chunks for an empty one.
+        let lacks_length = size.exact().is_none() && self.handling.buffer_bytes.is_some() && !self.pool.is_http2;
+        let is_repeated = is_about_responses(retry) && may_repeat(retry, head) && size.exact().is_some();
+        let fits = size.lower() <= self.context.limits.buffered_body_bytes;
+        if (lacks_length || is_repeated) && fits && !is_stream(&head.headers) && !self.pool.is_empty() {
+            let buffering = Buffering {
+                memory_bytes: self.handling.buffer_bytes.unwrap_or(DEFAULT_MEMORY_BYTES),
+                limit_bytes: self.body_limit,
+                pause_limit: self.timeouts.send.map(Duration::from_millis),
+            };
+            payload.buffer(&buffering, self.context).await?;
+        }
+        if let Some(bytes) = payload.size_hint().exact().filter(|_| payload.is_whole()) {
+            head.headers.insert(CONTENT_LENGTH, bytes.into());
+        }
+        Ok(())
     }
 
-    /// The time for the response starts when the request has been sent.
+    fn attempt(&self, head: Parts, payload: &mut Payload, mirrors: Vec<mpsc::Sender<Piece>>) -> Attempt {
+        let expected_bytes = payload.size_hint().exact();
+        if expected_bytes == Some(0) && payload.is_whole() {
+            return (Request::from_parts(head, empty()), None);
+        }
+        let progress = Arc::new(Mutex::new(Progress::Sending(Instant::now())));
+        let upload = Upload {
+            body: payload.take(),
+            remaining_bytes: self.body_limit,
+            expected_bytes,
+            progress: progress.clone(),
+            mirrors,
+        };
+        (Request::from_parts(head, upload.boxed_unsync()), Some(progress))
+    }
+
+    async fn try_endpoint(&self, endpoint: &Arc<Endpoint>, attempt: Attempt, may_reuse: bool) -> Result<Forwarded, Box<Failure>> {
+        let (request, progress) = attempt;
+        let retry = &self.handling.retry;
+        let began = Instant::now();
+        let deadline = after(self.began, self.timeouts.request).into_iter().chain(after(began, self.timeouts.attempt)).min();
+        let sending = endpoint.send(request, Duration::from_millis(self.timeouts.connect), may_reuse);
+        let sent = self.in_time(sending, began, deadline, progress.as_deref()).await;
+        if self.choice == Choice::LeastLatency {
+            endpoint.note_latency(began.elapsed());
+        }
+        let after_error = |is_stale: bool, is_allowed: bool, unsent: Option<Box<Attempt>>| match unsent {
+            unsent if is_stale && !endpoint.lost.is_cancelled() => Next::SameEndpoint(unsent),
+            unsent if is_allowed => Next::OtherEndpoint(unsent),
+            _ => Next::Stop,
+        };
+        let (outcome, next) = match sent {
+            Some(Ok((response, lease))) => {
+                let pause_limit = self.timeouts.read.map(Duration::from_millis);
+                let response =
+                    response.map(|body| Download { body, _lease: lease, pause_limit, deadline, upload: progress, timer: None });
+                let forwarded = Forwarded { response, endpoint: endpoint.clone() };
+                if !retry.after_codes.contains(&forwarded.response.status().as_u16()) {
+                    return Ok(forwarded);
+                }
+                (Ok(forwarded), Next::OtherEndpoint(None))
+            }
+            Some(Err(SendError::Unsent { request, cause, is_stale })) => {
+                let is_allowed = retry.after_errors || (retry.after_timeouts && cause.kind() == io::ErrorKind::TimedOut);
+                (Err(gateway_failure(&cause)), after_error(is_stale, is_allowed, Some(Box::new((*request, progress)))))
+            }
+            Some(Err(SendError::Failed { cause, is_stale })) => match progress.and_then(|progress| progress.lock().refusal()) {
+                Some(refusal) => (Err(refusal), Next::Stop),
+                None => (Err(gateway_failure(&cause)), after_error(is_stale, retry.after_errors, None)),
+            },
+            None => {
+                let refusal = Refusal::because(StatusCode::GATEWAY_TIMEOUT, "the request or its response took too long");
+                (Err(refusal), after_error(false, retry.after_timeouts, None))
+            }
+        };
+        Err(Box::new(Failure { outcome, next }))
+    }
+
+    fn may_try_again(&self, attempts: u32) -> bool {
+        let retry = &self.handling.retry;
+        let next_start = Instant::now() + Duration::from_millis(retry.backoff_ms);
+        let mut ends = [retry.within_ms, self.timeouts.request].into_iter().filter_map(|limit| after(self.began, limit));
+        attempts < retry.attempts && ends.all(|end| next_start < end)
+    }
+
+    /// The time for the response starts when the request has been sent. `None` if it is over.
     async fn in_time<T>(
         &self,
         sending: impl Future<Output = T>,
         began: Instant,
         deadline: Option<Instant>,
         progress: Option<&Mutex<Progress>>,
-    ) -> Result<T, Refusal> {
+    ) -> Option<T> {
         let due = || {
             let pause = match progress.map(|progress| *progress.lock()) {
                 Some(Progress::Sending(last)) => after(last.max(began), self.timeouts.send),
@@ -120,67 +255,39 @@ impl Forward<'_> {
         loop {
             // When a body ends, the next limit may be a shorter one.
             let next_look = progress.and_then(|_| after(Instant::now(), self.timeouts.read));
-            let Some(wake) = due().into_iter().chain(next_look).min() else { return Ok(sending.await) };
+            let Some(wake) = due().into_iter().chain(next_look).min() else { return Some(sending.await) };
             if let Ok(done) = timeout_at(wake, &mut sending).await {
-                return Ok(done);
+                return Some(done);
             }
             if due().is_some_and(|due| due <= Instant::now()) {
-                return Err(Refusal::because(StatusCode::GATEWAY_TIMEOUT, "the request or its response took too long"));
+                return None;
             }
         }
     }
+}
 
-    fn download(&self, response: Response<Incoming>, lease: Lease, deadline: Option<Instant>) -> Response<Download> {
-        let pause_limit = self.timeouts.read.map(Duration::from_millis);
-        response.map(|body| Download { body, _lease: lease, pause_limit, deadline, timer: None })
-    }
+fn may_repeat(retry: &Retry, head: &Parts) -> bool {
+    retry.repeats_any_method || head.method.is_idempotent()
+}
+
+/// Whether the route asks to repeat requests that an endpoint has got.
+fn is_about_responses(retry: &Retry) -> bool {
+    retry.after_timeouts || !retry.after_codes.is_empty()
+}
+
+/// Its sender waits for a part of the response before it ends the body.
+fn is_stream(headers: &HeaderMap) -> bool {
+    let is_grpc =
+        |media_type: &[u8]| media_type.starts_with(b"application/grpc") && !media_type.starts_with(b"application/grpc-web");
+    headers.contains_key(UPGRADE) || headers.get(CONTENT_TYPE).is_some_and(|value| is_grpc(value.as_bytes()))
 }
 
 fn after(start: Instant, milliseconds: Option<u64>) -> Option<Instant> {
     start.checked_add(Duration::from_millis(milliseconds?))
 }
 
-fn client_failure(progress: Option<&Mutex<Progress>>) -> Option<Refusal> {
-    match *progress?.lock() {
-        Progress::TooLarge => Some(StatusCode::PAYLOAD_TOO_LARGE.into()),
-        Progress::Broken => Some(Refusal::because(StatusCode::BAD_REQUEST, "the request's body is incomplete or invalid")),
-        Progress::Sending(_) | Progress::Sent(_) => None,
-    }
-}
-
 fn gateway_failure(error: &(dyn Error + 'static)) -> Refusal {
     let causes: Vec<String> = std::iter::successors(Some(error), |error| (*error).source()).map(ToString::to_string).collect();
-    let is_timeout = error.downcast_ref::<std::io::Error>().is_some_and(|error| error.kind() == std::io::ErrorKind::TimedOut);
+    let is_timeout = error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::TimedOut);
     Refusal::because(if is_timeout { StatusCode::GATEWAY_TIMEOUT } else { StatusCode::BAD_GATEWAY }, causes.join(": "))
-}
-
-/// Gives the head the form of the pool's version of HTTP. Only HTTP/1 can switch to another protocol.
-fn for_pool(mut head: Parts, pool: &Pool, has_body: bool) -> Result<Parts, Refusal> {
-    head.version = Version::HTTP_11;
-    if pool.is_http2 && !head.headers.contains_key(UPGRADE) {
-        head.version = Version::HTTP_2;
-        let mut parts = std::mem::take(&mut head.uri).into_parts();
-        parts.scheme = Some(if pool.has_tls { Scheme::HTTPS } else { Scheme::HTTP });
-        parts.authority = head.headers.remove(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
-        head.uri = Uri::from_parts(parts).map_err(|error| Refusal::because(StatusCode::BAD_REQUEST, error))?;
-    } else if has_body && !head.headers.contains_key(CONTENT_LENGTH) {
-        // Without it, hyper would drop the body of a GET.
-        head.headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-    }
-    Ok(head)
-}
-
-/// Sends a copy of the request, and ignores the answer. Returns where the pieces of the body go.
-fn mirror(context: &Context, pool: &Pool, head: &Parts, has_body: bool) -> Option<mpsc::Sender<Piece>> {
-    let permit = context.free_mirrors.clone().try_acquire_owned().ok()?;
-    let endpoint = pool.choose(&[])?;
-    let (pieces, received) = mpsc::channel(MIRROR_PIECES);
-    let body = if has_body { Copy(received).boxed_unsync() } else { empty() };
-    let request = Request::from_parts(for_pool(head.clone(), pool, has_body).ok()?, body);
-    tokio::spawn(timeout(MIRROR_TIMEOUT, async move {
-        let _permit = permit;
-        let Ok((mut response, _lease)) = endpoint.send(request, MIRROR_TIMEOUT, true).await else { return };
-        while let Some(Ok(_)) = response.frame().await {}
-    }));
-    Some(pieces)
 }

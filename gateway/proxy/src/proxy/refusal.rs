@@ -1,11 +1,14 @@
 //! The answers that the gateway gives itself.
 
-use http::{HeaderName, HeaderValue, StatusCode};
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, StatusCode, header::LOCATION};
 
 #[derive(Debug)]
 pub struct Refusal {
     pub status: StatusCode,
-    pub header: Option<(HeaderName, HeaderValue)>,
+    pub headers: Vec<(HeaderName, HeaderValue)>,
+    /// That of an authentication server, in place of the gateway's own line.
+    pub body: Option<Bytes>,
     /// For the access log. Clients are not told about the cluster.
     pub cause: Option<String>,
 }
@@ -16,12 +19,19 @@ impl Refusal {
     }
 
     pub fn with_header(status: StatusCode, name: HeaderName, value: HeaderValue) -> Refusal {
-        Refusal { header: Some((name, value)), ..status.into() }
+        Refusal { headers: vec![(name, value)], ..status.into() }
+    }
+
+    pub fn redirect(status: StatusCode, location: Option<String>) -> Refusal {
+        match location.and_then(|location| HeaderValue::try_from(location).ok()) {
+            Some(location) => Refusal::with_header(status, LOCATION, location),
+            None => Refusal::because(StatusCode::BAD_REQUEST, "the new location is invalid"),
+        }
     }
 }
 
 impl From<StatusCode> for Refusal {
     fn from(status: StatusCode) -> Refusal {
-        Refusal { status, header: None, cause: None }
+        Refusal { status, headers: Vec::new(), body: None, cause: None }
     }
 }

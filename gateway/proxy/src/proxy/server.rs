@@ -7,13 +7,13 @@ use std::{
     time::Duration,
 };
 
-use rustls::{ServerConfig, crypto::ring::Ticketer, server::ResolvesServerCertUsingSni};
 use tokio::{sync::Semaphore, time::Instant};
 use trireme_primitives::clock::Clock;
 
 use super::{
     access_log::AccessLog,
     context::{Context, Limits},
+    exchange,
     sockets::{Reserved, Sockets},
 };
 use crate::{messages::Update, routes::Tables};
@@ -30,26 +30,25 @@ pub struct Server {
 }
 
 impl Server {
-    /// The access log is in `folder`.
+    /// The access log and the buffered bodies are in `folder`.
     ///
     /// # Errors
     /// If the log's thread cannot be started.
     pub fn new(folder: &Path, limits: Limits, clock: Arc<dyn Clock>) -> io::Result<Server> {
         let mut tables = Tables::default();
-        let mut tls =
-            ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));
-        if let Ok(tickets) = Ticketer::new() {
-            tls.ticketer = tickets;
-        }
         let context = Context {
             limits,
             router: Default::default(),
-            tls,
+            route_own: exchange::respond_to_own,
+            clock: clock.clone(),
+            folder: folder.to_owned(),
             metrics: tables.metrics(),
             unrouted: tables.unrouted(),
             log: AccessLog::start(folder, clock, tables.metrics())?,
             free_connections: Arc::new(Semaphore::new(limits.connections)),
             free_mirrors: Arc::new(Semaphore::new(RUNNING_MIRRORS)),
+            free_buffer_memory: Arc::new(Semaphore::new(limits.buffer_memory_bytes)),
+            free_buffer_disk: Arc::new(Semaphore::new(limits.buffer_disk_bytes)),
             tasks: Default::default(),
             draining: Default::default(),
             is_draining: false.into(),

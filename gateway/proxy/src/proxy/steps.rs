@@ -1,132 +1,204 @@
 //! Runs the filters of a rule or a backend on a request.
 
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
 
+use futures::future::BoxFuture;
 use http::{
-    HeaderMap, HeaderValue, StatusCode, Uri,
-    header::{self, HOST, LOCATION},
+    HeaderName, StatusCode, Uri,
+    header::{self, AUTHORIZATION, HOST},
     request::Parts,
 };
+use tokio::time::Instant;
 use trireme_gateway_rules::table::{Redirect, covers};
 use trireme_primitives::ip_cidr::IpCidr;
 
-use super::{body::Record, refusal::Refusal};
+use super::{
+    auth_request::{self, Asking},
+    client_check,
+    effects::Effects,
+    external_auth,
+    mirror::Mirror,
+    refusal::Refusal,
+    upload::Payload,
+};
 use crate::{
-    filters::{
-        cors,
-        headers::HeaderChanges,
-        locations::{self, Matched, Origin},
-    },
-    routes::{Rule, Step},
-    upstream::Pool,
+    filters::{cors::Grant, locations, rate_limit::Running},
+    routes::{Rule, Step, Text, status},
 };
 
 /// Certificate authorities ask for it without TLS, before there is a certificate.
 const ACME_PATH: &str = "/.well-known/acme-challenge/";
 
-/// What the filters have decided beside the request's head.
-#[derive(Default)]
-pub struct Effects<'a> {
-    pub body_limit: Option<u64>,
-    pub mirrors: Vec<&'a Arc<Pool>>,
-    cors: Option<HeaderMap>,
-    response_changes: Vec<&'a HeaderChanges>,
-}
-
-impl Effects<'_> {
-    /// Also for the gateway's own answers: a browser shows a script no error without the headers of CORS.
-    pub fn change_response(self, headers: &mut HeaderMap) {
-        if let Some(granted) = self.cors {
-            cors::apply(granted, headers);
-        }
-        self.response_changes.into_iter().for_each(|changes| changes.apply(headers));
-    }
-}
-
 pub struct Filtered<'a, 'r> {
     pub rule: &'r Rule,
-    pub origin: Origin<'a>,
-    pub matched: Matched<'a>,
+    pub asking: Asking<'a>,
     pub head: &'a mut Parts,
+    pub payload: &'a mut Payload,
     pub effects: &'a mut Effects<'r>,
+    /// Its place among the client's running requests.
+    pub running: &'a mut Option<Running>,
 }
 
 impl<'r> Filtered<'_, 'r> {
-    pub async fn run(&mut self, steps: &'r [Step], record: &mut Record) -> Result<(), Refusal> {
-        // They count wherever they stand, also for a redirect.
-        let response_changes =
-            steps.iter().filter_map(|step| if let Step::ResponseHeaders(changes) = step { Some(changes) } else { None });
-        self.effects.response_changes.extend(response_changes);
+    pub async fn run(&mut self, steps: &'r [Step]) -> Result<(), Refusal> {
         for step in steps {
-            if let Step::BasicAuth(auth) = step {
-                if !Box::pin(auth.accepts(&self.head.headers)).await {
-                    return Err(Refusal::with_header(StatusCode::UNAUTHORIZED, header::WWW_AUTHENTICATE, auth.challenge.clone()));
-                }
-                // As in ingress-nginx, the backend does not learn the password.
-                self.head.headers.remove(header::AUTHORIZATION);
-            }
-            self.take(step, record)?;
+            self.effects.note(step, self.asking.facts, &self.head.headers);
+        }
+        let password = steps.iter().any(is_basic_auth).then(|| self.head.headers.get(AUTHORIZATION).cloned());
+        self.run_in_order(steps).await?;
+        // As in ingress-nginx, the backend does not learn the password. An authentication server may have replaced it.
+        if password.is_some_and(|password| self.head.headers.get(AUTHORIZATION) == password.as_ref()) {
+            self.head.headers.remove(AUTHORIZATION);
         }
         Ok(())
     }
 
-    fn take(&mut self, step: &'r Step, record: &mut Record) -> Result<(), Refusal> {
-        let client = record.client.address.ip();
+    async fn run_in_order(&mut self, steps: &'r [Step]) -> Result<(), Refusal> {
+        for step in steps {
+            match step {
+                Step::BasicAuth(_) | Step::AuthRequest(_) | Step::ExternalAuth(_) | Step::AnyOf(_) => {
+                    self.authenticate(step).await?
+                }
+                _ => self.take(step)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The steps that may have to wait. Their large futures are boxed, so that other requests do not pay for them.
+    fn authenticate(&mut self, step: &'r Step) -> BoxFuture<'_, Result<(), Refusal>> {
+        Box::pin(async move {
+            match step {
+                Step::BasicAuth(auth) if !auth.accepts(&self.head.headers).await => {
+                    Err(Refusal::with_header(StatusCode::UNAUTHORIZED, header::WWW_AUTHENTICATE, auth.challenge.clone()))
+                }
+                Step::AuthRequest(auth) => auth_request::check(auth, self.asking, &mut self.head.headers, self.effects).await,
+                Step::ExternalAuth(auth) => external_auth::check(auth, self.asking, self.head, self.payload, self.effects).await,
+                Step::AnyOf(lists) => self.pass_any(lists).await,
+                _ => Ok(()),
+            }
+        })
+    }
+
+    /// As in nginx, a refusal that offers a way in comes before 403, and a failure ends the search.
+    async fn pass_any(&mut self, lists: &'r [Box<[Step]>]) -> Result<(), Refusal> {
+        let mut refusal = Refusal::from(StatusCode::FORBIDDEN);
+        for (position, steps) in lists.iter().enumerate() {
+            match self.run_in_order(steps).await {
+                Ok(()) => {
+                    // The client must not speak for the servers that were not asked.
+                    for step in lists[position + 1..].iter().flatten() {
+                        if let Step::AuthRequest(auth) = step {
+                            auth_request::remove_claims(auth, &mut self.head.headers);
+                        }
+                    }
+                    return Ok(());
+                }
+                Err(other) if other.status == StatusCode::FORBIDDEN => {}
+                Err(other) if other.status.is_server_error() => return Err(other),
+                Err(mut other) => {
+                    other.headers.extend(refusal.headers.into_iter().filter(|_| other.status == refusal.status));
+                    refusal = other;
+                }
+            }
+        }
+        Err(refusal)
+    }
+
+    fn take(&mut self, step: &'r Step) -> Result<(), Refusal> {
+        let facts = self.asking.facts;
+        let client = facts.forwarded.address;
         match step {
-            Step::Refuse(status) => return Err(Refusal::because(*status, "the route is closed; see its events or its status")),
-            Step::AllowSources(ranges) if !is_among(client, ranges) => return Err(StatusCode::FORBIDDEN.into()),
-            Step::DenySources(ranges) if is_among(client, ranges) => return Err(StatusCode::FORBIDDEN.into()),
+            Step::Refuse(code) => return Err(Refusal::because(*code, "the route is closed; see its events or its status")),
+            Step::AllowSources(_) | Step::DenySources(_) if !step.admits_connection(client) => {
+                return Err(StatusCode::FORBIDDEN.into());
+            }
+            Step::DenyHeader(name, texts) if texts.iter().any(|text| self.has_header(name, text)) => {
+                return Err(Refusal::because(StatusCode::FORBIDDEN, format!("the class blocks this {name}")));
+            }
             Step::RateLimit { limit, exempt } if !is_among(client, exempt) => {
-                // The code of ingress-nginx.
-                let refusal = || Refusal::because(StatusCode::SERVICE_UNAVAILABLE, "the client is above its rate limit");
-                record.running = Some(self.rule.source.clients.admit(limit, client, record.began).ok_or_else(refusal)?);
+                let admitted = self.rule.source.clients.admit(limit, client, Instant::now());
+                *self.running = Some(admitted.map_err(|code| {
+                    // The code of ingress-nginx.
+                    let code = code.map_or(StatusCode::SERVICE_UNAVAILABLE, status);
+                    Refusal::because(code, "the client is above its rate limit")
+                })?);
+            }
+            Step::ClientCertificate { check, subject, error_page } => {
+                let server_name = self.asking.client.server_name.as_deref();
+                client_check::check(check, subject.as_ref(), error_page.as_ref(), server_name, facts, &mut self.head.headers)?;
             }
             Step::HttpsRedirect(hosts) if self.needs_https(hosts) => {
-                let scheme = Some("https".to_owned());
-                return Err(self.redirect(&Redirect { scheme, hostname: None, port: None, path: None, code: 308 }));
+                let code = self.rule.handling.settings.https_redirect_code.unwrap_or(308);
+                let redirect = Redirect { scheme: Some("https".to_owned()), hostname: None, port: None, path: None, code };
+                return Err(Refusal::redirect(status(code), locations::location(&redirect, None, facts)));
             }
-            Step::Redirect(redirect) => return Err(self.redirect(redirect)),
+            Step::Redirect { redirect, path } => {
+                return Err(Refusal::redirect(status(redirect.code), locations::location(redirect, path.as_ref(), facts)));
+            }
+            Step::RedirectTo { url, status: code, keeps_query } => {
+                return Err(Refusal::redirect(*code, Some(locations::redirect_url(url, *keeps_query, facts))));
+            }
             Step::Cors(settings) => {
-                self.effects.cors = Some(cors::grant(settings, self.head));
-                if cors::is_preflight(self.head) {
+                if self.effects.cors.insert(Box::new(Grant::new(settings, self.head))).is_preflight {
                     return Err(StatusCode::NO_CONTENT.into());
                 }
             }
+            _ => self.change_request(step)?,
+        }
+        Ok(())
+    }
+
+    fn change_request(&mut self, step: &'r Step) -> Result<(), Refusal> {
+        let facts = self.asking.facts;
+        match step {
             Step::BodyLimit(bytes) => self.effects.body_limit = Some(*bytes),
             Step::RequestHeaders(changes) => changes.apply(&mut self.head.headers),
+            Step::SetRequestHeaders(headers) => headers.fill(facts).apply(&mut self.head.headers),
             Step::Rewrite { host, path } => {
                 if let Some(host) = host {
                     self.head.headers.insert(HOST, host.clone());
                 }
                 if path.is_some() {
-                    let target = locations::target(path.as_ref(), &self.matched).and_then(|target| Uri::try_from(target).ok());
+                    let target = locations::target(path.as_ref(), facts).and_then(|target| Uri::try_from(target).ok());
                     self.head.uri =
                         target.ok_or_else(|| Refusal::because(StatusCode::BAD_REQUEST, "the rewritten path is invalid"))?;
                 }
             }
-            Step::Mirror { to, share, of, turns } if turns.next_below(*of) < *share => self.effects.mirrors.push(to),
-            Step::AllowSources(_)
-            | Step::DenySources(_)
-            | Step::RateLimit { .. }
-            | Step::HttpsRedirect(_)
-            | Step::Mirror { .. } => {}
-            Step::BasicAuth(_) | Step::ResponseHeaders(_) => {}
+            Step::Mirror { to, share, of, turns } if turns.next_below(*of) < *share => {
+                self.effects.mirrors.push(Mirror { pool: to.clone(), uri: None, host: None, has_body: true });
+            }
+            Step::MirrorTo { to, has_body } => {
+                let uri = if to.target.is_empty() { facts.path_and_query().parse().ok() } else { auth_request::uri(to, facts) };
+                if let (Some(pool), Some(uri)) = (&to.pool, uri) {
+                    self.effects.mirrors.push(Mirror {
+                        pool: pool.clone(),
+                        uri: Some(uri),
+                        host: to.host.clone(),
+                        has_body: *has_body,
+                    });
+                }
+            }
+            _ => {}
         }
         Ok(())
     }
 
-    fn needs_https(&self, hosts: &[String]) -> bool {
-        let is_meant = self.origin.scheme == "http" && hosts.iter().any(|host| covers(host, self.origin.hostname));
-        is_meant && !self.matched.path.key.starts_with(ACME_PATH)
+    fn has_header(&self, name: &HeaderName, text: &Text) -> bool {
+        self.head.headers.get_all(name).iter().any(|value| text.matches(value.as_bytes()))
     }
 
-    fn redirect(&self, redirect: &Redirect) -> Refusal {
-        let location =
-            locations::location(redirect, &self.origin, &self.matched).and_then(|text| HeaderValue::try_from(text).ok());
-        match location.zip(StatusCode::from_u16(redirect.code).ok()) {
-            Some((location, status)) => Refusal::with_header(status, LOCATION, location),
-            None => Refusal::because(StatusCode::BAD_REQUEST, "the new location is invalid"),
-        }
+    fn needs_https(&self, hosts: &[String]) -> bool {
+        let facts = self.asking.facts;
+        let is_meant = !facts.forwarded.is_secure && hosts.iter().any(|host| covers(host, facts.hostname));
+        is_meant && !facts.path.key.starts_with(ACME_PATH)
+    }
+}
+
+fn is_basic_auth(step: &Step) -> bool {
+    match step {
+        Step::AnyOf(lists) => lists.iter().flatten().any(is_basic_auth),
+        other => matches!(other, Step::BasicAuth(_)),
     }
 }
 

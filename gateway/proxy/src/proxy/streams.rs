@@ -1,16 +1,16 @@
 //! Connections whose bytes are passed on as they are: those of TCPRoutes and TLSRoutes, and WebSockets.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy_bidirectional},
     time::Instant,
 };
 
-use super::{access_log::Line, context::Context, forward::ATTEMPTS};
+use super::{access_log::Line, context::Context};
 use crate::{
     routes::{Listener, Rule},
-    upstream::{Endpoint, Stream},
+    upstream::{Choice, Endpoint, Stream},
 };
 
 /// Each direction ends by itself. Returns how many bytes the client has got.
@@ -26,7 +26,7 @@ pub async fn relay(
 pub struct Passage<'a> {
     pub context: &'a Context,
     pub listener: &'a Listener,
-    pub address: SocketAddr,
+    pub address: IpAddr,
     pub server_name: &'a str,
     /// What has been read from the client already.
     pub start: &'a [u8],
@@ -49,7 +49,7 @@ impl Passage<'_> {
         };
         let passed = passed.await;
         self.context.log.add(&Line {
-            client: &self.address.ip().to_string(),
+            client: &self.address.to_string(),
             protocol: if self.listener.protocol.starts_with_tls() { "TLS" } else { "TCP" },
             host: self.server_name,
             bytes: passed.as_ref().copied().unwrap_or_default(),
@@ -65,12 +65,17 @@ impl Passage<'_> {
 
     async fn connect(&self, rule: Option<&Rule>) -> io::Result<(Arc<Endpoint>, Stream)> {
         let rule = rule.ok_or_else(|| io::Error::other("there is no route"))?;
+        if !rule.steps.iter().all(|step| step.admits_connection(self.address)) {
+            return Err(io::Error::other("the route does not admit this client"));
+        }
         let pool = rule.choose_backend().and_then(|backend| backend.pool.as_ref().ok());
         let pool = pool.ok_or_else(|| io::Error::other("the route's backend is invalid"))?;
+        pool.look_up().await?;
+        let attempts = rule.handling.settings.retry.attempts as usize;
         let mut failed = Vec::new();
         let mut failure = io::Error::other("the Service has no ready endpoint");
-        while let Some(endpoint) = pool.choose(&failed).filter(|_| failed.len() < ATTEMPTS) {
-            match endpoint.connect(Duration::from_millis(rule.timeouts.connect), None).await {
+        while let Some(endpoint) = pool.choose(Choice::RoundRobin, &failed).filter(|_| failed.len() < attempts) {
+            match endpoint.connect(Duration::from_millis(rule.handling.timeouts.connect), None).await {
                 Ok(stream) => return Ok((endpoint, stream)),
                 Err(error) => failure = error,
             }

@@ -69,13 +69,14 @@ impl Index {
     }
 }
 
+/// A path that is too complex for an expression matches it, so that it reaches no later rule. [`Rule::is_sure_of`] finds that out.
 fn has_path(rule: &Rule, key: &str) -> bool {
     match &rule.path {
         PathMatch::Any => true,
         PathMatch::Exact(path) => key == path,
         PathMatch::Prefix(prefix) => key.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
         PathMatch::StartsWith(start) => key.starts_with(start),
-        PathMatch::Regex(_) => rule.regex.as_ref().is_some_and(|regex| path::is_match(regex, key)),
+        PathMatch::Regex(_) => rule.regex.as_ref().is_some_and(|regex| path::is_match(regex, key).unwrap_or(true)),
     }
 }
 

@@ -2,22 +2,16 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Weak},
+    sync::Arc,
 };
 
 use http::request::Parts;
-use rustls::{
-    client::verify_server_name,
-    pki_types::ServerName,
-    server::{ClientHello, ParsedCertificate, ResolvesServerCert},
-    sign::CertifiedKey,
-};
 use tokio::time::Instant;
-use trireme_gateway_rules::table::{self, Certificate, Item, Port, Protocol, Source, Wildcard};
-use trireme_transport::certificates::{Credentials, certified};
+use trireme_gateway_rules::table::{Item, Source, Wildcard};
 
 use super::{
     host::Host,
+    listener::{Listener, Listeners},
     rule::{Rule, Shared},
     sources::{Metrics, SourceState},
 };
@@ -54,30 +48,6 @@ impl<T> ByName<T> {
     }
 }
 
-#[derive(Debug)]
-pub struct Listener {
-    pub port: Port,
-    pub protocol: Protocol,
-    pub routes: String,
-    certificates: Vec<Arc<CertifiedKey>>,
-}
-
-impl ResolvesServerCert for Listener {
-    /// Of several, the first that has the name and that the client can check.
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        if let [only] = &self.certificates[..] {
-            return Some(only.clone());
-        }
-        let name = hello.server_name().and_then(|name| ServerName::try_from(name).ok());
-        let has_name = |pair: &&Arc<CertifiedKey>| {
-            let parsed = pair.end_entity_cert().ok().and_then(|certificate| ParsedCertificate::try_from(certificate).ok());
-            parsed.zip(name.as_ref()).is_some_and(|(parsed, name)| verify_server_name(&parsed, name).is_ok())
-        };
-        let usable = || self.certificates.iter().filter(|pair| pair.key.choose_scheme(hello.signature_schemes()).is_some());
-        usable().find(has_name).or_else(|| usable().next()).cloned()
-    }
-}
-
 /// One version of the table. It never changes.
 #[derive(Default)]
 pub struct Router {
@@ -93,9 +63,19 @@ impl Router {
         self.listeners.get(&internal_port)?.matching(hostname).next().map(|(listener, _)| listener)
     }
 
-    /// A request for the host of one namespace, with its cookies, goes to no wildcard or default of another namespace.
+    /// One listener of another port of the same front.
+    pub fn sibling_port(&self, of: &Listener, public: u16) -> Option<&Arc<Listener>> {
+        self.ports.values().find(|other| other.port.public == public && other.port.front == of.port.front)
+    }
+
     pub fn rule(&self, listener: &Listener, hostname: &str, request: &Parts, path_key: &str) -> Option<&Rule> {
-        let mut hosts = self.hosts(listener, hostname);
+        let of_listener = self.rule_in(&listener.routes, hostname, request, path_key);
+        of_listener.or_else(|| self.rule_in(listener.port.default_routes.as_ref()?, hostname, request, path_key))
+    }
+
+    /// A request for the host of one namespace, with its cookies, goes to no wildcard or default of another namespace.
+    fn rule_in(&self, routes: &str, hostname: &str, request: &Parts, path_key: &str) -> Option<&Rule> {
+        let mut hosts = self.hosts(routes, hostname);
         let closest = hosts.next()?;
         let holder = closest.holder.as_deref();
         closest.find(request, path_key, None).or_else(|| hosts.find_map(|host| host.find(request, path_key, holder)))
@@ -103,11 +83,11 @@ impl Router {
 
     /// The rule for a connection that is passed on as it is.
     pub fn stream_rule(&self, listener: &Listener, hostname: &str) -> Option<&Rule> {
-        self.hosts(listener, hostname).find_map(Host::first_rule)
+        self.hosts(&listener.routes, hostname).find_map(Host::first_rule)
     }
 
-    fn hosts<'a>(&'a self, listener: &Listener, hostname: &str) -> impl Iterator<Item = &'a Host> {
-        let matching = self.hosts.get(listener.routes.as_str()).into_iter().flat_map(move |hosts| hosts.matching(hostname));
+    fn hosts<'a>(&'a self, routes: &str, hostname: &str) -> impl Iterator<Item = &'a Host> {
+        let matching = self.hosts.get(routes).into_iter().flat_map(move |hosts| hosts.matching(hostname));
         matching.filter(|(host, labels)| *labels <= 1 || host.wildcard == Wildcard::Labels).map(|(host, _)| &**host)
     }
 }
@@ -123,7 +103,7 @@ enum Entry {
 pub struct Tables {
     shards: BTreeMap<String, Vec<Entry>>,
     shared: Shared,
-    certificates: HashMap<Certificate, Weak<CertifiedKey>>,
+    listeners: Listeners,
 }
 
 impl Tables {
@@ -139,7 +119,7 @@ impl Tables {
     /// Returns a new router if the table has changed.
     pub fn update(&mut self, update: Update) -> Option<Router> {
         let pools: &mut Pools = &mut self.shared.pools;
-        pools.set_sources(update.settings.sources);
+        pools.set_machine(update.settings.sources, update.protected);
         for (service, backends) in update.backends {
             pools.set_backends(service, backends);
         }
@@ -160,9 +140,10 @@ impl Tables {
 
     pub fn clean_up(&mut self) {
         self.shared.pools.clean_up();
-        self.certificates.retain(|_, pair| pair.strong_count() > 0);
+        self.listeners.clean_up();
+        self.shared.handlings.clean_up(|_| ());
         let now = Instant::now();
-        self.shared.sources.retain(|_, state| state.upgrade().inspect(|state| state.clients.forget_idle(now)).is_some());
+        self.shared.sources.clean_up(|state| state.clients.forget_idle(now));
     }
 
     fn entry(&mut self, item: &Item) -> Entry {
@@ -171,24 +152,8 @@ impl Tables {
             Item::Host(host) => {
                 Entry::Host { routes: host.routes.as_str().into(), name, host: Arc::new(Host::new(host, &mut self.shared)) }
             }
-            Item::Listener(table::Listener { port, protocol, certificates, routes, .. }) => {
-                let certificates = certificates.iter().filter_map(|certificate| self.certified(certificate)).collect();
-                Entry::Listener(
-                    name,
-                    Arc::new(Listener { port: port.clone(), protocol: *protocol, routes: routes.clone(), certificates }),
-                )
-            }
+            Item::Listener(listener) => Entry::Listener(name, Arc::new(self.listeners.compile(listener))),
         }
-    }
-
-    fn certified(&mut self, certificate: &Certificate) -> Option<Arc<CertifiedKey>> {
-        if let Some(known) = self.certificates.get(certificate).and_then(Weak::upgrade) {
-            return Some(known);
-        }
-        let pair =
-            certified(&Credentials { certificate: certificate.chain.to_string(), key: certificate.key.to_string() }).ok()??;
-        self.certificates.insert(certificate.clone(), Arc::downgrade(&pair));
-        Some(pair)
     }
 
     fn router(&self) -> Router {

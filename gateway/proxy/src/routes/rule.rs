@@ -1,20 +1,20 @@
 //! One rule, with its expressions compiled and its backends' pools.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Weak},
-};
+use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue, Method, StatusCode, request::Parts};
-use regex::bytes::Regex;
-use trireme_gateway_rules::table::{
-    self, Affinity, Cors, Filter, PathChange, PathMatch, RateLimit, Redirect, Source, Target, TextMatch, Timeouts,
+use trireme_gateway_rules::{
+    patterns::PathRegex,
+    table::{self, Affinity, Filter, PathMatch, Source, Target, Timeouts},
 };
-use trireme_primitives::ip_cidr::IpCidr;
 
-use super::sources::{Metrics, SourceState};
+use super::{
+    sources::{Metrics, SourceState},
+    steps::{Compiler, Step, Text, status},
+};
 use crate::{
-    filters::{basic_auth::BasicAuth, forwarded::HeaderNames, headers::HeaderChanges},
+    filters::{forwarded::HeaderNames, templates::Template},
+    interned::Interned,
     path,
     sequence::Sequence,
     upstream::{Pool, Pools},
@@ -24,14 +24,26 @@ pub struct Rule {
     pub source: Arc<SourceState>,
     /// With the key of its path.
     pub path: PathMatch,
-    pub regex: Option<Box<Regex>>,
+    pub regex: Option<Box<PathRegex>>,
     conditions: Box<[Condition]>,
-    pub header_names: HeaderNames,
     pub steps: Box<[Step]>,
+    /// See [`Filter::may_protect`].
+    pub may_protect: bool,
+    /// See [`Compiler::needs_headers`].
+    pub needs_headers: bool,
+    pub has_error_pages: bool,
+    pub is_ingress: bool,
     pub backends: Box<[Backend]>,
     turns: Sequence,
-    pub timeouts: Timeouts,
+    pub handling: Arc<Handling>,
     pub affinity: Option<Box<Affinity>>,
+}
+
+/// The settings that most rules have in common.
+pub struct Handling {
+    pub settings: table::Handling,
+    pub timeouts: Timeouts,
+    pub hsts: Option<HeaderValue>,
 }
 
 enum Condition {
@@ -40,32 +52,19 @@ enum Condition {
     Query(String, Text),
 }
 
-enum Text {
-    Exact(String),
-    Regex(Regex),
-}
-
 pub struct Backend {
     pub weight: u64,
     pub pool: Result<Arc<Pool>, StatusCode>,
     pub steps: Box<[Step]>,
+    pub balance: Balance,
+    pub is_canary: bool,
+    pub ignores_affinity: bool,
 }
 
-/// A [`Filter`] that is ready to act.
-pub enum Step {
-    Refuse(StatusCode),
-    HttpsRedirect(Vec<String>),
-    AllowSources(Vec<IpCidr>),
-    DenySources(Vec<IpCidr>),
-    RateLimit { limit: RateLimit, exempt: Vec<IpCidr> },
-    Cors(Box<Cors>),
-    BasicAuth(Box<BasicAuth>),
-    BodyLimit(u64),
-    RequestHeaders(HeaderChanges),
-    ResponseHeaders(HeaderChanges),
-    Redirect(Box<Redirect>),
-    Rewrite { host: Option<HeaderValue>, path: Option<PathChange> },
-    Mirror { to: Arc<Pool>, share: u64, of: u64, turns: Sequence },
+pub enum Balance {
+    RoundRobin,
+    LeastLatency,
+    Hash { key: Template, subset: u32 },
 }
 
 /// What rules share.
@@ -73,21 +72,26 @@ pub enum Step {
 pub struct Shared {
     pub pools: Pools,
     pub metrics: Arc<Metrics>,
-    pub sources: HashMap<Source, Weak<SourceState>>,
+    pub sources: Interned<Source, SourceState>,
+    pub handlings: Interned<(Arc<table::Handling>, Timeouts), Handling>,
 }
 
 impl Shared {
     pub fn source(&mut self, source: &Source) -> Arc<SourceState> {
-        self.sources.get(source).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let state = Arc::new(SourceState::new(source.clone(), self.metrics.clone()));
-            self.sources.insert(source.clone(), Arc::downgrade(&state));
-            state
+        self.sources.get(source, || SourceState::new(source.clone(), self.metrics.clone()))
+    }
+
+    fn handling(&mut self, rule: &table::Rule) -> Arc<Handling> {
+        self.handlings.get(&(rule.handling.clone(), rule.timeouts), || Handling {
+            settings: (*rule.handling).clone(),
+            timeouts: rule.timeouts,
+            hsts: rule.handling.hsts.as_ref().and_then(|value| HeaderValue::try_from(value).ok()),
         })
     }
 }
 
 impl Rule {
-    /// The leader has checked the rule. A filter that cannot be read nevertheless closes it. `None` if it cannot be matched.
+    /// `None` if it cannot be matched.
     pub fn new(rule: &table::Rule, shared: &mut Shared) -> Option<Rule> {
         let matches = &rule.matches;
         let mut conditions = Vec::new();
@@ -105,28 +109,36 @@ impl Rule {
             PathMatch::Exact(text) => (PathMatch::Exact(path::key(text)), None),
             PathMatch::Prefix(text) => (PathMatch::Prefix(path::key(text).trim_end_matches('/').to_owned()), None),
             PathMatch::StartsWith(text) => (PathMatch::StartsWith(path::key(text)), None),
-            PathMatch::Regex(pattern) => (matches.path.clone(), Some(Box::new(table::regex(pattern).ok()?))),
+            PathMatch::Regex(pattern) => (matches.path.clone(), Some(Box::new(PathRegex::new(pattern).ok()?))),
         };
-        let backends = rule.backends.iter().map(|backend| Backend {
-            weight: backend.weight.into(),
-            pool: match &backend.target {
-                Target::Upstream(upstream) => Ok(shared.pools.get(upstream)),
-                Target::Invalid(code) => Err(status(*code)),
-            },
-            steps: steps(&backend.filters, &mut shared.pools),
-        });
+        let mut compiler = Compiler { pools: &mut shared.pools, needs_headers: false };
         Some(Rule {
-            backends: backends.collect(),
+            backends: rule.backends.iter().map(|backend| Backend::new(backend, &mut compiler)).collect(),
+            steps: compiler.steps(&rule.filters),
+            needs_headers: compiler.needs_headers,
+            may_protect: rule.all_filters().any(Filter::may_protect),
+            has_error_pages: rule.filters.iter().any(|filter| matches!(filter, Filter::ErrorPages(_))),
+            is_ingress: rule.source.kind.starts_with("Ingress"),
             source: shared.source(&rule.source),
             path,
             regex,
             conditions: conditions.into(),
-            header_names: if rule.source.kind == "Ingress" { HeaderNames::Plain } else { HeaderNames::Any },
-            steps: steps(&rule.filters, &mut shared.pools),
             turns: Sequence::default(),
-            timeouts: rule.timeouts,
+            handling: shared.handling(rule),
             affinity: rule.affinity.clone().map(Box::new),
         })
+    }
+
+    /// Whether the path that has led to this rule really matches it.
+    pub fn is_sure_of(&self, path_key: &str) -> bool {
+        match self.regex.as_deref() {
+            Some(regex @ PathRegex::Backtracking(_)) => path::is_match(regex, path_key).is_ok(),
+            _ => true,
+        }
+    }
+
+    pub fn header_names(&self) -> HeaderNames {
+        if self.is_ingress && !self.handling.settings.allows_underscores { HeaderNames::Plain } else { HeaderNames::Any }
     }
 
     /// Whether all but the path matches.
@@ -144,53 +156,32 @@ impl Rule {
     /// By weight. `None` if there is none, or all have the weight zero.
     pub fn choose_backend(&self) -> Option<&Backend> {
         let mut rest = self.turns.next_below(self.backends.iter().map(|backend| backend.weight).sum());
-        self.backends.iter().find(|backend| rest.checked_sub(backend.weight).map(|after| rest = after).is_none())
+        let chosen = self.backends.iter().find(|backend| rest.checked_sub(backend.weight).map(|after| rest = after).is_none())?;
+        if chosen.is_canary && chosen.has_no_endpoint() { self.backends.first() } else { Some(chosen) }
     }
 }
 
-impl Text {
-    fn new(text: &TextMatch) -> Option<Text> {
-        match text {
-            TextMatch::Exact(text) => Some(Text::Exact(text.clone())),
-            TextMatch::Regex(pattern) => table::regex(pattern).ok().map(Text::Regex),
+impl Backend {
+    fn new(backend: &table::Backend, compiler: &mut Compiler<'_>) -> Backend {
+        let balance = match &backend.balance {
+            table::Balance::RoundRobin => None,
+            table::Balance::LeastLatency => Some(Balance::LeastLatency),
+            table::Balance::Hash { key, subset } => compiler.template(key).map(|key| Balance::Hash { key, subset: *subset }),
+        };
+        Backend {
+            weight: backend.weight.into(),
+            pool: match &backend.target {
+                Target::Upstream(upstream) => Ok(compiler.pools.get(upstream)),
+                Target::Invalid(code) => Err(status(*code)),
+            },
+            steps: compiler.steps(&backend.filters),
+            balance: balance.unwrap_or(Balance::RoundRobin),
+            is_canary: backend.is_canary,
+            ignores_affinity: backend.ignores_affinity,
         }
     }
 
-    fn matches(&self, value: &[u8]) -> bool {
-        match self {
-            Text::Exact(text) => text.as_bytes() == value,
-            Text::Regex(regex) => regex.is_match(value),
-        }
+    pub fn has_no_endpoint(&self) -> bool {
+        !self.pool.as_ref().is_ok_and(|pool| !pool.is_empty())
     }
-}
-
-fn status(code: u16) -> StatusCode {
-    StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
-}
-
-fn steps(filters: &[Filter], pools: &mut Pools) -> Box<[Step]> {
-    filters.iter().map(|filter| step(filter, pools).unwrap_or(Step::Refuse(StatusCode::INTERNAL_SERVER_ERROR))).collect()
-}
-
-fn step(filter: &Filter, pools: &mut Pools) -> Option<Step> {
-    let ranges = |texts: &[String]| texts.iter().map(|text| text.parse().ok()).collect::<Option<Vec<IpCidr>>>();
-    Some(match filter {
-        Filter::Refuse(code) => Step::Refuse(status(*code)),
-        Filter::HttpsRedirect(hosts) => Step::HttpsRedirect(hosts.clone()),
-        Filter::AllowSources(texts) => Step::AllowSources(ranges(texts)?),
-        Filter::DenySources(texts) => Step::DenySources(ranges(texts)?),
-        Filter::RateLimit(limit) => Step::RateLimit { limit: limit.clone(), exempt: ranges(&limit.exempt)? },
-        Filter::Cors(cors) => Step::Cors(Box::new(cors.clone())),
-        Filter::BasicAuth(auth) => Step::BasicAuth(Box::new(BasicAuth::new(auth))),
-        Filter::BodyLimit(bytes) => Step::BodyLimit(*bytes),
-        Filter::RequestHeaders(changes) => Step::RequestHeaders(HeaderChanges::new(changes)?),
-        Filter::ResponseHeaders(changes) => Step::ResponseHeaders(HeaderChanges::new(changes)?),
-        Filter::Redirect(redirect) => Step::Redirect(Box::new(redirect.clone())),
-        Filter::Rewrite { hostname, path } => {
-            Step::Rewrite { host: hostname.as_ref().map(HeaderValue::try_from).transpose().ok()?, path: path.clone() }
-        }
-        Filter::Mirror { to, share, of } => {
-            Step::Mirror { to: pools.get(to), share: (*share).into(), of: (*of).into(), turns: Sequence::default() }
-        }
-    })
 }

@@ -8,12 +8,10 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use http::{Request, Response, Version};
-use http_body_util::combinators::UnsyncBoxBody;
 use hyper::{
     body::Incoming,
-    client::conn::{TrySendError, http1, http2},
+    client::conn::{TrySendError, http1},
     rt::Executor,
 };
 use hyper_util::rt::TokioIo;
@@ -23,29 +21,41 @@ use tokio::{
     net::TcpSocket,
     time::{Instant, timeout},
 };
-use tokio_rustls::client::TlsStream;
 use tokio_util::{either::Either, sync::CancellationToken};
 use trireme_transport::tcp::TcpConnection;
 
-use super::tls::Connector;
+use super::{
+    guard::Guard,
+    shared_connection::{RequestBody, SharedConnection, Stream, UntilLost},
+    tls::Connector,
+};
+use crate::messages::Protected;
 
+/// Of a request or a response. nginx limits only their size.
+pub const MAX_HEADERS: usize = 1000;
 const MAX_IDLE_CONNECTIONS: usize = 512;
-/// What every server of HTTP/2 should allow (RFC 9113, 6.5.2). Above its limit, hyper would let requests wait without end.
-const STREAMS_PER_CONNECTION: usize = 100;
-/// Shorter than the time after which most servers close an idle connection.
+/// nginx and Tomcat keep an idle connection longer. Node.js, uvicorn and gunicorn close it after 2 to 5 seconds, and a request that
+/// crosses that is sent again if it may be repeated.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(50);
 /// An endpoint that could not be reached gets no requests for this long, if there are others.
 const FAILURE_PAUSE: Duration = Duration::from_secs(2);
-/// The limit of a response's head, and of what is buffered of its body.
-const BUFFER_BYTES: usize = 64 * 1024;
-
-pub type RequestBody = UnsyncBoxBody<Bytes, io::Error>;
-pub type Stream = Either<TcpConnection, Box<TlsStream<TcpConnection>>>;
+/// After this time, a latency has about a third of its weight left. It is that of ingress-nginx.
+const LATENCY_DECAY: Duration = Duration::from_secs(10);
 
 /// What the endpoints of a pool share.
 pub struct Dialer {
     pub tls: Option<Connector>,
-    pub sources: Arc<RwLock<Vec<IpAddr>>>,
+    pub guard: Option<Guard>,
+    /// The limit of a response's head, and of what is buffered of its body.
+    pub buffer_bytes: u32,
+    pub machine: Arc<RwLock<Machine>>,
+}
+
+/// What the agent has said about this node and its cluster.
+#[derive(Default)]
+pub struct Machine {
+    pub sources: Vec<IpAddr>,
+    pub protected: Option<Protected>,
 }
 
 pub struct Endpoint {
@@ -54,8 +64,9 @@ pub struct Endpoint {
     pub id: u64,
     dialer: Arc<Dialer>,
     idle: Mutex<VecDeque<(http1::SendRequest<RequestBody>, Instant)>>,
-    /// Connections of HTTP/2. Each open stream has a reference.
-    shared: tokio::sync::Mutex<Vec<Arc<http2::SendRequest<RequestBody>>>>,
+    shared: tokio::sync::Mutex<Vec<Arc<SharedConnection>>>,
+    /// A moving average in seconds, and when it was last updated.
+    latency: Mutex<Option<(f64, Instant)>>,
     paused_until: Mutex<Option<Instant>>,
     /// Its machine does not answer. That ends its connections.
     pub lost: CancellationToken,
@@ -77,7 +88,7 @@ pub enum SendError {
 /// The use of a connection for one exchange. When this is dropped, the connection is free for the next one.
 pub enum Lease {
     Whole { sender: Option<http1::SendRequest<RequestBody>>, endpoint: Arc<Endpoint> },
-    Stream { _connection: Arc<http2::SendRequest<RequestBody>> },
+    Stream { _connection: Arc<SharedConnection> },
 }
 
 impl Drop for Lease {
@@ -100,6 +111,7 @@ impl Endpoint {
             dialer,
             idle: Mutex::default(),
             shared: tokio::sync::Mutex::default(),
+            latency: Mutex::default(),
             paused_until: Mutex::default(),
             lost: CancellationToken::new(),
         }
@@ -107,6 +119,17 @@ impl Endpoint {
 
     pub fn is_paused(&self) -> bool {
         self.paused_until.lock().is_some_and(|until| Instant::now() < until)
+    }
+
+    /// It fades, so that an endpoint that was slow gets another chance.
+    pub(super) fn latency_seconds(&self) -> f64 {
+        self.latency.lock().map_or(0.0, |(average, updated)| average * remaining_weight(updated))
+    }
+
+    pub fn note_latency(&self, took: Duration) {
+        let mut latency = self.latency.lock();
+        let (average, weight) = latency.map_or((0.0, 0.0), |(average, updated)| (average, remaining_weight(updated)));
+        *latency = Some((average * weight + took.as_secs_f64() * (1.0 - weight), Instant::now()));
     }
 
     pub(super) fn close_idle_connections(&self) {
@@ -127,8 +150,11 @@ impl Endpoint {
     }
 
     async fn dial(&self, protocol: Option<&str>) -> io::Result<Stream> {
+        if let Some(guard) = &self.dialer.guard {
+            guard.check(self.address.ip(), self.dialer.machine.read().protected.as_ref())?;
+        }
         let socket = if self.address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
-        let source = self.dialer.sources.read().iter().copied().find(|source| source.is_ipv4() == self.address.is_ipv4());
+        let source = self.dialer.machine.read().sources.iter().copied().find(|source| source.is_ipv4() == self.address.is_ipv4());
         if let Some(source) = source {
             // Otherwise the connections to all endpoints together would have only the ports of one address.
             setsockopt(&socket, IpBindAddressNoPort, &true)?;
@@ -154,8 +180,7 @@ impl Endpoint {
                 Ok(connection) => connection,
                 Err(cause) => return Err(unsent(request, cause)),
             };
-            let response =
-                http2::SendRequest::clone(&connection).try_send_request(request).await.map_err(|error| failure(error, is_old))?;
+            let response = connection.sender.clone().try_send_request(request).await.map_err(|error| failure(error, is_old))?;
             return Ok((response, Lease::Stream { _connection: connection }));
         }
         let idle = if may_reuse { self.take_idle() } else { None };
@@ -180,45 +205,31 @@ impl Endpoint {
 
     async fn new_connection(&self, patience: Duration) -> io::Result<http1::SendRequest<RequestBody>> {
         let stream = TokioIo::new(self.connect(patience, Some("http/1.1")).await?);
-        let (sender, connection) =
-            http1::Builder::new().max_buf_size(BUFFER_BYTES).handshake(stream).await.map_err(io::Error::other)?;
+        let mut builder = http1::Builder::new();
+        builder.max_buf_size(self.dialer.buffer_bytes as usize).max_headers(MAX_HEADERS);
+        // Some programs tell names apart by their case, although HTTP does not.
+        builder.preserve_header_case(true).title_case_headers(true);
+        let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
         UntilLost(self.lost.clone()).execute(connection.with_upgrades());
         Ok(sender)
     }
 
     /// Also returns whether the connection was there before.
-    async fn shared_connection(&self, patience: Duration) -> io::Result<(Arc<http2::SendRequest<RequestBody>>, bool)> {
+    async fn shared_connection(&self, patience: Duration) -> io::Result<(Arc<SharedConnection>, bool)> {
         let mut shared = timeout(patience, self.shared.lock()).await?;
-        shared.retain(|sender| !sender.is_closed());
-        if let Some(sender) = shared.iter().find(|sender| Arc::strong_count(sender) <= STREAMS_PER_CONNECTION) {
-            return Ok((sender.clone(), true));
+        shared.retain(|connection| !connection.sender.is_closed());
+        if let Some(connection) = shared.iter().find(|connection| connection.has_room()) {
+            return Ok((connection.clone(), true));
         }
-        let stream = TokioIo::new(self.connect(patience, Some("h2")).await?);
-        let mut builder = http2::Builder::new(UntilLost(self.lost.clone()));
-        // Clients that do not read must not use up the window that all share.
-        builder.initial_stream_window_size(BUFFER_BYTES as u32 * 4).initial_connection_window_size(1 << 30);
-        builder.max_header_list_size(BUFFER_BYTES as u32).max_send_buf_size(BUFFER_BYTES);
-        let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
-        UntilLost(self.lost.clone()).execute(connection);
-        let sender = Arc::new(sender);
-        shared.push(sender.clone());
-        Ok((sender, false))
+        let stream = self.connect(patience, Some("h2")).await?;
+        let connection = Arc::new(SharedConnection::start(stream, UntilLost(self.lost.clone()), self.dialer.buffer_bytes).await?);
+        shared.push(connection.clone());
+        Ok((connection, false))
     }
 }
 
-/// Runs the tasks of an endpoint's connections. A second task waits for the loss, so that it costs nothing for each request.
-#[derive(Clone)]
-struct UntilLost(CancellationToken);
-
-impl<Task: Future<Output: Send> + Send + 'static> Executor<Task> for UntilLost {
-    fn execute(&self, task: Task) {
-        let mut task = tokio::spawn(task);
-        let lost = self.0.clone();
-        tokio::spawn(async move {
-            lost.run_until_cancelled(&mut task).await;
-            task.abort();
-        });
-    }
+fn remaining_weight(updated: Instant) -> f64 {
+    (-updated.elapsed().div_duration_f64(LATENCY_DECAY)).exp()
 }
 
 fn failure(mut error: TrySendError<Request<RequestBody>>, is_stale: bool) -> SendError {

@@ -1,8 +1,13 @@
 //! The endpoints of backends, and the connections to them.
 
 mod endpoint;
+mod guard;
 mod pool;
+mod request;
+mod shared_connection;
 mod tls;
 
-pub use endpoint::{Endpoint, Lease, RequestBody, SendError, Stream};
-pub use pool::{Pool, Pools};
+pub use endpoint::{Endpoint, Lease, MAX_HEADERS, SendError};
+pub use pool::{Choice, Pool, Pools};
+pub use request::for_pool;
+pub use shared_connection::Stream;

@@ -1,44 +1,128 @@
 //! The endpoints of each backend, and the choice among them.
 
 use std::{
+    cmp::Reverse,
     collections::HashMap,
+    io,
     net::{IpAddr, SocketAddr},
     sync::{
         Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use parking_lot::RwLock;
+use tokio::{
+    net::lookup_host,
+    time::{Instant, timeout},
+};
 use trireme_gateway_rules::table::{ServicePort, Upstream};
 use trireme_network::services::Backends;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{
-    endpoint::{Dialer, Endpoint},
+    endpoint::{Dialer, Endpoint, Machine},
+    guard::Guard,
     tls::Connector,
 };
+use crate::messages::Protected;
+
+const BUFFER_BYTES: u32 = 64 * 1024;
+/// How long the addresses of an external name are used, as in ingress-nginx, and how long a failure to find them is.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+const LOOKUP_RETRY_PAUSE: Duration = Duration::from_secs(2);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How the endpoint for one request is chosen.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Choice {
+    #[default]
+    RoundRobin,
+    LeastLatency,
+    Hash {
+        key: u64,
+        subset: usize,
+    },
+}
 
 pub struct Pool {
     pub is_http2: bool,
     pub has_tls: bool,
     prefers_zone: bool,
     dialer: Arc<Dialer>,
+    name: Option<Box<ExternalName>>,
     /// The preferred ones, then the others.
     endpoints: RwLock<[Vec<Arc<Endpoint>>; 2]>,
     turn: AtomicUsize,
 }
 
+struct ExternalName {
+    host: String,
+    port: u16,
+    next_lookup: tokio::sync::Mutex<Instant>,
+}
+
 impl Pool {
-    /// Takes turns among the preferred endpoints. One that has failed a moment ago comes last.
-    pub fn choose(&self, tried: &[SocketAddr]) -> Option<Arc<Endpoint>> {
+    /// One that has failed a moment ago comes last.
+    pub fn choose(&self, choice: Choice, tried: &[SocketAddr]) -> Option<Arc<Endpoint>> {
         let groups = self.endpoints.read();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        let in_turn = || {
-            let all =
-                groups.iter().flat_map(|group| (0..group.len()).map(move |step| &group[turn.wrapping_add(step) % group.len()]));
-            all.filter(|endpoint| !tried.contains(&endpoint.address))
+        let is_untried = |endpoint: &&Arc<Endpoint>| !tried.contains(&endpoint.address);
+        if let Choice::Hash { key, subset } = choice {
+            // Rendezvous hashing over all zones: all nodes agree, and a new endpoint takes only its own share of the keys.
+            let mut ranked: Vec<&Arc<Endpoint>> = groups.iter().flatten().filter(is_untried).collect();
+            ranked.sort_by_cached_key(|it| (it.is_paused(), Reverse(xxh3_64_with_seed(&it.id.to_le_bytes(), key))));
+            return ranked.get(turn % subset.min(ranked.len()).max(1)).copied().cloned();
+        }
+        let in_turn = |group| rotated(group, turn).filter(is_untried);
+        let healthy = |group| in_turn(group).filter(|endpoint| !endpoint.is_paused());
+        let best = groups.iter().map(Vec::as_slice).find_map(|group| match choice {
+            Choice::LeastLatency => healthy(group).take(2).min_by(|a, b| a.latency_seconds().total_cmp(&b.latency_seconds())),
+            _ => healthy(group).next(),
+        });
+        best.or_else(|| groups.iter().map(Vec::as_slice).flat_map(in_turn).next()).cloned()
+    }
+
+    pub fn is_external(&self) -> bool {
+        self.name.is_some()
+    }
+
+    /// Whether it is known to have no endpoint.
+    pub fn is_empty(&self) -> bool {
+        !self.is_external() && self.endpoints.read().iter().all(Vec::is_empty)
+    }
+
+    /// Looks an external name up, if that is due. While DNS fails, the last addresses stay in use.
+    pub async fn look_up(&self) -> io::Result<()> {
+        let Some(name) = &self.name else { return Ok(()) };
+        let is_known = || !self.endpoints.read()[0].is_empty();
+        let mut next_lookup = match name.next_lookup.try_lock() {
+            Ok(next_lookup) => next_lookup,
+            Err(_) if is_known() => return Ok(()),
+            Err(_) => name.next_lookup.lock().await,
         };
-        in_turn().find(|endpoint| !endpoint.is_paused()).or_else(|| in_turn().next()).cloned()
+        if Instant::now() >= *next_lookup {
+            let found = timeout(LOOKUP_TIMEOUT, lookup_host((name.host.as_str(), name.port))).await;
+            let found: Vec<SocketAddr> = found.into_iter().flatten().flatten().collect();
+            *next_lookup = Instant::now() + if found.is_empty() { LOOKUP_RETRY_PAUSE } else { LOOKUP_INTERVAL };
+            if !found.is_empty() {
+                // Many clusters have no route for IPv6.
+                let has_ipv4 = found.iter().any(SocketAddr::is_ipv4);
+                let (near, far) = found.into_iter().partition(|address| address.is_ipv4() == has_ipv4);
+                self.set(&Backends { near, far, lost: Vec::new() });
+            }
+        }
+        if is_known() { Ok(()) } else { Err(io::Error::other(format!("the name {} has no address", name.host))) }
+    }
+
+    /// Whether an external name leads to this port at one of these addresses, or, with `or_any_node`, at that of a node.
+    pub fn leads_to(&self, port: u16, addresses: &[IpAddr], or_any_node: bool) -> bool {
+        let machine = self.dialer.machine.read();
+        let is_node = |address| or_any_node && machine.protected.as_ref().is_some_and(|known| known.nodes.contains(&address));
+        let is_among =
+            |address: SocketAddr| address.port() == port && (addresses.contains(&address.ip()) || is_node(address.ip()));
+        self.is_external() && self.endpoints.read().iter().flatten().any(|endpoint| is_among(endpoint.address))
     }
 
     pub fn find(&self, id: u64) -> Option<Arc<Endpoint>> {
@@ -65,12 +149,17 @@ impl Pool {
     }
 }
 
+/// All endpoints of the group, starting at a position that each turn moves on.
+fn rotated(group: &[Arc<Endpoint>], turn: usize) -> impl Iterator<Item = &Arc<Endpoint>> {
+    (0..group.len()).map(move |step| &group[turn.wrapping_add(step) % group.len()])
+}
+
 /// All pools. Each lives as long as a rule uses it.
 #[derive(Default)]
 pub struct Pools {
     pools: HashMap<ServicePort, Vec<(Upstream, Weak<Pool>)>>,
     backends: HashMap<ServicePort, Backends>,
-    sources: Arc<RwLock<Vec<IpAddr>>>,
+    machine: Arc<RwLock<Machine>>,
 }
 
 impl Pools {
@@ -79,30 +168,50 @@ impl Pools {
         if let Some(pool) = of_service.iter().filter(|(known, _)| known == upstream).find_map(|(_, pool)| pool.upgrade()) {
             return pool;
         }
+        let external = upstream.external.as_ref();
+        let guard = match external {
+            Some(external) => Some(Guard::External(external.allowed_ranges.iter().filter_map(|it| it.parse().ok()).collect())),
+            None => upstream.is_guarded.then_some(Guard::Service),
+        };
+        let dialer = Dialer {
+            tls: upstream.tls.as_deref().map(Connector::new),
+            guard,
+            buffer_bytes: upstream.response_head_bytes.unwrap_or_default().max(BUFFER_BYTES),
+            machine: self.machine.clone(),
+        };
         let pool = Arc::new(Pool {
             is_http2: upstream.is_http2,
             has_tls: upstream.tls.is_some(),
-            prefers_zone: upstream.prefers_zone,
-            dialer: Arc::new(Dialer { tls: upstream.tls.as_ref().map(Connector::new), sources: self.sources.clone() }),
+            prefers_zone: upstream.prefers_zone || external.is_some(),
+            dialer: Arc::new(dialer),
+            name: external
+                .map(|it| Box::new(ExternalName { host: it.host.clone(), port: it.port, next_lookup: Instant::now().into() })),
             endpoints: RwLock::default(),
             turn: AtomicUsize::new(0),
         });
-        if let Some(backends) = self.backends.get(&upstream.service) {
+        if let Some(backends) = self.backends.get(&upstream.service).filter(|_| external.is_none()) {
             pool.set(backends);
         }
         of_service.push((upstream.clone(), Arc::downgrade(&pool)));
         pool
     }
 
-    pub fn set_sources(&self, sources: Vec<IpAddr>) {
-        *self.sources.write() = sources;
+    /// `protected` is `None` if it has not changed.
+    pub fn set_machine(&self, sources: Vec<IpAddr>, protected: Option<Protected>) {
+        let mut machine = self.machine.write();
+        machine.sources = sources;
+        if protected.is_some() {
+            machine.protected = protected;
+        }
     }
 
     /// With `None`, the pools keep their endpoints for the requests that still use them.
     pub fn set_backends(&mut self, service: ServicePort, backends: Option<Backends>) {
         let Some(backends) = backends else { return drop(self.backends.remove(&service)) };
         for pool in self.pools.get(&service).into_iter().flatten().filter_map(|(_, pool)| pool.upgrade()) {
-            pool.set(&backends);
+            if !pool.is_external() {
+                pool.set(&backends);
+            }
         }
         self.backends.insert(service, backends);
     }

@@ -14,32 +14,30 @@ use rustls::{
     },
     pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
     server::ParsedCertificate,
+    sign::SingleCertAndKey,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
-use trireme_gateway_rules::table::{BackendTls, Trust};
+use trireme_gateway_rules::{
+    keys,
+    table::{BackendTls, Trust},
+};
 use trireme_transport::{tcp::TcpConnection, trusted_tls, unverified_tls};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer};
+
+use crate::tls::{provider, versions};
 
 static SYSTEM: LazyLock<Option<Arc<dyn ServerCertVerifier>>> =
     LazyLock::new(|| trusted_tls::verifier(rustls_native_certs::load_native_certs().certs));
 
 pub struct Connector {
-    /// `None` if nobody can be trusted.
-    verifier: Option<Arc<dyn ServerCertVerifier>>,
+    /// Without protocols. `None` if nobody can be trusted.
+    config: Option<ClientConfig>,
     server_name: Option<String>,
 }
 
 impl Connector {
     pub fn new(tls: &BackendTls) -> Connector {
-        let mut verifier = match &tls.trust {
-            Trust::Anybody => Some(unverified_tls::verifier()),
-            Trust::System => SYSTEM.clone(),
-            Trust::Authorities(pem) => trusted_tls::verifier(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect()),
-        };
-        if !tls.alternative_names.is_empty() {
-            verifier = verifier.map(|chains| Arc::new(AnyOfNames { chains, names: tls.alternative_names.clone() }) as _);
-        }
-        Connector { verifier, server_name: tls.server_name.clone() }
+        Connector { config: config(tls), server_name: tls.server_name.clone() }
     }
 
     pub async fn connect(
@@ -48,16 +46,35 @@ impl Connector {
         address: SocketAddr,
         protocol: Option<&str>,
     ) -> io::Result<TlsStream<TcpConnection>> {
-        let verifier = self.verifier.clone().ok_or_else(|| io::Error::other("there is no CA certificate"))?;
-        let mut config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth();
+        let mut config = self.config.clone().ok_or_else(|| io::Error::other("there is no CA certificate"))?;
         config.alpn_protocols = protocol.into_iter().map(Vec::from).collect();
-        config.resumption = rustls::client::Resumption::disabled();
         let name = match &self.server_name {
             Some(name) => ServerName::try_from(name.clone()).map_err(io::Error::other)?,
             None => address.ip().into(),
         };
         TlsConnector::from(Arc::new(config)).connect(name, stream).await
     }
+}
+
+fn config(tls: &BackendTls) -> Option<ClientConfig> {
+    let mut verifier = match &tls.trust {
+        Trust::Anybody => unverified_tls::verifier(),
+        Trust::System => SYSTEM.clone()?,
+        Trust::Authorities(pem) => trusted_tls::verifier(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect())?,
+    };
+    if !tls.alternative_names.is_empty() {
+        verifier = Arc::new(AnyOfNames { chains: verifier, names: tls.alternative_names.clone() });
+    }
+    let builder =
+        ClientConfig::builder_with_provider(provider(&tls.policy)).with_protocol_versions(&versions(&tls.policy)).ok()?;
+    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
+    let mut config = match &tls.client_certificate {
+        Some(certificate) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(keys::load(certificate).ok()?))),
+        None => builder.with_no_client_auth(),
+    };
+    config.enable_sni = !tls.hides_name;
+    config.resumption = rustls::client::Resumption::disabled();
+    Some(config)
 }
 
 /// Checks the chain, and other names than the server's.

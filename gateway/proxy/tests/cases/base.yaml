@@ -4,7 +4,10 @@
 #
 # `status` has parts of lines that statuses and warnings must have. `requests` has pairs of a request and parts of its answer; a third
 # item repeats the request, and counts codes and backends. " | " separates parts, `!` says that one is absent, and `$` is a line's end.
-# `then` has further steps.
+# `then` has further steps, and `settings` gives the IngressClass a ConfigMap.
+#
+# A Service may have several `endpoints`, or none. A certificate may have an `issuer`, be an `authority`, and have the certificate that it
+# `trusts` as its ca.crt. The requests that the Services `auth` and `mirror` get are added to the answer, as in "auth saw host: a.test".
 - {GatewayClass: trireme, spec: {controllerName: trireme.io/gateway}}
 - {IngressClass: trireme, spec: {controller: trireme.io/gateway}}
 - {Namespace: infra}

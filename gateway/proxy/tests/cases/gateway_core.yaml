@@ -306,7 +306,7 @@ HTTPRouteServiceTypes:
 
 HTTPRouteSimpleSameNamespace:
   objects: [{HTTPRoute: r, spec: {parentRefs: *same, rules: [*to-v1]}}]
-  status: ["r same: Accepted=True | r same: ResolvedRefs=True | Gateway same: address 192.0.2.200 | Gateway same: Programmed=True"]
+  status: ["r same: Accepted=True | r same: ResolvedRefs=True | Gateway same: address 127.0.0.200 | Gateway same: Programmed=True"]
   requests: [[same GET /a?b=c, "code 200 | backend v1$GET /a?b=c HTTP/1.1 | got host: any.test"]]
 
 HTTPRouteWeight:

@@ -132,13 +132,12 @@ a request for another listener than that of its handshake:
 
 what a Gateway cannot have:
   objects:
-    - {Gateway: mutual, spec: {tls: {frontend: {default: {validation: {caCertificateRefs: [{name: ca}]}}}}, listeners: [*https]}}
     - {Gateway: named, spec: {addresses: [{type: Hostname, value: a.test}], listeners: [*http]}}
     - {Gateway: fixed, spec: {addresses: [{value: 192.0.2.9}], listeners: [*http]}}
     - {Service: gateway-taken}
     - {Gateway: taken, spec: {listeners: [*http]}}
   status:
-    - "mutual: Accepted=False Invalid | !front infra/gateway-mutual | named: Accepted=False UnsupportedAddress"
+    - "named: Accepted=False UnsupportedAddress"
     - "fixed: Programmed=False AddressNotUsable | taken: Programmed=False NoResources | !front infra/gateway-taken"
 
 host ports belong to one front, and only those that the class allows:
@@ -217,7 +216,124 @@ a dropped rule with a filter for access stays closed:
         parentRefs: *same
         rules:
           - *to-v1
-          - {matches: [{path: {value: /admin}}], filters: &login [{type: ExternalAuth}], retry: {attempts: 2}, <<: *to-v1}
+          - {matches: [{path: {value: /admin}}], filters: &login [{type: ExternalAuth}], retry: {attempts: 20}, <<: *to-v1}
           - {matches: [{path: {type: RegularExpression, value: "/private(?!x).*"}}], filters: *login, <<: *to-v1}
   status: ["r same: PartiallyInvalid=True"]
   requests: [[same GET /admin/users, code 500], [same GET /private, code 500], [same GET /shop, backend v1]]
+
+a match on the host works in both versions of HTTP:
+  objects: [{HTTPRoute: r, spec: {parentRefs: *same, rules: [{matches: [{headers: [{name: Host, value: a.test}]}], <<: *to-v1}]}}]
+  requests: [[same GET a.test/, backend v1], ["same GET h2c://a.test/", backend v1], ["same GET h2c://b.test/", code 404]]
+
+a protocol with TLS needs a policy:
+  objects:
+    - {Service: secure, certificate: [backend.test], spec: {ports: [{name: http, port: 80, appProtocol: kubernetes.io/wss}]}}
+    - {HTTPRoute: r, spec: {parentRefs: *same, rules: [{backendRefs: [{name: secure, port: 80}]}]}}
+  status: ["r same: ResolvedRefs=False UnsupportedProtocol"]
+  requests: [[same GET /, code 500]]
+  then:
+    - objects: [{BackendTLSPolicy: p, spec: {targetRefs: *secure, validation: *valid}}]
+      requests: [[same GET /, with TLS for backend.test$]]
+    - objects: [{Gateway: same, spec: {tls: {backend: {clientCertificateRef: {name: cert}}}, listeners: [*http]}}]
+      requests: [[same GET /, with TLS for backend.test from CN=example.org]]
+    - objects: [{Gateway: same, spec: {tls: {backend: {clientCertificateRef: {name: missing}}}, listeners: [*http]}}]
+      status: ["Gateway same: ResolvedRefs=False InvalidClientCertificateRef"]
+    - objects: [{Gateway: same, spec: {tls: {backend: {clientCertificateRef: {name: cert, namespace: web}}}, listeners: [*http]}}]
+      status: ["Gateway same: ResolvedRefs=False RefNotPermitted"]
+
+client certificates:
+  objects:
+    - {Secret: ca, certificate: [ca], authority: true}
+    - {Secret: ann, certificate: [ann], issuer: ca}
+    - Gateway: g
+      spec:
+        tls:
+          frontend:
+            default: {validation: {caCertificateRefs: &ca [{kind: Secret, name: ca}]}}
+            perPort:
+              - {port: 444, tls: {validation: {caCertificateRefs: *ca, mode: AllowInsecureFallback}}}
+              - {port: 445, tls: {}}
+              - {port: 446, tls: {validation: {caCertificateRefs: [{name: missing}]}}}
+              - {port: 447, tls: {validation: {caCertificateRefs: [{kind: Service, name: v1}]}}}
+              - {port: 448, tls: {validation: {caCertificateRefs: [{kind: Secret, name: cert, namespace: web}]}}}
+        listeners:
+          - *http
+          - *https
+          - {<<: *https, name: lax, port: 444}
+          - {<<: *https, name: open, port: 445}
+          - {<<: *https, name: missing, port: 446}
+          - {<<: *https, name: kind, port: 447}
+          - {<<: *https, name: foreign, port: 448}
+    - {HTTPRoute: r, spec: {parentRefs: [{name: g}], rules: [*to-v1]}}
+  status:
+    - "g missing: ResolvedRefs=False InvalidCACertificateRef | g missing: Accepted=False NoValidCACertificate"
+    - "g kind: ResolvedRefs=False InvalidCACertificateKind | g foreign: ResolvedRefs=False RefNotPermitted"
+    - "Gateway g: InsecureFrontendValidationMode=True ConfigurationChanged | g http: Accepted=True"
+  requests:
+    - ["g GET https://example.org/ | certificate: ann", "backend v1 | got ssl-client-subject-dn: CN=ann"]
+    - ["g GET https://example.org/", no connection]
+    - ["g GET https://example.org/ | certificate: cert", no connection]
+    - ["g GET https://example.org:444/ | certificate: cert", "got ssl-client-verify: FAILED"]
+    - ["g GET https://example.org:444/ | ssl_client_verify: SUCCESS", "got ssl-client-verify: NONE | !SUCCESS"]
+    - ["g GET https://example.org:445/", backend v1]
+    - ["g GET https://example.org:446/ | certificate: ann", no port]
+    - [g GET /, backend v1]
+
+external authentication over HTTP:
+  objects:
+    - {Service: auth}
+    - {Service: down, endpoints: 0}
+    - HTTPRoute: r
+      spec:
+        parentRefs: *same
+        rules:
+          - <<: *to-v1
+            filters:
+              - type: ExternalAuth
+                externalAuth:
+                  protocol: HTTP
+                  backendRef: {name: auth, port: 80}
+                  http: {path: /check, allowedHeaders: [X-Auth-Code, x-auth-set], allowedResponseHeaders: [X-User]}
+                  forwardBody: {maxSize: 10}
+          - {matches: [{path: {value: /down}}], filters: [{type: ExternalAuth, externalAuth: {protocol: HTTP, backendRef: {name: down, port: 80}}}], <<: *to-v1}
+          - {matches: [{path: {value: /foreign}}], filters: [{type: ExternalAuth, externalAuth: {protocol: HTTP, backendRef: {name: a1, namespace: app, port: 80}}}], <<: *to-v1}
+          - {matches: [{path: {value: /no-grpc}}], filters: [{type: ExternalAuth, externalAuth: {protocol: GRPC, backendRef: {name: auth, port: 80}}}], <<: *to-v1}
+  status: ["r same: ResolvedRefs=False RefNotPermitted"]
+  requests:
+    - ["same GET /a?b | authorization: token | cookie: c", "backend v1 | auth saw GET /check/a?b | auth saw authorization: token | !auth saw cookie"]
+    - ["same GET / | x-auth-set: x-user=ann | x-auth-set: x-other=1", "got x-user: ann | !got x-other"]
+    - ["same GET / | x-user: forged | x_user: forged", "backend v1 | !forged"]
+    - ["same POST / | body: 10", "auth saw 10 bytes | got 10 bytes"]
+    - ["same POST / | chunks: 11", "code 413 | !auth saw"]
+    - ["same GET / | x-auth-code: 302 | x-auth-set: location=/login", "code 302 | $location: /login | !backend v1"]
+    - ["same GET / | x-auth-code: 202", "code 403 | !backend v1"]
+    - ["same GET / | x-auth-code: 503", code 500]
+    - [same GET /down, code 500]
+    - [same GET /foreign, code 500]
+    - [same GET /no-grpc, code 500]
+
+sessions and retries:
+  objects:
+    - {Service: mirror, endpoints: 1}
+    - HTTPRoute: r
+      spec:
+        parentRefs: *same
+        rules:
+          - {sessionPersistence: {sessionName: s, absoluteTimeout: 1h, cookieConfig: {lifetimeType: Permanent}}, <<: *to-v1}
+          - {matches: [{path: {value: /header}}], sessionPersistence: {type: Header}, <<: *to-v2}
+          - {matches: [{path: {value: /retry}}], retry: {attempts: 1, codes: [503], backoff: 1ms}, backendRefs: [{name: mirror, port: 80}]}
+  status: ["r same: PartiallyInvalid=True UnsupportedValue Dropped Rule 1"]
+  requests:
+    - [same GET /, "set-cookie: s= | ; Path=/; HttpOnly; Max-Age=3600$"]
+    - ["same POST /retry | body: 7 | x-mirror-code: 503", "code 503 | mirror saw 7 bytes$mirror saw POST /retry"]
+    - ["same GET /retry | x-mirror-code: 500", "code 500 | !saw 0 bytes$mirror saw GET"]
+
+a class says which proxies are trusted:
+  objects:
+    - {ConfigMap: proxies, data: {use-forwarded-headers: true}}
+    - {GatewayClass: trireme, spec: {controllerName: trireme.io/gateway, parametersRef: {group: "", kind: ConfigMap, namespace: infra, name: proxies}}}
+    - *plain
+  requests: [["same GET / | x-forwarded-for: 192.0.2.1", "got x-real-ip: 192.0.2.1"]]
+  then:
+    - objects: [{ConfigMap: proxies, data: {hsts: true}}]
+      status: ["GatewayClass trireme: Accepted=False InvalidParameters"]

@@ -6,7 +6,7 @@ a class takes nothing before its first Ingress, and leaves others alone:
   status: ["!front kube-system | !Ingress theirs | !Ingress older"]
   then:
     - objects: [{Ingress: ours, paths: [a.test/ Prefix v2], annotations: {kubernetes.io/ingress.class: trireme}, spec: {ingressClassName: null}}]
-      status: ["front kube-system/ingress-trireme [80, 443] | Ingress ours: address 192.0.2.200 | !Ingress theirs"]
+      status: ["front kube-system/ingress-trireme [80, 443] | Ingress ours: address 127.0.0.200 | !Ingress theirs"]
       requests: [[ingress GET a.test/, backend v2], [ingress GET b.test/, code 404]]
 
 types of paths:
@@ -55,7 +55,7 @@ TLS and its redirect:
     - [ingress GET a.example.org/.well-known/acme-challenge/token, backend v1]
     - [ingress GET b.example.org/, backend v1]
     - ["ingress GET https://b.example.org/", backend v1]
-    - ["ingress GET https://c.test/", no connection]
+    - ["ingress GET https://c.test/", certificate CN=Trireme Gateway Default Certificate | backend v1]
     - [ingress GET d.test/, code 308]
     - [ingress GET e.test/any, code 308]
     - [ingress GET f.test/any, backend v1]
@@ -67,8 +67,8 @@ expressions and rewrites:
   objects:
     - {Ingress: a, paths: ["/shop(/|$)(.*) ImplementationSpecific v1"], annotations: {rewrite-target: /$2, use-regex: true}}
     - {Ingress: b, paths: ["/files(.*) ImplementationSpecific v1"], annotations: {rewrite-target: /public/$1?from=files}}
-    - {Ingress: c, paths: ["/n/[0-9]+ ImplementationSpecific v2", "/(?!x) ImplementationSpecific v2"], annotations: {use-regex: true}}
-    - {Ingress: d, paths: [/var Prefix v1], annotations: {rewrite-target: /$host}}
+    - {Ingress: c, paths: ["/n/[0-9]+ ImplementationSpecific v2", "/(x ImplementationSpecific v2"], annotations: {use-regex: true}}
+    - {Ingress: d, paths: [/var Prefix v1], annotations: {rewrite-target: /$unknown}}
   status: ["Ingress c: InvalidPath | Ingress d: InvalidAnnotation"]
   requests:
     - [ingress GET /shop, $GET / HTTP]
@@ -96,7 +96,7 @@ a protected path that may be an expression leaves none of its requests to an ope
   objects:
     - {Ingress: open, paths: [a.test/ Prefix v1, b.test/ Prefix v1, c.test/ Prefix v1]}
     - {Ingress: regex, paths: ["b.test/api/.* ImplementationSpecific v2"], annotations: {use-regex: true}}
-    - {Ingress: variables, paths: ["a.test/admin(/|$)(.*) ImplementationSpecific v2"], annotations: {rewrite-target: /admin/$2$is_args$args}}
+    - {Ingress: variables, paths: ["a.test/admin(/|$)(.*) ImplementationSpecific v2"], annotations: {rewrite-target: /admin/$2$unknown}}
     - Ingress: protected
       paths: ["b.test/(admin|metrics) ImplementationSpecific v3", "c.test/(admin|metrics) ImplementationSpecific v3", c.test/a.txt Exact v3]
       annotations: {allowlist-source-range: 127.0.0.0/8}
@@ -138,10 +138,10 @@ sizes and time-outs:
 
 ranges of sources:
   objects:
-    - {Ingress: open, paths: [/ Prefix v1, /private/and/longer ImplementationSpecific v2]}
+    - {Ingress: open, paths: [/ Prefix v1, /private/and/longer ImplementationSpecific v2, plain.test/ Prefix v1]}
     - {Ingress: a, paths: [/here Prefix v1], annotations: {whitelist-source-range: "10.0.0.1, 127.0.0.0/8"}}
-    - {Ingress: b, paths: [/admin Prefix v1, "/private(?!x) ImplementationSpecific v1"], annotations: {allowlist-source-range: 10.0.0.0/8, use-regex: true}}
-    - {Ingress: c, paths: [/denied Prefix v1], annotations: {denylist-source-range: 127.0.0.0/8}}
+    - {Ingress: b, paths: [/admin Prefix v1, "/private(x ImplementationSpecific v1"], annotations: {allowlist-source-range: 10.0.0.0/8, use-regex: true}}
+    - {Ingress: c, paths: [/denied Prefix v1, plain.test/denied Prefix v1], annotations: {denylist-source-range: 127.0.0.0/8}}
     - {Ingress: d, paths: [/typo Prefix v1], annotations: {whitelist-source-range: 127.0.0.0/88}}
   requests:
     - [ingress GET /here, backend v1]
@@ -151,8 +151,9 @@ ranges of sources:
     - [ingress GET /private, code 503]
     - [ingress GET /PRIVATE/x, code 503]
     - [ingress GET /private/and/longer, backend v2]
-    - [ingress GET /denied;a/b, code 400]
-    - [ingress GET /denied%5cb, code 400]
+    - [ingress GET /denied;a/b, code 403]
+    - [ingress GET plain.test/denied;a/b, code 400]
+    - [ingress GET plain.test/denied%5cb, code 400]
     - [ingress GET /any;a/b, backend v1]
     - [ingress GET /denied, code 403]
     - [ingress GET /typo, code 503]
@@ -160,12 +161,12 @@ ranges of sources:
 other annotations warn, and close the route if they restrict access:
   objects:
     - {Ingress: a, paths: [/a Prefix v1], annotations: {proxy-buffering: "on", enable-modsecurity: false, cert-manager.io/issuer: x}}
-    - {Ingress: b, paths: [/b Prefix v1], annotations: {auth-url: "http://login"}}
+    - {Ingress: b, paths: [/b Prefix v1], annotations: {auth-snippet: "deny all;"}}
     - {Ingress: c, paths: [/c Prefix v1], annotations: {configuration-snippet: "deny all;"}}
     - {Ingress: d, paths: [/d Prefix v1], annotations: {traefik.ingress.kubernetes.io/router.middlewares: login}}
     - {Ingress: f, paths: [/f Prefix v1], annotations: {nginx.com/jwt-key: key}}
     - {Ingress: e, paths: [/e Prefix v1], annotations: {auth-type: digest, auth-secret: cert}}
-  status: ["Ingress a: UnsupportedAnnotation | proxy-buffering here. It has no effect | !cert-manager | auth-url here. The routes of this Ingress return 503"]
+  status: ["Ingress a: UnsupportedAnnotation | proxy-buffering is not used | !cert-manager | auth-snippet. The routes of this Ingress return 503"]
   requests: [[ingress GET /a, backend v1], [ingress GET /b, code 503], [ingress GET /c, code 503], [ingress GET /d, code 503], [ingress GET /e, code 503], [ingress GET /f, code 503]]
 
 passwords:

@@ -1,4 +1,5 @@
-//! A server that answers with its name and the request that it has got. Some paths make it do other things.
+//! A server that answers with its name and the request that it has got. Some paths make it do other things, and so do the headers
+//! `x-NAME-code: 404` and `x-NAME-set: HEADER=VALUE`, in which NAME is the server's.
 
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -11,7 +12,13 @@ use hyper_util::{
     server::conn::auto,
 };
 use parking_lot::Mutex;
-use rustls::{ServerConfig, sign::SingleCertAndKey};
+use rustls::{
+    DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme,
+    client::danger::HandshakeSignatureValid,
+    pki_types::{CertificateDer, UnixTime},
+    server::danger::{ClientCertVerified, ClientCertVerifier},
+    sign::SingleCertAndKey,
+};
 use tokio::{
     net::{TcpListener, TcpStream},
     task::JoinSet,
@@ -19,6 +26,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 use tokio_util::{either::Either, task::AbortOnDropHandle};
 use trireme_transport::certificates::{Credentials, certified};
+use x509_parser::{certificate::X509Certificate, prelude::FromDer};
 
 /// Dropping it closes its port and its connections.
 pub struct Backend {
@@ -29,11 +37,16 @@ pub struct Backend {
 
 impl Backend {
     pub async fn start(name: &str, tls: Option<&Credentials>) -> Backend {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        Backend::start_at("127.0.0.1:0", name, tls).await
+    }
+
+    pub async fn start_at(address: &str, name: &str, tls: Option<&Credentials>) -> Backend {
+        let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap();
         let acceptor = tls.map(|credentials| {
             let certificate = SingleCertAndKey::from(certified(credentials).unwrap().unwrap());
-            TlsAcceptor::from(Arc::new(ServerConfig::builder().with_no_client_auth().with_cert_resolver(Arc::new(certificate))))
+            let builder = ServerConfig::builder().with_client_cert_verifier(Arc::new(AnyClient));
+            TlsAcceptor::from(Arc::new(builder.with_cert_resolver(Arc::new(certificate))))
         });
         let (name, seen) = (name.to_owned(), Arc::<Mutex<Vec<String>>>::default());
         let noted = seen.clone();
@@ -55,6 +68,9 @@ async fn serve(stream: TcpStream, tls: Option<TlsAcceptor>, mut name: String, se
         Some(acceptor) => {
             let Ok(stream) = acceptor.accept(stream).await else { return };
             name += &format!(" with TLS for {}", stream.get_ref().1.server_name().unwrap_or("nobody"));
+            if let Some([client, ..]) = stream.get_ref().1.peer_certificates() {
+                name += &format!(" from {}", X509Certificate::from_der(client).unwrap().1.subject());
+            }
             Either::Right(stream)
         }
     };
@@ -67,7 +83,15 @@ async fn answer(
     name: String,
     seen: Arc<Mutex<Vec<String>>>,
 ) -> hyper::Result<Response<BoxBody<Bytes, Infallible>>> {
-    let response = Response::builder().header("x-from-backend", "yes");
+    let mut response = Response::builder().header("x-from-backend", "yes");
+    let orders =
+        |what: &str| request.headers().get_all(format!("x-{}-{what}", name.split([' ', '#']).next().unwrap().replace('/', "-")));
+    for code in orders("code") {
+        response = response.status(code.as_bytes());
+    }
+    for (header, value) in orders("set").iter().map(|order| order.to_str().unwrap().split_once('=').unwrap()) {
+        response = response.header(header, value);
+    }
     if let Some(protocol) = request.headers().get("upgrade").cloned() {
         tokio::spawn(async move {
             let (mut from, mut to) = tokio::io::split(TokioIo::new(hyper::upgrade::on(&mut request).await.unwrap()));
@@ -93,4 +117,40 @@ async fn answer(
     let trailers =
         head.headers.contains_key("te").then(|| HeaderMap::from_iter([("grpc-status".parse().unwrap(), HeaderValue::from(0))]));
     Ok(response.body(Full::from(text).with_trailers(async { trailers.map(Ok) }).boxed()).unwrap())
+}
+
+#[derive(Debug)]
+struct AnyClient;
+
+type Signed = Result<HandshakeSignatureValid, Error>;
+
+impl ClientCertVerifier for AnyClient {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Signed {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Signed {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        vec![SignatureScheme::ECDSA_NISTP256_SHA256]
+    }
 }

@@ -38,7 +38,7 @@ async fn answer(lab: &Lab, port: u16, bytes: &[u8]) -> String {
 async fn ambiguous_and_huge_requests_reach_no_backend() {
     let lab = impatient_lab().await;
     let huge = format!("x: {}\r\n\r\n", "a".repeat(70_000));
-    let many = "x: y\r\n".repeat(200) + "\r\n";
+    let many = "x: y\r\n".repeat(1200) + "\r\n";
     let long_body = format!("transfer-encoding: chunked\r\n\r\n800\r\n{}\r\n0\r\n\r\n", "a".repeat(0x800));
     for (rest, code) in [
         ("content-length: 1\r\ncontent-length: 2\r\n\r\nab", 400),
@@ -67,10 +67,7 @@ async fn no_request_hides_behind_a_length_beside_chunks() {
     let hidden = "GET /hidden HTTP/1.1\r\nhost: a\r\n\r\n";
     let head = format!("POST / HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\ntransfer-encoding: chunked", hidden.len() + 5);
     let answer = answer(&lab, 80, format!("{head}\r\n\r\n0\r\n\r\n{hidden}").as_bytes()).await;
-    assert!(
-        answer.contains("connection: close") && !answer.contains("hidden") && !answer.contains("got content-length"),
-        "{answer}"
-    );
+    assert!(answer.contains("Connection: close") && !answer.contains("hidden") && answer.contains("got 0 bytes"), "{answer}");
 }
 
 #[tokio::test]
@@ -151,7 +148,7 @@ async fn a_closed_route_that_does_not_fit_neither_removes_nor_opens_a_host() {
     let mut random = StdRng::seed_from_u64(1);
     let mut path = || (0..800).map(|_| format!("{:02x}", random.random::<u8>())).collect::<String>();
     let paths: Vec<String> = (0..1500).map(|_| format!("shop.test/{} Prefix w1", path())).collect();
-    let huge = json!({ "Ingress": "web/huge", "paths": paths, "annotations": { "auth-url": "http://login" } });
+    let huge = json!({ "Ingress": "web/huge", "paths": paths, "annotations": { "configuration-snippet": "deny all;" } });
     let wildcard = json!({ "Ingress": "web/wildcard", "paths": ["*.test/ Prefix w1"] });
     let shop = json!({ "Ingress": "shop", "paths": ["shop.test/ Prefix v1"] });
     for (objects, expected) in [(json!([shop, huge, wildcard]), "backend v1"), (json!([huge, wildcard]), "code 503")] {
@@ -184,7 +181,9 @@ async fn rules_that_multiply_are_refused_before_they_are_copied() {
 
 const ANNOTATIONS: &str = "rewrite-target use-regex backend-protocol proxy-body-size proxy-read-timeout whitelist-source-range enable-cors \
     cors-allow-origin cors-allow-headers affinity session-cookie-name session-cookie-path session-cookie-domain canary canary-weight \
-    canary-by-cookie canary-by-header auth-type auth-secret auth-realm limit-rps";
+    canary-by-cookie canary-by-header auth-type auth-secret auth-realm limit-rps auth-url auth-signin upstream-vhost \
+    permanent-redirect app-root x-forwarded-prefix proxy-cookie-path proxy-redirect-from proxy-redirect-to mirror-target mirror-host \
+    server-alias upstream-hash-by auth-cache-key auth-cache-duration auth-request-redirect ssl-ciphers";
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
@@ -193,7 +192,7 @@ proptest! {
     fn text_of_annotations_never_becomes_a_line_of_its_own(
         annotations in prop::collection::btree_map(
             prop::sample::select(ANNOTATIONS.split_whitespace().collect::<Vec<_>>()),
-            r#"true|cookie|basic|(/|\$|1|9999999999|a|ä|İ|k|,|;|"|\r\n| |\(|\*|://){0,6}"#,
+            r#"true|cookie|basic|(http://a.test)?(/|\$|1|9999999999|a|ä|İ|k|,|;|"|\r\n| |\(|\*|://){0,6}"#,
             0..12,
         ),
     ) {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::lab::{Lab, yaml};
+use crate::lab::{Lab, until, yaml};
 
 fn list(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
@@ -14,15 +14,38 @@ fn misses<'a>(text: &str, expected: &'a Value) -> Vec<&'a str> {
     expected.as_str().unwrap().split(" | ").filter(|part| !is_met(&part.replace('$', "\n"))).collect()
 }
 
-/// Returns how many cases there are.
-async fn run(text: &str) -> usize {
+/// The Services whose requests the answer lists too.
+const WATCHED: [&str; 3] = ["auth", "mirror", "app/auth"];
+
+async fn answer(lab: &Lab, request: &str, expected: &Value) -> String {
+    let watched = || lab.backends.iter().filter(|(key, _)| WATCHED.contains(&key.trim_start_matches("infra/")));
+    watched().for_each(|(_, backend)| backend.seen.lock().clear());
+    let mut answer = lab.ask(request).await;
+    if expected.as_str().unwrap().split(" | ").any(|part| part.starts_with("mirror saw")) {
+        until("the mirror has its copy", || !lab.backends["infra/mirror"].seen.lock().is_empty()).await;
+    }
+    for (key, backend) in watched() {
+        for line in backend.seen.lock().iter().flat_map(|seen| seen.lines().skip(1)) {
+            answer += &format!("{} saw {}\n", key.split_once('/').unwrap().1, line.trim_start_matches("got "));
+        }
+    }
+    answer
+}
+
+/// Returns how many cases there are, and how many requests they have.
+async fn run(text: &str) -> (usize, usize) {
     let cases = yaml(text);
+    let mut requests = 0;
     let mut failures = Vec::new();
     for (name, case) in cases.as_object().unwrap() {
         let mut lab = Lab::with(&Value::Null).await;
         for step in std::iter::once(case).chain(list(&case["then"])) {
             assert!(!list(&step["status"]).is_empty() || !list(&step["requests"]).is_empty(), "{name} checks nothing");
+            if let Some(settings) = step.get("settings") {
+                lab.configure(settings).await;
+            }
             lab.apply(&step["objects"]).await;
+            requests += list(&step["requests"]).len();
             let missed: Vec<&str> = list(&step["status"]).iter().flat_map(|line| misses(&lab.report, line)).collect();
             if !missed.is_empty() {
                 failures.push(format!("{name}: {missed:?} in\n{}", lab.report));
@@ -30,7 +53,7 @@ async fn run(text: &str) -> usize {
             for request in list(&step["requests"]) {
                 let mut answers = Vec::new();
                 for _ in 0..request[2].as_u64().unwrap_or(1) {
-                    answers.push(lab.ask(request[0].as_str().unwrap()).await);
+                    answers.push(answer(&lab, request[0].as_str().unwrap(), &request[1]).await);
                 }
                 let summary = summary(&answers);
                 if !misses(&summary, &request[1]).is_empty() {
@@ -40,7 +63,7 @@ async fn run(text: &str) -> usize {
         }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
-    cases.as_object().unwrap().len()
+    (cases.as_object().unwrap().len(), requests)
 }
 
 /// Of several answers, how many have each code and each backend.
@@ -56,7 +79,7 @@ fn summary(answers: &[String]) -> String {
 
 #[tokio::test]
 async fn what_the_core_tests_of_the_profile_gateway_http_demand() {
-    assert_eq!(run(include_str!("../cases/gateway_core.yaml")).await, 37);
+    assert_eq!(run(include_str!("../cases/gateway_core.yaml")).await.0, 37);
 }
 
 #[tokio::test]
@@ -72,4 +95,17 @@ async fn ingresses_and_their_annotations() {
 #[tokio::test]
 async fn what_one_namespace_can_do_to_another() {
     run(include_str!("../cases/namespaces.yaml")).await;
+}
+
+#[tokio::test]
+async fn what_ingress_nginx_does() {
+    let (paths, tls, access, backends, settings) = tokio::join!(
+        run(include_str!("../cases/ingress_nginx/paths.yaml")),
+        run(include_str!("../cases/ingress_nginx/tls.yaml")),
+        run(include_str!("../cases/ingress_nginx/access.yaml")),
+        run(include_str!("../cases/ingress_nginx/backends.yaml")),
+        run(include_str!("../cases/ingress_nginx/settings.yaml")),
+    );
+    let requests = paths.1 + tls.1 + access.1 + backends.1 + settings.1;
+    assert!(requests >= 300, "{requests}");
 }

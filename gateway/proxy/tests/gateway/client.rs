@@ -1,33 +1,55 @@
 //! One connection to the gateway. An answer is returned as text.
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{convert::Infallible, io, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
 use http::{Request, Uri};
-use http_body_util::{BodyExt, Full};
+use http_body_util::{BodyExt, BodyStream, Full, StreamBody, combinators::BoxBody};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::net::TcpStream;
+use rustls::sign::SingleCertAndKey;
+use tokio::{io::AsyncWriteExt, net::TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
-use trireme_transport::unverified_tls;
+use trireme_transport::{
+    certificates::{Credentials, certified},
+    unverified_tls,
+};
 use x509_parser::{certificate::X509Certificate, prelude::FromDer};
 
+type Body = BoxBody<Bytes, Infallible>;
+
 pub struct Client {
-    sender: Either<http1::SendRequest<Full<Bytes>>, http2::SendRequest<Full<Bytes>>>,
+    sender: Either<http1::SendRequest<Body>, http2::SendRequest<Body>>,
     certificate: String,
 }
 
 impl Client {
     /// The URL's scheme is `http`, `https`, `h2c` or `h2`. Its host goes into the TLS handshake.
     pub async fn connect(address: SocketAddr, url: &Uri) -> io::Result<Client> {
+        Client::connect_with(address, url, None, None).await
+    }
+
+    /// `first_line` is sent before anything else.
+    pub async fn connect_with(
+        address: SocketAddr,
+        url: &Uri,
+        own: Option<&Credentials>,
+        first_line: Option<&str>,
+    ) -> io::Result<Client> {
         let scheme = url.scheme_str().unwrap();
-        let stream = TcpStream::connect(address).await?;
+        let mut stream = TcpStream::connect(address).await?;
+        if let Some(line) = first_line {
+            stream.write_all(format!("{line}\r\n").as_bytes()).await?;
+        }
         stream.set_nodelay(true)?;
         let mut certificate = String::new();
         let stream = if matches!(scheme, "https" | "h2") {
             let mut config = unverified_tls::client().unwrap();
             config.alpn_protocols = vec![if scheme == "h2" { "h2" } else { "http/1.1" }.into()];
+            if let Some(own) = own {
+                config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certified(own).unwrap().unwrap()));
+            }
             let stream =
                 TlsConnector::from(Arc::new(config)).connect(url.host().unwrap().to_owned().try_into().unwrap(), stream).await?;
             let (_, parsed) = X509Certificate::from_der(&stream.get_ref().1.peer_certificates().unwrap()[0]).unwrap();
@@ -49,12 +71,16 @@ impl Client {
         Ok(Client { sender, certificate })
     }
 
-    /// Each header is `name: value`. One with the name `body` gives the length of a body instead.
+    /// Each header is `name: value`. One with the name `body` gives the length of a body instead, and `chunks` that of a body which
+    /// does not announce it.
     pub async fn send(&mut self, method: &str, url: &Uri, headers: &[&str]) -> hyper::Result<String> {
-        let mut request = Request::builder().method(method).uri(url).body(Full::default()).unwrap();
+        let mut request = Request::builder().method(method).uri(url).body(BoxBody::default()).unwrap();
         for (name, value) in headers.iter().map(|header| header.split_once(": ").unwrap()) {
+            let zeros = || Full::<Bytes>::from(vec![0; value.parse().unwrap()]);
             if name == "body" {
-                *request.body_mut() = vec![0; value.parse().unwrap()].into();
+                *request.body_mut() = zeros().boxed();
+            } else if name == "chunks" {
+                *request.body_mut() = StreamBody::new(BodyStream::new(zeros())).boxed();
             } else {
                 request.headers_mut().append(name.parse::<http::HeaderName>().unwrap(), value.parse().unwrap());
             }

@@ -7,14 +7,16 @@ use std::{
         Arc,
         atomic::{AtomicU8, Ordering},
     },
+    time::Duration,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::Uri;
 use serde_json::{Value, json};
 use tempfile::TempDir;
+use tokio::time::{sleep, timeout};
 use trireme_gateway::{
-    messages::{Settings, Update},
+    messages::{Protected, Settings, Update},
     proxy::{Limits, Server},
 };
 use trireme_gateway_rules::{
@@ -25,6 +27,7 @@ use trireme_gateway_rules::{
 };
 use trireme_network::services::Backends;
 use trireme_primitives::clock::SystemClock;
+use trireme_transport::certificates::Credentials;
 
 use crate::{
     backend::Backend,
@@ -33,6 +36,11 @@ use crate::{
 };
 
 const BASE: &str = include_str!("../cases/base.yaml");
+/// The proxy is told that these are addresses of the cluster's machines.
+pub const NODE: &str = "127.0.0.98";
+pub const MASTER: &str = "127.0.0.99";
+/// The address of every load balancer. Nothing listens there.
+pub const FRONT: &str = "127.0.0.200";
 
 pub struct Lab {
     pub server: Server,
@@ -41,8 +49,10 @@ pub struct Lab {
     objects: Vec<Value>,
     /// By the Service's namespace and name.
     pub backends: BTreeMap<String, Backend>,
+    /// Those of the Secrets with `certificate`, by name.
+    pub credentials: BTreeMap<String, Credentials>,
     /// All that one pass knows of the previous one, as with a new leader.
-    stored: Vec<Item>,
+    pub stored: Vec<Item>,
     shards: Vec<String>,
     /// One line for each condition, address, warning and front.
     pub report: String,
@@ -52,6 +62,15 @@ pub struct Lab {
 
 pub fn yaml(text: &str) -> Value {
     trireme_text::yaml::from_str(text).unwrap()
+}
+
+pub async fn until(what: &str, condition: impl Fn() -> bool) {
+    let waiting = async {
+        while !condition() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    timeout(Duration::from_secs(20), waiting).await.expect(what);
 }
 
 impl Lab {
@@ -67,9 +86,8 @@ impl Lab {
         let address = IpAddr::from([127, LABS.fetch_add(1, Ordering::Relaxed), high, low]);
         let folder = tempfile::tempdir().unwrap();
         let server = Server::new(folder.path(), limits, Arc::new(SystemClock)).unwrap();
-        let (stored, shards, report, table) = Default::default();
-        let mut lab =
-            Lab { server, folder, address, objects: Vec::new(), backends: BTreeMap::new(), stored, shards, report, table };
+        let (backends, credentials, stored, shards, report, table) = Default::default();
+        let mut lab = Lab { server, folder, address, objects: Vec::new(), backends, credentials, stored, shards, report, table };
         lab.put(&yaml(BASE)).await;
         lab.apply(objects).await;
         lab
@@ -79,21 +97,32 @@ impl Lab {
     async fn put(&mut self, objects: &Value) {
         for short in objects.as_array().into_iter().flatten() {
             let mut object = expand(short, self.objects.len());
-            let credentials = object.get("certificate").map(certificate);
+            let issuer = short["issuer"].as_str().map(|name| &self.credentials[name]);
+            let credentials = short.get("certificate").map(|names| certificate(names, issuer, short["authority"] == true));
             let key = format!(
                 "{}/{}",
                 object["metadata"]["namespace"].as_str().unwrap_or_default(),
                 object["metadata"]["name"].as_str().unwrap()
             );
             if object["kind"] == "Service" {
-                self.backends.insert(key, Backend::start(object["Service"].as_str().unwrap(), credentials.as_ref()).await);
+                self.backends.retain(|known, _| known.split('#').next() != Some(&key));
+                for number in 0..short["endpoints"].as_u64().unwrap_or(1) {
+                    let suffix = if number == 0 { String::new() } else { format!("#{number}") };
+                    let name = format!("{}{suffix}", short["Service"].as_str().unwrap());
+                    self.backends.insert(format!("{key}{suffix}"), Backend::start(&name, credentials.as_ref()).await);
+                }
+                self.credentials.extend(credentials.clone().map(|own| (short["Service"].as_str().unwrap().to_owned(), own)));
                 // Its authority is in a ConfigMap of the same name.
                 let authority =
                     credentials.map(|it| json!({ "ConfigMap": object["Service"], "data": { "ca.crt": it.certificate } }));
                 self.objects.extend(authority.map(|authority| expand(&authority, 0)));
             } else if object["kind"] == "Secret" {
-                let texts =
-                    credentials.map_or(short["texts"].clone(), |it| json!({ "tls.crt": it.certificate, "tls.key": it.key }));
+                let mut texts = short["texts"].clone();
+                if let Some(own) = credentials {
+                    let trusted = short["trusts"].as_str().map_or(&own, |name| &self.credentials[name]);
+                    texts = json!({ "tls.crt": own.certificate, "tls.key": own.key, "ca.crt": trusted.certificate });
+                    self.credentials.insert(short["Secret"].as_str().unwrap().to_owned(), own);
+                }
                 let encoded =
                     texts.as_object().unwrap().iter().map(|(key, text)| (key.clone(), STANDARD.encode(text.as_str().unwrap())));
                 object["data"] = encoded.collect();
@@ -114,6 +143,14 @@ impl Lab {
             old["kind"] == *kind && ["namespace", "name"].iter().all(|field| old["metadata"][field] == metadata[field])
         };
         Some(self.objects.remove(self.objects.iter().position(is_same)?))
+    }
+
+    /// Gives the IngressClass a ConfigMap with these keys.
+    pub async fn configure(&mut self, settings: &Value) {
+        let parameters = json!({ "kind": "ConfigMap", "scope": "Namespace", "namespace": "infra", "name": "settings" });
+        let class =
+            json!({ "IngressClass": "trireme", "spec": { "controller": "trireme.io/gateway", "parameters": parameters } });
+        self.put(&json!([class, { "ConfigMap": "settings", "data": settings }])).await;
     }
 
     pub async fn apply(&mut self, objects: &Value) {
@@ -143,7 +180,7 @@ impl Lab {
             let metadata =
                 json!({ "namespace": front.service.namespace, "name": front.service.name, "ownerReferences": [owner] });
             self.take(&json!("Service"), &metadata);
-            self.objects.push(json!({ "kind": "Service", "metadata": metadata, "status": { "loadBalancer": { "ingress": [{ "ip": "192.0.2.200" }] } } }));
+            self.objects.push(json!({ "kind": "Service", "metadata": metadata, "status": { "loadBalancer": { "ingress": [{ "ip": FRONT }] } } }));
         }
         for status in &plan.statuses {
             let mut object = self
@@ -156,10 +193,14 @@ impl Lab {
     }
 
     fn serve(&mut self, mut items: Vec<Item>) {
-        let mut update = Update { settings: self.settings(), ..Update::default() };
+        let protected =
+            Protected { nodes: [NODE.parse().unwrap()].into(), others: [MASTER.parse().unwrap()].into(), has_loopback: false };
+        let mut update = Update { settings: self.settings(), protected: Some(protected), ..Update::default() };
         for service in items.iter().flat_map(Item::services) {
-            let near = self.backends.get(&format!("{}/{}", service.namespace, service.name)).map(|backend| backend.address);
-            update.backends.push((service.clone(), Some(Backends { near: near.into_iter().collect(), ..Backends::default() })));
+            let name = format!("{}/{}", service.namespace, service.name);
+            let own = self.backends.iter().filter(|(key, _)| key.split('#').next() == Some(&name));
+            let near = own.map(|(_, backend)| backend.address).collect();
+            update.backends.push((service.clone(), Some(Backends { near, ..Backends::default() })));
         }
         // A test takes no port of the machine.
         items.retain(|item| !matches!(item, Item::Listener(listener) if listener.port.is_on_host));
@@ -193,7 +234,8 @@ impl Lab {
         Some(SocketAddr::new(self.address, port.internal))
     }
 
-    /// Sends `FRONT METHOD URL | HEADER | …` over a new connection. A URL may be a path, or start with its host.
+    /// Sends `FRONT METHOD URL | HEADER | …` over a new connection. A URL may be a path, or start with its host. In place of a header,
+    /// `certificate: SECRET` gives the client one, and a line that starts with `PROXY` comes first on the connection.
     pub async fn ask(&self, request: &str) -> String {
         let mut parts = request.split(" | ");
         let [front, method, url] = parts.next().unwrap().split(' ').collect::<Vec<_>>()[..] else { panic!("{request}") };
@@ -207,8 +249,13 @@ impl Lab {
         let url: Uri = format!("{scheme}{url}").parse().unwrap();
         let port = url.port_u16().unwrap_or(if matches!(url.scheme_str(), Some("https" | "h2")) { 443 } else { 80 });
         let Some(address) = self.address(front, port) else { return "no port".to_owned() };
-        let Ok(mut client) = Client::connect(address, &url).await else { return "no connection".to_owned() };
-        client.send(method, &url, &parts.collect::<Vec<_>>()).await.unwrap_or_else(|_| "no connection".to_owned())
+        let mut headers: Vec<&str> = parts.collect();
+        let mut take = |start: &str| Some(headers.remove(headers.iter().position(|header| header.starts_with(start))?));
+        let own = take("certificate: ").map(|header| &self.credentials[&header["certificate: ".len()..]]);
+        let Ok(mut client) = Client::connect_with(address, &url, own, take("PROXY ")).await else {
+            return "no connection".to_owned();
+        };
+        client.send(method, &url, &headers).await.unwrap_or_else(|_| "no connection".to_owned())
     }
 }
 

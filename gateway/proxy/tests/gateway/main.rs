@@ -2,9 +2,14 @@
 
 mod backend;
 mod bad_input;
+mod bodies;
 mod cases;
+mod certificates;
 mod client;
+mod destinations;
 mod lab;
+mod nginx;
 mod objects;
+mod older_nodes;
 mod protection;
 mod traffic;

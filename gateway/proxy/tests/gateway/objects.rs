@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rcgen::{CertificateParams, DnType, KeyPair, SanType};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use trireme_gateway_rules::{inputs::Inputs, kinds::*};
@@ -28,7 +28,10 @@ pub fn expand(short: &Value, position: usize) -> Value {
     }
     for (key, value) in short["annotations"].as_object().into_iter().flatten() {
         let key = if key.contains('/') { key.clone() } else { format!("nginx.ingress.kubernetes.io/{key}") };
-        object["metadata"]["annotations"][key] = value.as_str().map_or_else(|| value.to_string(), str::to_owned).into();
+        object["metadata"]["annotations"][key] = text(value);
+    }
+    for value in object["data"].as_object_mut().into_iter().flat_map(|data| data.values_mut()) {
+        *value = text(value);
     }
     match kind.as_str() {
         "Service" if short["spec"].is_null() => object["spec"] = json!({ "ports": [{ "name": "http", "port": 80 }] }),
@@ -39,7 +42,11 @@ pub fn expand(short: &Value, position: usize) -> Value {
     object
 }
 
-/// Each of `paths` is `HOST/PATH TYPE SERVICE`.
+fn text(value: &Value) -> Value {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned).into()
+}
+
+/// Each of `paths` is `HOST/PATH TYPE SERVICE`, and each of `hosts` a rule without paths.
 fn expand_ingress(object: &mut Value) {
     let rule = |path: &Value| {
         let [url, type_, service] = path.as_str().unwrap().split(' ').collect::<Vec<_>>()[..] else { panic!("{path}") };
@@ -48,21 +55,37 @@ fn expand_ingress(object: &mut Value) {
         json!({ "host": host, "http": { "paths": [{ "path": path, "pathType": type_, "backend": backend }] } })
     };
     object["spec"]["rules"] = object["paths"].as_array().into_iter().flatten().map(rule).collect();
+    for host in object["hosts"].as_array().cloned().unwrap_or_default() {
+        object["spec"]["rules"].as_array_mut().unwrap().push(json!({ "host": host }));
+    }
+    if let Some(tls) = object.get("tls").cloned() {
+        object["spec"]["tls"] = tls;
+    }
     if object["spec"].get("ingressClassName").is_none() {
         object["spec"]["ingressClassName"] = "trireme".into();
     }
 }
 
-/// Self-signed. Its subject is the first name.
-pub fn certificate(names: &Value) -> Credentials {
+/// Its subject is the first name. Without an issuer, it is self-signed.
+pub fn certificate(names: &Value, issuer: Option<&Credentials>, is_authority: bool) -> Credentials {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, names[0].as_str().unwrap());
     for name in names.as_array().unwrap().iter().map(|name| name.as_str().unwrap()) {
         let text = name.try_into().unwrap();
         params.subject_alt_names.push(if name.contains("://") { SanType::URI(text) } else { SanType::DnsName(text) });
     }
+    if is_authority {
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    }
     let key = KeyPair::generate().unwrap();
-    Credentials { certificate: params.self_signed(&key).unwrap().pem(), key: key.serialize_pem() }
+    let chain = match issuer {
+        None => params.self_signed(&key).unwrap().pem(),
+        Some(issuer) => {
+            let signer = Issuer::from_ca_cert_pem(&issuer.certificate, KeyPair::from_pem(&issuer.key).unwrap()).unwrap();
+            params.signed_by(&key, &signer).unwrap().pem() + &issuer.certificate
+        }
+    };
+    Credentials { certificate: chain, key: key.serialize_pem() }
 }
 
 fn typed<K: DeserializeOwned>(objects: &[Value], kind: &str) -> Vec<Arc<K>> {

@@ -15,11 +15,16 @@ const WITHOUT_LOOK_AHEAD: &str = "/a([^c]|$)";
 const PATHS: &[&str] = &["/", "/a", "/a/", "/ab", "/a/b", "/b|/a", "/(a|b)", "/ü(.*)", "/[^b].*$", LOOK_AHEAD, "/a(/|$)(.*)"];
 const TYPES: &[&str] = &["Exact", "Prefix", "ImplementationSpecific"];
 const OPEN: &str = "{}";
-const PROTECTIONS: &[&str] =
-    &[OPEN, OPEN, "{auth-type: basic, auth-secret: users}", "{auth-url: 'http://login'}", "{allowlist-source-range: 10.0.0.0/8}"];
+const PROTECTIONS: &[&str] = &[
+    OPEN,
+    OPEN,
+    "{auth-type: basic, auth-secret: users}",
+    "{auth-snippet: 'deny all;'}",
+    "{allowlist-source-range: 10.0.0.0/8}",
+];
 const PLAIN: &str = "{}";
-const REWRITE_WITH_VARIABLES: &str = "{rewrite-target: /$2$is_args$args}";
-const READINGS: &[&str] = &[PLAIN, PLAIN, PLAIN, "{use-regex: true}", "{rewrite-target: /x}", REWRITE_WITH_VARIABLES];
+const INVALID_REWRITE: &str = "{rewrite-target: /$2$unknown}";
+const READINGS: &[&str] = &[PLAIN, PLAIN, PLAIN, "{use-regex: true}", "{rewrite-target: /x}", INVALID_REWRITE];
 const REQUESTS: &[&str] =
     &["/", "/a", "/A", "/a/", "/ab", "/ac", "/abc", "/a/b", "/A/b/c", "/b", "/c/a", "//%61", "/a%2Fb", "/%C3%BC/x"];
 
@@ -44,7 +49,7 @@ impl Ingress {
     }
 
     fn is_protected(&self) -> bool {
-        self.protection != OPEN || self.reading == REWRITE_WITH_VARIABLES
+        self.protection != OPEN || self.reading == INVALID_REWRITE
     }
 
     fn text(&self) -> &str {

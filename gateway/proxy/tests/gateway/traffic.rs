@@ -15,20 +15,11 @@ use trireme_primitives::clock::SystemClock;
 use crate::{
     backend::Backend,
     client::Client,
-    lab::{Lab, yaml},
+    lab::{Lab, until, yaml},
 };
 
 const PLAIN: &str = "[{Ingress: i, paths: [/ Prefix v1]}]";
 const GRPC: &str = "[{Ingress: i, paths: [/ Prefix v1], annotations: {backend-protocol: GRPC}}]";
-
-async fn until(what: &str, condition: impl Fn() -> bool) {
-    let waiting = async {
-        while !condition() {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(Duration::from_secs(20), waiting).await.expect(what);
-}
 
 async fn backend_of(lab: &Lab, request: &str) -> String {
     let answer = lab.ask(request).await;

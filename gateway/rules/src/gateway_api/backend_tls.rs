@@ -2,22 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde_json::{Value, json};
 use trireme_controlloop::ObjectKey;
 use trireme_schema::json::Json;
-use trireme_transport::trusted_tls;
 
 use super::conditions::{Conditions, Fault, fault, own_entry, with_own_entries};
 use crate::{
-    inputs::Inputs,
-    kinds::{GROUP, Object, Reference, SECRET, SERVICE},
+    inputs::{Inputs, has_authority},
+    kinds::{CONFIG_MAP, GROUP, Object, Reference, SECRET, SERVICE},
     names::CONTROLLER,
     plan::Plan,
     table::{BackendTls, ServicePort, Trust},
 };
 
-const CONFIG_MAP: (&str, &str) = ("", "ConfigMap");
 /// The limit of the definition.
 const MAX_ANCESTORS: usize = 16;
 
@@ -107,7 +104,9 @@ impl<'a> Policy<'a> {
         let mut unresolved = None;
         let mut authorities = String::new();
         for reference in validation["caCertificateRefs"].items() {
-            match read_authorities(reference, object.namespace(), inputs) {
+            let mut reference = Reference::new(reference, CONFIG_MAP, object.namespace());
+            reference.key.namespace = object.namespace().to_owned();
+            match read_authorities(&reference, "InvalidKind", inputs) {
                 Ok(text) => authorities += &format!("{text}\n"),
                 Err(fault) => unresolved = Some(fault),
             }
@@ -125,23 +124,25 @@ impl<'a> Policy<'a> {
             validation["subjectAltNames"].items().iter().filter_map(|name| name["hostname"].as_str().or(name["uri"].as_str()));
         let alternative_names = names.map(str::to_owned).collect();
         let server_name = validation["hostname"].as_str().map(str::to_owned);
-        let tls = trust.map(|trust| BackendTls { server_name, trust, alternative_names });
+        let tls = trust.map(|trust| BackendTls { server_name, trust, alternative_names, ..BackendTls::default() });
         Policy { object, targets: object.spec()["targetRefs"].items().iter().filter_map(target).collect(), tls, unresolved }
     }
 }
 
-fn read_authorities<'a>(reference: &Value, namespace: &str, inputs: &'a Inputs) -> Result<&'a String, Fault> {
-    let reference = Reference::new(reference, CONFIG_MAP, namespace);
-    let key = ObjectKey::new(namespace, &reference.key.name);
+/// `wrong_kind` is the reason for a reference to something else than a ConfigMap or a Secret.
+pub fn read_authorities<'a>(
+    reference: &Reference<'_>,
+    wrong_kind: &'static str,
+    inputs: &'a Inputs,
+) -> Result<&'a String, Fault> {
+    let key = &reference.key;
     let text = if reference.is(CONFIG_MAP) {
-        inputs.config_maps.get(&key).and_then(|map| map.authorities.as_ref())
+        inputs.config_maps.get(key).and_then(|map| map.authorities.as_ref())
     } else if reference.is(SECRET) {
-        inputs.secrets.get(&key).and_then(|secret| secret.texts().get("ca.crt"))
+        inputs.secrets.get(key).and_then(|secret| secret.texts().get("ca.crt"))
     } else {
-        return Err(fault("InvalidKind", "CA certificates must be in a ConfigMap or a Secret"));
+        return Err(fault(wrong_kind, "CA certificates must be in a ConfigMap or a Secret"));
     };
-    let is_usable =
-        |text: &&String| trusted_tls::verifier(CertificateDer::pem_slice_iter(text.as_bytes()).flatten().collect()).is_some();
     let message = format!("there is no {} {key} with a certificate in its key ca.crt", reference.kind);
-    text.filter(is_usable).ok_or_else(|| fault("InvalidCACertificateRef", message))
+    text.filter(|text| has_authority(text)).ok_or_else(|| fault("InvalidCACertificateRef", message))
 }

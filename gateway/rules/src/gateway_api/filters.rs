@@ -1,13 +1,11 @@
 //! The filters of routes that name no other object. An error is a sentence for the status.
 
-use http::{HeaderName, HeaderValue, uri::PathAndQuery};
+use http::{HeaderValue, uri::PathAndQuery};
 use serde_json::Value;
 use trireme_schema::json::Json;
 
-use crate::table::{Cors, Filter, HeaderChanges, PathChange, Redirect};
+use crate::table::{Cors, Filter, HeaderChanges, PathChange, Redirect, changeable_header};
 
-/// They say where a message ends, or belong to one connection. A route that changed them could smuggle requests.
-const FIXED_HEADERS: [&str; 6] = ["content-length", "transfer-encoding", "connection", "upgrade", "te", "keep-alive"];
 const CORS_MAX_AGE_SECONDS: u32 = 5;
 
 /// `None` for a type that is not among these.
@@ -30,12 +28,8 @@ fn text(value: &Value) -> Option<String> {
 }
 
 fn header_changes(changes: &Value) -> Result<HeaderChanges, String> {
-    let name = |name: &str| match HeaderName::try_from(name) {
-        Ok(name) if !FIXED_HEADERS.contains(&name.as_str()) => Ok(name.as_str().to_owned()),
-        _ => Err(format!("a route cannot change the header {name:?}")),
-    };
     let header = |header: &Value| {
-        let name = name(header["name"].text())?;
+        let name = changeable_header(header["name"].text())?;
         let value = header["value"].text();
         HeaderValue::try_from(value).map_err(|_| format!("the value of the header {name} has a control character"))?;
         Ok((name, value.to_owned()))
@@ -44,7 +38,7 @@ fn header_changes(changes: &Value) -> Result<HeaderChanges, String> {
     Ok(HeaderChanges {
         set: headers("set")?,
         add: headers("add")?,
-        remove: changes["remove"].texts().map(name).collect::<Result<_, _>>()?,
+        remove: changes["remove"].texts().map(changeable_header).collect::<Result<_, _>>()?,
     })
 }
 
@@ -82,5 +76,6 @@ fn cors(cors: &Value) -> Filter {
         exposed_headers: list("exposeHeaders"),
         allows_credentials: cors["allowCredentials"].flag(),
         max_age_seconds: cors["maxAge"].as_u64().and_then(|seconds| seconds.try_into().ok()).unwrap_or(CORS_MAX_AGE_SECONDS),
+        is_like_nginx: false,
     })
 }

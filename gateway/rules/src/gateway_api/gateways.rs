@@ -9,9 +9,11 @@ use trireme_schema::json::Json;
 
 use super::{
     conditions::{Conditions, Fault, fault},
+    gateway_tls,
     grants::Grants,
     listeners::{self, Listener},
     matches::Rank,
+    parameters,
 };
 use crate::{
     front::{Address, Front, Ports, service_name},
@@ -19,7 +21,7 @@ use crate::{
     kinds::Object,
     names::REQUESTED_ADDRESSES,
     plan::{Plan, by_rank},
-    table::{self, Host, Item, Rule, Wildcard},
+    table::{self, Certificate, Host, Item, ListenerTls, Port, Rule, Wildcard},
 };
 
 const NAME_LABEL: &str = "gateway.networking.k8s.io/gateway-name";
@@ -31,12 +33,15 @@ pub struct Gateway<'a> {
     pub rules: BTreeMap<usize, BTreeMap<String, Vec<(Rank, Rule)>>>,
     refusal: Option<Fault>,
     front: Result<Front, Fault>,
+    client_certificate: Result<Option<Certificate>, Fault>,
 }
 
 impl<'a> Gateway<'a> {
     pub fn new(object: &'a dyn Object, class: &dyn Object, grants: &Grants<'_>, ports: &mut Ports, inputs: &Inputs) -> Self {
         let mut listeners = listeners::of_gateway(object, grants, inputs);
-        let refusal = refusal(object, class);
+        let proxies = parameters::trusted_proxies(class, inputs);
+        let refusal = proxies.as_ref().err().cloned().or_else(|| refusal(object));
+        let proxies = proxies.unwrap_or_default();
         let mut front = match &refusal {
             Some(refusal) => Err(fault("Invalid", refusal.message.clone())),
             None => front(object, class, inputs),
@@ -44,12 +49,13 @@ impl<'a> Gateway<'a> {
         if let Ok(front) = &mut front {
             for listener in listeners.iter_mut().filter(|listener| listener.is_accepted()) {
                 match ports.open(front, listener.public_port) {
-                    Ok(port) => listener.port = Some(port),
+                    Ok(port) => listener.port = Some(Port { proxies: proxies.clone(), ..port }),
                     Err(why) => listener.refusal = Some(fault("PortUnavailable", why)),
                 }
             }
         }
-        Gateway { object, listeners, rules: BTreeMap::new(), refusal, front }
+        let client_certificate = gateway_tls::client_certificate(object, grants, inputs);
+        Gateway { object, listeners, rules: BTreeMap::new(), refusal, front, client_certificate }
     }
 
     pub fn add_to(mut self, plan: &mut Plan, inputs: &Inputs) {
@@ -58,23 +64,28 @@ impl<'a> Gateway<'a> {
             plan.warn(&object.subject(), "UnsupportedValue", "The gateway does not support ListenerSets".to_owned());
         }
         plan.set_status(object.subject(), object.meta(), object.status(), self.status(inputs));
+        let client_certificate = self.client_certificate.ok().flatten();
         for (position, listener) in self.listeners.into_iter().enumerate() {
             let (Some(port), Some(protocol)) = (listener.port, listener.protocol) else { continue };
             let routes = format!("{}/{}", object.key(), listener.name);
             for (hostname, ranked) in self.rules.remove(&position).unwrap_or_default() {
-                let rules = by_rank(ranked);
+                let mut rules = by_rank(ranked);
+                for rule in &mut rules {
+                    gateway_tls::apply(rule, listener.clients.as_ref(), client_certificate.as_ref());
+                }
                 let host = Host { routes: routes.clone(), hostname, wildcard: Wildcard::Labels, rules, holder: None };
                 plan.items.push(Item::Host(host));
             }
             let hostname = listener.hostname.to_owned();
-            plan.items.push(Item::Listener(table::Listener {
+            plan.items.push(Item::Listener(Box::new(table::Listener {
                 port,
                 hostname,
                 protocol,
                 certificates: listener.certificates,
                 routes,
                 holder: None,
-            }));
+                tls: ListenerTls { clients: listener.clients, ..ListenerTls::default() },
+            })));
         }
         plan.fronts.extend(self.front.ok().filter(|front| !front.ports.is_empty()));
     }
@@ -96,7 +107,11 @@ impl<'a> Gateway<'a> {
         conditions.unless("Programmed", idle.as_ref().or(pending.as_ref()));
         let unresolved = self.listeners.iter().find_map(|listener| Some((listener.name, listener.unresolved.as_ref()?)));
         let unresolved = unresolved.map(|(name, cause)| fault("ListenersNotResolved", format!("{name}: {}", cause.message)));
-        conditions.unless("ResolvedRefs", unresolved.as_ref());
+        conditions.unless("ResolvedRefs", self.client_certificate.as_ref().err().or(unresolved.as_ref()));
+        if gateway_tls::has_insecure_mode(self.object) {
+            let message = "clients without a valid certificate are let in";
+            conditions.set("InsecureFrontendValidationMode", true, "ConfigurationChanged", message);
+        }
         let address = |address: &Address| match address {
             Address::Ip(value) => json!({ "type": "IPAddress", "value": value }),
             Address::Hostname(value) => json!({ "type": "Hostname", "value": value }),
@@ -110,13 +125,10 @@ impl<'a> Gateway<'a> {
     }
 }
 
-fn refusal(gateway: &dyn Object, class: &dyn Object) -> Option<Fault> {
+fn refusal(gateway: &dyn Object) -> Option<Fault> {
     let spec = gateway.spec();
-    if spec.has("infrastructure.parametersRef") || class.spec().has("parametersRef") {
-        return Some(fault("InvalidParameters", "the gateway takes no parameters, neither of a Gateway nor of its class"));
-    }
-    if !spec["tls"].is_zero() {
-        return Some(fault("Invalid", "the gateway does not support spec.tls: it neither checks nor sends client certificates"));
+    if spec.has("infrastructure.parametersRef") {
+        return Some(fault("InvalidParameters", "only a GatewayClass can have parameters"));
     }
     let is_usable = |address: &Value| {
         let value = address["value"].text();

@@ -7,12 +7,13 @@ use trireme_schema::json::Json;
 
 use super::{
     conditions::{Conditions, Fault, fault},
+    gateway_tls,
     grants::Grants,
 };
 use crate::{
     inputs::Inputs,
     kinds::{GROUP, Object, Reference, SECRET},
-    table::{Certificate, Port, Protocol, covers},
+    table::{Certificate, ClientValidation, Port, Protocol, covers},
 };
 
 pub struct Listener<'a> {
@@ -24,6 +25,7 @@ pub struct Listener<'a> {
     /// The kinds of routes that it takes.
     kinds: Vec<&'static str>,
     pub certificates: Vec<Certificate>,
+    pub clients: Option<ClientValidation>,
     pub refusal: Option<Fault>,
     pub conflict: Option<Fault>,
     pub unresolved: Option<Fault>,
@@ -70,6 +72,7 @@ impl<'a> Listener<'a> {
             protocol,
             kinds: supported.to_vec(),
             certificates: Vec::new(),
+            clients: None,
             refusal: None,
             conflict: None,
             unresolved: None,
@@ -87,7 +90,19 @@ impl<'a> Listener<'a> {
         if listener.terminates_tls() {
             listener.read_certificates(gateway, grants, inputs);
         }
+        if protocol == Some(Protocol::Https) {
+            listener.read_client_validation(gateway, grants, inputs);
+        }
         listener
+    }
+
+    fn read_client_validation(&mut self, gateway: &dyn Object, grants: &Grants<'_>, inputs: &Inputs) {
+        let Some(frontend) = gateway_tls::frontend(gateway, self.public_port, grants, inputs) else { return };
+        if frontend.validation.is_none() {
+            self.refusal = Some(fault("NoValidCACertificate", "none of the caCertificateRefs for clients can be used"));
+        }
+        self.clients = frontend.validation;
+        self.unresolved = frontend.unresolved.or(self.unresolved.take());
     }
 
     fn terminates_tls(&self) -> bool {
@@ -123,7 +138,7 @@ impl<'a> Listener<'a> {
                 inputs.secrets.certificate(&reference.key).map_err(invalid)
             });
             match read {
-                Ok(certificate) => self.certificates.push(certificate),
+                Ok(read) => self.certificates.push(read.certificate),
                 Err(fault) => self.unresolved = Some(fault),
             }
         }

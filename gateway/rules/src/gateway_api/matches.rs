@@ -7,8 +7,8 @@ use serde_json::Value;
 use trireme_schema::json::Json;
 
 use crate::{
-    patterns::enclosing_regex,
-    table::{self, Match, PathMatch, TextMatch},
+    patterns::{enclosing_regex, regex},
+    table::{Match, PathMatch, TextMatch},
 };
 
 /// The lowest comes first. Among equals, the older route and then the earlier rule stays first.
@@ -88,9 +88,7 @@ pub fn enclosing(matched: &Value) -> (Rank, Match) {
 fn whole(pattern: &str) -> Result<String, String> {
     let anchored = format!("^(?:{pattern})$");
     // By itself too, so that `a)|(b` is refused.
-    table::regex(pattern)
-        .and(table::regex(&anchored))
-        .map_err(|why| format!("{pattern:?} is not a valid regular expression: {why}"))?;
+    regex(pattern).and(regex(&anchored)).map_err(|why| format!("{pattern:?} is not a valid regular expression: {why}"))?;
     Ok(anchored)
 }
 

@@ -4,11 +4,14 @@ mod attachment;
 mod backend_tls;
 mod conditions;
 mod filters;
+mod gateway_tls;
 mod gateways;
 mod grants;
 mod listeners;
 mod matches;
+mod parameters;
 mod routes;
+mod sessions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,8 +80,7 @@ pub(crate) fn add_to(plan: &mut Plan, ports: &mut Ports, inputs: &Inputs) {
 
 fn class_status(class: &dyn Object, inputs: &Inputs) -> Value {
     let mut conditions = Conditions::new(class, class.status(), inputs.now);
-    let has_parameters = class.spec().has("parametersRef");
-    conditions.unless("Accepted", has_parameters.then(|| fault("InvalidParameters", "the gateway takes no parameters")).as_ref());
+    conditions.unless("Accepted", parameters::trusted_proxies(class, inputs).err().as_ref());
     let version = &inputs.bundle_version;
     let message = format!("the CRDs have the version {version:?}; the gateway serves them, but is made for {SUPPORTED_VERSION}x");
     conditions.unless(

@@ -1,6 +1,6 @@
 //! The rules of a route of any kind.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use serde_json::Value;
 use trireme_controlloop::ObjectKey;
@@ -13,17 +13,18 @@ use super::{
     filters,
     grants::Grants,
     matches::{self, Rank},
+    sessions,
 };
 use crate::{
-    backends::{PortReference, is_front, upstream},
+    backends::{PortReference, is_front, service_port, upstream},
     inputs::Inputs,
     kinds::{Object, Reference, SERVICE},
     shards::{OBJECT_LIMIT_BYTES, json_bytes},
-    table::{Backend, Filter, Match, Rule, Target, Timeouts, Upstream},
+    table::{Backend, ExternalAuth, Filter, Handling, Match, Rule, Target, Timeouts, Upstream},
 };
 
-/// Fields of the experimental definitions.
-const UNSUPPORTED_FIELDS: [&str; 2] = ["retry", "sessionPersistence"];
+/// The values of `appProtocol` that need TLS, for which only a BackendTLSPolicy says whom to trust.
+const TLS_PROTOCOLS: [&str; 3] = ["kubernetes.io/wss", "https", "grpcs"];
 
 #[derive(Default)]
 pub struct Route {
@@ -56,7 +57,7 @@ pub struct Reader<'a> {
 impl Reader<'_> {
     pub fn read(mut self) -> Route {
         for (position, rule) in self.object.spec()["rules"].items().iter().enumerate() {
-            match self.rules(rule) {
+            match self.rules(rule, position) {
                 Ok(rules) => self.route.rules.extend(rules),
                 Err(why) => {
                     self.route.dropped.push(format!("Dropped Rule {position}: {why}"));
@@ -93,10 +94,10 @@ impl Reader<'_> {
         if self.is_grpc() { 503 } else { 500 }
     }
 
-    fn rules(&mut self, rule: &Value) -> Result<Vec<(Rank, Rule)>, String> {
-        if let Some(field) = UNSUPPORTED_FIELDS.iter().find(|field| rule.has(field)) {
-            return Err(format!("the gateway does not support {field}"));
-        }
+    fn rules(&mut self, rule: &Value, position: usize) -> Result<Vec<(Rank, Rule)>, String> {
+        let ObjectKey { namespace, name } = self.object.key();
+        let affinity = sessions::affinity(&rule["sessionPersistence"], format!("session-{namespace}.{name}-{position}"))?;
+        let handling = Arc::new(Handling { retry: sessions::retry(&rule["retry"])?, ..Handling::default() });
         let all: Vec<(Rank, Match)> =
             listed_matches(rule).iter().map(|listed| self.read_match(listed)).collect::<Result<_, _>>()?;
         let traffic =
@@ -105,13 +106,15 @@ impl Reader<'_> {
         for backend in rule["backendRefs"].items() {
             let weight = backend["weight"].as_u64().map_or(1, |weight| weight.try_into().unwrap_or(u32::MAX));
             let target = self.upstream(backend, traffic).map_or(Target::Invalid(self.failure()), Target::Upstream);
-            backends.push(Backend { weight, target, filters: self.filters(&backend["filters"])? });
+            backends.push(Backend { weight, filters: self.filters(&backend["filters"])?, ..Backend::new(target) });
         }
         let common = Rule {
             source: self.object.subject().source(),
             filters: self.filters(&rule["filters"])?,
             backends,
             timeouts: self.timeouts(&rule["timeouts"]),
+            affinity,
+            handling,
             ..Rule::default()
         };
         let copies = all.len() * self.object.spec()["hostnames"].items().len().max(1);
@@ -141,6 +144,9 @@ impl Reader<'_> {
             match filters::read(filter) {
                 Some(filter) => read.push(filter?),
                 None if filter["type"] == "RequestMirror" => read.extend(self.mirror(&filter["requestMirror"])),
+                None if filter["type"] == "ExternalAuth" => {
+                    read.push(self.external_auth(&filter["externalAuth"]).unwrap_or(Filter::Refuse(self.failure())));
+                }
                 // It may be the one that keeps strangers out.
                 None => {
                     let message = format!(
@@ -154,6 +160,21 @@ impl Reader<'_> {
             }
         }
         Ok(read)
+    }
+
+    fn external_auth(&mut self, auth: &Value) -> Option<Filter> {
+        let is_grpc = auth["protocol"] == "GRPC";
+        let settings = &auth[if is_grpc { "grpc" } else { "http" }];
+        let names = |field: &str| settings[field].texts().map(str::to_lowercase).collect();
+        let upstream = self.upstream(&auth["backendRef"], Traffic::Copies)?;
+        Some(Filter::ExternalAuth(Box::new(ExternalAuth {
+            to: Upstream { is_http2: is_grpc || (upstream.is_http2 && !self.is_grpc()), ..upstream },
+            is_grpc,
+            path_prefix: settings["path"].text().trim_end_matches('/').to_owned(),
+            request_headers: names("allowedHeaders"),
+            response_headers: names("allowedResponseHeaders"),
+            body_limit_bytes: auth.at("forwardBody.maxSize").as_u64().unwrap_or_default(),
+        })))
     }
 
     fn mirror(&mut self, mirror: &Value) -> Option<Filter> {
@@ -171,7 +192,7 @@ impl Reader<'_> {
         self.route.services.insert(reference.key);
         upstream.is_http2 |= self.is_grpc();
         // The status of an invalid policy says what is wrong.
-        upstream.tls = self.policies.of(&upstream.service).cloned().transpose().ok()?;
+        upstream.tls = self.policies.of(&upstream.service).cloned().transpose().ok()?.map(Box::new);
         Some(upstream)
     }
 
@@ -184,7 +205,17 @@ impl Reader<'_> {
             let why = format!("the Service {} points to the gateway itself, which could cause an endless loop", reference.key);
             return Err(fault("RefNotPermitted", why));
         }
-        upstream(self.inputs, &reference.key, PortReference::Number(port)).map_err(|why| fault("BackendNotFound", why))
+        let port = PortReference::Number(port);
+        let upstream = upstream(self.inputs, &reference.key, port).map_err(|why| fault("BackendNotFound", why))?;
+        let protocol = service_port(self.inputs, &reference.key, port).ok().and_then(|port| port.app_protocol.as_deref());
+        if let Some(protocol) = protocol.filter(|protocol| TLS_PROTOCOLS.contains(protocol))
+            && traffic != Traffic::Connections
+            && self.policies.of(&upstream.service).is_none()
+        {
+            let why = format!("the Service {} has the appProtocol {protocol}, which needs a BackendTLSPolicy", reference.key);
+            return Err(fault("UnsupportedProtocol", why));
+        }
+        Ok(upstream)
     }
 }
 

@@ -1,20 +1,17 @@
 //! The annotations that say who may use an Ingress.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::collections::BTreeMap;
 
-use http::{HeaderName, HeaderValue};
-use trireme_controlloop::ObjectKey;
-use trireme_primitives::ip_cidr::IpCidr;
+use http::HeaderValue;
 
-use super::annotations::Annotations;
+use super::{auth_request, hosts::Hosts, scope::Scope};
 use crate::{
-    inputs::Inputs,
+    annotations::{Annotations, items},
     table::{BasicAuth, Cors, Filter, RateLimit},
 };
 
-const RANGES: &str = "a list of IP addresses or CIDRs";
 /// How the hashes of `htpasswd` start that the gateway can check.
-const HASH_PREFIXES: [&str; 7] = ["$apr1$", "$1$", "$2a$", "$2b$", "$2y$", "{SHA}", "{PLAIN}"];
+const HASH_PREFIXES: [&str; 10] = ["$apr1$", "$1$", "$2a$", "$2b$", "$2y$", "$5$", "$6$", "{SHA}", "{SSHA}", "{PLAIN}"];
 /// The defaults of ingress-nginx.
 const CORS_METHODS: &str = "GET,PUT,POST,DELETE,PATCH,OPTIONS";
 const CORS_HEADERS: &str =
@@ -22,93 +19,125 @@ const CORS_HEADERS: &str =
 const CORS_MAX_AGE_SECONDS: u32 = 1_728_000;
 const BURST_FACTOR: u32 = 5;
 
-/// In the order in which they act. A browser sends no password with its preflight, so CORS comes before that.
-pub fn filters(annotations: &mut Annotations<'_>, namespace: &str, inputs: &Inputs) -> Vec<Filter> {
-    let mut filters = Vec::new();
-    filters.extend(annotations.list("denylist-source-range", RANGES, range).map(Filter::DenySources));
-    for name in ["allowlist-source-range", "whitelist-source-range"] {
-        filters.extend(annotations.list(name, RANGES, range).filter(|ranges| !ranges.is_empty()).map(Filter::AllowSources));
+#[derive(Default, PartialEq, Eq)]
+pub struct Access {
+    rate_limit: Option<RateLimit>,
+    /// The lists of denied and of allowed sources.
+    pub sources: Vec<Filter>,
+    pub authentication: Vec<Filter>,
+    /// One of them is enough.
+    is_any_enough: bool,
+}
+
+impl Access {
+    pub fn read(annotations: &mut Annotations<'_>, scope: Scope<'_>, hosts: &Hosts<'_>) -> Access {
+        if annotations.peek("allowlist-source-range").is_some() {
+            annotations.forget_defaults(|name| name == "whitelist-source-range");
+        }
+        let mut sources = Vec::new();
+        sources.extend(annotations.ranges("denylist-source-range").map(Filter::DenySources));
+        for name in ["allowlist-source-range", "whitelist-source-range"] {
+            sources.extend(annotations.ranges(name).map(Filter::AllowSources));
+        }
+        let mut authentication = Vec::new();
+        authentication.extend(basic_auth(annotations, scope).map(Filter::BasicAuth));
+        authentication.extend(auth_request::read(annotations, scope, hosts).map(|auth| Filter::AuthRequest(Box::new(auth))));
+        Access {
+            rate_limit: rate_limit(annotations, scope),
+            sources,
+            authentication,
+            is_any_enough: annotations.one_of("satisfy", &["all", "any"]) == Some("any"),
+        }
     }
-    filters.extend(rate_limit(annotations).map(Filter::RateLimit));
-    filters.extend(cors(annotations).map(Filter::Cors));
-    filters.extend(basic_auth(annotations, namespace, inputs).map(Filter::BasicAuth));
-    filters
+
+    pub fn restricts(&self) -> bool {
+        !self.sources.is_empty() || !self.authentication.is_empty()
+    }
+
+    pub fn limits_rate(&self) -> bool {
+        self.rate_limit.is_some()
+    }
+
+    /// In the order in which they act.
+    pub fn filters(&self) -> Vec<Filter> {
+        if !self.is_any_enough || self.authentication.is_empty() {
+            return [self.filters_without_authentication(), self.authentication.clone()].concat();
+        }
+        // In nginx, a client that no list names has neither passed nor failed.
+        let can_admit = self.sources.iter().any(|filter| matches!(filter, Filter::AllowSources(_)));
+        let mut alternatives = Vec::new();
+        if can_admit {
+            alternatives.push(self.sources.clone());
+        }
+        alternatives.extend(self.authentication.iter().map(|filter| vec![filter.clone()]));
+        self.rate_limit.iter().cloned().map(Filter::RateLimit).chain([Filter::AnyOf(alternatives)]).collect()
+    }
+
+    pub fn filters_without_authentication(&self) -> Vec<Filter> {
+        self.rate_limit.iter().cloned().map(Filter::RateLimit).chain(self.sources.iter().cloned()).collect()
+    }
 }
 
-fn range(text: &str) -> Option<String> {
-    text.parse::<IpAddr>().map(IpCidr::single).ok().or_else(|| text.parse().ok()).map(|range| range.to_string())
-}
-
-fn rate_limit(annotations: &mut Annotations<'_>) -> Option<RateLimit> {
-    let exempt = ["limit-whitelist", "limit-allowlist"].map(|name| annotations.list(name, RANGES, range).unwrap_or_default());
+fn rate_limit(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<RateLimit> {
+    let exempt = ["limit-whitelist", "limit-allowlist"].map(|name| annotations.ranges(name).unwrap_or_default());
     let limit = RateLimit {
         per_second: annotations.number("limit-rps").unwrap_or_default(),
         per_minute: annotations.number("limit-rpm").unwrap_or_default(),
         concurrent: annotations.number("limit-connections").unwrap_or_default(),
         burst_factor: annotations.number("limit-burst-multiplier").filter(|factor| *factor > 0).unwrap_or(BURST_FACTOR),
         exempt: exempt.concat(),
+        codes: scope.settings.limit_codes,
     };
     (limit.per_second > 0 || limit.per_minute > 0 || limit.concurrent > 0).then_some(limit)
 }
 
-fn cors(annotations: &mut Annotations<'_>) -> Option<Cors> {
-    let origin = |text: &str| {
-        let has_scheme = text.split_once("://").is_some_and(|(_, host)| !host.is_empty() && !host.contains(['/', ' ']));
-        (text == "*" || has_scheme).then(|| text.to_lowercase())
-    };
+pub fn cors(annotations: &mut Annotations<'_>) -> Option<Cors> {
+    if !annotations.is_on("enable-cors") {
+        return None;
+    }
     let mut names = |name: &str, default: &str| {
-        let listed = annotations.list(name, "a list of names", |text| HeaderName::try_from(text).ok().map(|_| text.to_owned()));
-        listed.unwrap_or_else(|| default.split_terminator(',').map(str::to_owned).collect())
+        annotations.header_names(name).unwrap_or_else(|| default.split_terminator(',').map(str::to_owned).collect())
     };
     let methods = names("cors-allow-methods", CORS_METHODS);
     let headers = names("cors-allow-headers", CORS_HEADERS);
     let exposed_headers = names("cors-expose-headers", "");
-    let problems = annotations.problems.len();
-    let origins = annotations.list("cors-allow-origin", "a list of origins such as https://example.com", origin);
-    // A mistake in the list must not let every site in.
-    let origins =
-        origins.unwrap_or_else(|| if annotations.problems.len() > problems { Vec::new() } else { vec!["*".to_owned()] });
-    // With `*`, ingress-nginx answers in a way that browsers refuse for requests with credentials.
-    let allows_credentials =
-        annotations.flag("cors-allow-credentials").unwrap_or(true) && !origins.iter().any(|origin| origin == "*");
-    let max_age_seconds = annotations.number("cors-max-age").unwrap_or(CORS_MAX_AGE_SECONDS);
-    annotations.flag("enable-cors")?.then_some(Cors {
-        origins,
+    // A mistake in the list must neither let every site in nor keep the other sites out.
+    let (origins, invalid): (Vec<&str>, Vec<&str>) =
+        items(annotations.text("cors-allow-origin").unwrap_or("*")).partition(|origin| is_origin(origin));
+    if let Some(invalid) = invalid.first() {
+        annotations.invalid("cors-allow-origin", &format!("{invalid:?} is not an origin such as https://example.com"));
+    }
+    Some(Cors {
+        // With `*`, ingress-nginx answers in a way that browsers refuse for requests with credentials.
+        allows_credentials: annotations.flag("cors-allow-credentials").unwrap_or(true) && !origins.contains(&"*"),
+        origins: origins.into_iter().map(str::to_lowercase).collect(),
         methods,
         headers,
         exposed_headers,
-        allows_credentials,
-        max_age_seconds,
+        max_age_seconds: annotations.number("cors-max-age").unwrap_or(CORS_MAX_AGE_SECONDS),
+        is_like_nginx: true,
     })
 }
 
-fn basic_auth(annotations: &mut Annotations<'_>, namespace: &str, inputs: &Inputs) -> Option<BasicAuth> {
-    annotations.read("auth-type", "\"basic\"", |text| (text == "basic").then_some(()))?;
-    let is_quotable = |text: &&str| HeaderValue::try_from(*text).is_ok() && !text.contains(['"', '\\']);
-    let realm =
-        annotations.read("auth-realm", "one line without quotes", |text| Some(text).filter(is_quotable)).unwrap_or_default();
-    let is_map = annotations.read("auth-secret-type", "auth-file or auth-map", |text| match text {
-        "auth-file" => Some(false),
-        "auth-map" => Some(true),
-        _ => None,
-    });
-    let secret = annotations.text("auth-secret").unwrap_or_default();
-    match users(secret, is_map.unwrap_or_default(), namespace, inputs) {
-        Ok(users) => Some(BasicAuth { realm: realm.to_owned(), users }),
-        Err(why) => {
-            annotations.invalid("auth-secret", &why);
-            None
-        }
-    }
+fn is_origin(text: &str) -> bool {
+    matches!(text, "*" | "null") || text.split_once("://").is_some_and(|(_, host)| !host.is_empty() && !host.contains(['/', ' ']))
 }
 
-fn users(secret: &str, is_map: bool, namespace: &str, inputs: &Inputs) -> Result<BTreeMap<String, String>, String> {
-    let (secrets_namespace, name) = secret.split_once('/').unwrap_or((namespace, secret));
-    if name.is_empty() || secrets_namespace != namespace {
-        return Err("it must name a Secret in the namespace of the Ingress".to_owned());
-    }
-    let key = ObjectKey::new(namespace, name);
-    let texts = inputs.secrets.get(&key).ok_or_else(|| format!("the Secret {key} does not exist"))?.texts();
+fn basic_auth(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<BasicAuth> {
+    let expected = "\"basic\"; digest authentication depends on MD5 and on state that the nodes do not share";
+    annotations.read("auth-type", expected, |text| (text == "basic").then_some(()))?;
+    let is_quotable = |text: &&str| HeaderValue::try_from(*text).is_ok() && !text.contains(['"', '\\']);
+    let realm =
+        annotations.read("auth-realm", "one line without quotes", |text| Some(text.trim_matches('"')).filter(is_quotable));
+    let is_map = annotations.one_of("auth-secret-type", &["auth-file", "auth-map"]) == Some("auth-map");
+    let secret = annotations.text("auth-secret").ok_or_else(|| "it must name a Secret".to_owned());
+    let users = secret.and_then(|secret| users(secret, is_map, scope)).map_err(|why| annotations.invalid("auth-secret", &why));
+    Some(BasicAuth { realm: realm.unwrap_or_default().to_owned(), users: users.ok()? })
+}
+
+fn users(secret: &str, is_map: bool, scope: Scope<'_>) -> Result<BTreeMap<String, String>, String> {
+    let key = scope.key(secret)?;
+    let texts = scope.inputs.secrets.existing(&key)?.texts();
     let mut users = BTreeMap::new();
     if is_map {
         users.extend(texts.iter().map(|(user, hash)| (user.clone(), hash.trim().to_owned())));
@@ -121,7 +150,7 @@ fn users(secret: &str, is_map: bool, namespace: &str, inputs: &Inputs) -> Result
     }
     // The message names no user: events are no place for parts of a Secret.
     if users.values().any(|hash| !HASH_PREFIXES.iter().any(|prefix| hash.starts_with(prefix))) {
-        return Err(format!("the Secret {key} has a password that is not hashed with `htpasswd -B`, `-m` or `-s`"));
+        return Err(format!("the Secret {key} has a password that is not hashed with `htpasswd -B`, `-m`, `-2`, `-5` or `-s`"));
     }
     Ok(users)
 }

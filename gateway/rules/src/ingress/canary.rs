@@ -2,8 +2,11 @@
 
 use http::HeaderName;
 
-use super::annotations::Annotations;
-use crate::table::{self, Backend, Rule, Target, TextMatch};
+use crate::{
+    annotations::Annotations,
+    patterns,
+    table::{Backend, Rule, TextMatch},
+};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Choice {
@@ -16,6 +19,7 @@ pub struct Canary {
     conditions: Vec<(String, TextMatch, Choice)>,
     weight: u32,
     total_weight: u32,
+    ignores_affinity: bool,
 }
 
 impl Canary {
@@ -27,7 +31,7 @@ impl Canary {
         let cookie = name("canary-by-cookie");
         let value = annotations.text("canary-by-header-value").map(|value| TextMatch::Exact(value.to_owned()));
         let pattern = annotations
-            .read("canary-by-header-pattern", "a regular expression", |text| table::regex(text).is_ok().then_some(text));
+            .read("canary-by-header-pattern", "a regular expression", |text| patterns::regex(text).is_ok().then_some(text));
         let words = [("always", Choice::Canary), ("never", Choice::Main)];
         let mut conditions = Vec::new();
         if let Some(header) = header {
@@ -42,20 +46,23 @@ impl Canary {
             let matched = |word: &str| TextMatch::Regex(format!("(^|; *){cookie}={word}(;|$)"));
             conditions.extend(words.map(|(word, choice)| ("cookie".to_owned(), matched(word), choice)));
         }
-        let total_weight = annotations.number("canary-weight-total").filter(|total| *total > 0).unwrap_or(100);
+        let total_weight = annotations.number::<u32>("canary-weight-total").filter(|total| *total > 0).unwrap_or(100);
         let weight = annotations.number::<u32>("canary-weight").unwrap_or_default().min(total_weight);
-        Some(Canary { conditions, weight, total_weight })
+        let ignores_affinity = annotations.one_of("affinity-canary-behavior", &["sticky", "legacy"]) == Some("legacy");
+        Some(Canary { conditions, weight, total_weight, ignores_affinity })
     }
 
     /// The rules that replace `main`. They keep its filters.
-    pub fn split(&self, main: &Rule, canary: &Target) -> Vec<Rule> {
-        let to_canary = |weight| Backend { weight, target: canary.clone(), filters: Vec::new() };
+    pub fn split(&self, main: &Rule, canary: &Backend) -> Vec<Rule> {
+        let to_canary = |weight| Backend { weight, is_canary: true, ignores_affinity: self.ignores_affinity, ..canary.clone() };
         let mut rules = Vec::new();
         for (header, matched, choice) in &self.conditions {
             let mut rule = main.clone();
             rule.matches.headers.push((header.clone(), matched.clone()));
             if *choice == Choice::Canary {
-                rule.backends = vec![to_canary(1)];
+                // The main backend takes over while the canary has no endpoint.
+                rule.backends.iter_mut().for_each(|backend| backend.weight = 0);
+                rule.backends.push(to_canary(1));
             }
             rules.push(rule);
         }

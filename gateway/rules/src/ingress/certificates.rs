@@ -3,23 +3,30 @@
 //! A host gets the certificate of its [holder](super::hosts). Wildcards, the default certificate and names without rules stay with the
 //! namespace that has provided them so far.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use k8s_openapi::api::networking::v1::Ingress;
 use trireme_controlloop::{ObjectKey, meta::namespace};
 
-use super::hosts::{Hosts, wildcard_for};
+use super::{
+    entries::hosts_of,
+    hosts::{Hosts, wildcard_for},
+};
 use crate::{
-    inputs::Inputs,
+    inputs::{Inputs, Named},
+    keys::has_name,
     plan::Plan,
     shards::{OBJECT_LIMIT_BYTES, json_bytes},
     subject::Subject,
     table::Certificate,
 };
 
+const STAND_IN: &str = "Clients get a certificate that they cannot verify";
+
 /// What one `tls` entry has for one name.
 pub struct Offer<'a> {
-    ingress: &'a Ingress,
+    /// `None` for the default certificate of the class.
+    ingress: Option<&'a Ingress>,
     pub namespace: &'a str,
     pub certificate: Option<Certificate>,
     names_secret: bool,
@@ -27,7 +34,9 @@ pub struct Offer<'a> {
 
 impl Offer<'_> {
     fn warn(&self, plan: &mut Plan, reason: &'static str, message: String) {
-        plan.warn(&Subject::of::<Ingress>(&self.ingress.metadata), reason, message);
+        if let Some(ingress) = self.ingress {
+            plan.warn(&Subject::of::<Ingress>(&ingress.metadata), reason, message);
+        }
     }
 }
 
@@ -36,14 +45,26 @@ pub type Chosen<'a> = BTreeMap<&'a str, &'a Offer<'a>>;
 
 pub struct Certificates<'a> {
     hosts: &'a Hosts<'a>,
+    of_class: Option<&'a Named>,
     /// By name, the oldest first.
     offers: BTreeMap<&'a str, Vec<Offer<'a>>>,
 }
 
 impl<'a> Certificates<'a> {
-    /// `ingresses` are sorted by age.
-    pub fn read(plan: &mut Plan, inputs: &Inputs, ingresses: &[&'a Ingress], hosts: &'a Hosts<'a>) -> Certificates<'a> {
-        let mut certificates = Certificates { hosts, offers: BTreeMap::new() };
+    /// `ingresses` are sorted by age. `of_class` is the default certificate in the settings.
+    pub fn read(
+        plan: &mut Plan,
+        inputs: &Inputs,
+        ingresses: &[&'a Ingress],
+        hosts: &'a Hosts<'a>,
+        of_class: Option<&'a Named>,
+    ) -> Certificates<'a> {
+        let mut certificates = Certificates { hosts, of_class, offers: BTreeMap::new() };
+        if let Some(default) = of_class {
+            let offer =
+                Offer { ingress: None, namespace: "", certificate: Some(default.certificate.clone()), names_secret: true };
+            certificates.offers.insert("", vec![offer]);
+        }
         for ingress in ingresses {
             certificates.add_offers(plan, inputs, ingress);
         }
@@ -53,11 +74,12 @@ impl<'a> Certificates<'a> {
     fn add_offers(&mut self, plan: &mut Plan, inputs: &Inputs, ingress: &'a Ingress) {
         let subject = Subject::of::<Ingress>(&ingress.metadata);
         let namespace = namespace(&ingress.metadata);
-        let mut bytes = 0;
+        let mut own = Vec::new();
+        let mut wanted: Vec<(&str, Option<Certificate>, bool)> = Vec::new();
         for tls in ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten()) {
             let secret = tls.secret_name.as_deref().filter(|name| !name.is_empty());
             let read = secret.map(|name| inputs.secrets.certificate(&ObjectKey::new(namespace, name)));
-            let certificate = read.transpose().unwrap_or_else(|why| {
+            let read = read.transpose().unwrap_or_else(|why| {
                 plan.warn(&subject, "InvalidCertificate", format!("TLS does not work: {why}"));
                 None
             });
@@ -65,15 +87,51 @@ impl<'a> Certificates<'a> {
             if names.is_empty() {
                 names.push("");
             }
-            bytes += json_bytes(&certificate) * names.len();
+            for name in names {
+                let mut usable = read.as_ref();
+                if !name.is_empty() && usable.is_some_and(|read| !has_name(&read.names, name)) {
+                    let message = format!("The certificate in the Secret {} is not valid for {name}", secret.unwrap_or_default());
+                    plan.warn(&subject, "InvalidCertificate", message);
+                    usable = usable.filter(|_| !self.is_covered_by_class(name));
+                }
+                wanted.push((name, usable.map(|read| read.certificate.clone()), secret.is_some()));
+            }
+            own.extend(read);
+        }
+        // As in ingress-nginx, a host that no entry lists gets TLS if one of the certificates is valid for it.
+        for name in self.unlisted_names(ingress, &wanted) {
+            let valid = own.iter().find(|read| has_name(&read.names, name));
+            if valid.is_some() || self.is_covered_by_class(name) {
+                wanted.push((name, valid.map(|read| read.certificate.clone()), true));
+            }
+        }
+        let mut bytes = 0;
+        for (name, certificate, names_secret) in wanted {
+            bytes += json_bytes(&certificate);
             if bytes > OBJECT_LIMIT_BYTES {
                 return plan.warn(&subject, "TooLarge", too_large());
             }
-            for name in names {
-                let offer = Offer { ingress, namespace, certificate: certificate.clone(), names_secret: secret.is_some() };
-                self.offers.entry(name).or_default().push(offer);
-            }
+            self.offers.entry(name).or_default().push(Offer { ingress: Some(ingress), namespace, certificate, names_secret });
         }
+    }
+
+    /// The hosts and aliases of an Ingress with `tls` that are not among the `listed` names.
+    fn unlisted_names(&self, ingress: &'a Ingress, listed: &[(&str, Option<Certificate>, bool)]) -> Vec<&'a str> {
+        if listed.is_empty() {
+            return Vec::new();
+        }
+        let listed: HashSet<&str> = listed.iter().map(|(name, ..)| *name).collect();
+        let mut names = hosts_of(ingress);
+        let aliases: Vec<&str> =
+            names.iter().flat_map(|host| self.hosts.aliases_of(host, namespace(&ingress.metadata))).collect();
+        names.extend(aliases);
+        let is_listed = |name: &str| listed.contains(name) || wildcard_for(name).is_some_and(|it| listed.contains(it.as_str()));
+        names.retain(|name| !name.is_empty() && !is_listed(name));
+        names
+    }
+
+    fn is_covered_by_class(&self, name: &str) -> bool {
+        self.of_class.is_some_and(|default| has_name(&default.names, name))
     }
 
     /// Whether this namespace or the host's holder lists the host under `tls`. Nobody else can make its routes redirect to HTTPS.
@@ -82,7 +140,8 @@ impl<'a> Certificates<'a> {
         !host.is_empty() && self.covering(host).any(|offer| offer.namespace == namespace || Some(offer.namespace) == holder)
     }
 
-    pub fn choose(&self, plan: &mut Plan) -> Chosen<'_> {
+    /// The hosts for which `is_passed_through` holds need no certificate.
+    pub fn choose(&self, plan: &mut Plan, is_passed_through: impl Fn(&str) -> bool) -> Chosen<'_> {
         let mut chosen: Chosen<'_> = self.offers.keys().filter_map(|name| Some((*name, self.winner(name)?))).collect();
         self.repeat_for_hidden_hosts(plan, &mut chosen);
         for (name, offers) in &self.offers {
@@ -91,10 +150,12 @@ impl<'a> Certificates<'a> {
                 if !self.may_offer(name, offer) {
                     let message = format!("The host {name:?} belongs to another namespace, so its entry in tls has no effect");
                     offer.warn(plan, "Conflict", message);
+                } else if name.is_empty() && self.of_class.is_some() {
+                    // The hosts of its Ingress have offers of their own.
                 } else if offer.certificate.is_some() && offer.certificate.as_ref() != served {
                     offer.warn(plan, "Conflict", format!("The host {name:?} keeps the certificate of another Ingress"));
-                } else if !offer.names_secret && served.is_none() {
-                    offer.warn(plan, "InvalidCertificate", format!("TLS does not work: the host {name:?} needs a secretName"));
+                } else if !offer.names_secret && served.is_none() && !is_passed_through(name) {
+                    offer.warn(plan, "InvalidCertificate", format!("{STAND_IN}: the host {name:?} needs a secretName"));
                 }
             }
         }
@@ -106,6 +167,7 @@ impl<'a> Certificates<'a> {
         let usable = || self.offers_for(name).filter(|offer| offer.certificate.is_some() && self.may_offer(name, offer));
         let from = |namespace: &str| usable().find(|offer| offer.namespace == namespace);
         match self.holder(name) {
+            _ if name.is_empty() && self.of_class.is_some() => usable().next(),
             Some(holder) if self.own_offer(name, holder).is_some() => from(holder),
             _ => self.hosts.certificate_holder(name).and_then(from).or_else(|| usable().next()),
         }
@@ -166,7 +228,7 @@ fn is_single_name(name: &str) -> bool {
 }
 
 /// The offer whose certificate the gateway shows for a name.
-fn served<'a>(chosen: &Chosen<'a>, name: &str) -> Option<&'a Offer<'a>> {
+pub fn served<'a>(chosen: &Chosen<'a>, name: &str) -> Option<&'a Offer<'a>> {
     let by_wildcard = || name.match_indices('.').find_map(|(dot, _)| chosen.get(format!("*{}", &name[dot..]).as_str()));
     chosen.get(name).or_else(by_wildcard).or_else(|| chosen.get("")).copied()
 }

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend};
 
-use crate::table::PathMatch;
+use crate::{backends::PortReference, table::PathMatch};
 
 /// One path of an Ingress, or its default backend for one host.
 pub struct Entry<'a> {
@@ -55,6 +55,21 @@ impl<'a> Entry<'a> {
             Some(_) => format!("The path {:?} of {host}", self.text()),
             None => format!("The default backend for {host}"),
         }
+    }
+
+    /// `None` for a backend of another kind.
+    pub fn service(&self) -> Option<(&'a str, PortReference<'a>)> {
+        let service = self.backend.service.as_ref()?;
+        let port = match service.port.as_ref().and_then(|port| port.name.as_deref()).filter(|name| !name.is_empty()) {
+            Some(name) => PortReference::Name(name),
+            None => PortReference::Number(service.port.as_ref().and_then(|port| port.number).unwrap_or_default().into()),
+        };
+        Some((&service.name, port))
+    }
+
+    /// Whether the path as it is written starts with one of these. A default backend has none.
+    pub fn starts_with_any(&self, starts: &[&str]) -> bool {
+        self.path.is_some() && starts.iter().any(|start| self.written().starts_with(start))
     }
 
     pub fn is_exact(&self) -> bool {

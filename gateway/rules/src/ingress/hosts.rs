@@ -14,6 +14,16 @@ pub struct Hosts<'a> {
     routes: &'a str,
     /// The namespaces that have a rule for each host, with the holder first.
     namespaces: BTreeMap<&'a str, Vec<&'a str>>,
+    /// The names that annotations add. No rule has them.
+    pub aliases: BTreeMap<String, Alias<'a>>,
+}
+
+#[derive(Clone)]
+pub struct Alias<'a> {
+    pub host: &'a str,
+    pub namespace: &'a str,
+    /// Otherwise it has the routes of the host.
+    pub redirects: bool,
 }
 
 impl<'a> Hosts<'a> {
@@ -33,7 +43,35 @@ impl<'a> Hosts<'a> {
                 (!is_holder, !stored.paths_by_namespace.contains_key(*candidate))
             });
         }
-        Hosts { claims, routes, namespaces }
+        Hosts { claims, routes, namespaces, aliases: BTreeMap::new() }
+    }
+
+    /// As in ingress-nginx, a rule for the name wins. Of two aliases, that of the name's present holder wins, or else the first.
+    pub fn add_alias(&mut self, name: String, alias: Alias<'a>) {
+        let holder = self.claims.on_host(self.routes, &name).and_then(|stored| stored.holder.as_deref());
+        let replaces = |known: &Alias<'_>| holder == Some(alias.namespace) && holder != Some(known.namespace);
+        if !self.namespaces.contains_key(name.as_str()) && self.aliases.get(&name).is_none_or(replaces) {
+            self.aliases.insert(name, alias);
+        }
+    }
+
+    /// The host of the rules that get a request for this name first.
+    pub fn closest(&self, name: &str) -> Option<&'a str> {
+        let find = |name: &str| {
+            let of_rule = self.namespaces.get_key_value(name).map(|(host, _)| *host);
+            of_rule.or_else(|| self.aliases.get(name).map(|alias| alias.host))
+        };
+        find(name).or_else(|| find(&wildcard_for(name)?)).or_else(|| find(""))
+    }
+
+    pub fn aliases_of(&self, host: &str, namespace: &str) -> Vec<&str> {
+        let own = self.aliases.iter().filter(|(_, alias)| alias.host == host && alias.namespace == namespace);
+        own.map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// Whether the namespace holds a host with exactly this name.
+    pub fn is_named_by(&self, name: &str, namespace: &str) -> bool {
+        self.namespaces.get(name).is_some_and(|namespaces| namespaces[0] == namespace)
     }
 
     /// The hosts of all rules, each with its holder.
@@ -43,8 +81,11 @@ impl<'a> Hosts<'a> {
 
     /// The holder of the rules for this name, or else of those with a wildcard for it.
     pub fn holder(&self, name: &str) -> Option<&'a str> {
-        let namespaces = self.namespaces.get(name).or_else(|| self.namespaces.get(wildcard_for(name)?.as_str()));
-        namespaces.map(|namespaces| namespaces[0])
+        let find = |name: &str| {
+            let of_rule = self.namespaces.get(name).map(|namespaces| namespaces[0]);
+            of_rule.or_else(|| self.aliases.get(name).map(|alias| alias.namespace))
+        };
+        find(name).or_else(|| find(&wildcard_for(name)?))
     }
 
     pub fn has_rule(&self, host: &str, namespace: &str) -> bool {

@@ -2,31 +2,46 @@
 //! so the classes that use them share one front.
 
 mod access;
-mod annotations;
+mod auth_request;
 mod canary;
 mod certificates;
 mod entries;
+mod forwarding;
 mod hosts;
 mod options;
 mod reader;
+mod redirects;
+mod responses;
 mod rules;
+mod scope;
+mod servers;
+mod settings;
+mod tls;
 
-use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
+use std::{collections::BTreeMap, sync::Arc};
+
+use k8s_openapi::{
+    api::networking::v1::{Ingress, IngressClass},
+    apimachinery::pkg::apis::meta::v1::ObjectMeta,
+};
 use serde_json::{Value, json};
 use trireme_controlloop::{
     ObjectKey,
     meta::{annotation, name},
 };
 
-use self::{certificates::Certificates, hosts::Hosts, reader::Reader};
+use self::{
+    certificates::Certificates, hosts::Hosts, options::Options, reader::Reader, scope::Scope, servers::Servers,
+    settings::Settings,
+};
 use crate::{
     front::{Address, Front, Ports, service_name},
     inputs::{Inputs, age},
-    names::{CONTROLLER, REQUESTED_ADDRESSES},
+    names::{CONTROLLER, METALLB_PREFIXES, REQUESTED_ADDRESSES},
     plan::{Plan, by_rank},
     shards,
     subject::Subject,
-    table::{Host, Item, Listener, Protocol, Wildcard},
+    table::{Backend, Host, Item, Listener, ListenerTls, Port, Protocol, Rule, Target, Timeouts, UNAVAILABLE, Wildcard},
 };
 
 const SERVICE_PREFIX: &str = "ingress";
@@ -43,12 +58,22 @@ pub fn class_of(ingress: &Ingress) -> Option<&str> {
     annotation(&ingress.metadata, "kubernetes.io/ingress.class").or(named)
 }
 
+/// What one front serves.
+#[derive(Default)]
+struct Served<'a> {
+    /// The oldest first.
+    classes: Vec<&'a IngressClass>,
+    ingresses: Vec<&'a Ingress>,
+}
+
 pub(crate) fn add_to(plan: &mut Plan, ports: &mut Ports, inputs: &Inputs) {
     let mut classes: Vec<&IngressClass> =
         inputs.ingress_classes.iter().map(AsRef::as_ref).filter(|class| is_own(class)).collect();
     classes.sort_by_cached_key(|class| age(&class.metadata));
+    let settings: BTreeMap<&str, Settings<'_>> =
+        classes.iter().map(|class| (name(&class.metadata), read_settings(plan, class, inputs))).collect();
     let mut fronts_on_nodes = Vec::new();
-    let mut ingresses_on_nodes = Vec::new();
+    let mut on_nodes = Served::default();
     for class in classes {
         let all = inputs.ingresses.iter().map(AsRef::as_ref);
         let ingresses: Vec<&Ingress> = all.filter(|ingress| class_of(ingress) == Some(name(&class.metadata))).collect();
@@ -60,9 +85,10 @@ pub(crate) fn add_to(plan: &mut Plan, ports: &mut Ports, inputs: &Inputs) {
         match front_of(class, service, inputs) {
             Ok(front) if front.may_use_host_port(HTTP_PORT) && front.may_use_host_port(HTTPS_PORT) => {
                 fronts_on_nodes.push(front);
-                ingresses_on_nodes.extend(ingresses);
+                on_nodes.classes.push(class);
+                on_nodes.ingresses.extend(ingresses);
             }
-            front => serve(plan, ports, inputs, front, ingresses),
+            front => serve(plan, ports, inputs, front, Served { classes: vec![class], ingresses }, &settings),
         }
     }
     if let Some(mut front) = fronts_on_nodes.into_iter().min_by_key(|front| !ports.is_on_host_for(HTTP_PORT, front)) {
@@ -70,7 +96,7 @@ pub(crate) fn add_to(plan: &mut Plan, ports: &mut Ports, inputs: &Inputs) {
             // The class that had the ports may be gone. The Ingresses of the others keep what they have.
             front.predecessor = ports.release_host_ports(HTTP_PORT, &format!("{}/{SERVICE_PREFIX}-", shards::NAMESPACE));
         }
-        serve(plan, ports, inputs, Ok(front), ingresses_on_nodes);
+        serve(plan, ports, inputs, Ok(front), on_nodes, &settings);
     }
 }
 
@@ -78,28 +104,59 @@ fn subject(ingress: &Ingress) -> Subject {
     Subject::of::<Ingress>(&ingress.metadata)
 }
 
+/// Warns about the problems, also about those of the values that its Ingresses inherit.
+fn read_settings<'a>(plan: &mut Plan, class: &IngressClass, inputs: &'a Inputs) -> Settings<'a> {
+    let (settings, mut problems) = Settings::of(class, inputs);
+    let scope = Scope { namespace: "", inputs, settings: &settings };
+    problems.extend(Options::of(&ObjectMeta::default(), scope, &Hosts::new(&[], &inputs.claims, "")).1);
+    for problem in problems {
+        plan.warn(&Subject::of::<IngressClass>(&class.metadata), problem.reason, problem.message("this class"));
+    }
+    settings
+}
+
 fn front_of(class: &IngressClass, service: ObjectKey, inputs: &Inputs) -> Result<Front, String> {
-    if class.spec.as_ref().is_some_and(|spec| spec.parameters.is_some()) {
-        return Err("its class has parameters, and the gateway takes none".to_owned());
-    }
+    settings::config_map(class)?;
     let mut front = Front::new(service, Subject::of::<IngressClass>(&class.metadata), &class.metadata, inputs)?;
-    if let Some(requested) = annotation(&class.metadata, REQUESTED_ADDRESSES) {
-        front.annotations.insert(REQUESTED_ADDRESSES.to_owned(), requested.to_owned());
-    }
+    front.annotations = class.metadata.annotations.clone().unwrap_or_default();
+    front.annotations.retain(|key, _| key == REQUESTED_ADDRESSES || METALLB_PREFIXES.iter().any(|it| key.starts_with(it)));
     Ok(front)
 }
 
-fn serve(plan: &mut Plan, ports: &mut Ports, inputs: &Inputs, front: Result<Front, String>, mut ingresses: Vec<&Ingress>) {
-    ingresses.sort_by_cached_key(|ingress| age(&ingress.metadata));
-    let addresses = front.and_then(|front| add_front(plan, ports, inputs, front, &ingresses)).unwrap_or_else(|why| {
-        for ingress in &ingresses {
+fn serve(
+    plan: &mut Plan,
+    ports: &mut Ports,
+    inputs: &Inputs,
+    front: Result<Front, String>,
+    mut served: Served<'_>,
+    settings: &BTreeMap<&str, Settings<'_>>,
+) {
+    served.ingresses.sort_by_cached_key(|ingress| age(&ingress.metadata));
+    let addresses = front.and_then(|front| add_front(plan, ports, inputs, front, &served, settings)).unwrap_or_else(|why| {
+        for ingress in &served.ingresses {
             plan.warn(&subject(ingress), "NotServed", format!("The gateway cannot serve this Ingress: {why}"));
         }
         Vec::new()
     });
-    for ingress in ingresses {
+    for ingress in served.ingresses {
         set_status(plan, ingress, &addresses);
     }
+}
+
+/// The settings for the ports and for TLS. Of the classes that share the ports of the nodes, the oldest with a ConfigMap decides.
+fn settings_of_front<'s, 'a>(
+    plan: &mut Plan,
+    classes: &[&IngressClass],
+    all: &'s BTreeMap<&str, Settings<'a>>,
+) -> &'s Settings<'a> {
+    let mut configured = classes.iter().filter(|class| settings::config_map(class).is_ok_and(|key| key.is_some()));
+    let deciding = name(&configured.next().unwrap_or(&classes[0]).metadata);
+    for class in configured {
+        let what = "so its settings for proxies, TLS, the default certificate and the default backend count";
+        let message = format!("The class {deciding} shares the ports of the nodes and is older, {what}");
+        plan.warn(&Subject::of::<IngressClass>(&class.metadata), "Conflict", message);
+    }
+    &all[deciding]
 }
 
 /// Returns the front's addresses.
@@ -108,51 +165,69 @@ fn add_front(
     ports: &mut Ports,
     inputs: &Inputs,
     mut front: Front,
-    ingresses: &[&Ingress],
+    served: &Served<'_>,
+    all_settings: &BTreeMap<&str, Settings<'_>>,
 ) -> Result<Vec<Address>, String> {
-    let plain = ports.open(&mut front, HTTP_PORT)?;
-    let secure = ports.open(&mut front, HTTPS_PORT)?;
+    let settings = settings_of_front(plan, &served.classes, all_settings);
     let routes = front.service.to_string();
-    let stored_routes = front.predecessor.take().unwrap_or_else(|| routes.clone());
-    let hosts = Hosts::new(ingresses, &inputs.claims, &stored_routes);
-    let certificates = Certificates::read(plan, inputs, ingresses, &hosts);
-
-    let chosen = certificates.choose(plan);
-    let for_all_names = Listener {
-        port: secure,
-        hostname: String::new(),
-        protocol: Protocol::Https,
-        certificates: Vec::new(),
-        routes: routes.clone(),
-        holder: None,
+    let addresses = front.addresses(inputs);
+    let default_routes = add_default_backend(plan, &front, settings);
+    let mut listener = |public: u16, protocol: Protocol| -> Result<Listener, String> {
+        let port = Port {
+            proxies: settings.proxies.clone(),
+            default_routes: default_routes.clone(),
+            addresses: front.balancer_addresses(inputs),
+            ..ports.open(&mut front, public)?
+        };
+        let (hostname, routes) = (String::new(), routes.clone());
+        Ok(Listener { port, hostname, protocol, certificates: Vec::new(), routes, holder: None, tls: ListenerTls::default() })
     };
-    plan.items.push(Item::Listener(Listener { port: plain, protocol: Protocol::Http, ..for_all_names.clone() }));
-    if !chosen.contains_key("") {
-        plan.items.push(Item::Listener(for_all_names.clone()));
-    }
-    for (name, offer) in chosen {
-        plan.items.push(Item::Listener(Listener {
-            hostname: name.to_owned(),
-            certificates: offer.certificate.iter().cloned().collect(),
-            holder: Some(offer.namespace.to_owned()),
-            ..for_all_names.clone()
-        }));
-    }
+    let plain = listener(HTTP_PORT, Protocol::Http)?;
+    let secure = listener(HTTPS_PORT, Protocol::Https)?;
+    plan.items.push(Item::Listener(Box::new(plain)));
 
-    let readers: Vec<Reader<'_>> = ingresses.iter().map(|ingress| Reader::new(plan, inputs, ingress, &certificates)).collect();
-    let mut rules = rules::by_host(plan, &readers, &hosts);
+    let stored_routes = front.predecessor.take().unwrap_or_else(|| routes.clone());
+    let mut hosts = Hosts::new(&served.ingresses, &inputs.claims, &stored_routes);
+    let mut readers = Vec::new();
+    for ingress in &served.ingresses {
+        readers.push(Reader::new(plan, inputs, ingress, &all_settings[class_of(ingress).unwrap_or_default()], &hosts));
+    }
+    servers::add_aliases(plan, &readers, &mut hosts);
+    let certificates = Certificates::read(plan, inputs, &served.ingresses, &hosts, settings.default_certificate.as_ref());
+    let servers = Servers::new(&readers, &hosts, certificates);
+    servers.add_listeners(plan, &secure, settings);
+    let mut rules = rules::by_host(plan, &readers, &servers);
     for (hostname, holder) in hosts.all() {
-        plan.items.push(Item::Host(Host {
+        let host = Host {
             routes: routes.clone(),
             hostname: hostname.to_owned(),
             wildcard: Wildcard::OneLabel,
             rules: by_rank(rules.remove(hostname).unwrap_or_default()),
             holder: Some(holder.to_owned()),
-        }));
+        };
+        let aliases = servers.alias_hosts(plan, &host, settings);
+        plan.items.extend([host].into_iter().chain(aliases).map(Item::Host));
     }
-    let addresses = front.addresses(inputs);
     plan.fronts.push(front);
     Ok(addresses)
+}
+
+/// Returns the name of its routes, if the class has one.
+fn add_default_backend(plan: &mut Plan, front: &Front, settings: &Settings<'_>) -> Option<String> {
+    let upstream = settings.default_backend.clone()?;
+    let routes = format!("{}/default", front.service);
+    let rule = Rule {
+        source: front.owner.source(),
+        filters: [settings.blocks.clone(), settings.header_changes.clone()].concat(),
+        backends: vec![Backend::new(if settings.is_closed { Target::Invalid(UNAVAILABLE) } else { Target::Upstream(upstream) })],
+        timeouts: Timeouts { read: Some(forwarding::READ_TIMEOUT_MS), ..Timeouts::default() },
+        handling: Arc::new(settings.handling.clone()),
+        ..Rule::default()
+    };
+    let host =
+        Host { routes: routes.clone(), hostname: String::new(), wildcard: Wildcard::Labels, rules: vec![rule], holder: None };
+    plan.items.push(Item::Host(host));
+    Some(routes)
 }
 
 fn set_status(plan: &mut Plan, ingress: &Ingress, addresses: &[Address]) {

@@ -1,141 +1,125 @@
-//! What the annotations of one Ingress ask for.
+//! What the annotations of one Ingress ask for. The settings of its class fill in those that are missing.
 
-use http::{HeaderName, uri::PathAndQuery};
-use k8s_openapi::api::networking::v1::Ingress;
-use trireme_controlloop::meta::namespace;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use trireme_primitives::names::{is_dns1123_subdomain, is_wildcard_dns1123_subdomain};
 
 use super::{
-    access,
-    annotations::{Annotations, Problem},
+    access::{self, Access},
     canary::Canary,
+    forwarding::{self, Forwarding},
+    hosts::Hosts,
+    redirects::Redirects,
+    responses,
+    scope::Scope,
+    tls::{self, ClientTls},
 };
 use crate::{
-    inputs::Inputs,
-    table::{Affinity, BackendTls, Filter, PathChange, Timeouts, Trust, Upstream},
+    annotations::{Annotations, Problem, items},
+    shards::json_bytes,
+    table::{Cors, ErrorPages, Filter},
 };
 
-/// The default of ingress-nginx.
-const READ_TIMEOUT_MS: u64 = 60_000;
+/// Each alias repeats all rules of its host.
+const MAX_ALIASES: usize = 100;
 
-pub struct Options {
-    /// They come after the redirect to HTTPS.
-    pub filters: Vec<Filter>,
+pub struct Options<'a> {
     /// An annotation that matters cannot be followed.
     pub is_closed: bool,
     /// Such an annotation protects the whole host in ingress-nginx, including the paths of other Ingresses.
     pub closes_hosts: bool,
     pub uses_regex: bool,
-    pub redirects_with_tls: bool,
-    pub always_redirects: bool,
-    pub timeouts: Timeouts,
-    pub affinity: Option<Affinity>,
+    pub cors: Option<Cors>,
+    pub redirects: Redirects<'a>,
+    pub access: Access,
+    /// They act on the requests that are let in.
+    pub filters: Vec<Filter>,
+    pub error_pages: Option<ErrorPages>,
+    pub forwarding: Forwarding,
     pub canary: Option<Canary>,
-    pub protocol: Option<BackendProtocol>,
+    pub host: HostOptions,
 }
 
-#[derive(Clone, Copy)]
-pub struct BackendProtocol {
-    is_http2: bool,
-    has_tls: bool,
+/// What applies to the whole of each host of the Ingress.
+pub struct HostOptions {
+    pub aliases: Vec<String>,
+    pub redirects_from_www: bool,
+    pub passes_tls: bool,
+    pub clients: Option<ClientTls>,
+    pub ciphers: Option<Vec<u16>>,
+    pub prefers_own_ciphers: Option<bool>,
 }
 
-impl Options {
-    pub fn of(ingress: &Ingress, inputs: &Inputs) -> (Options, Vec<Problem>) {
-        let mut annotations = Annotations::of(&ingress.metadata);
-        let mut filters = access::filters(&mut annotations, namespace(&ingress.metadata), inputs);
-        let body_limit = annotations.read("proxy-body-size", "a size such as 8m", size);
-        filters.extend(body_limit.filter(|bytes| *bytes > 0).map(Filter::BodyLimit));
-        // Even a target that the gateway cannot follow makes the paths expressions.
-        let has_target = annotations.has("rewrite-target");
-        let target = annotations.read("rewrite-target", "a path, in which only $1 to $9 are replaced", rewrite_target);
-        filters
-            .extend(target.map(|target| Filter::Rewrite { hostname: None, path: Some(PathChange::Template(target.to_owned())) }));
+impl<'a> Options<'a> {
+    pub fn of(metadata: &'a ObjectMeta, scope: Scope<'a>, hosts: &Hosts<'_>) -> (Options<'a>, Vec<Problem>) {
+        let annotations = &mut Annotations::of(metadata, scope.settings.defaults.clone());
+        let canary = Canary::of(annotations);
+        if canary.is_some() {
+            // It takes everything else from its main Ingress.
+            annotations.forget_defaults(|_| true);
+        }
+        let host = HostOptions::read(annotations, scope);
+        // So far, only the annotations for whole hosts can have closed anything.
+        let closes_hosts = annotations.has_closing_problem() || annotations.has_server_snippet();
+        let mut filters = forwarding::filters(annotations, scope);
+        filters.extend(responses::filters(annotations, scope));
         let mut options = Options {
-            filters,
             is_closed: false,
-            closes_hosts: annotations.protects_hosts(),
-            uses_regex: annotations.flag("use-regex").unwrap_or_default() || has_target,
-            redirects_with_tls: annotations.flag("ssl-redirect").unwrap_or(true),
-            always_redirects: annotations.flag("force-ssl-redirect").unwrap_or_default(),
-            timeouts: timeouts(&mut annotations),
-            affinity: affinity(&mut annotations),
-            canary: Canary::of(&mut annotations),
-            protocol: annotations.read("backend-protocol", "HTTP, HTTPS, GRPC or GRPCS", backend_protocol),
+            closes_hosts,
+            uses_regex: annotations.is_on("use-regex"),
+            cors: access::cors(annotations),
+            redirects: Redirects::read(annotations),
+            access: Access::read(annotations, scope, hosts),
+            filters,
+            error_pages: responses::error_pages(annotations, scope),
+            forwarding: Forwarding::read(annotations, scope, host.passes_tls),
+            canary,
+            host,
         };
         let problems = annotations.finish();
-        options.is_closed = problems.iter().any(|problem| problem.closes);
+        options.is_closed = scope.settings.is_closed || problems.iter().any(|problem| problem.closes);
         (options, problems)
     }
 
+    /// What each rule of the Ingress has a copy of, as JSON.
+    pub fn repeated_bytes(&self) -> usize {
+        let filters = (self.access.filters(), &self.filters, &self.cors, self.redirects.all_filters(), &self.error_pages);
+        json_bytes(&filters) + json_bytes(&self.forwarding.repeated_parts())
+    }
+
     pub fn restricts_access(&self) -> bool {
-        self.is_closed || self.filters.iter().any(Filter::restricts_access)
+        self.is_closed || self.access.restricts()
     }
 
     /// Whether its requests must not go to another route.
     pub fn is_protected(&self) -> bool {
-        self.restricts_access() || self.filters.iter().any(|filter| matches!(filter, Filter::RateLimit(_)))
-    }
-
-    /// As in ingress-nginx, the certificate of the backend is not checked.
-    pub fn speak_to(&self, upstream: Upstream) -> Upstream {
-        let Some(BackendProtocol { is_http2, has_tls }) = self.protocol else { return upstream };
-        let tls = has_tls.then(|| BackendTls { server_name: None, trust: Trust::Anybody, alternative_names: Vec::new() });
-        Upstream { is_http2, tls, ..upstream }
+        self.restricts_access() || self.access.limits_rate()
     }
 }
 
-fn backend_protocol(text: &str) -> Option<BackendProtocol> {
-    let name = text.to_uppercase();
-    let is_known = matches!(name.as_str(), "HTTP" | "HTTPS" | "GRPC" | "GRPCS");
-    is_known.then(|| BackendProtocol { is_http2: name.starts_with("GRPC"), has_tls: name.ends_with('S') })
-}
-
-/// nginx's notation, in bytes.
-fn size(text: &str) -> Option<u64> {
-    let text = text.to_lowercase();
-    let digits = text.trim_end_matches(char::is_alphabetic);
-    let shift = ["", "k", "m", "g"].iter().position(|unit| *unit == &text[digits.len()..])? * 10;
-    digits.parse::<u64>().ok()?.checked_mul(1 << shift)
-}
-
-fn rewrite_target(text: &str) -> Option<&str> {
-    let has_only_groups = text.split('$').skip(1).all(|rest| rest.starts_with(|first: char| ('1'..='9').contains(&first)));
-    let is_path = text.starts_with(['/', '$']) && PathAndQuery::try_from(format!("/{text}")).is_ok();
-    (has_only_groups && is_path).then_some(text)
-}
-
-fn timeouts(annotations: &mut Annotations<'_>) -> Timeouts {
-    let mut milliseconds = |name: &str| {
-        let parse = |text: &str| text.strip_suffix('s').unwrap_or(text).parse::<u32>().ok().filter(|seconds| *seconds > 0);
-        annotations.read(name, "a number of seconds", parse).map(|seconds| u64::from(seconds) * 1000)
-    };
-    let default = Timeouts::default();
-    Timeouts {
-        connect: milliseconds("proxy-connect-timeout").unwrap_or(default.connect),
-        send: milliseconds("proxy-send-timeout").or(default.send),
-        read: milliseconds("proxy-read-timeout").or(Some(READ_TIMEOUT_MS)),
-        ..default
+impl HostOptions {
+    fn read(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> HostOptions {
+        let mut passes_tls = annotations.is_on("ssl-passthrough");
+        if passes_tls && !scope.settings.allows_passthrough {
+            annotations.unused("ssl-passthrough", "the class sets enable-ssl-passthrough to false");
+            passes_tls = false;
+        }
+        HostOptions {
+            aliases: annotations.try_read("server-alias", aliases).unwrap_or_default(),
+            redirects_from_www: annotations.is_on("from-to-www-redirect"),
+            passes_tls,
+            clients: tls::clients(annotations, scope),
+            ciphers: tls::cipher_list(annotations, "ssl-ciphers"),
+            prefers_own_ciphers: annotations.flag("ssl-prefer-server-ciphers"),
+        }
     }
 }
 
-fn affinity(annotations: &mut Annotations<'_>) -> Option<Affinity> {
-    annotations.read("affinity", "\"cookie\"", |text| (text == "cookie").then_some(()))?;
-    // `balanced` would only allow to move clients when endpoints are added.
-    annotations.read("affinity-mode", "balanced or persistent", |text| matches!(text, "balanced" | "persistent").then_some(()));
-    let cookie = annotations.read("session-cookie-name", "a name", |text| HeaderName::try_from(text).is_ok().then_some(text));
-    let word = |text: &str| {
-        (!text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b';')).then(|| text.to_owned())
-    };
-    let path = annotations.read("session-cookie-path", "a path", word);
-    let mut attributes = format!("; Path={}; HttpOnly", path.as_deref().unwrap_or("/"));
-    let lifetimes: [Option<u32>; 2] = ["session-cookie-max-age", "session-cookie-expires"].map(|name| annotations.number(name));
-    attributes.extend(lifetimes[0].or(lifetimes[1]).map(|seconds| format!("; Max-Age={seconds}")));
-    attributes.extend(annotations.read("session-cookie-domain", "a domain", word).map(|domain| format!("; Domain={domain}")));
-    attributes.extend(
-        annotations.read("session-cookie-samesite", "None, Lax or Strict", word).map(|mode| format!("; SameSite={mode}")),
-    );
-    if annotations.flag("session-cookie-secure") == Some(true) {
-        attributes += "; Secure";
+fn aliases(text: &str) -> Result<Vec<String>, String> {
+    let aliases: Vec<String> = items(text).flat_map(str::split_whitespace).map(str::to_lowercase).collect();
+    let is_host = |name: &str| is_dns1123_subdomain(name).is_empty() || is_wildcard_dns1123_subdomain(name).is_empty();
+    match aliases.iter().find(|alias| !is_host(alias)) {
+        Some(alias) => Err(format!("{alias:?} is not a host name such as www.example.com or *.example.com")),
+        None if aliases.len() > MAX_ALIASES => Err(format!("it has more than {MAX_ALIASES} names")),
+        None => Ok(aliases),
     }
-    Some(Affinity { cookie: cookie.unwrap_or("INGRESSCOOKIE").to_owned(), attributes })
 }

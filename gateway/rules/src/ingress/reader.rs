@@ -1,20 +1,26 @@
 //! Makes the rule for one entry of an Ingress.
 
+use std::sync::Arc;
+
 use k8s_openapi::api::networking::v1::Ingress;
-use trireme_controlloop::{ObjectKey, meta::namespace};
+use trireme_controlloop::meta::namespace;
 
 use super::{
-    certificates::Certificates,
     entries::{Entry, entries_of},
+    forwarding::Forwarding,
+    hosts::Hosts,
     options::Options,
+    responses::error_pages_of,
+    scope::Scope,
+    servers::Servers,
+    settings::Settings,
 };
 use crate::{
-    backends::{PortReference, upstream},
     inputs::Inputs,
     plan::Plan,
-    shards::{OBJECT_LIMIT_BYTES, json_bytes},
+    shards::OBJECT_LIMIT_BYTES,
     subject::Subject,
-    table::{Backend, Filter, PathMatch, Rule, Target, UNAVAILABLE, covers},
+    table::{Backend, Filter, Handling, Match, PathMatch, Rule, Target, UNAVAILABLE, covers},
 };
 
 /// For one rule with a wildcard or without a host. A certificate of Let's Encrypt has at most as many names.
@@ -23,81 +29,132 @@ const MAX_REDIRECTED_HOSTS: usize = 100;
 pub struct Reader<'a> {
     pub ingress: &'a Ingress,
     pub subject: Subject,
-    pub options: Options,
-    inputs: &'a Inputs,
-    certificates: &'a Certificates<'a>,
+    pub options: Options<'a>,
+    scope: Scope<'a>,
+    handling: Arc<Handling>,
 }
 
 impl<'a> Reader<'a> {
-    pub fn new(plan: &mut Plan, inputs: &'a Inputs, ingress: &'a Ingress, certificates: &'a Certificates<'a>) -> Reader<'a> {
+    pub fn new(plan: &mut Plan, inputs: &'a Inputs, ingress: &'a Ingress, settings: &'a Settings<'a>, hosts: &Hosts<'_>) -> Self {
         let subject = Subject::of::<Ingress>(&ingress.metadata);
-        let (mut options, problems) = Options::of(ingress, inputs);
-        if json_bytes(&(&options.filters, &options.affinity)).saturating_mul(entries_of(ingress).len()) > OBJECT_LIMIT_BYTES {
+        let scope = Scope { namespace: namespace(&ingress.metadata), inputs, settings };
+        let (mut options, problems) = Options::of(&ingress.metadata, scope, hosts);
+        if options.repeated_bytes().saturating_mul(entries_of(ingress).len()) > OBJECT_LIMIT_BYTES {
             let why = format!("its annotations and passwords, repeated for each path, have more than {OBJECT_LIMIT_BYTES} bytes");
             plan.warn(&subject, "TooLarge", format!("The routes of this Ingress return {UNAVAILABLE}: {why}"));
-            options = Options { filters: Vec::new(), affinity: None, is_closed: true, ..options };
+            options.is_closed = true;
         }
-        for problem in problems {
-            plan.warn(&subject, problem.reason, problem.message);
+        if settings.is_closed {
+            let why = "a setting of its class cannot be followed; the events of the IngressClass say which";
+            plan.warn(&subject, "InvalidParameters", format!("The routes of this Ingress return {UNAVAILABLE}: {why}"));
         }
-        Reader { ingress, subject, options, inputs, certificates }
+        // The class gets the events for its own values.
+        for problem in problems.iter().filter(|problem| problem.closes || !problem.is_inherited) {
+            plan.warn(&subject, problem.reason, problem.message("this Ingress"));
+        }
+        let handling = Arc::new(options.forwarding.handling.clone());
+        Reader { ingress, subject, options, scope, handling }
     }
 
     pub fn namespace(&self) -> &'a str {
-        namespace(&self.ingress.metadata)
+        self.scope.namespace
+    }
+
+    pub fn name(&self) -> String {
+        format!("{}/{}", self.namespace(), self.subject.name)
+    }
+
+    /// Whether the Ingress's own annotations make the path an expression.
+    pub fn uses_regex(&self, entry: &Entry<'_>) -> bool {
+        self.options.uses_regex || self.options.redirects.rewrites(entry)
     }
 
     /// The match that the path's type and the Ingress's own annotations ask for. An expression may be invalid.
     pub fn declared_match(&self, entry: &Entry<'_>) -> PathMatch {
         match entry.regex() {
-            Some(pattern) if self.options.uses_regex => PathMatch::Regex(pattern),
+            Some(pattern) if self.uses_regex(entry) => PathMatch::Regex(pattern),
             _ => entry.plain_match(),
         }
     }
 
     /// The rule has no path yet.
-    pub fn rule(&self, plan: &mut Plan, entry: &Entry<'_>) -> Rule {
-        let options = &self.options;
-        let mut filters = Vec::new();
-        filters.extend(Some(self.redirected_hosts(entry.host)).filter(|hosts| !hosts.is_empty()).map(Filter::HttpsRedirect));
-        let is_for_entry = |filter: &&Filter| entry.path.is_some() || !matches!(filter, Filter::Rewrite { .. });
-        filters.extend(options.filters.iter().filter(is_for_entry).cloned());
+    pub fn rule(&self, plan: &mut Plan, entry: &Entry<'_>, servers: &Servers<'_>) -> Rule {
+        let forwarding = &self.options.forwarding;
+        let backend = self.backend(plan, entry, forwarding);
+        let filters = if self.options.is_closed { None } else { self.filters(plan, entry, servers) };
+        let Some(filters) = filters else {
+            // A rule with a backend keeps the path for its namespace.
+            let backends = vec![Backend::new(Target::Invalid(UNAVAILABLE))];
+            return Rule { backends, ..Rule::refusing(self.subject.source(), Match::default(), UNAVAILABLE) };
+        };
         Rule {
-            source: self.subject.source(),
-            filters: if options.is_closed { vec![Filter::Refuse(UNAVAILABLE)] } else { filters },
-            backends: vec![Backend { weight: 1, target: self.target(plan, entry, options), filters: Vec::new() }],
-            timeouts: options.timeouts,
-            affinity: options.affinity.clone(),
-            ..Rule::default()
+            backends: vec![backend],
+            timeouts: forwarding.timeouts,
+            affinity: forwarding.affinity(entry, self.uses_regex(entry)),
+            ..self.rule_with(filters)
         }
+    }
+
+    /// A rule without a backend, in which these filters follow those of the class.
+    pub fn rule_with(&self, filters: Vec<Filter>) -> Rule {
+        let settings = self.scope.settings;
+        let filters = [settings.blocks.clone(), settings.header_changes.clone(), filters].concat();
+        Rule { source: self.subject.source(), filters, handling: self.handling.clone(), ..Rule::default() }
+    }
+
+    /// In the order of nginx's phases. `None` if the host does not check clients as the Ingress asks.
+    fn filters(&self, plan: &mut Plan, entry: &Entry<'_>, servers: &Servers<'_>) -> Option<Vec<Filter>> {
+        let Options { cors, redirects, access, host, error_pages, .. } = &self.options;
+        let settings = self.scope.settings;
+        let mut filters = Vec::new();
+        filters.extend(cors.clone().map(Filter::Cors));
+        filters.extend(redirects.redirect.clone());
+        if !entry.starts_with_any(&settings.paths_without_https) {
+            let hosts = self.redirected_hosts(entry.host, servers);
+            filters.extend((!hosts.is_empty()).then_some(Filter::HttpsRedirect(hosts)));
+        }
+        let of_host = servers.clients(entry.host);
+        if host.clients.as_ref().is_some_and(|own| of_host.is_none_or(|of_host| of_host.validation != own.validation)) {
+            let why = "another Ingress decides which client certificates the host accepts";
+            plan.warn(&self.subject, "Conflict", format!("{} returns {UNAVAILABLE}: {why}", entry.describe()));
+            return None;
+        }
+        if entry.starts_with_any(&settings.paths_without_authentication) {
+            filters.extend(access.filters_without_authentication());
+        } else {
+            let own = host.clients.as_ref().filter(|own| Some(*own) != of_host);
+            filters.extend(of_host.into_iter().chain(own).map(|clients| Filter::ClientCertificate(clients.check.clone())));
+            filters.extend(access.filters());
+        }
+        filters.extend(self.options.filters.iter().cloned());
+        filters.extend(error_pages.as_ref().map(|pages| error_pages_of(pages, entry)));
+        filters.extend_from_slice(redirects.rewrite_filters(entry));
+        Some(filters)
     }
 
     /// Of the names that a rule for `host` takes, those that must use HTTPS.
-    fn redirected_hosts(&self, host: &str) -> Vec<String> {
-        let has_tls = self.certificates.is_tls_wanted(host, self.namespace());
-        if self.options.always_redirects || (has_tls && self.options.redirects_with_tls) {
+    fn redirected_hosts(&self, host: &str, servers: &Servers<'_>) -> Vec<String> {
+        let redirects = &self.options.redirects;
+        let has_tls = servers.certificates.is_tls_wanted(host, self.namespace());
+        if redirects.always_to_https || (has_tls && redirects.with_tls_to_https) {
             return vec![String::new()];
         }
         let own = self.ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten()).flat_map(|tls| tls.hosts.iter().flatten());
-        own.filter(|secure| self.options.redirects_with_tls && covers(host, secure)).take(MAX_REDIRECTED_HOSTS).cloned().collect()
+        own.filter(|secure| redirects.with_tls_to_https && covers(host, secure)).take(MAX_REDIRECTED_HOSTS).cloned().collect()
     }
 
-    /// `options` choose the protocol. For a canary, they are those of its main Ingress.
-    pub fn target(&self, plan: &mut Plan, entry: &Entry<'_>, options: &Options) -> Target {
-        let service = entry.backend.service.as_ref().ok_or_else(|| "the gateway routes only to Services".to_owned());
-        let found = service.and_then(|service| {
-            let port = match service.port.as_ref().and_then(|port| port.name.as_deref()).filter(|name| !name.is_empty()) {
-                Some(name) => PortReference::Name(name),
-                None => PortReference::Number(service.port.as_ref().and_then(|port| port.number).unwrap_or_default().into()),
-            };
-            upstream(self.inputs, &ObjectKey::new(self.namespace(), &service.name), port)
-        });
-        match found {
-            Ok(found) => Target::Upstream(options.speak_to(found)),
+    /// `forwarding` chooses the protocol. For a canary, it is that of its main Ingress.
+    pub fn backend(&self, plan: &mut Plan, entry: &Entry<'_>, forwarding: &Forwarding) -> Backend {
+        let service = entry.service().ok_or_else(|| "the gateway routes only to Services".to_owned());
+        let target = match service.and_then(|(name, port)| self.scope.backend(name, port)) {
+            Ok(found) => Target::Upstream(forwarding.speak_to(found)),
+            // An Ingress that only redirects often names a Service that does not exist.
+            Err(_) if self.options.redirects.redirect.is_some() => Target::Invalid(UNAVAILABLE),
             Err(why) => {
                 plan.warn(&self.subject, "InvalidBackend", format!("{} returns {UNAVAILABLE}: {why}", entry.describe()));
                 Target::Invalid(UNAVAILABLE)
             }
-        }
+        };
+        Backend { balance: self.options.forwarding.balance.clone(), ..Backend::new(target) }
     }
 }

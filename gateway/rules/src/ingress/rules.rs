@@ -10,18 +10,19 @@ use std::{
 
 use super::{
     entries::{Entry, entries_of, hosts_of},
-    hosts::Hosts,
     reader::Reader,
+    servers::Servers,
 };
 use crate::{
-    patterns::{enclosing_regex, has_top_level_alternative, looks_like_regex},
+    patterns::{PathRegex, enclosing_regex, has_top_level_alternative, looks_like_regex},
     plan::Plan,
-    table::{self, Filter, Match, PathMatch, Rule, UNAVAILABLE},
+    table::{Filter, Match, PathMatch, Rule, UNAVAILABLE},
 };
 
 /// The lowest comes first. Among equals, the order of the Ingresses stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rank {
+    AppRoot,
     Exact,
     /// With the path's length.
     Path(Reverse<usize>, Tier),
@@ -49,24 +50,25 @@ struct Route<'a> {
 }
 
 struct Builder<'a> {
-    hosts: &'a Hosts<'a>,
-    /// On these hosts, ingress-nginx reads the paths of all Ingresses as expressions.
-    regex_hosts: HashSet<&'a str>,
+    servers: &'a Servers<'a>,
+    /// On these hosts, ingress-nginx reads the paths of all Ingresses as expressions. Each has the namespaces that cause that.
+    regex_hosts: HashMap<&'a str, HashSet<&'a str>>,
     /// By host and namespace, an Ingress that asks for a protection of the whole host.
     host_closers: HashMap<(&'a str, &'a str), &'a Reader<'a>>,
     routes: Vec<Route<'a>>,
-    /// Rules that only keep requests away from open routes.
+    /// Rules without a backend. They keep requests away from open routes, or redirect them.
     barriers: Vec<(&'a str, Rank, Rule)>,
 }
 
 /// `readers` are sorted by age. Of entries in conflict, one of the namespace that serves the path now wins, and otherwise the oldest.
-pub fn by_host<'a>(plan: &mut Plan, readers: &'a [Reader<'a>], hosts: &'a Hosts<'a>) -> BTreeMap<&'a str, Vec<(Rank, Rule)>> {
+pub fn by_host<'a>(plan: &mut Plan, readers: &'a [Reader<'a>], servers: &'a Servers<'a>) -> BTreeMap<&'a str, Vec<(Rank, Rule)>> {
+    let hosts = servers.hosts;
     let mut entries: Vec<(&Reader<'_>, Entry<'_>)> = Vec::new();
     for reader in readers {
         entries.extend(entries_of(reader.ingress).into_iter().map(|entry| (reader, entry)));
     }
     entries.sort_by_cached_key(|(reader, entry)| (reader.options.canary.is_some(), !hosts.holds_path(entry, reader.namespace())));
-    let mut builder = Builder::new(readers, hosts);
+    let mut builder = Builder::new(readers, servers);
     let mut positions: HashMap<_, usize> = HashMap::new();
     for (reader, entry) in entries {
         let position = positions.get(&entry.key()).copied();
@@ -83,20 +85,21 @@ pub fn by_host<'a>(plan: &mut Plan, readers: &'a [Reader<'a>], hosts: &'a Hosts<
 }
 
 impl<'a> Builder<'a> {
-    fn new(readers: &'a [Reader<'a>], hosts: &'a Hosts<'a>) -> Builder<'a> {
-        let mut regex_hosts = HashSet::new();
+    fn new(readers: &'a [Reader<'a>], servers: &'a Servers<'a>) -> Builder<'a> {
+        let mut regex_hosts: HashMap<&str, HashSet<&str>> = HashMap::new();
         let mut host_closers = HashMap::new();
         for reader in readers.iter().filter(|reader| reader.options.canary.is_none()) {
+            for entry in entries_of(reader.ingress).iter().filter(|entry| reader.uses_regex(entry)) {
+                regex_hosts.entry(entry.host).or_default().insert(reader.namespace());
+            }
             for host in hosts_of(reader.ingress) {
-                if reader.options.uses_regex {
-                    regex_hosts.insert(host);
-                }
-                if reader.options.closes_hosts {
+                let lacks_client_check = reader.options.host.clients.is_some() && servers.clients(host).is_none();
+                if reader.options.closes_hosts || lacks_client_check {
                     host_closers.entry((host, reader.namespace())).or_insert(reader);
                 }
             }
         }
-        Builder { hosts, regex_hosts, host_closers, routes: Vec::new(), barriers: Vec::new() }
+        Builder { servers, regex_hosts, host_closers, routes: Vec::new(), barriers: Vec::new() }
     }
 
     /// `None` for a path that cannot be matched.
@@ -113,9 +116,10 @@ impl<'a> Builder<'a> {
             _ => path_rank(entry, tier),
         };
         let mut paths = vec![(rank, declared)];
+        paths.extend(self.match_as_sibling(reader, entry).map(|path| (rank, path)));
         let wider_tier = if entry.is_exact() { Tier::Last } else { tier };
         if let Some(wider) = self.wider_match(plan, reader, entry, wider_tier) {
-            if self.regex_hosts.contains(entry.host) {
+            if self.regex_hosts.contains_key(entry.host) {
                 paths.push((path_rank(entry, wider_tier), wider));
             } else {
                 let why = format!("the requests that match the expression return {UNAVAILABLE} until the Ingress has use-regex");
@@ -124,9 +128,10 @@ impl<'a> Builder<'a> {
                 self.add_barrier(reader, entry, wider_tier, wider);
             }
         }
-        let mut rule = reader.rule(plan, entry);
+        self.redirect_to_directory(reader, entry);
+        let mut rule = reader.rule(plan, entry, self.servers);
         if let Some(closer) = self.host_closer(reader, entry) {
-            let why = format!("the Ingress {} requires host-wide protection that the gateway does not support", name(closer));
+            let why = format!("the Ingress {} requires host-wide protection that the gateway cannot provide", closer.name());
             plan.warn(&reader.subject, "UnsupportedAnnotation", format!("{} returns {UNAVAILABLE}: {why}", entry.describe()));
             rule.filters = vec![Filter::Refuse(UNAVAILABLE)];
         }
@@ -140,11 +145,32 @@ impl<'a> Builder<'a> {
         })
     }
 
+    /// As in ingress-nginx, one Ingress with expressions makes the open paths of the others expressions too, but only in its namespace.
+    fn match_as_sibling(&self, reader: &Reader<'_>, entry: &Entry<'_>) -> Option<PathMatch> {
+        let has_sibling = self.regex_hosts.get(entry.host).is_some_and(|namespaces| namespaces.contains(reader.namespace()));
+        if !has_sibling || reader.uses_regex(entry) || reader.options.is_protected() || entry.text() == "/" {
+            return None;
+        }
+        entry.regex().map(PathMatch::Regex).filter(|path| regex_error(path).is_none())
+    }
+
+    /// nginx redirects `/docs` to the plain path `/docs/`, unless another path matches all of `/docs`.
+    fn redirect_to_directory(&mut self, reader: &Reader<'_>, entry: &Entry<'a>) {
+        let PathMatch::StartsWith(path) = reader.declared_match(entry) else { return };
+        let Some(directory) = path.strip_suffix('/').filter(|directory| !directory.is_empty()) else { return };
+        if self.regex_hosts.contains_key(entry.host) || looks_like_regex(directory) || reader.options.is_closed {
+            return;
+        }
+        let mut rule = reader.rule_with(vec![reader.options.redirects.to_directory()]);
+        rule.matches.path = PathMatch::Exact(directory.to_owned());
+        self.barriers.push((entry.host, Rank::Path(Reverse(directory.len()), Tier::Last), rule));
+    }
+
     /// Entries in conflict can differ in their type or in `use-regex`, so the winner may leave some of the loser's requests over. It
     /// gets none of them if the loser is more specific, unless that would let one namespace close the path of another.
     fn add_loser(&mut self, plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'a>, winner: usize) {
         let winner = &self.routes[winner];
-        plan.warn(&reader.subject, "Conflict", format!("{} belongs to the Ingress {}", entry.describe(), name(winner.owner)));
+        plan.warn(&reader.subject, "Conflict", format!("{} belongs to the Ingress {}", entry.describe(), winner.owner.name()));
         if !reader.options.is_protected() || entry.path.is_none() {
             return;
         }
@@ -170,7 +196,7 @@ impl<'a> Builder<'a> {
             has_top_level_alternative(entry.written())
         } else {
             // A rate limit alone is no reason to expose more of a backend than a plain path names.
-            looks_like_regex(entry.written()) || (self.regex_hosts.contains(entry.host) && options.restricts_access())
+            looks_like_regex(entry.written()) || (self.regex_hosts.contains_key(entry.host) && options.restricts_access())
         };
         if !is_wider {
             return None;
@@ -202,7 +228,7 @@ impl<'a> Builder<'a> {
         if reader.options.is_closed {
             return None;
         }
-        let mut namespaces = [reader.namespace()].into_iter().chain(self.hosts.holder(entry.host));
+        let mut namespaces = [reader.namespace()].into_iter().chain(self.servers.hosts.holder(entry.host));
         namespaces.find_map(|namespace| self.host_closers.get(&(entry.host, namespace)).copied())
     }
 
@@ -221,14 +247,40 @@ impl<'a> Builder<'a> {
             hosts.entry(host).or_default().push((rank, rule));
         }
         // The remaining requests of a closed host must not reach a wildcard or a default backend.
-        for ((host, namespace), closer) in self.host_closers {
-            if !host.is_empty() && self.hosts.holder(host) == Some(namespace) {
-                let rule = Rule::refusing(closer.subject.source(), Match::default(), UNAVAILABLE);
-                hosts.entry(host).or_default().push((Rank::DefaultBackend, rule));
+        for (host, holder) in self.servers.hosts.all() {
+            let ranked = hosts.entry(host).or_default();
+            match self.host_closers.get(&(host, holder)) {
+                Some(_) if host.is_empty() => {}
+                Some(closer) => {
+                    ranked.push((Rank::DefaultBackend, Rule::refusing(closer.subject.source(), Match::default(), UNAVAILABLE)));
+                }
+                None => ranked.extend(rules_of_whole_host(self.servers, host)),
             }
         }
         hosts
     }
+}
+
+/// The redirect of `app-root`, and what becomes of the requests that match no path.
+fn rules_of_whole_host(servers: &Servers<'_>, host: &str) -> Vec<(Rank, Rule)> {
+    let mut rules = Vec::new();
+    let open = || servers.deciders(host).filter(|reader| !reader.options.is_closed);
+    if let Some((reader, redirect)) = open().find_map(|reader| Some((reader, reader.options.redirects.app_root.clone()?))) {
+        let mut rule = reader.rule_with(vec![redirect]);
+        rule.matches.path = PathMatch::Exact("/".to_owned());
+        rules.push((Rank::AppRoot, rule));
+    }
+    let Some(oldest) = open().next() else { return rules };
+    if let Some(redirect) = &oldest.options.redirects.redirect {
+        rules.push((Rank::DefaultBackend, oldest.rule_with(vec![redirect.clone()])));
+    } else if let Some(clients) = servers.clients(host).filter(|_| !host.is_empty()) {
+        // They must not reach a wildcard or a default backend without a certificate.
+        rules.push((
+            Rank::DefaultBackend,
+            oldest.rule_with(vec![Filter::ClientCertificate(clients.check.clone()), Filter::Refuse(404)]),
+        ));
+    }
+    rules
 }
 
 fn add_canary(plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'_>, main: Option<&mut Route<'_>>) {
@@ -240,11 +292,13 @@ fn add_canary(plan: &mut Plan, reader: &Reader<'_>, entry: &Entry<'_>, main: Opt
     };
     // The filters of the main Ingress count. If those of the canary would keep somebody out, it gets no requests.
     let is_shared = |filter: &Filter| main.rules[0].filters.contains(filter);
-    if options.is_closed || (options.is_protected() && !options.filters.iter().all(is_shared)) {
+    let mut own = options.access.filters();
+    own.extend(options.host.clients.as_ref().map(|clients| Filter::ClientCertificate(clients.check.clone())));
+    if options.is_closed || !own.iter().all(is_shared) {
         let why = "a canary cannot have different restrictions from its main Ingress";
         return plan.warn(&reader.subject, "Conflict", format!("{} is not used: {why}", entry.describe()));
     }
-    main.rules = canary.split(&main.rules[0], &reader.target(plan, entry, &main.owner.options));
+    main.rules = canary.split(&main.rules[0], &reader.backend(plan, entry, &main.owner.options.forwarding));
     main.has_canary = true;
 }
 
@@ -253,9 +307,5 @@ fn path_rank(entry: &Entry<'_>, tier: Tier) -> Rank {
 }
 
 fn regex_error(path: &PathMatch) -> Option<String> {
-    if let PathMatch::Regex(pattern) = path { table::regex(pattern).err() } else { None }
-}
-
-fn name(reader: &Reader<'_>) -> String {
-    format!("{}/{}", reader.namespace(), reader.subject.name)
+    if let PathMatch::Regex(pattern) = path { PathRegex::new(pattern).err() } else { None }
 }

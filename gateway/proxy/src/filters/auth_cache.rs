@@ -1,0 +1,81 @@
+//! Remembers the answers of an authentication server.
+
+use std::{collections::HashMap, time::Duration};
+
+use http::{
+    HeaderMap, StatusCode,
+    header::{CACHE_CONTROL, SET_COOKIE},
+};
+use parking_lot::Mutex;
+use ring::digest::{Context, SHA256};
+use tokio::time::Instant;
+
+use super::{
+    headers::items,
+    templates::{Facts, Template},
+};
+
+/// For one rule. A full cache is emptied.
+const LIMIT_BYTES: usize = 1024 * 1024;
+/// What an entry needs besides its headers.
+const ENTRY_BYTES: usize = 512;
+
+pub type Key = Vec<u8>;
+
+/// With only the headers that the gateway uses.
+#[derive(Clone)]
+pub struct Answer {
+    pub status: StatusCode,
+    pub headers: HeaderMap,
+}
+
+pub struct AuthCache {
+    key: Template,
+    lifetimes: Vec<(u16, u64)>,
+    entries: Mutex<Entries>,
+}
+
+#[derive(Default)]
+struct Entries {
+    /// With the time at which each expires.
+    answers: HashMap<Key, (Answer, Instant)>,
+    bytes: usize,
+}
+
+impl AuthCache {
+    pub fn new(key: Template, lifetimes: Vec<(u16, u64)>) -> AuthCache {
+        AuthCache { key, lifetimes, entries: Mutex::default() }
+    }
+
+    /// `None` for a request that lacks all parts of the key. Such requests have nothing in common, so one must not let the others in.
+    pub fn key(&self, facts: &Facts<'_>) -> Option<Key> {
+        let filled = Some(self.key.bytes(facts)).filter(|filled| !filled.is_empty())?;
+        let mut digest = Context::new(&SHA256);
+        for part in [facts.hostname.as_bytes(), b"/", &filled] {
+            digest.update(part);
+        }
+        Some(digest.finish().as_ref().to_vec())
+    }
+
+    pub fn get(&self, key: &Key) -> Option<Answer> {
+        let entries = self.entries.lock();
+        entries.answers.get(key).filter(|(_, expires)| Instant::now() < *expires).map(|(answer, _)| answer.clone())
+    }
+
+    /// As in nginx, a response that sets a cookie or forbids caching is not kept. `all` are its headers.
+    pub fn put(&self, key: Key, answer: &Answer, all: &HeaderMap) {
+        let forbids = |item: &str| ["no-cache", "no-store", "private"].iter().any(|word| item.eq_ignore_ascii_case(word));
+        let lifetime = self.lifetimes.iter().find(|(code, _)| answer.status == *code);
+        let Some((_, milliseconds)) = lifetime else { return };
+        if all.contains_key(SET_COOKIE) || items(all, &CACHE_CONTROL, ',').any(forbids) {
+            return;
+        }
+        let bytes = ENTRY_BYTES + answer.headers.values().map(|value| value.len()).sum::<usize>();
+        let mut entries = self.entries.lock();
+        if entries.bytes + bytes > LIMIT_BYTES {
+            *entries = Entries::default();
+        }
+        entries.bytes += bytes;
+        entries.answers.insert(key, (answer.clone(), Instant::now() + Duration::from_millis(*milliseconds)));
+    }
+}

@@ -1,0 +1,207 @@
+//! The Gateway API's filter `ExternalAuth`, which asks a server in one of the two protocols of Envoy's ext_authz. Whatever goes wrong,
+//! the request is refused.
+
+mod messages;
+
+use std::{borrow::Cow, collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri,
+    header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, TE},
+    request::Parts,
+    response,
+};
+use http_body_util::{BodyExt, Collected, Limited};
+use prost::Message;
+use tokio::time::{Instant, timeout};
+use trireme_gateway_rules::table::{Handling, changeable_header};
+
+use super::{
+    auth_request::{Asking, failure, unreachable},
+    download::Content,
+    effects::Effects,
+    forward::Forward,
+    refusal::Refusal,
+    upload::{Buffering, Payload},
+};
+use crate::{
+    filters::{
+        forwarded::{FORWARDED_FOR, FORWARDED_HOST, FORWARDED_PROTO},
+        headers::{HeaderChanges, remove_all_spellings, remove_hop_by_hop_of_response},
+    },
+    routes::ExternalAuth,
+};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// For the server's answer, which may be a page for signing in.
+const ANSWER_LIMIT_BYTES: usize = 1024 * 1024;
+/// For a body that the server gets. The CRD allows 65,535.
+const BODY_LIMIT_BYTES: u64 = 1024 * 1024;
+/// The API demands the first two. Envoy adds the others, and servers such as Authelia need them.
+const ALWAYS_SENT: [HeaderName; 5] = [HOST, AUTHORIZATION, FORWARDED_FOR, FORWARDED_PROTO, FORWARDED_HOST];
+/// A gRPC message starts with a flag for compression and its length.
+const GRPC_PREFIX_BYTES: usize = 5;
+
+pub async fn check(
+    auth: &ExternalAuth,
+    asking: Asking<'_>,
+    head: &mut Parts,
+    payload: &mut Payload,
+    effects: &mut Effects<'_>,
+) -> Result<(), Refusal> {
+    let mut body = Bytes::new();
+    if auth.settings.body_limit_bytes > 0 {
+        let limit_bytes = auth.settings.body_limit_bytes.min(BODY_LIMIT_BYTES);
+        let buffering =
+            Buffering { memory_bytes: limit_bytes, limit_bytes, pause_limit: asking.timeouts.send.map(Duration::from_millis) };
+        payload.buffer(&buffering, &asking.client.context).await?;
+        if !payload.is_whole() || payload.size_hint().lower() > limit_bytes {
+            return Err(StatusCode::PAYLOAD_TOO_LARGE.into());
+        }
+        body = payload.take().collect().await.map_err(failure)?.to_bytes();
+    }
+    if auth.settings.is_grpc {
+        let size = payload.size_hint().exact().and_then(|bytes| bytes.try_into().ok()).unwrap_or(-1);
+        check_by_grpc(auth, asking, head, body, size, effects).await
+    } else {
+        check_by_http(auth, asking, head, body).await
+    }
+}
+
+async fn ask(
+    auth: &ExternalAuth,
+    asking: Asking<'_>,
+    mut head: Parts,
+    body: Bytes,
+) -> Result<(response::Parts, Collected<Bytes>), Refusal> {
+    asking.hops.write(&mut head.headers);
+    head.headers.insert(CONTENT_LENGTH, body.len().into());
+    let handling = Handling::default();
+    let mut forward = Forward::new(&asking.client.context, &auth.pool, asking.timeouts, &handling, Instant::now());
+    let exchange = async {
+        let (head, body) =
+            forward.send(head, &mut Payload::of_bytes(&body), &mut None).await.map_err(unreachable)?.response.into_parts();
+        Ok((head, Limited::new(Content::Backend(body), ANSWER_LIMIT_BYTES).collect().await.map_err(failure)?))
+    };
+    timeout(TIMEOUT, exchange).await.map_err(|_| failure("it has not answered in time"))?
+}
+
+async fn check_by_http(auth: &ExternalAuth, asking: Asking<'_>, head: &mut Parts, body: Bytes) -> Result<(), Refusal> {
+    let settings = &auth.settings;
+    let (mut question, ()) = Request::new(()).into_parts();
+    question.method = head.method.clone();
+    question.uri = Uri::try_from(format!("{}{}", settings.path_prefix, asking.facts.path_and_query())).map_err(failure)?;
+    for (name, value) in &head.headers {
+        if ALWAYS_SENT.contains(name) || settings.request_headers.iter().any(|listed| listed == name.as_str()) {
+            question.headers.append(name, value.clone());
+        }
+    }
+    let (mut answer, body) = ask(auth, asking, question, body).await?;
+    remove_hop_by_hop_of_response(&mut answer.headers);
+    answer.headers.remove(CONTENT_LENGTH);
+    if answer.status.is_server_error() {
+        return Err(failure(format!("it has answered {}", answer.status)));
+    }
+    if answer.status != StatusCode::OK {
+        // A client must not take another 2xx for the backend's.
+        let status = if answer.status.is_success() { StatusCode::FORBIDDEN } else { answer.status };
+        let headers = answer.headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
+        return Err(Refusal { headers, body: Some(body.to_bytes()), ..status.into() });
+    }
+    let listed: Vec<HeaderName> = settings.response_headers.iter().filter_map(|name| name.parse().ok()).collect();
+    // Without a list, the type of the server's own body must not become that of the client's.
+    let all = || answer.headers.keys().filter(|name| **name != CONTENT_TYPE).cloned().collect();
+    for name in if listed.is_empty() { all() } else { listed } {
+        if name != HOST && changeable_header(name.as_str()).is_ok() {
+            remove_all_spellings(&mut head.headers, &name);
+            for value in answer.headers.get_all(&name) {
+                head.headers.append(&name, value.clone());
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn check_by_grpc(
+    auth: &ExternalAuth,
+    asking: Asking<'_>,
+    head: &mut Parts,
+    body: Bytes,
+    size: i64,
+    effects: &mut Effects<'_>,
+) -> Result<(), Refusal> {
+    let message = check_request(auth, asking, &head.headers, body, size).encode_to_vec();
+    let framed = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
+    let (mut question, ()) = Request::new(()).into_parts();
+    question.method = Method::POST;
+    question.uri = Uri::from_static("/envoy.service.auth.v3.Authorization/Check");
+    for (name, value) in [(HOST, "authorization"), (CONTENT_TYPE, "application/grpc"), (TE, "trailers")] {
+        question.headers.insert(name, HeaderValue::from_static(value));
+    }
+    let (answer, body) = ask(auth, asking, question, framed.into()).await?;
+    let code = body.trailers().unwrap_or(&answer.headers).get("grpc-status").cloned();
+    if answer.status != StatusCode::OK || code.as_ref().is_none_or(|code| code != "0") {
+        return Err(failure(format!("it has answered {} with the gRPC status {code:?}", answer.status)));
+    }
+    let body = body.to_bytes();
+    let message =
+        body.get(GRPC_PREFIX_BYTES..).filter(|_| body[0] == 0).ok_or_else(|| failure("it has sent no plain message"))?;
+    let verdict = messages::CheckResponse::decode(message).map_err(failure)?;
+    if verdict.status.is_some_and(|status| status.code != 0) {
+        let denied = verdict.denied_response.unwrap_or_default();
+        let status = denied.status.and_then(|status| StatusCode::from_u16(status.code.try_into().ok()?).ok());
+        let status = status.filter(|status| !status.is_informational()).unwrap_or(StatusCode::FORBIDDEN);
+        let headers = denied.headers.iter().filter_map(header).collect();
+        return Err(Refusal { headers, body: Some(denied.body.into()), ..status.into() });
+    }
+    let allowed = verdict.ok_response.unwrap_or_default();
+    let mut changes = HeaderChanges::default();
+    let removed = allowed.headers_to_remove.iter().filter_map(|name| changeable_header(name).ok()?.parse().ok());
+    changes.remove.extend(removed.filter(|name| name != HOST));
+    for option in &allowed.headers {
+        let list = if option.append == Some(true) { &mut changes.add } else { &mut changes.set };
+        list.extend(header(option));
+    }
+    for (name, _) in &changes.set {
+        remove_all_spellings(&mut head.headers, name);
+    }
+    changes.apply(&mut head.headers);
+    let add = allowed.response_headers_to_add.iter().filter_map(header).collect();
+    effects.response_changes.push(Cow::Owned(HeaderChanges { add, ..HeaderChanges::default() }));
+    Ok(())
+}
+
+fn check_request(auth: &ExternalAuth, asking: Asking<'_>, all: &HeaderMap, body: Bytes, size: i64) -> messages::CheckRequest {
+    let facts = asking.facts;
+    let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
+    let listed = &auth.settings.request_headers;
+    let mut headers = BTreeMap::new();
+    for name in all.keys().filter(|name| listed.is_empty() || listed.iter().any(|listed| listed == name.as_str())) {
+        headers.insert(name.to_string(), all.get_all(name).iter().map(text).collect::<Vec<_>>().join(","));
+    }
+    let (body, raw_body) =
+        String::from_utf8(body.into()).map_or_else(|raw| (String::new(), raw.into_bytes()), |text| (text, Vec::new()));
+    let http = messages::HttpRequest {
+        method: facts.method.to_string(),
+        headers,
+        path: facts.path_and_query(),
+        host: text(facts.client_host()),
+        scheme: facts.forwarded.scheme().to_owned(),
+        size,
+        protocol: format!("{:?}", facts.version),
+        body,
+        raw_body,
+    };
+    let socket_address = Some(messages::SocketAddress { address: facts.forwarded.address.to_string() });
+    let source = Some(messages::Peer { address: Some(messages::Address { socket_address }) });
+    messages::CheckRequest {
+        attributes: Some(messages::AttributeContext { source, request: Some(messages::Request { http: Some(http) }) }),
+    }
+}
+
+fn header(option: &messages::HeaderValueOption) -> Option<(HeaderName, HeaderValue)> {
+    let header = option.header.as_ref()?;
+    let value = if header.raw_value.is_empty() { header.value.as_bytes() } else { &header.raw_value };
+    Some((changeable_header(&header.key).ok()?.parse().ok()?, value.try_into().ok()?))
+}

@@ -1,0 +1,240 @@
+//! The filters of a rule, compiled.
+
+use std::{net::IpAddr, sync::Arc};
+
+use http::{HeaderName, HeaderValue, Method, StatusCode};
+use regex::bytes::Regex;
+use trireme_gateway_rules::{
+    patterns::regex,
+    table::{self, ClientCheck, Compression, Cors, Filter, RateLimit, Redirect, ResponseRewrites, TextMatch},
+};
+use trireme_primitives::ip_cidr::IpCidr;
+
+use crate::{
+    filters::{
+        auth_cache::AuthCache,
+        basic_auth::BasicAuth,
+        headers::HeaderChanges,
+        locations::PathChange,
+        templates::{HeaderTemplates, Template},
+    },
+    sequence::Sequence,
+    upstream::{Pool, Pools},
+};
+
+/// A [`Filter`] that is ready to act.
+pub enum Step {
+    Refuse(StatusCode),
+    HttpsRedirect(Vec<String>),
+    AllowSources(Vec<IpCidr>),
+    DenySources(Vec<IpCidr>),
+    DenyHeader(HeaderName, Vec<Text>),
+    RateLimit { limit: Box<RateLimit>, exempt: Vec<IpCidr> },
+    Cors(Box<Cors>),
+    BasicAuth(Box<BasicAuth>),
+    ClientCertificate { check: Box<ClientCheck>, subject: Option<Regex>, error_page: Option<Template> },
+    AuthRequest(Box<AuthRequest>),
+    ExternalAuth(Box<ExternalAuth>),
+    AnyOf(Vec<Box<[Step]>>),
+    BodyLimit(u64),
+    RequestHeaders(Box<HeaderChanges>),
+    ResponseHeaders(Box<HeaderChanges>),
+    SetRequestHeaders(HeaderTemplates),
+    SetResponseHeaders(HeaderTemplates),
+    Redirect { redirect: Box<Redirect>, path: Option<PathChange> },
+    RedirectTo { url: Template, status: StatusCode, keeps_query: bool },
+    Rewrite { host: Option<HeaderValue>, path: Option<PathChange> },
+    RewriteResponse { rewrites: Box<ResponseRewrites>, location: Option<(Template, Template)> },
+    Mirror { to: Arc<Pool>, share: u64, of: u64, turns: Sequence },
+    MirrorTo { to: Box<Destination>, has_body: bool },
+    ErrorPages(Box<ErrorPages>),
+    Throttle { bytes_per_second: u64, after_bytes: u64 },
+    Compress(Compression),
+}
+
+impl Step {
+    /// Whether it lets a connection from this address be passed on as it is.
+    pub fn admits_connection(&self, address: IpAddr) -> bool {
+        match self {
+            Step::Refuse(_) => false,
+            Step::AllowSources(ranges) => ranges.iter().any(|range| range.contains(address)),
+            Step::DenySources(ranges) => !ranges.iter().any(|range| range.contains(address)),
+            Step::AnyOf(lists) => lists.iter().any(|steps| steps.iter().all(|step| step.admits_connection(address))),
+            _ => true,
+        }
+    }
+}
+
+pub enum Text {
+    Exact(String),
+    Regex(Regex),
+}
+
+impl Text {
+    pub fn new(text: &TextMatch) -> Option<Text> {
+        match text {
+            TextMatch::Exact(text) => Some(Text::Exact(text.clone())),
+            TextMatch::Regex(pattern) => regex(pattern).ok().map(Text::Regex),
+        }
+    }
+
+    pub fn matches(&self, value: &[u8]) -> bool {
+        match self {
+            Text::Exact(text) => text.as_bytes() == value,
+            Text::Regex(regex) => regex.is_match(value),
+        }
+    }
+}
+
+/// See [`table::Destination`].
+pub struct Destination {
+    pub pool: Option<Arc<Pool>>,
+    pub has_tls: Option<bool>,
+    pub host: Option<HeaderValue>,
+    pub target: Template,
+}
+
+pub struct AuthRequest {
+    pub to: Destination,
+    pub method: Method,
+    pub headers: HeaderTemplates,
+    pub response_headers: Vec<HeaderName>,
+    pub sign_in: Option<Template>,
+    pub always_sets_cookies: bool,
+    pub cache: Option<AuthCache>,
+}
+
+pub struct ExternalAuth {
+    pub pool: Arc<Pool>,
+    pub settings: table::ExternalAuth,
+}
+
+pub struct ErrorPages {
+    pub pool: Arc<Pool>,
+    pub settings: table::ErrorPages,
+}
+
+pub fn status(code: u16) -> StatusCode {
+    StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+}
+
+/// Compiles the filters of one rule.
+pub struct Compiler<'a> {
+    pub pools: &'a mut Pools,
+    /// A template has a variable that needs the headers as the client has sent them.
+    pub needs_headers: bool,
+}
+
+impl Compiler<'_> {
+    /// The leader has checked the filters. One that cannot be read nevertheless closes the rule.
+    pub fn steps(&mut self, filters: &[Filter]) -> Box<[Step]> {
+        filters.iter().map(|filter| self.step(filter).unwrap_or(Step::Refuse(StatusCode::INTERNAL_SERVER_ERROR))).collect()
+    }
+
+    pub fn template(&mut self, text: &str) -> Option<Template> {
+        Template::new(text).inspect(|template| self.needs_headers |= template.needs_headers())
+    }
+
+    fn step(&mut self, filter: &Filter) -> Option<Step> {
+        let ranges = |texts: &[String]| texts.iter().map(|text| text.parse().ok()).collect::<Option<Vec<IpCidr>>>();
+        Some(match filter {
+            Filter::Refuse(code) => Step::Refuse(status(*code)),
+            Filter::HttpsRedirect(hosts) => Step::HttpsRedirect(hosts.clone()),
+            Filter::AllowSources(texts) => Step::AllowSources(ranges(texts)?),
+            Filter::DenySources(texts) => Step::DenySources(ranges(texts)?),
+            Filter::DenyHeader(name, texts) => {
+                Step::DenyHeader(name.parse().ok()?, texts.iter().map(Text::new).collect::<Option<_>>()?)
+            }
+            Filter::RateLimit(limit) => Step::RateLimit { limit: Box::new(limit.clone()), exempt: ranges(&limit.exempt)? },
+            Filter::Cors(cors) => Step::Cors(Box::new(cors.clone())),
+            Filter::BasicAuth(auth) => Step::BasicAuth(Box::new(BasicAuth::new(auth))),
+            Filter::ClientCertificate(check) => Step::ClientCertificate {
+                check: Box::new(check.clone()),
+                subject: check.subject.as_deref().map(regex).transpose().ok()?,
+                error_page: self.optional_template(check.error_page.as_deref())?,
+            },
+            Filter::AuthRequest(auth) => Step::AuthRequest(Box::new(self.auth_request(auth)?)),
+            Filter::ExternalAuth(auth) => {
+                Step::ExternalAuth(Box::new(ExternalAuth { pool: self.pools.get(&auth.to), settings: (**auth).clone() }))
+            }
+            Filter::AnyOf(lists) => Step::AnyOf(lists.iter().map(|filters| self.steps(filters)).collect()),
+            Filter::BodyLimit(bytes) => Step::BodyLimit(*bytes),
+            Filter::RequestHeaders(changes) => Step::RequestHeaders(Box::new(HeaderChanges::new(changes)?)),
+            Filter::ResponseHeaders(changes) => Step::ResponseHeaders(Box::new(HeaderChanges::new(changes)?)),
+            Filter::SetRequestHeaders(headers) => Step::SetRequestHeaders(self.headers(headers)?),
+            Filter::SetResponseHeaders(headers) => Step::SetResponseHeaders(self.headers(headers)?),
+            Filter::Redirect(redirect) => {
+                Step::Redirect { redirect: Box::new(redirect.clone()), path: self.path_change(redirect.path.as_ref())? }
+            }
+            Filter::RedirectTo { url, code, keeps_query } => {
+                Step::RedirectTo { url: self.template(url)?, status: status(*code), keeps_query: *keeps_query }
+            }
+            Filter::Rewrite { hostname, path } => Step::Rewrite {
+                host: hostname.as_ref().map(HeaderValue::try_from).transpose().ok()?,
+                path: self.path_change(path.as_ref())?,
+            },
+            Filter::RewriteResponse(rewrites) => {
+                let location = match &rewrites.location {
+                    Some((from, to)) => Some((self.template(from)?, self.template(to)?)),
+                    None => None,
+                };
+                Step::RewriteResponse { rewrites: Box::new(rewrites.clone()), location }
+            }
+            Filter::Mirror { to, share, of } => {
+                Step::Mirror { to: self.pools.get(to), share: (*share).into(), of: (*of).into(), turns: Sequence::default() }
+            }
+            Filter::MirrorTo { to, has_body } => Step::MirrorTo { to: Box::new(self.destination(to)?), has_body: *has_body },
+            Filter::ErrorPages(pages) => {
+                Step::ErrorPages(Box::new(ErrorPages { pool: self.pools.get(&pages.server), settings: (**pages).clone() }))
+            }
+            Filter::Throttle { bytes_per_second, after_bytes } => {
+                Step::Throttle { bytes_per_second: *bytes_per_second, after_bytes: *after_bytes }
+            }
+            Filter::Compress(compression) => Step::Compress(compression.clone()),
+        })
+    }
+
+    /// The outer `None` is a failure, here and below.
+    fn optional_template(&mut self, text: Option<&str>) -> Option<Option<Template>> {
+        text.map_or(Some(None), |text| self.template(text).map(Some))
+    }
+
+    fn path_change(&mut self, change: Option<&table::PathChange>) -> Option<Option<PathChange>> {
+        Some(match change {
+            None => None,
+            Some(table::PathChange::Whole(path)) => Some(PathChange::Whole(path.clone())),
+            Some(table::PathChange::Prefix(path)) => Some(PathChange::Prefix(path.clone())),
+            Some(table::PathChange::Template(text)) => Some(PathChange::Template(self.template(text)?)),
+        })
+    }
+
+    fn headers(&mut self, headers: &[(String, String)]) -> Option<HeaderTemplates> {
+        let compiled = headers.iter().map(|(name, value)| Some((name.parse().ok()?, self.template(value)?)));
+        compiled.collect::<Option<_>>().map(HeaderTemplates)
+    }
+
+    fn destination(&mut self, destination: &table::Destination) -> Option<Destination> {
+        Some(Destination {
+            pool: destination.upstream.as_ref().map(|upstream| self.pools.get(upstream)),
+            has_tls: destination.has_tls,
+            host: destination.host.as_ref().map(HeaderValue::try_from).transpose().ok()?,
+            target: self.template(&destination.target)?,
+        })
+    }
+
+    fn auth_request(&mut self, auth: &table::AuthRequest) -> Option<AuthRequest> {
+        let cache = match &auth.cache {
+            Some(cache) => Some(AuthCache::new(self.template(&cache.key)?, cache.lifetimes.clone())),
+            None => None,
+        };
+        Some(AuthRequest {
+            to: self.destination(&auth.to)?,
+            method: auth.method.parse().ok()?,
+            headers: self.headers(&auth.headers)?,
+            response_headers: auth.response_headers.iter().map(|name| name.parse().ok()).collect::<Option<_>>()?,
+            sign_in: self.optional_template(auth.sign_in.as_deref())?,
+            always_sets_cookies: auth.always_sets_cookies,
+            cache,
+        })
+    }
+}

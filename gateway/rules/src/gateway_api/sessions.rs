@@ -1,0 +1,47 @@
+//! The fields `sessionPersistence` and `retry` of a rule, which only the experimental channel has. An error is a sentence for the status.
+
+use http::HeaderName;
+use serde_json::Value;
+use trireme_primitives::duration;
+use trireme_schema::json::Json;
+
+use crate::table::{Affinity, Retry};
+
+/// `default_name` is that of the cookie. Each rule has its own, because its sessions are its own.
+pub fn affinity(persistence: &Value, default_name: String) -> Result<Option<Affinity>, String> {
+    if persistence.is_null() {
+        return Ok(None);
+    }
+    let is_permanent = persistence.at("cookieConfig.lifetimeType") == "Permanent";
+    if persistence["type"] == "Header" || persistence.has("idleTimeout") || (persistence.has("absoluteTimeout") && !is_permanent)
+    {
+        return Err("the gateway keeps sessions only in cookies, and limits only the lifetime of a Permanent cookie".to_owned());
+    }
+    let cookie = persistence["sessionName"].as_str().map_or(default_name, str::to_owned);
+    HeaderName::try_from(&cookie).map_err(|_| format!("{cookie:?} is not a valid name of a cookie"))?;
+    let mut attributes = "; Path=/; HttpOnly".to_owned();
+    if let Some(lifetime) = duration::parse(persistence["absoluteTimeout"].text()) {
+        attributes += &format!("; Max-Age={}", lifetime.as_secs());
+    }
+    Ok(Some(Affinity { cookie, attributes, follows_scheme: true, spares_old_browsers: false }))
+}
+
+pub fn retry(retry: &Value) -> Result<Retry, String> {
+    let default = Retry::default();
+    if retry.is_null() {
+        return Ok(default);
+    }
+    let attempts = retry["attempts"].as_u64().map_or(default.attempts.into(), |retries| retries.saturating_add(1));
+    if attempts > Retry::MAX_ATTEMPTS.into() {
+        return Err(format!("the gateway sends a request at most {} times", Retry::MAX_ATTEMPTS));
+    }
+    let backoff = duration::parse(retry["backoff"].text()).unwrap_or_default();
+    Ok(Retry {
+        attempts: attempts as u32,
+        after_timeouts: true,
+        after_codes: retry["codes"].items().iter().filter_map(|code| code.int().try_into().ok()).collect(),
+        repeats_any_method: true,
+        backoff_ms: backoff.as_millis().try_into().unwrap_or_default(),
+        ..default
+    })
+}

@@ -1,0 +1,128 @@
+//! The annotations that change responses.
+
+use http::HeaderValue;
+use trireme_controlloop::ObjectKey;
+
+use super::{entries::Entry, scope::Scope};
+use crate::{
+    annotations::{Annotations, template},
+    backends::PortReference,
+    inputs::Inputs,
+    table::{Compression, ErrorPages, Filter, HeaderChanges, ResponseRewrites, changeable_header},
+};
+
+/// The default of ingress-nginx.
+const COMPRESSED_TYPES: &str = "application/atom+xml application/javascript application/x-javascript application/json \
+    application/rss+xml application/vnd.ms-fontobject application/x-font-ttf application/x-web-app-manifest+json \
+    application/xhtml+xml application/xml font/opentype image/svg+xml image/x-icon text/css text/javascript text/plain text/x-component";
+
+pub fn filters(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Vec<Filter> {
+    let mut filters = Vec::new();
+    let set = annotations.try_read("custom-headers", |name| custom_headers(name, scope));
+    filters.extend(set.map(|set| Filter::ResponseHeaders(HeaderChanges { set, ..HeaderChanges::default() })));
+    let rewrites = ResponseRewrites {
+        location: location(annotations),
+        cookie_domain: replacement(annotations, "proxy-cookie-domain"),
+        cookie_path: replacement(annotations, "proxy-cookie-path"),
+    };
+    if rewrites != ResponseRewrites::default() {
+        filters.push(Filter::RewriteResponse(rewrites));
+    }
+    let [rate, after] = ["limit-rate", "limit-rate-after"].map(|name| u64::from(annotations.number::<u32>(name).unwrap_or(0)));
+    if rate > 0 {
+        filters.push(Filter::Throttle { bytes_per_second: rate * 1024, after_bytes: after * 1024 });
+    }
+    filters
+}
+
+/// The headers in a ConfigMap. Their values may have variables.
+pub fn header_templates(key: &ObjectKey, inputs: &Inputs) -> Result<Vec<(String, String)>, String> {
+    let header = |(name, value): (&String, &String)| {
+        Ok((changeable_header(name)?, template(value.trim()).map_err(|why| format!("{name} in the ConfigMap {key}: {why}"))?))
+    };
+    inputs.config_maps.entries(key)?.iter().map(header).collect()
+}
+
+fn custom_headers(config_map: &str, scope: Scope<'_>) -> Result<Vec<(String, String)>, String> {
+    let mut headers = Vec::new();
+    for (name, value) in scope.inputs.config_maps.entries(&scope.key(config_map)?)? {
+        let allowed = scope.settings.allowed_response_headers.as_ref();
+        if allowed.is_some_and(|allowed| !allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))) {
+            return Err(format!("the header {name} is not in the global-allowed-response-headers of the class"));
+        }
+        let value = value.trim();
+        HeaderValue::try_from(value).map_err(|_| format!("the value of the header {name} has a control character"))?;
+        headers.push((changeable_header(name)?, value.to_owned()));
+    }
+    Ok(headers)
+}
+
+fn location(annotations: &mut Annotations<'_>) -> Option<(String, String)> {
+    let from = annotations.template("proxy-redirect-from").filter(|from| from != "off");
+    let to = annotations.template("proxy-redirect-to").filter(|to| to != "off");
+    match (from, to) {
+        (None, None) => None,
+        (Some(from), Some(to)) if from != "default" && !from.starts_with('~') => Some((from, to)),
+        _ => {
+            annotations.invalid("proxy-redirect-from", "it must be the start of a URL, and needs proxy-redirect-to");
+            None
+        }
+    }
+}
+
+fn replacement(annotations: &mut Annotations<'_>, name: &str) -> Option<(String, String)> {
+    let parse = |text: &str| {
+        let words: Vec<&str> = text.split_whitespace().map(|word| word.trim_matches('"')).collect();
+        match words[..] {
+            ["off"] => Some(None),
+            [from, to] if !from.starts_with('~') && !text.contains('$') && HeaderValue::try_from(text).is_ok() => {
+                Some(Some((from.to_owned(), to.to_owned())))
+            }
+            _ => None,
+        }
+    };
+    annotations.read(name, "\"off\", or a text and its replacement", parse).flatten()
+}
+
+/// Without the names of the entry's Service.
+pub fn error_pages(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<ErrorPages> {
+    let code = |text: &str| text.parse().ok().filter(|code| (400..600).contains(code));
+    let codes = annotations.list("custom-http-errors", "a list of codes from 400 to 599", code).unwrap_or_default();
+    let replaces_backend_errors = !annotations.is_on("disable-proxy-intercept-errors");
+    let own = annotations.try_read("default-backend", |name| scope.backend(name, PortReference::First));
+    let is_fallback = own.is_some();
+    if !is_fallback && codes.is_empty() {
+        return None;
+    }
+    let Some(server) = own.or_else(|| scope.settings.default_backend.clone()) else {
+        annotations.unused("custom-http-errors", "it needs default-backend, or default-backend-service in the class");
+        return None;
+    };
+    Some(ErrorPages {
+        server,
+        codes,
+        replaces_backend_errors,
+        is_fallback,
+        service_name: String::new(),
+        service_port: String::new(),
+    })
+}
+
+pub fn error_pages_of(pages: &ErrorPages, entry: &Entry<'_>) -> Filter {
+    let (service_name, service_port) = match entry.service() {
+        Some((name, PortReference::Number(number))) => (name.to_owned(), number.to_string()),
+        Some((name, PortReference::Name(port))) => (name.to_owned(), port.to_owned()),
+        _ => Default::default(),
+    };
+    Filter::ErrorPages(Box::new(ErrorPages { service_name, service_port, ..pages.clone() }))
+}
+
+pub fn compression(settings: &mut Annotations<'_>) -> Option<Compression> {
+    let listed = settings.text("gzip-types").unwrap_or(COMPRESSED_TYPES);
+    let compression = Compression {
+        types: listed.split_whitespace().chain(["text/html"]).map(str::to_lowercase).collect(),
+        level: settings.number::<u32>("gzip-level").unwrap_or(1).clamp(1, 9),
+        min_bytes: settings.number("gzip-min-length").unwrap_or(256),
+    };
+    settings.is_on("use-gzip").then_some(compression)
+}

@@ -1,0 +1,114 @@
+//! The annotations for TLS: versions and ciphers, the certificates of clients, and connections to backends.
+
+use super::scope::Scope;
+use crate::{
+    annotations::Annotations,
+    ciphers,
+    inputs::has_authority,
+    patterns::regex,
+    table::{BackendTls, ClientCheck, ClientValidation, Demand, TlsPolicy, Trust},
+};
+
+/// `versions` and `ciphers` are the names of the annotations.
+pub fn policy(annotations: &mut Annotations<'_>, versions: &str, ciphers: &str) -> TlsPolicy {
+    let listed = annotations.read(versions, "a list with TLSv1.2 or TLSv1.3", |text| {
+        let has = |version: &str| text.split_whitespace().any(|word| word == version);
+        (has("TLSv1.2") || has("TLSv1.3")).then(|| (has("TLSv1.2"), has("TLSv1.3"), has("TLSv1") || has("TLSv1.1")))
+    });
+    let (has_tls12, has_tls13, has_older) = listed.unwrap_or((true, true, false));
+    if has_older {
+        annotations.unused(versions, "the gateway has no TLS 1.0 and 1.1, so only the newer versions count");
+    }
+    let ciphers = cipher_list(annotations, ciphers);
+    TlsPolicy { without_tls12: !has_tls12, without_tls13: !has_tls13, prefers_own_order: ciphers.is_some(), ciphers }
+}
+
+pub fn cipher_list(annotations: &mut Annotations<'_>, name: &str) -> Option<Vec<u16>> {
+    let selected = ciphers::select(annotations.text(name)?);
+    if selected.is_empty() {
+        annotations
+            .unused(name, "for TLS 1.2, the gateway has only ECDHE with AES-GCM or ChaCha20, and the list has none of them");
+        return None;
+    }
+    Some(selected)
+}
+
+/// What an Ingress asks of the clients of its hosts.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ClientTls {
+    pub validation: ClientValidation,
+    pub check: ClientCheck,
+}
+
+pub fn clients(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Option<ClientTls> {
+    let secret = annotations.text("auth-tls-secret")?;
+    let mode = annotations.one_of("auth-tls-verify-client", &["on", "off", "optional", "optional_no_ca"]);
+    let max_intermediates = annotations.number("auth-tls-verify-depth").filter(|depth| *depth > 0).unwrap_or(1);
+    let subject = annotations.try_read("auth-tls-match-cn", |text| regex(text).map(|_| text.to_owned()));
+    let error_page = annotations.template("auth-tls-error-page");
+    let passes_certificate = annotations.is_on("auth-tls-pass-certificate-to-upstream");
+    let demand = match mode {
+        Some("off") if subject.is_none() => return None,
+        Some("optional") => Demand::ValidOrNone,
+        Some("optional_no_ca") => Demand::Nothing,
+        _ => Demand::Valid,
+    };
+    let (authorities, revocations) =
+        authorities(secret, scope).map_err(|why| annotations.invalid("auth-tls-secret", &why)).ok()?;
+    let validation = ClientValidation {
+        authorities: authorities.into(),
+        revocations: revocations.map(Into::into),
+        max_intermediates,
+        fails_handshake: false,
+    };
+    let check = ClientCheck { validation: validation.digest(), demand, subject, error_page, passes_certificate };
+    Some(ClientTls { validation, check })
+}
+
+/// The keys `ca.crt` and `ca.crl` of a Secret.
+fn authorities<'a>(secret: &str, scope: Scope<'a>) -> Result<(&'a str, Option<&'a str>), String> {
+    let key = scope.key(secret)?;
+    let texts = scope.inputs.secrets.existing(&key)?.texts();
+    let authorities = texts.get("ca.crt").filter(|text| has_authority(text));
+    let authorities = authorities.ok_or_else(|| format!("the Secret {key} has no certificate in its key ca.crt"))?;
+    let revocations = texts.get("ca.crl").map(String::as_str);
+    if revocations.is_some_and(|text| crate::keys::revoked(text).is_none()) {
+        return Err(format!("the Secret {key} has no revocation list in PEM in its key ca.crl"));
+    }
+    Ok((authorities, revocations))
+}
+
+/// As in ingress-nginx, the backend's certificate is checked only on request. Without `proxy-ssl-name`, the name is left to the caller.
+pub fn backend(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> BackendTls {
+    let secret = annotations.text("proxy-ssl-secret");
+    let mut tls = BackendTls {
+        server_name: annotations.read("proxy-ssl-name", "a DNS name", |text| {
+            rustls::pki_types::ServerName::try_from(text).is_ok().then(|| text.to_owned())
+        }),
+        hides_name: !annotations.is_on("proxy-ssl-server-name"),
+        policy: policy(annotations, "proxy-ssl-protocols", "proxy-ssl-ciphers"),
+        ..BackendTls::default()
+    };
+    let verifies = annotations.is_on("proxy-ssl-verify");
+    let Some(secret) = secret else {
+        if verifies {
+            annotations.unused("proxy-ssl-verify", "it needs proxy-ssl-secret");
+        }
+        return tls;
+    };
+    if let Err(why) = add_secret(&mut tls, secret, verifies, scope) {
+        annotations.invalid("proxy-ssl-secret", &why);
+    }
+    tls
+}
+
+fn add_secret(tls: &mut BackendTls, secret: &str, verifies: bool, scope: Scope<'_>) -> Result<(), String> {
+    let key = scope.key(secret)?;
+    if scope.inputs.secrets.existing(&key)?.texts().get("tls.key").is_some_and(|text| !text.is_empty()) {
+        tls.client_certificate = Some(scope.inputs.secrets.certificate(&key)?.certificate);
+    }
+    if verifies {
+        tls.trust = Trust::Authorities(authorities(secret, scope)?.0.into());
+    }
+    Ok(())
+}
