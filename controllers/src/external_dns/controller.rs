@@ -8,7 +8,8 @@ use std::{
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::{
-    core::v1::{ConfigMap, Namespace, Secret, Service},
+    core::v1::{ConfigMap, Namespace, Node, Secret, Service},
+    discovery::v1::EndpointSlice,
     networking::v1::Ingress,
 };
 use kube::{
@@ -21,13 +22,12 @@ use tokio::time::Instant;
 use trireme_controlloop::{
     Change, ControllerError, EventKind, Informer, Next, ObjectKey, WorkQueue,
     error::Doing,
-    meta::{annotation, name, uid},
+    meta::{name, uid},
 };
 
 use super::{
-    names::{
-        HOSTNAME, Holders, Wanted, {self},
-    },
+    names::{self, Holders, Wanted},
+    sources::{Sources, has_names, node_addresses, service_of},
     update::{UpdateError, Updater},
     zone::{NAMESPACE, SECRET_TYPE, Zone},
 };
@@ -46,6 +46,8 @@ struct Controller {
     zones: Arc<Informer<Secret>>,
     ingresses: Arc<Informer<Ingress>>,
     services: Arc<Informer<Service>>,
+    slices: Arc<Informer<EndpointSlice>>,
+    nodes: Arc<Informer<Node>>,
     namespaces: Arc<Informer<Namespace>>,
     gateway_kinds: GatewayKinds,
     /// By the name of the zone's Secret.
@@ -67,17 +69,18 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
     let (all_zones, all_queue) = (zones.clone(), queue.clone());
     let queue_all = move || all_zones.list().iter().for_each(|zone| all_queue.add_after(ObjectKey::of(&**zone), PASS_DELAY));
     let (on_ingress, on_service) = (queue_all.clone(), queue_all.clone());
-    let on_zone = queue_all.clone();
+    let (on_zone, on_slice, on_node) = (queue_all.clone(), queue_all.clone(), queue_all.clone());
     let controller = Arc::new(Controller {
         zones,
         ingresses: informers.get(),
         services: informers.get(),
+        slices: informers.get(),
+        nodes: informers.get(),
         namespaces: informers.get(),
         gateway_kinds: GatewayKinds::new(informers, queue_all),
         states: Mutex::default(),
         context: context.clone(),
     });
-    let has_name = |service: &Service| annotation(&service.metadata, HOSTNAME).is_some();
     context
         .control_loop(&controller, &queue)
         .reconciles(&controller.zones)
@@ -85,13 +88,30 @@ pub fn start(context: ControllerContext) -> BoxFuture<'static, ()> {
         .on_later(&controller.zones, move |_, _| on_zone())
         .on_later(&controller.ingresses, move |_, _| on_ingress())
         .on_later(&controller.services, move |_, change| {
-            if has_name(change.object()) || matches!(change, Change::Updated { old, .. } if has_name(old)) {
+            if has_names(change.object()) || matches!(change, Change::Updated { old, .. } if has_names(old)) {
                 on_service();
+            }
+        })
+        .on_later(&controller.slices, move |controller, change| {
+            if service_of(change.object()).and_then(|key| controller.services.get(&key)).is_some_and(|it| has_names(&it)) {
+                on_slice();
+            }
+        })
+        .on_later(&controller.nodes, move |_, change| {
+            if !matches!(change, Change::Updated { old, new } if has_same_addresses(old, new)) {
+                on_node();
             }
         })
         .reads(&controller.namespaces)
         .reads(&controller.gateway_kinds.definitions)
         .run(|controller, key| async move { controller.reconcile(&key).await })
+}
+
+/// A cordoned node has none.
+fn has_same_addresses(old: &Node, new: &Node) -> bool {
+    let cordon = |node: &Node| node.spec.as_ref().and_then(|spec| spec.unschedulable);
+    cordon(old) == cordon(new)
+        && ["InternalIP", "ExternalIP"].iter().all(|it| node_addresses(old, it).eq(node_addresses(new, it)))
 }
 
 impl Controller {
@@ -172,8 +192,14 @@ impl Controller {
         holders: &Holders,
         state: &mut State,
     ) -> Result<BTreeMap<String, Wanted>, ControllerError> {
-        let gateway_objects = self.gateway_kinds.objects().await?;
-        let mut names = names::collect(&self.ingresses.list(), &self.services.list(), &gateway_objects, holders);
+        let sources = Sources {
+            gateway_objects: self.gateway_kinds.objects().await?,
+            ingresses: self.ingresses.list(),
+            services: self.services.list(),
+            slices: self.slices.list(),
+            nodes: self.nodes.list(),
+        };
+        let mut names = names::collect(&sources, holders);
         let zones: Vec<Zone> = self.zones.list().iter().filter_map(|secret| Zone::of(secret).ok()).collect();
         let is_here =
             |name: &str| zone.contains(name) && !zones.iter().any(|it| it.domain.len() > zone.domain.len() && it.contains(name));

@@ -8,6 +8,7 @@
 
 mod controller;
 mod names;
+mod sources;
 mod update;
 mod zone;
 

@@ -1,30 +1,15 @@
-//! Which names the objects of the cluster ask for, and what they lead to. No I/O.
+//! Which object gets each name, and what the name leads to. No I/O.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
-    sync::Arc,
 };
 
-use jiff::Timestamp;
-use k8s_openapi::{
-    api::{core::v1::Service, networking::v1::Ingress},
-    apimachinery::pkg::apis::meta::v1::ObjectMeta,
-};
-use trireme_controlloop::meta::annotation;
-use trireme_gateway_rules::{
-    kinds::{GATEWAY, Object, Reference},
-    plan::Warning,
-    subject::Subject,
-    table::covers,
-};
+use trireme_gateway_rules::{plan::Warning, subject::Subject};
 use trireme_primitives::names::is_dns1123_subdomain;
-use trireme_schema::json::Json;
 
-/// The annotations of the program ExternalDNS.
-pub const HOSTNAME: &str = "external-dns.alpha.kubernetes.io/hostname";
-const TARGET: &str = "external-dns.alpha.kubernetes.io/target";
-const TTL: &str = "external-dns.alpha.kubernetes.io/ttl";
+use super::sources::{Claim, Sources};
+
 /// A zone's ConfigMap must hold the old names and the new ones. This is room for 20,000.
 const NAMES_LIMIT_BYTES: usize = 500_000;
 const NAMESPACE_LIMIT_BYTES: usize = 200_000;
@@ -53,50 +38,22 @@ pub struct Names {
     bytes_by_namespace: BTreeMap<Option<String>, usize>,
 }
 
-/// The names and addresses of one object.
-struct Claim<'a> {
-    owner: Subject,
-    metadata: &'a ObjectMeta,
-    created: Option<Timestamp>,
-    names: Vec<&'a str>,
-    addresses: Vec<&'a str>,
-}
-
 /// The namespace that has each name.
 pub type Holders = BTreeMap<String, String>;
 
 /// A name stays in the namespace that holds it, as long as an object there wants it. Otherwise the oldest object gets it.
-pub fn collect(
-    ingresses: &[Arc<Ingress>],
-    services: &[Arc<Service>],
-    gateway_objects: &[Arc<dyn Object>],
-    holders: &Holders,
-) -> Names {
-    let mut claims: Vec<Claim<'_>> = ingresses.iter().map(|ingress| of_ingress(ingress)).collect();
-    claims.extend(
-        services.iter().filter(|service| annotation(&service.metadata, HOSTNAME).is_some()).map(|service| of_service(service)),
-    );
-    claims.extend(
-        gateway_objects.iter().filter(|object| object.kind() == "Gateway").flat_map(|it| of_gateway(&**it, gateway_objects)),
-    );
+pub fn collect(sources: &Sources, holders: &Holders) -> Names {
+    let mut claims = sources.claims();
     claims.sort_by_key(|claim| claim.created);
     let mut names = Names::default();
     // The names that are held come first, so that new ones cannot push them over the limits either.
     for is_held in [true, false] {
         for claim in &claims {
-            let all = claim.names.iter().copied().chain(listed(claim.metadata, HOSTNAME)).map(normalized);
+            let all = claim.names.iter().map(|name| normalized(name));
             names.add(claim, all.filter(|name| (holders.get(name) == claim.owner.namespace.as_ref()) == is_held));
         }
     }
     names
-}
-
-fn created(metadata: &ObjectMeta) -> Option<Timestamp> {
-    metadata.creation_timestamp.as_ref().map(|created| created.0)
-}
-
-fn listed<'a>(metadata: &'a ObjectMeta, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    annotation(metadata, key).unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
 fn normalized(name: &str) -> String {
@@ -105,12 +62,14 @@ fn normalized(name: &str) -> String {
 
 impl Names {
     fn add(&mut self, claim: &Claim<'_>, names: impl Iterator<Item = String>) {
-        let chosen: Vec<&str> = listed(claim.metadata, TARGET).collect();
-        let target = target(if chosen.is_empty() { &claim.addresses } else { &chosen });
-        let ttl = annotation(claim.metadata, TTL).map(|text| seconds(text.trim()));
+        let target = target(&claim.addresses);
+        let ttl = claim.ttl.map(seconds);
         for name in names {
             let mut warn =
                 |reason, message| self.warnings.push((name.clone(), Warning { subject: claim.owner.clone(), reason, message }));
+            for (reason, message) in &claim.problems {
+                warn(*reason, message.clone());
+            }
             let Some(target) =
                 target.clone().filter(|_| is_dns1123_subdomain(name.strip_prefix("*.").unwrap_or(&name)).is_empty())
             else {
@@ -118,7 +77,7 @@ impl Names {
                 continue;
             };
             if ttl == Some(None) {
-                warn("InvalidDNSName", format!("The annotation {TTL} is not a number of seconds; {name} uses the zone's TTL"));
+                warn("InvalidDNSName", format!("The annotation ttl is not a number of seconds; {name} uses the zone's TTL"));
             }
             if !self.wanted.contains_key(&name) {
                 let of_namespace = self.bytes_by_namespace.entry(claim.owner.namespace.clone()).or_default();
@@ -153,67 +112,106 @@ fn target(listed: &[&str]) -> Option<Target> {
     }
 }
 
-fn of_ingress(ingress: &Ingress) -> Claim<'_> {
-    let rules = ingress.spec.iter().flat_map(|spec| spec.rules.iter().flatten()).filter_map(|rule| rule.host.as_deref());
-    let secure = ingress.spec.iter().flat_map(|spec| spec.tls.iter().flatten()).flat_map(|tls| tls.hosts.iter().flatten());
-    let balancer = ingress.status.iter().filter_map(|status| status.load_balancer.as_ref()?.ingress.as_ref()).flatten();
-    Claim {
-        owner: Subject::of::<Ingress>(&ingress.metadata),
-        metadata: &ingress.metadata,
-        created: created(&ingress.metadata),
-        names: rules.chain(secure.map(String::as_str)).filter(|name| !name.is_empty()).collect(),
-        addresses: balancer.filter_map(|entry| entry.ip.as_deref().or(entry.hostname.as_deref())).collect(),
-    }
-}
-
-fn of_service(service: &Service) -> Claim<'_> {
-    let balancer = service.status.iter().filter_map(|status| status.load_balancer.as_ref()?.ingress.as_ref()).flatten();
-    let mut addresses: Vec<&str> = balancer.filter_map(|entry| entry.ip.as_deref().or(entry.hostname.as_deref())).collect();
-    if let Some(spec) = service.spec.as_ref().filter(|_| addresses.is_empty()) {
-        addresses.extend(spec.external_ips.iter().flatten().chain(&spec.external_name).map(String::as_str));
-    }
-    Claim {
-        owner: Subject::of::<Service>(&service.metadata),
-        metadata: &service.metadata,
-        created: created(&service.metadata),
-        names: Vec::new(),
-        addresses,
-    }
-}
-
-/// The names of its listeners, and those of its accepted routes that a listener has too.
-fn of_gateway<'a>(gateway: &'a dyn Object, all: &'a [Arc<dyn Object>]) -> Vec<Claim<'a>> {
-    let listeners = gateway.spec()["listeners"].items();
-    let claim = |object: &dyn Object, names: Vec<&'a str>| Claim {
-        owner: object.subject(),
-        metadata: gateway.meta(),
-        created: created(object.meta()),
-        names,
-        addresses: gateway.status()["addresses"].items().iter().map(|address| address["value"].text()).collect(),
-    };
-    let mut claims = vec![claim(gateway, listeners.iter().filter_map(|listener| listener["hostname"].as_str()).collect())];
-    for route in all {
-        for parent in route.status()["parents"].items() {
-            let reference = Reference::new(&parent["parentRef"], GATEWAY, route.namespace());
-            let is_accepted = parent["conditions"].items().iter().any(|it| it["type"] == "Accepted" && it["status"] == "True");
-            if !is_accepted || !reference.is(GATEWAY) || reference.key != gateway.key() {
-                continue;
-            }
-            let section = parent.at("parentRef.sectionName");
-            let attached = || listeners.iter().filter(|listener| section.is_null() || listener["name"] == *section);
-            let names = route.spec()["hostnames"].texts().filter(|name| attached().any(|it| covers(it["hostname"].text(), name)));
-            claims.push(claim(&**route, names.collect()));
-        }
-    }
-    claims
-}
-
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use k8s_openapi::api::core::v1::Service;
+    use serde::de::DeserializeOwned;
     use serde_json::{Value, json};
-    use trireme_gateway_rules::kinds::{Gateway, HTTPRoute};
+    use trireme_gateway_rules::kinds::{Gateway, HTTPRoute, Object};
 
     use super::*;
+
+    const HOSTNAME: &str = "external-dns.alpha.kubernetes.io/hostname";
+
+    fn collect(services: &[Arc<Service>], gateway_objects: &[Arc<dyn Object>], holders: &Holders) -> Names {
+        let sources = Sources { services: services.to_vec(), gateway_objects: gateway_objects.to_vec(), ..Sources::default() };
+        super::collect(&sources, holders)
+    }
+
+    fn object<K: DeserializeOwned>(value: Value) -> Arc<K> {
+        Arc::new(serde_json::from_value(value).unwrap())
+    }
+
+    /// `annotations` are `key=value`, without the prefix.
+    fn annotated(annotations: &str) -> Value {
+        let mut metadata = metadata("a", 1);
+        for (key, value) in annotations.split_whitespace().filter_map(|pair| pair.split_once('=')) {
+            metadata["annotations"][format!("external-dns.kubernetes.io/{key}")] = value.into();
+        }
+        metadata
+    }
+
+    /// The records, and then the reasons of the events.
+    fn summary(sources: &Sources) -> String {
+        let names = super::collect(sources, &Holders::new());
+        let records = names.wanted.iter().filter_map(|(name, wanted)| {
+            let Target::Addresses(addresses) = &wanted.target else { return None };
+            let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+            Some(format!("{name}={}{}", addresses.join(","), wanted.ttl.map(|ttl| format!("/{ttl}")).unwrap_or_default()))
+        });
+        let reasons: BTreeSet<String> = names.warnings.iter().map(|(_, warning)| warning.reason.to_owned()).collect();
+        records.chain(reasons).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn annotations_choose_the_names_of_ingresses_and_routes() {
+        for (annotations, expected) in [
+            ("hostname=b.test ttl=5m", "a.test=192.0.2.2/300 b.test=192.0.2.2/300"),
+            ("hostname=b.test KIND-hostname-source=Annotation-Only", "b.test=192.0.2.2"),
+            ("hostname=b.test KIND-hostname-source=defined-hosts-only", "a.test=192.0.2.2"),
+            ("KIND-hostname-source=annotations-only", "InvalidAnnotation"),
+            ("controller=other", ""),
+            ("controller=dns-controller cloudflare-proxied=true", "a.test=192.0.2.2 UnsupportedAnnotation"),
+        ] {
+            let status = json!({ "loadBalancer": { "ingress": [{ "ip": "192.0.2.2" }] } });
+            let own = annotated(&annotations.replace("KIND", "ingress"));
+            let ingress = json!({ "metadata": own, "spec": { "rules": [{ "host": "a.test" }] }, "status": status });
+            assert_eq!(summary(&Sources { ingresses: vec![object(ingress)], ..Sources::default() }), expected, "{annotations}");
+
+            let status = json!({ "addresses": [{ "value": "192.0.2.2" }] });
+            let gateway = json!({ "metadata": metadata("a", 1), "spec": { "listeners": [{}] }, "status": status });
+            let parent = json!({ "parentRef": { "name": "x" }, "conditions": [{ "type": "Accepted", "status": "True" }] });
+            let own = annotated(&annotations.replace("KIND", "gateway"));
+            let route = json!({ "metadata": own, "spec": { "hostnames": ["a.test"] }, "status": { "parents": [parent] } });
+            let gateway_objects: Vec<Arc<dyn Object>> = vec![object::<Gateway>(gateway), object::<HTTPRoute>(route)];
+            assert_eq!(summary(&Sources { gateway_objects, ..Sources::default() }), expected, "{annotations}");
+        }
+    }
+
+    #[test]
+    fn each_type_of_service_has_its_addresses() {
+        let node = |number: u8| {
+            let addresses = json!([{ "type": "InternalIP", "address": format!("10.0.0.{number}") },
+                { "type": "ExternalIP", "address": format!("192.0.2.{number}") }]);
+            object(json!({ "metadata": { "name": format!("n{number}") }, "status": { "addresses": addresses } }))
+        };
+        let slice = json!({ "metadata": { "namespace": "a", "labels": { "kubernetes.io/service-name": "x" } }, "addressType": "IPv4",
+            "endpoints": [{ "addresses": ["10.1.0.1"], "hostname": "db-0", "nodeName": "n1" },
+                { "addresses": ["10.1.0.2"], "hostname": "db-1", "nodeName": "n2", "conditions": { "ready": false } }] });
+        let (headless, node_port) = (json!({ "clusterIP": "None" }), json!({ "type": "NodePort" }));
+        let inside = json!({ "clusterIPs": ["10.96.0.7"] });
+        for (annotations, spec, expected) in [
+            ("hostname=a.test", &headless, "a.test=10.1.0.1 db-0.a.test=10.1.0.1"),
+            ("hostname=a.test endpoints-type=HostIP", &headless, "a.test=10.0.0.1 db-0.a.test=10.0.0.1"),
+            ("hostname=a.test endpoints-type=NodeExternalIP", &headless, "a.test=192.0.2.1 db-0.a.test=192.0.2.1"),
+            ("hostname=a.test", &node_port, "a.test=192.0.2.1,192.0.2.2"),
+            ("hostname=a.test access=private", &node_port, "a.test=10.0.0.1,10.0.0.2"),
+            ("hostname=a.test", &json!({ "type": "NodePort", "externalTrafficPolicy": "Local" }), "a.test=192.0.2.1"),
+            ("hostname=a.test", &inside, "NoDNSTarget"),
+            ("hostname=a.test target=192.0.2.9", &inside, "a.test=192.0.2.9"),
+            ("internal-hostname=a.test", &inside, "a.test=10.96.0.7"),
+        ] {
+            let sources = Sources {
+                services: vec![object(json!({ "metadata": annotated(annotations), "spec": spec }))],
+                slices: vec![object(slice.clone())],
+                nodes: vec![node(1), node(2)],
+                ..Sources::default()
+            };
+            assert_eq!(summary(&sources), expected, "{annotations} {spec}");
+        }
+    }
 
     fn metadata(namespace: &str, day: u8) -> Value {
         json!({ "namespace": namespace, "name": "x", "creationTimestamp": format!("2026-01-0{day}T00:00:00Z") })
@@ -234,7 +232,7 @@ mod tests {
             Arc::new(serde_json::from_value::<Gateway>(gateway).unwrap()),
             Arc::new(serde_json::from_value::<HTTPRoute>(route).unwrap()),
         ];
-        let names = collect(&[], &[service("b", 2, "b.test")], &objects, &Holders::new());
+        let names = collect(&[service("b", 2, "b.test")], &objects, &Holders::new());
         assert_eq!(["a.test", "b.test"].map(|name| names.wanted[name].owner.kind), ["HTTPRoute", "Service"]);
         assert_eq!(names.warnings[0].1.reason, "DNSConflict");
     }
@@ -244,10 +242,10 @@ mod tests {
         let mut older = service("a", 1, "Shop.test., free.test");
         Arc::make_mut(&mut older).spec.as_mut().unwrap().external_ips = Some(vec!["192.0.2.66".to_owned()]);
         let holders = Holders::from([("shop.test".to_owned(), "b".to_owned())]);
-        let names = collect(&[], &[older.clone(), service("b", 2, "shop.test, free.test")], &[], &holders);
+        let names = collect(&[older.clone(), service("b", 2, "shop.test, free.test")], &[], &holders);
         assert_eq!(["shop.test", "free.test"].map(|name| names.wanted[name].owner.namespace.as_deref()), [Some("b"), Some("a")]);
 
-        let given_up = collect(&[], &[older], &[], &holders);
+        let given_up = collect(&[older], &[], &holders);
         assert_eq!(given_up.wanted["shop.test"].owner.namespace.as_deref(), Some("a"));
     }
 
@@ -257,13 +255,13 @@ mod tests {
         let mut services = ["a", "b", "c"].map(|namespace| service(namespace, 1, &many(namespace))).to_vec();
         services.push(service("shop", 2, "shop.test"));
         let holders = Holders::from([("shop.test".to_owned(), "shop".to_owned())]);
-        assert!(collect(&[], &services, &[], &holders).wanted.contains_key("shop.test"));
+        assert!(collect(&services, &[], &holders).wanted.contains_key("shop.test"));
     }
 
     #[test]
     fn one_namespace_leaves_room_for_the_names_of_others() {
         let many: String = (0..10_000).map(|number| format!("{number:060}.test,")).collect();
-        let names = collect(&[], &[service("a", 1, &many), service("b", 2, "b.test")], &[], &Holders::new());
+        let names = collect(&[service("a", 1, &many), service("b", 2, "b.test")], &[], &Holders::new());
         assert!(names.wanted.contains_key("b.test") && names.wanted.len() < 4000);
         assert_eq!(names.warnings.iter().map(|(_, warning)| warning.reason).collect::<Vec<_>>(), ["TooManyDNSNames"]);
     }
