@@ -146,7 +146,14 @@ impl Enforcer {
             inputs.namespaces.insert(name(&namespace.metadata).to_owned(), namespace.metadata.labels.clone().unwrap_or_default());
         }
         inputs.other_nodes = objects.slices.list().into_iter().filter(|slice| name(&slice.metadata) != node_name).collect();
-        inputs.built_in.push(built_in::gateways(objects.nodes.list().iter().map(|node| &**node)));
+        let gateways = built_in::gateways(objects.nodes.list().iter().map(|node| &**node));
+        if objects.replaces_ingress_nginx() {
+            let (group, namespace_labels) = built_in::as_ingress_nginx(&gateways);
+            inputs.namespaces.entry(group.namespace.clone()).or_insert(namespace_labels);
+            inputs.built_in.push(group);
+        }
+        inputs.gateways.clone_from(&gateways.addresses);
+        inputs.built_in.push(gateways);
         inputs.built_in.extend(objects.dns_server().filter(|_| self.config.serves_dns));
         let own_node = objects.nodes.get(&ObjectKey::new("", node_name));
         inputs.own_gateway = built_in::gateways(own_node.as_deref().into_iter()).addresses;

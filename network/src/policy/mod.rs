@@ -12,7 +12,7 @@ mod objects;
 mod ruleset;
 mod script;
 
-pub use built_in::{dns_server, gateways};
+pub use built_in::{as_ingress_nginx, dns_server, gateways, replaces_ingress_nginx};
 pub use enforcer::{Enforcer, PolicyConfig};
 pub(crate) use gate::Gate;
 pub use kernel::{drop_counters, remove_rules};

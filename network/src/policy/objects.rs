@@ -159,6 +159,7 @@ impl Selectable {
         all.slices.on_later_change_of(|slice| Some(slice.metadata.resource_version.clone()), notify.clone());
         all.namespaces.on_later_change_of(|namespace| Some(namespace.metadata.labels.clone()), notify.clone());
         all.nodes.on_later_change_of(|node| Some(gateway_addresses(node)), notify.clone());
+        all.services.on_later_change_of(|service| built_in::replaces_ingress_nginx(service).then_some(()), notify.clone());
         all.services
             .on_later_change_of(|service| (ObjectKey::of(service) == dns_key()).then(|| built_in::dns_server(service)), notify);
         all
@@ -174,6 +175,10 @@ impl Selectable {
             self.services.synced()
         );
         policies.has_peers.store(true, Ordering::Relaxed);
+    }
+
+    pub fn replaces_ingress_nginx(&self) -> bool {
+        self.services.get(&built_in::ingress_nginx_front()).is_some_and(|service| built_in::replaces_ingress_nginx(&service))
     }
 
     pub fn dns_server(&self) -> Option<PeerGroup> {

@@ -13,6 +13,7 @@ use std::{
 };
 
 use sha2::{Digest, Sha256};
+use trireme_gateway_rules::names::FIRST_GATEWAY_PORT;
 use trireme_placement::{
     nodes::LabelMap,
     traffic::{PeerGroup, PeerSlice},
@@ -50,6 +51,7 @@ pub struct Inputs {
     pub built_in: Vec<PeerGroup>,
     /// The connections of this node's gateway do not count as the node's own.
     pub own_gateway: Vec<IpAddr>,
+    pub gateways: Vec<IpAddr>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -184,6 +186,23 @@ impl<'a> Builder<'a> {
         for (protocol, ranges) in numbers {
             let ports = port_list(ranges);
             matches.extend(peers.iter().map(|peer| format!("{peer} {} dport {ports}", protocol.name())));
+            if direction == Direction::Egress && protocol == Protocol::Tcp {
+                matches.extend(self.gateway_matches(&peers, &ports));
+            }
+        }
+        matches
+    }
+
+    /// The gateway's own ports are arbitrary, so a policy sees the port that the pod has called, such as 443.
+    fn gateway_matches(&mut self, peers: &[String], ports: &str) -> Vec<String> {
+        if !self.has_sets("gateways") {
+            self.add_sets("gateways", "set", "ADDRESS", self.inputs.gateways.iter().copied().map(Element::Address).collect());
+        }
+        let mut matches = Vec::new();
+        for Version { keyword, suffix, .. } in VERSIONS {
+            let gateway = format!("{keyword} daddr @gateways{suffix} tcp dport >= {FIRST_GATEWAY_PORT}");
+            let of_version = peers.iter().filter(|peer| peer.split_once(' ').is_none_or(|(first, _)| first == keyword));
+            matches.extend(of_version.map(|peer| format!("{peer} {gateway} ct original proto-dst {ports}")));
         }
         matches
     }

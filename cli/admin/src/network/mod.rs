@@ -1,6 +1,7 @@
 //! `trireme network check`: says whether network policies allow a connection, and by which rule. It only reads.
 
 mod parties;
+mod services;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
@@ -12,7 +13,7 @@ use trireme_network::{
 };
 use trireme_output::{OutputFormat, say};
 
-use self::parties::End;
+use self::{parties::End, services::Destination};
 use crate::{api_args::ApiArgs, listing::list};
 
 #[derive(Debug, Args)]
@@ -32,7 +33,8 @@ pub struct CheckArgs {
     /// The source: `POD`, `NAMESPACE/POD`, an IP address, or `@gateway`.
     #[arg(value_name = "FROM")]
     pub from: String,
-    /// The destination, with a port number or name: `POD:80`, `NAMESPACE/POD:http`, `192.0.2.7:443`, or `@dns:53`.
+    /// The destination, with a port number or name: `POD:80`, `NAMESPACE/POD:http`, `192.0.2.7:443`, `@gateway:443` or
+    /// `@dns:53`. The address of a Service stands for all of its endpoints.
     #[arg(value_name = "TO:PORT")]
     pub to: String,
     /// `TCP`, `UDP` or `SCTP` [default: the protocol of a named port, otherwise TCP].
@@ -54,6 +56,9 @@ fn parse_protocol(text: &str) -> Result<Protocol, &'static str> {
 #[derive(Serialize)]
 struct Report {
     allowed: bool,
+    /// Where a Service sends the connection.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    endpoint: Option<String>,
     egress: Side,
     ingress: Side,
 }
@@ -79,17 +84,28 @@ pub async fn run(args: NetworkArgs) -> Result<()> {
     let from = End::find(&client, &args.from, &args.namespace).await?;
     let to = End::find(&client, target, &args.namespace).await?;
     let (protocol, port) = to.port(port, args.protocol)?;
-    let (source, destination) = from.parties(&to)?;
-    let connection = Connection { from: source, to: destination, protocol, port };
+    let called = format!("{} to {}, {} port {port}", from.name, to.name, protocol.name().to_uppercase());
+    let endpoints = match to.plain_address() {
+        Some(address) => services::endpoints(&client, &from, address, protocol, port).await?,
+        None => None,
+    };
+    let is_service = endpoints.is_some();
     let policies: Vec<Policy> = list::<NetworkPolicy>(&client).await?.iter().map(Policy::new).collect();
-    let egress = side(&policies, Direction::Egress, &connection, &from, &to);
-    let ingress = side(&policies, Direction::Ingress, &connection, &to, &from);
-    let report = Report { allowed: egress.allowed && ingress.allowed, egress, ingress };
+    let mut reports = Vec::new();
+    for to in endpoints.unwrap_or_else(|| vec![Destination { end: to, port, relay: None }]) {
+        let endpoint = is_service.then(|| format!("{}, port {}", to.end.name, to.port));
+        reports.push(Report { endpoint, ..check(&policies, &from, &to, protocol)? });
+    }
+    // A connection to a Service may go to any endpoint.
+    let report = reports.into_iter().min_by_key(|report| report.allowed).context("there is no destination")?;
     match args.output {
         OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&report)?),
         OutputFormat::Table => {
             let verdict = if report.allowed { "allowed" } else { "denied" };
-            say!("{verdict}: {} to {}, {} port {port}", from.name, to.name, protocol.name().to_uppercase());
+            say!("{verdict}: {called}");
+            if let Some(endpoint) = &report.endpoint {
+                say!("  endpoint: {endpoint}");
+            }
             say!("  egress:  {}\n  ingress: {}", report.egress.reason, report.ingress.reason);
         }
     }
@@ -97,6 +113,29 @@ pub async fn run(args: NetworkArgs) -> Result<()> {
         bail!("the connection is not allowed");
     }
     Ok(())
+}
+
+fn check(policies: &[Policy], from: &End, to: &Destination, protocol: Protocol) -> Result<Report> {
+    let ask = |direction, from: &End, end: &End| -> Result<Side> {
+        let (source, destination) = from.parties(end)?;
+        let connection = Connection { from: source, to: destination, protocol, port: to.port };
+        let (subject, peer) = if direction == Direction::Egress { (from, end) } else { (end, from) };
+        Ok(side(policies, direction, &connection, subject, peer))
+    };
+    let mut egress = ask(Direction::Egress, from, &to.end)?;
+    if let Some(alias) = to.end.alias.as_ref().filter(|_| !egress.allowed) {
+        egress = ask(Direction::Egress, from, alias)?;
+    }
+    let mut ingress = ask(Direction::Ingress, from, &to.end)?;
+    if let Some(alias) = from.alias.as_ref().filter(|_| !ingress.allowed) {
+        ingress = ask(Direction::Ingress, alias, &to.end)?;
+    }
+    // Connections from outside may also enter at the endpoint's own node, and keep their source.
+    if let Some(relay) = to.relay.as_ref().filter(|_| ingress.allowed || from.node.is_some()) {
+        ingress = ask(Direction::Ingress, relay, &to.end)?;
+        ingress.reason = format!("it arrives from {}; {}", relay.name, ingress.reason);
+    }
+    Ok(Report { allowed: egress.allowed && ingress.allowed, endpoint: None, egress, ingress })
 }
 
 fn side(policies: &[Policy], direction: Direction, connection: &Connection, subject: &End, peer: &End) -> Side {

@@ -12,7 +12,7 @@ use trireme_controlloop::{
 use trireme_network::{
     Protocol,
     dns::{SERVICE_NAME, SERVICE_NAMESPACE},
-    policy::{Party, dns_server, gateways},
+    policy::{Party, as_ingress_nginx, dns_server, gateways, replaces_ingress_nginx},
 };
 use trireme_placement::{
     nodes::{LabelMap, internal_addresses},
@@ -30,6 +30,8 @@ pub struct End {
     /// What selectors see.
     group: Option<PeerGroup>,
     namespace_labels: LabelMap,
+    /// Another namespace and other labels by which policies select it too.
+    pub alias: Option<Box<End>>,
 }
 
 pub struct PodsNode {
@@ -40,14 +42,14 @@ pub struct PodsNode {
 
 impl End {
     pub async fn find(client: &Client, text: &str, default_namespace: &str) -> Result<End> {
-        let mut end = match text {
-            "@gateway" => End::of_group(text, gateways(list::<Node>(client).await?.iter())),
+        let end = match text {
+            "@gateway" => End::of_gateway(client).await?,
             "@dns" => {
                 let service = Api::<Service>::namespaced(client.clone(), SERVICE_NAMESPACE).get(SERVICE_NAME).await;
-                End::of_group(text, dns_server(&service.context("cannot read the Service kube-dns")?))
+                End::of_group(client, text, dns_server(&service.context("cannot read the Service kube-dns")?)).await?
             }
             _ => match text.trim_matches(['[', ']']).parse() {
-                Ok(address) => End::of_address(client, address).await?,
+                Ok(address) => End::among(client, &list::<PodSummary>(client).await?, address).await?,
                 Err(_) => {
                     let (namespace, name) = text.split_once('/').unwrap_or((default_namespace, text));
                     let pod = Api::<PodSummary>::namespaced(client.clone(), namespace).get_opt(name).await?;
@@ -56,24 +58,40 @@ impl End {
             },
         };
         ensure!(!end.addresses.is_empty(), "{} has no address; it is not running", end.name);
-        if let Some(group) = &end.group {
-            let namespace = Api::<Namespace>::all(client.clone()).get(&group.namespace).await?;
-            end.namespace_labels = namespace.metadata.labels.unwrap_or_default();
-        }
         Ok(end)
     }
 
     fn outside(name: String, addresses: Vec<IpAddr>) -> End {
-        End { name, node: None, addresses, group: None, namespace_labels: LabelMap::new() }
+        End { name, node: None, addresses, group: None, namespace_labels: LabelMap::new(), alias: None }
     }
 
-    fn of_group(name: &str, group: PeerGroup) -> End {
+    pub fn of_node(node: &Node) -> End {
+        End::outside(format!("the node {}", name(&node.metadata)), internal_addresses(node).collect())
+    }
+
+    async fn of_group(client: &Client, name: &str, group: PeerGroup) -> Result<End> {
+        let namespace = Api::<Namespace>::all(client.clone()).get_opt(&group.namespace).await?;
+        let namespace_labels = namespace.and_then(|namespace| namespace.metadata.labels).unwrap_or_default();
         let end = End::outside(name.to_owned(), group.addresses.clone());
-        End { group: Some(group), ..end }
+        Ok(End { group: Some(group), namespace_labels, ..end })
     }
 
-    async fn of_address(client: &Client, address: IpAddr) -> Result<End> {
-        let pods = list::<PodSummary>(client).await?;
+    async fn of_gateway(client: &Client) -> Result<End> {
+        let group = gateways(list::<Node>(client).await?.iter());
+        let (other, labels_without_namespace) = as_ingress_nginx(&group);
+        let mut end = End::of_group(client, "@gateway", group).await?;
+        if list::<Service>(client).await?.iter().any(replaces_ingress_nginx) {
+            let mut alias = End::of_group(client, "@gateway", other).await?;
+            if alias.namespace_labels.is_empty() {
+                alias.namespace_labels = labels_without_namespace;
+            }
+            end.alias = Some(alias.into());
+        }
+        Ok(end)
+    }
+
+    /// The pod with this address, or else something outside.
+    pub async fn among(client: &Client, pods: &[PodSummary], address: IpAddr) -> Result<End> {
         if let Some(pod) = pods.iter().find(|pod| PeerGroup::of(pod).addresses.contains(&address)) {
             return Ok(End { addresses: vec![address], ..End::of_pod(client, pod).await? });
         }
@@ -92,7 +110,12 @@ impl End {
         }
         let enforces_policies = annotation(&node.metadata, ENFORCES_POLICIES).is_some();
         let node = PodsNode { name: name(&node.metadata).to_owned(), addresses, enforces_policies };
-        Ok(End { node: Some(node), ..End::of_group(&key, PeerGroup::of(pod)) })
+        Ok(End { node: Some(node), ..End::of_group(client, &key, PeerGroup::of(pod)).await? })
+    }
+
+    /// Its address, if it is neither a pod nor a part of Trireme.
+    pub fn plain_address(&self) -> Option<IpAddr> {
+        self.addresses.first().copied().filter(|_| self.group.is_none())
     }
 
     pub fn addresses_are_among(&self, addresses: &[IpAddr]) -> bool {

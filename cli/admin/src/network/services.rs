@@ -1,0 +1,89 @@
+//! Follows the address of a Service to its endpoints, because policies apply there.
+
+use std::net::IpAddr;
+
+use anyhow::{Context, Result, ensure};
+use k8s_openapi::api::{
+    core::v1::{Node, Service, ServicePort},
+    discovery::v1::EndpointSlice,
+};
+use kube::{Api, Client, api::ListParams};
+use trireme_controlloop::{ObjectKey, meta::name};
+use trireme_network::{
+    Protocol,
+    dns::{SERVICE_NAME, SERVICE_NAMESPACE},
+    policy::gateways,
+};
+use trireme_placement::{nodes::internal_addresses, pod_summary::PodSummary, traffic::SERVICE_NAME_LABEL};
+
+use super::parties::End;
+use crate::listing::list;
+
+/// One place where a connection can end.
+pub struct Destination {
+    pub end: End,
+    pub port: u16,
+    /// Another node that may pass the connection on, with its own address as the source.
+    pub relay: Option<End>,
+}
+
+/// `None` if the address and the port belong to no Service.
+pub async fn endpoints(
+    client: &Client,
+    from: &End,
+    address: IpAddr,
+    protocol: Protocol,
+    port: u16,
+) -> Result<Option<Vec<Destination>>> {
+    let (services, nodes) = (list::<Service>(client).await?, list::<Node>(client).await?);
+    let is_node = nodes.iter().flat_map(internal_addresses).any(|own| own == address);
+    let is_called = |service: &Service, it: &ServicePort| {
+        Protocol::parse(it.protocol.as_deref().unwrap_or("TCP")) == Some(protocol)
+            && ((has_address(service, address) && it.port == i32::from(port)) || (is_node && it.node_port == Some(port.into())))
+    };
+    let called = services.iter().find_map(|service| {
+        let spec = service.spec.as_ref()?;
+        Some((service, spec, spec.ports.iter().flatten().find(|it| is_called(service, it))?))
+    });
+    let Some((service, spec, called)) = called else {
+        let owner = services.iter().find(|service| !is_node && has_address(service, address));
+        return owner.map_or(Ok(None), |it| Err(anyhow::anyhow!("the Service {} has no such port", ObjectKey::of(it))));
+    };
+    let key = ObjectKey::of(service);
+    let slices = Api::<EndpointSlice>::namespaced(client.clone(), &key.namespace);
+    let slices = slices.list(&ListParams::default().labels(&format!("{SERVICE_NAME_LABEL}={}", key.name))).await;
+    let slices = slices.with_context(|| format!("cannot read the endpoints of the Service {key}"))?;
+    let is_cluster_ip = spec.cluster_ips.iter().flatten().any(|it| it.parse() == Ok(address));
+    let is_relayed = !is_cluster_ip && spec.external_traffic_policy.as_deref() != Some("Local");
+    let (pods, gateways) = (list::<PodSummary>(client).await?, gateways(nodes.iter()).addresses);
+    let mut destinations = Vec::new();
+    for slice in slices.iter().filter(|slice| (slice.address_type == "IPv4") == address.is_ipv4()) {
+        let ports = slice.ports.iter().flatten();
+        let mut target = ports.filter(|it| it.name.as_deref().unwrap_or_default() == called.name.as_deref().unwrap_or_default());
+        let Some(target) = target.find_map(|it| u16::try_from(it.port?).ok()) else { continue };
+        let ready = slice.endpoints.iter().flatten().filter(|it| it.conditions.as_ref().and_then(|it| it.ready) != Some(false));
+        for endpoint in ready.filter_map(|endpoint| endpoint.addresses.first()?.parse::<IpAddr>().ok()) {
+            if gateways.contains(&endpoint) {
+                let end = End::find(client, "@gateway", "").await?;
+                return Ok(Some(vec![Destination { end, port, relay: None }]));
+            }
+            let end = End::among(client, &pods, endpoint).await?;
+            // A pod's connections enter at its own node.
+            let is_entry = |node: &&Node| from.node.as_ref().is_none_or(|own| own.name == name(&node.metadata));
+            let is_other = |node: &&Node| end.node.as_ref().is_some_and(|own| own.name != name(&node.metadata));
+            let relay = nodes.iter().filter(|_| is_relayed).filter(is_entry).find(is_other).map(End::of_node);
+            destinations.push(Destination { end, port: target, relay });
+        }
+    }
+    if destinations.is_empty() && key == ObjectKey::new(SERVICE_NAMESPACE, SERVICE_NAME) {
+        destinations.push(Destination { end: End::find(client, "@dns", "").await?, port, relay: None });
+    }
+    ensure!(!destinations.is_empty(), "the Service {key} has no ready endpoint, so it rejects the connection");
+    Ok(Some(destinations))
+}
+
+fn has_address(service: &Service, address: IpAddr) -> bool {
+    let own = service.spec.iter().flat_map(|spec| spec.cluster_ips.iter().chain(&spec.external_ips).flatten());
+    let balancer = service.status.iter().filter_map(|status| status.load_balancer.as_ref()?.ingress.as_ref()).flatten();
+    own.chain(balancer.filter_map(|entry| entry.ip.as_ref())).any(|text| text.parse() == Ok(address))
+}
