@@ -2,7 +2,7 @@
 
 use std::{fmt, net::IpAddr, str::FromStr};
 
-use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily};
+use trireme_primitives::{ip_cidr::IpCidr, ip_family::IpFamily, names::is_dns1123_subdomain};
 
 /// Addresses of one family, from `first` to `last`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub struct AddressRange {
 pub enum PoolError {
     #[error("{0:?} is neither a CIDR such as 192.0.2.0/28 nor a range such as 192.0.2.10-192.0.2.20")]
     Syntax(String),
+    #[error("{0:?} is not a valid name for a pool; use lower case letters, digits and hyphens")]
+    Name(String),
     #[error("{range} overlaps {other}, {why}")]
     Overlap { range: AddressRange, other: String, why: String },
 }
@@ -82,16 +84,41 @@ impl fmt::Display for AddressRange {
     }
 }
 
-impl serde::Serialize for AddressRange {
+/// The name of the pool that has the ranges without a name.
+pub const DEFAULT_POOL: &str = "default";
+
+/// `RANGE`, or `POOL=RANGE`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PoolRange {
+    pool: String,
+    range: AddressRange,
+}
+
+impl FromStr for PoolRange {
+    type Err = PoolError;
+
+    fn from_str(text: &str) -> Result<Self, PoolError> {
+        let (pool, range) = text.split_once('=').unwrap_or((DEFAULT_POOL, text));
+        if !is_dns1123_subdomain(pool.trim()).is_empty() {
+            return Err(PoolError::Name(pool.to_owned()));
+        }
+        Ok(Self { pool: pool.trim().to_owned(), range: range.parse()? })
+    }
+}
+
+impl serde::Serialize for PoolRange {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        match self.pool.as_str() {
+            DEFAULT_POOL => serializer.collect_str(&self.range),
+            pool => serializer.collect_str(&format_args!("{pool}={}", self.range)),
+        }
     }
 }
 
 /// The ranges of the pool. Without any, Services of type LoadBalancer wait for another controller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AddressPool {
-    ranges: Vec<AddressRange>,
+    ranges: Vec<PoolRange>,
 }
 
 impl AddressPool {
@@ -99,15 +126,15 @@ impl AddressPool {
     ///
     /// # Errors
     /// When ranges overlap.
-    pub fn new(ranges: Vec<AddressRange>, reserved: &[(String, &str)]) -> Result<Self, PoolError> {
-        for (position, range) in ranges.iter().enumerate() {
+    pub fn new(ranges: Vec<PoolRange>, reserved: &[(String, &str)]) -> Result<Self, PoolError> {
+        for (position, PoolRange { range, .. }) in ranges.iter().enumerate() {
             let overlap = |other: String, why: &str| PoolError::Overlap { range: *range, other, why: why.to_owned() };
             for (cidr, purpose) in reserved {
                 if cidr.parse::<AddressRange>()?.overlaps(*range) {
                     return Err(overlap(cidr.clone(), purpose));
                 }
             }
-            if let Some(other) = ranges.iter().skip(position + 1).find(|other| other.overlaps(*range)) {
+            if let Some(other) = ranges.iter().skip(position + 1).map(|other| other.range).find(|other| other.overlaps(*range)) {
                 return Err(overlap(other.to_string(), "another range of the pool"));
             }
         }
@@ -118,18 +145,23 @@ impl AddressPool {
         self.ranges.is_empty()
     }
 
+    /// The ranges with this name.
+    pub fn named(&self, name: &str) -> AddressPool {
+        AddressPool { ranges: self.ranges.iter().filter(|range| range.pool == name).cloned().collect() }
+    }
+
     pub fn contains(&self, address: IpAddr) -> bool {
-        self.ranges.iter().any(|range| range.contains(address))
+        self.ranges.iter().any(|it| it.range.contains(address))
     }
 
     pub fn has_family(&self, family: IpFamily) -> bool {
-        self.ranges.iter().any(|range| range.family() == family)
+        self.ranges.iter().any(|it| it.range.family() == family)
     }
 
     /// The first address of the family that is free.
     pub fn first_free(&self, family: IpFamily, is_taken: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
-        let ranges = self.ranges.iter().filter(|range| range.family() == family);
-        ranges.flat_map(|range| range.addresses()).find(|address| !is_taken(*address))
+        let ranges = self.ranges.iter().map(|it| it.range).filter(|range| range.family() == family);
+        ranges.flat_map(AddressRange::addresses).find(|address| !is_taken(*address))
     }
 }
 
@@ -171,7 +203,7 @@ mod tests {
         let reserved = [("10.244.0.0/16", "the range of pods"), ("10.96.0.0/12", "the range of Services")];
         let reserved = reserved.map(|(cidr, purpose)| (cidr.to_owned(), purpose));
         let refusal = |texts: &[&str]| {
-            let pool = AddressPool::new(texts.iter().map(|text| range(text)).collect(), &reserved);
+            let pool = AddressPool::new(texts.iter().map(|text| text.parse().unwrap()).collect(), &reserved);
             pool.err().map(|error| error.to_string())
         };
         assert_eq!(refusal(&["192.0.2.0/28", "192.0.2.20", "fd00::/64"]), None);
@@ -187,7 +219,9 @@ mod tests {
 
     #[test]
     fn the_first_free_address_is_found_across_ranges() {
-        let pool = AddressPool::new(vec![range("192.0.2.1-192.0.2.2"), range("fd00::1"), range("192.0.2.9")], &[]).unwrap();
+        let pool =
+            AddressPool::new(["192.0.2.1-192.0.2.2", "fd00::1", "192.0.2.9"].map(|text| text.parse().unwrap()).into(), &[])
+                .unwrap();
         let free = |taken: &[&str], family| {
             let taken: Vec<IpAddr> = taken.iter().map(|text| text.parse().unwrap()).collect();
             pool.first_free(family, |address| taken.contains(&address)).map(|address| address.to_string())

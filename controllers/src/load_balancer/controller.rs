@@ -22,7 +22,7 @@ use trireme_placement::federation::Placed;
 
 use super::{
     allocations::Allocations,
-    requested::{AddressRequest, current_addresses, ingress, wants_load_balancer},
+    requested::{AddressRequest, Usage, current_addresses, ingress, wants_load_balancer},
 };
 use crate::{common::placed::FollowPlacements, context::ControllerContext};
 
@@ -94,7 +94,7 @@ impl Controller {
         services.sort_by_key(|service| service.metadata.creation_timestamp.as_ref().map(|created| created.0));
         let mut allocations = self.allocations.lock();
         for service in services.iter().filter(|service| wants_load_balancer(service) || is_managed(service)) {
-            allocations.restore(&ObjectKey::of(&**service), &current_addresses(service));
+            allocations.restore(&ObjectKey::of(&**service), &Usage::of(service), &current_addresses(service));
         }
     }
 
@@ -116,6 +116,7 @@ impl Controller {
         let node_addresses = self.node_addresses();
         // Before the attempt, so that an address that becomes free meanwhile wakes this Service.
         self.waiting.lock().insert(key.clone());
+        let before = self.allocations.lock().share_of(key);
         let assigned = AddressRequest::of(service).and_then(|request| {
             let assigned = self.allocations.lock().assign(key, &request, &current, &node_addresses);
             assigned.map_err(|error| error.to_string())
@@ -129,7 +130,8 @@ impl Controller {
             }
         };
         self.waiting.lock().remove(key);
-        if current.iter().any(|address| !addresses.contains(address)) {
+        // It may have left an address or a port, or begun to share them.
+        if !before.is_empty() && before != self.allocations.lock().share_of(key) {
             self.wake_waiting();
         }
         let wanted = ingress_of(&addresses);

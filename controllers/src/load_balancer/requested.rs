@@ -1,10 +1,13 @@
 //! What a Service asks of its load balancer.
 
-use std::net::IpAddr;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use k8s_openapi::api::core::v1::{LoadBalancerIngress, Service};
-use trireme_controlloop::meta::is_deleting;
-use trireme_gateway_rules::names::REQUESTED_ADDRESSES;
+use trireme_controlloop::meta::{annotation, is_deleting, namespace};
+use trireme_gateway_rules::names::{METALLB_PREFIXES, REQUESTED_ADDRESSES};
 use trireme_primitives::ip_family::IpFamily;
 
 use crate::endpoints::backends::families;
@@ -17,6 +20,51 @@ pub struct AddressRequest {
     pub policy: FamilyPolicy,
     /// The addresses that the user has chosen. If empty, any will do.
     pub addresses: Vec<IpAddr>,
+    pub pool: Option<String>,
+    pub usage: Usage,
+}
+
+/// What decides whether two Services can share an address.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    pub sharing_key: Option<String>,
+    /// Protocols and numbers.
+    pub ports: BTreeSet<(String, i32)>,
+    /// The namespace and the selector, with `externalTrafficPolicy: Local`. Only a node with such pods can hold the address.
+    pub local_pods: Option<(String, BTreeMap<String, String>)>,
+}
+
+fn metallb_annotation<'a>(service: &'a Service, key: &str) -> Option<&'a str> {
+    let value = METALLB_PREFIXES.iter().find_map(|prefix| annotation(&service.metadata, &format!("{prefix}{key}")));
+    value.map(str::trim).filter(|value| !value.is_empty())
+}
+
+impl Usage {
+    pub fn of(service: &Service) -> Usage {
+        let Some(spec) = &service.spec else { return Usage::default() };
+        let ports = spec.ports.iter().flatten().map(|it| (it.protocol.clone().unwrap_or_else(|| "TCP".to_owned()), it.port));
+        let is_local = spec.external_traffic_policy.as_deref() == Some("Local");
+        Usage {
+            sharing_key: metallb_annotation(service, "allow-shared-ip").map(str::to_owned),
+            ports: ports.collect(),
+            local_pods: is_local.then(|| (namespace(&service.metadata).to_owned(), spec.selector.clone().unwrap_or_default())),
+        }
+    }
+
+    /// Why they cannot share an address, as the end of a sentence about the other Service.
+    pub fn conflict_with(&self, other: &Usage) -> Option<String> {
+        if self.sharing_key.is_none() {
+            return Some(String::new());
+        }
+        if self.sharing_key != other.sharing_key {
+            return Some(", which has another value in metallb.io/allow-shared-ip".to_owned());
+        }
+        if let Some((protocol, port)) = self.ports.intersection(&other.ports).next() {
+            return Some(format!(", which uses {protocol} port {port} too"));
+        }
+        let needs_other_nodes = self.local_pods.as_ref().zip(other.local_pods.as_ref()).is_some_and(|(own, other)| own != other);
+        needs_other_nodes.then(|| ", which has externalTrafficPolicy: Local and selects other pods".to_owned())
+    }
 }
 
 /// Whether a Service can do without an address of one of its families.
@@ -31,8 +79,8 @@ impl AddressRequest {
     /// When the user has chosen something that is no address, or two addresses of one family.
     pub fn of(service: &Service) -> Result<Self, String> {
         let spec = service.spec.as_ref();
-        let annotation = service.metadata.annotations.as_ref().and_then(|annotations| annotations.get(REQUESTED_ADDRESSES));
-        let chosen = annotation.or(spec.and_then(|spec| spec.load_balancer_ip.as_ref())).map_or("", String::as_str);
+        let chosen = annotation(&service.metadata, REQUESTED_ADDRESSES).or(metallb_annotation(service, "loadBalancerIPs"));
+        let chosen = chosen.or(spec.and_then(|spec| spec.load_balancer_ip.as_deref())).unwrap_or_default();
         let chosen = chosen.split(',').map(str::trim).filter(|text| !text.is_empty());
         let addresses = chosen.map(|text| text.parse().map_err(|_| format!("{text:?} is not an IP address")));
         let addresses: Vec<IpAddr> = addresses.collect::<Result<_, _>>()?;
@@ -45,6 +93,8 @@ impl AddressRequest {
             families: families(service),
             policy: if prefers_two { FamilyPolicy::AsAvailable } else { FamilyPolicy::All },
             addresses,
+            pool: metallb_annotation(service, "address-pool").map(str::to_owned),
+            usage: Usage::of(service),
         })
     }
 }

@@ -7,7 +7,7 @@ pub enum Inert {
 }
 
 /// Names, and the value that the gateway satisfies.
-const SATISFIED: [(&str, &str); 15] = [
+const SATISFIED: [(&str, &str); 14] = [
     ("proxy-buffering", "off"),
     ("proxy-max-temp-file-size", "0"),
     ("preserve-trailing-slash", "true"),
@@ -20,13 +20,12 @@ const SATISFIED: [(&str, &str); 15] = [
     ("enable-modsecurity", "false"),
     ("enable-owasp-core-rules", "false"),
     ("enable-owasp-modsecurity-crs", "false"),
-    ("allow-snippet-annotations", "false"),
     ("enable-brotli", "false"),
     ("server-tokens", "false"),
 ];
 
 /// The start of a name, and the reason. The first that matches counts.
-const REASONS: [(&str, &str); 31] = [
+const REASONS: [(&str, &str); 30] = [
     ("proxy-buffer", "responses are passed on as they arrive"),
     ("proxy-busy-buffers-size", "responses are passed on as they arrive"),
     ("proxy-max-temp-file-size", "responses are passed on as they arrive"),
@@ -37,7 +36,6 @@ const REASONS: [(&str, &str); 31] = [
     ("enable-rewrite-log", "the gateway has no debug log for rewrites"),
     ("enable-opentelemetry", "the gateway passes trace headers on, but records no spans"),
     ("opentelemetry-", "the gateway passes trace headers on, but records no spans"),
-    ("allow-snippet-annotations", "the gateway is not nginx, and cannot run snippets"),
     ("modsecurity-transaction-id", "the gateway has no ModSecurity"),
     ("fastcgi-", "the gateway does not speak FastCGI"),
     ("auth-keepalive", "connections to the authentication server are always reused"),

@@ -1,5 +1,8 @@
 //! Texts with nginx's variables, such as `https://$host$request_uri`. The leader checks them, and the proxy fills them in.
 
+/// The variables that differ between the paths of an Ingress. A rule that uses them has their values.
+pub const OF_ENTRY: [&str; 3] = ["service_name", "service_port", "location_path"];
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Part {
     Text(String),
@@ -19,6 +22,8 @@ pub enum Variable {
     /// As a trusted proxy reports it.
     ClientScheme,
     ClientPort,
+    /// That port after a colon, unless it is 80 or 443.
+    ClientPortSuffix,
     ClientAddress,
     ForwardedFor,
     Method,
@@ -35,6 +40,8 @@ pub enum Variable {
     Time,
     Namespace,
     IngressName,
+    /// One of [`OF_ENTRY`].
+    OfEntry(&'static str),
     CertificateSubject,
     CertificateIssuer,
     CertificateVerdict,
@@ -78,6 +85,9 @@ fn part(name: &str) -> Option<Part> {
     if let Ok(group @ 1..=9) = name.parse() {
         return Some(Part::Group(group));
     }
+    if let Some(known) = OF_ENTRY.into_iter().find(|known| *known == name) {
+        return Some(Part::Variable(Variable::OfEntry(known)));
+    }
     let variable = match name.to_ascii_lowercase().as_str() {
         "literal_dollar" => return Some(Part::Text("$".to_owned())),
         "host" | "server_name" => Variable::Hostname,
@@ -85,6 +95,7 @@ fn part(name: &str) -> Option<Part> {
         "scheme" => Variable::Scheme,
         "pass_access_scheme" => Variable::ClientScheme,
         "server_port" | "pass_port" | "pass_server_port" => Variable::ClientPort,
+        "pass_port_suffix" => Variable::ClientPortSuffix,
         "remote_addr" | "binary_remote_addr" | "the_real_ip" | "proxy_protocol_addr" => Variable::ClientAddress,
         "proxy_add_x_forwarded_for" | "full_x_forwarded_for" => Variable::ForwardedFor,
         "request_method" => Variable::Method,

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 pub mod clock;
+pub mod dns_settings;
 pub mod duration;
 pub mod field;
 pub mod field_paths;

@@ -9,8 +9,9 @@ use k8s_openapi::api::{
 use kube::Resource;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use trireme_controlloop::{Change, Informers};
+use trireme_controlloop::{Change, Informers, meta::annotation};
 use trireme_primitives::clock::Clock;
+use trireme_primitives::dns_settings::{DnsSettings, InvalidLine, SERVICE_NAME, SERVICE_NAMESPACE};
 
 use super::{
     source::{ServiceSource, SliceSource},
@@ -98,7 +99,15 @@ pub fn change_service(zone: &mut Zone, change: &Change<Service>) -> Effect {
         Change::Deleted(_) => None,
         Change::Added(service) | Change::Updated { new: service, .. } => ServiceSource::of(service),
     };
-    zone.set_service(&service_key(namespace, name), current)
+    let effect = zone.set_service(&service_key(namespace, name), current);
+    if (namespace, name) != (SERVICE_NAMESPACE, SERVICE_NAME) {
+        return effect;
+    }
+    let (settings, invalid) = DnsSettings::parse(|key| annotation(&change.object().metadata, key));
+    for InvalidLine { annotation, line, why } in invalid {
+        tracing::warn!(annotation, line, why, "skipping an invalid DNS setting");
+    }
+    if zone.set_settings(settings) == Effect::Changed { Effect::Changed } else { effect }
 }
 
 pub fn change_slice(zone: &mut Zone, change: &Change<EndpointSlice>) -> Effect {

@@ -8,6 +8,7 @@ use hickory_proto::rr::{
     rdata::{CNAME, NS, PTR, TXT},
 };
 use trireme_placement::federation::{CLUSTER_SET_DOMAIN, imported_name};
+use trireme_primitives::dns_settings::Override;
 
 use super::{
     domain::{Domain, TTL, lower_case},
@@ -58,6 +59,10 @@ impl AtName {
         AtName::Records(Records { answers, additionals: Vec::new() })
     }
 
+    fn alias(target: &str) -> AtName {
+        Name::from_ascii(format!("{}.", target.trim_end_matches('.'))).map_or(AtName::NoSuchName, AtName::Alias)
+    }
+
     fn exists(exists: bool) -> AtName {
         if exists { AtName::NO_DATA } else { AtName::NoSuchName }
     }
@@ -91,6 +96,12 @@ pub fn lookup(domain: &Domain, zone: &Zone, name: &Name, kind: RecordType) -> An
 
 fn at_name(domain: &Domain, zone: &Zone, owner: &Name, kind: RecordType) -> AtName {
     let name = lower_case(owner);
+    match zone.settings.find(&name) {
+        Some(Override::Addresses(addresses)) => return AtName::records(address_records(owner, kind, addresses)),
+        // A wildcard may cover its own target.
+        Some(Override::Alias(target)) if target != name => return AtName::alias(&target),
+        _ => {}
+    }
     let Some(relative) = domain.relative(&name) else {
         if let Some(relative) = name.strip_suffix(CLUSTER_SET_DOMAIN).and_then(|rest| rest.strip_suffix(".svc.")) {
             return at_imported(domain, zone, owner, relative, kind);
@@ -111,14 +122,18 @@ fn at_name(domain: &Domain, zone: &Zone, owner: &Name, kind: RecordType) -> AtNa
         ["dns-version"] => AtName::NO_DATA,
         ["svc" | "pod", namespace] => AtName::exists(zone.has_namespace(namespace)),
         ["pod", namespace, pod] => at_pod(zone, owner, namespace, pod, kind),
+        // A name exists if one below it does (RFC 8020).
+        ["svc", namespace, service, protocol] if protocol.starts_with('_') => {
+            let key = service_key(namespace, service);
+            let own = zone.service(&key).into_iter().flat_map(|service| &service.ports);
+            let mut ports = own.chain(zone.slices(&key).flat_map(|slice| &slice.ports));
+            AtName::exists(ports.any(|port| !port.name.is_empty() && port.protocol == protocol[1..]))
+        }
         ["svc", namespace, service, below @ ..] => {
             let key = service_key(namespace, service);
             let Some((service, part)) = zone.service(&key).zip(Part::parse(below)) else { return AtName::NoSuchName };
             match &service.target {
-                Target::Name(target) if part == Part::Whole => {
-                    let target = Name::from_ascii(format!("{}.", target.trim_end_matches('.')));
-                    target.map_or(AtName::NoSuchName, AtName::Alias)
-                }
+                Target::Name(target) if part == Part::Whole => AtName::alias(target),
                 Target::Name(_) => AtName::NoSuchName,
                 Target::Addresses(_) | Target::Endpoints => {
                     service_records(domain, zone, owner, &key, part, kind).map_or(AtName::NoSuchName, AtName::Records)
@@ -183,6 +198,8 @@ fn at_address(domain: &Domain, zone: &Zone, owner: &Name) -> AtName {
         None => zone.endpoints_at(address).iter().map(String::as_str).collect(),
     };
     let names = names.into_iter().filter_map(|name| domain.service_name(name));
+    let fixed = zone.settings.hosts.iter().filter(|(name, addresses)| !name.starts_with('*') && addresses.contains(&address));
+    let names = names.chain(fixed.filter_map(|(name, _)| Name::from_ascii(format!("{name}.")).ok()));
     let records: Vec<Record> = names.map(|name| Record::from_rdata(owner.clone(), TTL, RData::PTR(PTR(name)))).collect();
     if records.is_empty() { AtName::Outside } else { AtName::records(records) }
 }

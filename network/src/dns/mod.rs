@@ -30,6 +30,7 @@ mod udp;
 mod zone;
 
 use std::{
+    collections::BTreeMap,
     convert::Infallible,
     error::Error,
     io,
@@ -45,8 +46,8 @@ use tokio_util::sync::CancellationToken;
 use trireme_containers::network::NetworkError;
 use trireme_controlloop::{Informers, retry::Retry};
 use trireme_primitives::clock::Clock;
+pub use trireme_primitives::dns_settings::{SERVICE_NAME, SERVICE_NAMESPACE};
 
-pub use self::zone::{SERVICE_NAME, SERVICE_NAMESPACE};
 use self::{
     address::{add_address, remove_addresses_except},
     domain::Domain,
@@ -115,6 +116,7 @@ async fn follow_and_serve(config: DnsConfig, informers: &Informers, clock: Arc<d
         tokio::join!(
             follow::follow(informers, config.avoided.clone(), clock, published),
             forwarder.follow_resolv_conf(&config.resolv_conf, || server_addresses(&zone)),
+            follow_domain_servers(zone.clone(), &forwarder),
             serve_current_addresses(zone.clone(), handler),
         )
     };
@@ -131,6 +133,24 @@ pub async fn serve_saved_names(state_file: &Path, address: SocketAddr) -> io::Re
 
 fn server_addresses(zone: &ZoneReceiver) -> Vec<IpAddr> {
     zone.borrow().as_ref().map(|zone| zone.server_addresses().to_vec()).unwrap_or_default()
+}
+
+/// Tells the forwarder which domains have servers of their own.
+async fn follow_domain_servers(mut zone: ZoneReceiver, forwarder: &Arc<Forwarder>) {
+    let mut known = BTreeMap::new();
+    loop {
+        let mut wanted = zone.borrow_and_update().as_ref().map(|zone| zone.settings.forward.clone()).unwrap_or_default();
+        let own = server_addresses(&zone);
+        wanted.values_mut().for_each(|servers| servers.retain(|server| !own.contains(&server.ip())));
+        if wanted != known {
+            forwarder.set_domain_servers(&wanted);
+            tokio::spawn(forwarder.clone().test_for_loops());
+            known = wanted;
+        }
+        if zone.changed().await.is_err() {
+            return;
+        }
+    }
 }
 
 /// Listens on the Service's addresses, and on the new ones when they change. Never returns.

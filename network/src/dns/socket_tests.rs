@@ -88,7 +88,7 @@ fn addresses(message: &Message) -> Vec<String> {
 fn large_zone(endpoints: u8) -> Zone {
     let mut zone = zone();
     let endpoints = (0..endpoints).map(|number| Endpoint::try_from(format!("10.2.0.{number}")).unwrap()).collect();
-    let slice = SliceSource { endpoints, ports: Vec::new() };
+    let slice = SliceSource { endpoints, ..SliceSource::default() };
     let _ = zone.set_slice("db.shop", "large", Some(slice));
     zone
 }
@@ -298,6 +298,23 @@ async fn responses_of_former_servers_are_not_remembered() {
     assert!(serving.set(handler).is_ok());
     assert_eq!(addresses(&ask_for(server, "www.example.com").await), ["192.0.2.1"]);
     assert_eq!(addresses(&ask_for(server, "www.example.com").await), ["192.0.2.2"]);
+}
+
+#[tokio::test]
+async fn the_longest_domain_chooses_the_server() {
+    let (of_node, _) = upstream(|message, _| add_address(message, 60, 1)).await;
+    let (corp, _) = upstream(|message, _| add_address(message, 60, 2)).await;
+    let (lab, _) = upstream(|message, _| add_address(message, 60, 3)).await;
+    let (server, handler) = serve(Some(zone()), &[of_node]).await;
+    let mut domains =
+        std::collections::BTreeMap::from([("corp.test".to_owned(), vec![corp]), ("lab.corp.test".into(), vec![lab])]);
+    handler.forwarder.set_domain_servers(&domains);
+    for (name, expected) in [("mycorp.test", 1), ("Corp.Test", 2), ("a.corp.test", 2), ("a.lab.corp.test", 3)] {
+        assert_eq!(addresses(&ask_for(server, name).await), [format!("192.0.2.{expected}")], "{name}");
+    }
+    domains.insert(String::new(), vec![lab]);
+    handler.forwarder.set_domain_servers(&domains);
+    assert_eq!(addresses(&ask_for(server, "mycorp.test").await), ["192.0.2.3"]);
 }
 
 #[tokio::test]

@@ -134,6 +134,8 @@ pub struct SliceSource {
     pub endpoints: Vec<Endpoint>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ports: Vec<Port>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_headless: bool,
 }
 
 impl SliceSource {
@@ -151,6 +153,7 @@ impl SliceSource {
         endpoints.sort();
         let ports = slice.ports.iter().flatten();
         let ports = ports.filter_map(|port| Port::new(port.name.as_ref(), port.protocol.as_ref(), port.port?)).collect();
-        Some((service, SliceSource { endpoints, ports }))
+        let is_headless = slice.metadata.labels.as_ref()?.contains_key("service.kubernetes.io/headless");
+        Some((service, SliceSource { endpoints, ports, is_headless }))
     }
 }

@@ -17,9 +17,9 @@ use trireme_containers::files::write_atomically;
 
 use super::zone::{Zone, ZoneContent};
 
-/// The version of the file that this binary writes, and the only one that it reads. Without the file, the zone is empty until a
-/// master answers.
-const FORMAT: u32 = 1;
+/// The version of the file that this binary writes. Version 1 has no settings, and does not mark the slices of headless Services.
+/// Without the file, the zone is empty until a master answers.
+const FORMAT: u32 = 2;
 /// The limits of the time between two writes.
 const MIN_WRITE_PAUSE: Duration = Duration::from_secs(1);
 const MAX_WRITE_PAUSE: Duration = Duration::from_secs(10);
@@ -49,7 +49,7 @@ pub fn load(path: &Path) -> Option<Zone> {
         format: u32,
     }
     let stored = serde_json::from_slice(&text).and_then(|Versioned { format }| match format {
-        FORMAT => serde_json::from_slice::<Stored>(&text).map(Some),
+        1..=FORMAT => serde_json::from_slice::<Stored>(&text).map(Some),
         _ => Ok(None),
     });
     match stored {
@@ -103,7 +103,11 @@ mod tests {
         assert_eq!(loaded.endpoints_at("10.1.0.20".parse().unwrap()), ["db-0.db.shop"]);
         let text = fs::read_to_string(&path).unwrap();
         assert!(text.contains(r#""10.1.0.20/db-0""#) && text.contains(r#""http/tcp/80""#), "{text}");
-        fs::write(&path, text.replace("\"format\":1", "\"format\":2")).unwrap();
+        let first =
+            r#"{"format":1,"namespaces":["shop"],"services":{},"slices":{"db.shop":{"a":{"endpoints":["10.1.0.20/db-0"]}}}}"#;
+        fs::write(&path, first).unwrap();
+        assert_eq!(load(&path).unwrap().endpoints_at("10.1.0.20".parse().unwrap()), ["db-0.db.shop"]);
+        fs::write(&path, text.replace("\"format\":2", "\"format\":3")).unwrap();
         assert!(load(&path).is_none(), "a newer format");
         fs::write(&path, "{").unwrap();
         assert!(load(&path).is_none(), "a damaged file");

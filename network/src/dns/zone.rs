@@ -4,13 +4,10 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use serde::{Deserialize, Serialize};
+use trireme_primitives::dns_settings::{DnsSettings, SERVICE_NAME, SERVICE_NAMESPACE};
 
 use super::source::{Endpoint, ServiceSource, SliceSource, Target};
 use crate::avoided::Avoided;
-
-/// The Service whose addresses the server has.
-pub const SERVICE_NAMESPACE: &str = "kube-system";
-pub const SERVICE_NAME: &str = "kube-dns";
 
 /// The name of a Service as the queries contain it: `name.namespace`.
 pub fn service_key(namespace: &str, name: &str) -> String {
@@ -24,13 +21,14 @@ pub struct Zone {
     pub serial: u32,
     /// The names of headless Services avoid the pods of these machines.
     pub avoided: Arc<Avoided>,
+    pub settings: Arc<DnsSettings>,
     namespaces: imbl::HashSet<String>,
     services: imbl::HashMap<String, Arc<ServiceSource>>,
     /// The slices of each Service, by the slices' names.
     slices: imbl::HashMap<String, BTreeMap<String, Arc<SliceSource>>>,
     /// The Services with these cluster IPs.
     services_by_address: imbl::HashMap<IpAddr, String>,
-    /// The names (`hostname.service.namespace`) of the endpoints that have a host name. A name can be in two slices for a moment.
+    /// The names (`hostname.service.namespace`) of the endpoints that have a reverse name. A name can be in two slices for a moment.
     endpoints_by_address: imbl::HashMap<IpAddr, Vec<String>>,
 }
 
@@ -65,9 +63,13 @@ impl Zone {
         self.services_by_address.get(&address).map(String::as_str)
     }
 
-    /// The endpoints with a host name at this address, as `hostname.service.namespace`.
+    /// The endpoints with a reverse name at this address, as `hostname.service.namespace`.
     pub fn endpoints_at(&self, address: IpAddr) -> &[String] {
         self.endpoints_by_address.get(&address).map_or(&[], Vec::as_slice)
+    }
+
+    pub fn set_settings(&mut self, settings: DnsSettings) -> Effect {
+        effect(std::mem::replace(&mut self.settings, Arc::new(settings)) != self.settings)
     }
 
     pub fn add_namespace(&mut self, name: &str) -> Effect {
@@ -108,7 +110,7 @@ impl Zone {
         if old.as_deref() == slice.as_ref() {
             return Effect::Unchanged;
         }
-        for endpoint in old.iter().flat_map(|old| with_hostname(old)) {
+        for endpoint in old.iter().flat_map(|old| with_reverse_name(old)) {
             self.remove_endpoint_name(endpoint.address, &format!("{}.{service}", endpoint.name));
         }
         match slice {
@@ -121,7 +123,7 @@ impl Zone {
                 }
             }
             Some(slice) => {
-                for endpoint in with_hostname(&slice) {
+                for endpoint in with_reverse_name(&slice) {
                     let names = self.endpoints_by_address.entry(endpoint.address).or_default();
                     names.push(format!("{}.{service}", endpoint.name));
                 }
@@ -150,13 +152,15 @@ fn cluster_ips(service: &ServiceSource) -> &[IpAddr] {
     if let Target::Addresses(addresses) = &service.target { addresses } else { &[] }
 }
 
-fn with_hostname(slice: &SliceSource) -> impl Iterator<Item = &Endpoint> {
-    slice.endpoints.iter().filter(|endpoint| endpoint.has_hostname)
+fn with_reverse_name(slice: &SliceSource) -> impl Iterator<Item = &Endpoint> {
+    slice.endpoints.iter().filter(|endpoint| endpoint.has_hostname || slice.is_headless)
 }
 
 /// The content of a zone in the form that is kept on disk.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ZoneContent {
+    #[serde(default)]
+    settings: Arc<DnsSettings>,
     namespaces: Vec<String>,
     services: BTreeMap<String, Arc<ServiceSource>>,
     slices: BTreeMap<String, BTreeMap<String, Arc<SliceSource>>>,
@@ -168,13 +172,14 @@ impl From<&Zone> for ZoneContent {
         namespaces.sort();
         let services = zone.services.iter().map(|(key, service)| (key.clone(), service.clone())).collect();
         let slices = zone.slices.iter().map(|(service, slices)| (service.clone(), slices.clone())).collect();
-        ZoneContent { namespaces, services, slices }
+        ZoneContent { settings: zone.settings.clone(), namespaces, services, slices }
     }
 }
 
 impl From<ZoneContent> for Zone {
     fn from(content: ZoneContent) -> Zone {
-        let mut zone = Zone { namespaces: content.namespaces.into_iter().collect(), ..Zone::default() };
+        let mut zone =
+            Zone { settings: content.settings, namespaces: content.namespaces.into_iter().collect(), ..Zone::default() };
         for (key, service) in content.services {
             let _ = zone.set_service(&key, Some(Arc::unwrap_or_clone(service)));
         }
@@ -201,7 +206,7 @@ mod tests {
 
     fn slice(endpoints: &[&str]) -> Option<SliceSource> {
         let endpoints = endpoints.iter().map(|endpoint| Endpoint::try_from((*endpoint).to_owned()).unwrap()).collect();
-        Some(SliceSource { endpoints, ports: Vec::new() })
+        Some(SliceSource { endpoints, ..SliceSource::default() })
     }
 
     #[test]

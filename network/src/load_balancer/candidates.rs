@@ -86,7 +86,10 @@ impl Cluster {
         let node_addresses: BTreeSet<IpAddr> = self.nodes.iter().flat_map(|node| internal_addresses(node)).collect();
         let local = self.local_endpoints();
         let mut places = BTreeMap::new();
-        for service in self.services.iter().filter(|service| is_managed(service)) {
+        let mut services: Vec<_> = self.services.iter().filter(|service| is_managed(service)).collect();
+        // Of the Services that share an address, one with local endpoints decides.
+        services.sort_by_key(|service| is_local(service));
+        for service in services {
             let endpoints = local.get(&ObjectKey::of(&**service));
             for address in addresses(service).filter(|address| !node_addresses.contains(address)) {
                 let nodes = if address.is_ipv4() { &ipv4_nodes } else { &ipv6_nodes };
@@ -98,9 +101,12 @@ impl Cluster {
                     }
                     (true, None) => None,
                 });
-                if let Some(place) = place_in(&line(address, suitable.collect()), own) {
-                    places.insert(address, place);
+                let line = line(address, suitable.collect());
+                if line.is_empty() {
+                    continue;
                 }
+                places.remove(&address);
+                places.extend(place_in(&line, own).map(|place| (address, place)));
             }
         }
         places

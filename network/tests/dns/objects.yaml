@@ -9,7 +9,14 @@ metadata: { name: empty }
 ---
 apiVersion: v1
 kind: Service
-metadata: { name: kube-dns, namespace: kube-system }
+metadata:
+  name: kube-dns
+  namespace: kube-system
+  annotations:
+    trireme.io/dns-hosts: 192.0.2.7 NAS.home.test
+    trireme.io/dns-rewrite: |
+      *.apps.test web.shop.svc.cluster.local
+      *.old.test *.svc.cluster.local
 spec:
   clusterIP: 10.96.0.10
   clusterIPs: [10.96.0.10]
@@ -38,7 +45,7 @@ spec: { clusterIP: None, clusterIPs: [None], ports: [{ name: sql, port: 5432 }] 
 ---
 apiVersion: discovery.k8s.io/v1
 kind: EndpointSlice
-metadata: { name: db-1, namespace: shop, labels: { kubernetes.io/service-name: db } }
+metadata: { name: db-1, namespace: shop, labels: { kubernetes.io/service-name: db, service.kubernetes.io/headless: "" } }
 addressType: IPv4
 endpoints:
   - { addresses: [10.1.0.20], hostname: db-0, conditions: { ready: true } }

@@ -162,6 +162,7 @@ pub fn agent_config(settings: &NodeSettings, serving_tls: ServerConfig) -> NodeA
     config.capacity = settings.capacity.as_ref().map(|amounts| amounts.resolve(whole, whole));
     config.kube_reserved = settings.kube_reserved.clone().unwrap_or_default();
     config.system_reserved = settings.system_reserved.clone().unwrap_or_default();
+    config.cluster_domain = settings.cluster_domain.clone();
     config.allowed_unsafe_sysctls = settings.allowed_unsafe_sysctls.clone();
     config.lease_renew_interval = Duration::from_secs(settings.heartbeat_seconds);
     config.lease_duration = config.lease_renew_interval * 4;

@@ -116,8 +116,11 @@ pub async fn run(
     };
     let naming = async {
         if enabled(DNS) {
-            let config =
-                DnsConfig { avoided: avoided.clone(), ..DnsConfig::new(settings.data_dir.join("dns.json"), random_seed()) };
+            let config = DnsConfig {
+                domain: settings.cluster_domain.clone(),
+                avoided: avoided.clone(),
+                ..DnsConfig::new(settings.data_dir.join("dns.json"), random_seed())
+            };
             serve_dns(config, informers, Arc::new(SystemClock), shutdown.clone()).await;
         } else if let Err(error) = dns::prepare_node(&[]).await {
             tracing::warn!(%error, "pods on this node may not reach the cluster's DNS server");

@@ -24,7 +24,7 @@ use trireme_containers::{
     choice::{CONTAINERD_SOCKET, RuntimeChoice},
     image::CONFIG_FOLDERS,
 };
-use trireme_controllers::address_pool::AddressRange;
+use trireme_controllers::address_pool::PoolRange;
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
 use trireme_localcluster::api_switches::ApiSwitches;
 use trireme_nodeagent::{
@@ -32,6 +32,7 @@ use trireme_nodeagent::{
     pod::sysctl::SysctlPattern,
 };
 use trireme_output::MAX_DURATION_SECONDS;
+use trireme_primitives::dns_settings::domain_name;
 use trireme_primitives::{
     ip_cidr::IpCidr,
     member::{InitialMember, MemberId, cluster_id},
@@ -95,9 +96,9 @@ pub struct MasterSettings {
     #[arg(long, env = "TRIREME_POD_CIDR", value_name = "CIDR", default_value = "10.244.0.0/16")]
     pub pod_cidr: String,
     /// The IP addresses for Services of type LoadBalancer: CIDRs or ranges such as `192.0.2.10-192.0.2.20`, separated by commas.
-    /// Nothing else may use them. One node announces each address [default: such Services wait for another controller].
+    /// Write `POOL=RANGE` for a named pool. Nothing else may use them. One node announces each address [default: such Services wait for another controller].
     #[arg(long, env = "TRIREME_LOAD_BALANCER_POOL", value_name = "RANGES", value_delimiter = ',')]
-    pub load_balancer_pool: Vec<AddressRange>,
+    pub load_balancer_pool: Vec<PoolRange>,
     /// Create the StorageClass `standard` if the cluster has no default class. Its volumes are directories on the nodes.
     #[arg(long, env = "TRIREME_DEFAULT_STORAGE_CLASS")]
     pub default_storage_class: bool,
@@ -286,6 +287,9 @@ pub struct NodeSettings {
     /// with `net.core.`. Use them at your own risk: they may disturb other pods.
     #[arg(long, env = "TRIREME_ALLOWED_UNSAFE_SYSCTLS", value_name = "PATTERNS", value_delimiter = ',')]
     pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
+    /// The DNS domain of Services and pods. Must be the same on every node.
+    #[arg(long, env = "TRIREME_CLUSTER_DOMAIN", value_name = "DOMAIN", default_value = "cluster.local", value_parser = domain_name)]
+    pub cluster_domain: String,
     /// Built-in components to disable, such as `dns`. Must be the same as on the masters.
     #[arg(long, env = "TRIREME_DISABLE", value_name = "PARTS", value_delimiter = ',')]
     pub disable: Vec<Part>,

@@ -10,6 +10,7 @@ mod definition;
 mod definition_limit;
 mod device_admin;
 mod device_status_rights;
+mod dns_settings;
 pub mod dynamic;
 mod dynamic_plugin;
 mod escalation;
@@ -117,6 +118,7 @@ impl Admission {
             ("CertificateSubjectRestriction", Arc::new(certificate_subject::SubjectRestriction)),
             ("DefaultIngressClass", Arc::new(default_class::OF_INGRESSES)),
             (ALWAYS, Arc::new(ingress_warnings::IngressWarnings(settings.ingress_reviewer))),
+            (ALWAYS, Arc::new(dns_settings::ValidDnsSettings)),
             (ALWAYS, Arc::new(external_ips::ExternalIps { pod_cidrs, denies_all })),
             ("PodTopologyLabels", Arc::new(pod_topology::PodTopologyLabels)),
             ("PodGroupWorkloadExists", Arc::new(pod_groups::WorkloadExists)),

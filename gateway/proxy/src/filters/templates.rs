@@ -44,6 +44,7 @@ pub struct Facts<'a> {
     pub source: &'a Source,
     pub prefix: &'a str,
     pub regex: Option<&'a PathRegex>,
+    pub variables: &'a [(String, String)],
     pub clock: &'a dyn Clock,
 }
 
@@ -65,6 +66,11 @@ impl Facts<'_> {
             Variable::Scheme => ["http", "https"][usize::from(self.has_tls)],
             Variable::ClientScheme => self.forwarded.scheme(),
             Variable::ClientPort => return self.forwarded.port.as_bytes().into(),
+            Variable::ClientPortSuffix => match self.forwarded.port.as_bytes() {
+                b"80" | b"443" => "",
+                port => return [b":", port].concat().into(),
+            },
+            Variable::OfEntry(name) => self.variables.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value),
             Variable::ClientAddress => return self.forwarded.client.as_bytes().into(),
             Variable::ForwardedFor => {
                 let list: Vec<&str> =

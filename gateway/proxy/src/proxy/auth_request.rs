@@ -158,6 +158,8 @@ async fn send(to: &Destination, asking: Asking<'_>, mut head: Parts) -> Result<R
     }
     // The host is one of this front, and the way through the network would only end here again.
     let listener = asking.router.sibling_port(asking.listener, port).ok_or_else(|| failure("the gateway has no such port"))?;
+    // In nginx, the request passes the server's own route, which tells the scheme.
+    head.headers.entry("x-forwarded-proto").or_insert(http::HeaderValue::from_static(if has_tls { "https" } else { "http" }));
     let host = head.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
     let client = Client {
         context: asking.client.context.clone(),

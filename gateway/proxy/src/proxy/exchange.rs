@@ -150,6 +150,7 @@ async fn route<'r>(
         source: &rule.source.source,
         prefix: if let PathMatch::Prefix(prefix) = &rule.path { prefix } else { "" },
         regex: rule.regex.as_deref(),
+        variables: &rule.variables,
         clock: &*client.context.clock,
     };
     prepare(&mut head, &facts, rule, client).ok_or_else(|| invalid("the path is invalid"))?;

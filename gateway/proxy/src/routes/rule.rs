@@ -37,6 +37,7 @@ pub struct Rule {
     turns: Sequence,
     pub handling: Arc<Handling>,
     pub affinity: Option<Box<Affinity>>,
+    pub variables: Box<[(String, String)]>,
 }
 
 /// The settings that most rules have in common.
@@ -123,6 +124,7 @@ impl Rule {
             path,
             regex,
             conditions: conditions.into(),
+            variables: rule.variables.clone(),
             turns: Sequence::default(),
             handling: shared.handling(rule),
             affinity: rule.affinity.clone().map(Box::new),

@@ -2,9 +2,9 @@
 
 use trireme_primitives::duration::split_while;
 
-use super::{hosts::Hosts, responses::header_templates, scope::Scope};
+use super::{hosts::Hosts, responses::header_templates, scope::Scope, snippets::Snippet};
 use crate::{
-    annotations::{Annotations, items, template},
+    annotations::{Annotations, items},
     table::{AuthCache, AuthRequest, changeable_header},
 };
 
@@ -64,16 +64,10 @@ fn sign_in(annotations: &mut Annotations<'_>) -> Option<String> {
 
 /// The manuals of Authelia and authentik set a header in this way.
 fn headers_of_snippet(snippet: &str) -> Result<Vec<(String, String)>, String> {
-    let mut headers = Vec::new();
-    for line in snippet.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let words: Vec<&str> = line.strip_suffix(';').unwrap_or_default().split_whitespace().collect();
-        let ["proxy_set_header", name, value] = words[..] else {
-            return Err("the gateway can follow only lines of the form `proxy_set_header NAME VALUE;`".to_owned());
-        };
-        let unquoted = |word: &'_ str| word.trim_matches(['"', '\'']).to_owned();
-        headers.push((changeable_header(&unquoted(name))?, template(&unquoted(value))?));
+    match Snippet::parse(snippet)? {
+        Snippet { request, response } if response.is_empty() => Ok(request),
+        _ => Err("the gateway can follow only proxy_set_header here".to_owned()),
     }
-    Ok(headers)
 }
 
 fn cache(annotations: &mut Annotations<'_>) -> Option<AuthCache> {

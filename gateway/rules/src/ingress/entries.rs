@@ -67,6 +67,15 @@ impl<'a> Entry<'a> {
         Some((&service.name, port))
     }
 
+    /// The name of its Service, and the port as it is written.
+    pub fn service_texts(&self) -> (String, String) {
+        match self.service() {
+            Some((name, PortReference::Number(number))) => (name.to_owned(), number.to_string()),
+            Some((name, PortReference::Name(port))) => (name.to_owned(), port.to_owned()),
+            _ => Default::default(),
+        }
+    }
+
     /// Whether the path as it is written starts with one of these. A default backend has none.
     pub fn starts_with_any(&self, starts: &[&str]) -> bool {
         self.path.is_some() && starts.iter().any(|start| self.written().starts_with(start))

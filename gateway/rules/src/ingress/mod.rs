@@ -16,6 +16,7 @@ mod rules;
 mod scope;
 mod servers;
 mod settings;
+mod snippets;
 mod tls;
 
 use std::{collections::BTreeMap, sync::Arc};

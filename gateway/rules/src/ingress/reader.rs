@@ -21,6 +21,7 @@ use crate::{
     shards::OBJECT_LIMIT_BYTES,
     subject::Subject,
     table::{Backend, Filter, Handling, Match, PathMatch, Rule, Target, UNAVAILABLE, covers},
+    variables::OF_ENTRY,
 };
 
 /// For one rule with a wildcard or without a host. A certificate of Let's Encrypt has at most as many names.
@@ -87,12 +88,17 @@ impl<'a> Reader<'a> {
             let backends = vec![Backend::new(Target::Invalid(UNAVAILABLE))];
             return Rule { backends, ..Rule::refusing(self.subject.source(), Match::default(), UNAVAILABLE) };
         };
-        Rule {
+        let mut rule = Rule {
             backends: vec![backend],
             timeouts: forwarding.timeouts,
             affinity: forwarding.affinity(entry, self.uses_regex(entry)),
             ..self.rule_with(filters)
-        }
+        };
+        let templates = serde_json::to_string(&(&rule.filters, &forwarding.balance)).unwrap_or_default();
+        let (service, port) = entry.service_texts();
+        let variables = OF_ENTRY.into_iter().zip([service, port, entry.written().to_owned()]);
+        rule.variables = variables.filter(|(name, _)| templates.contains(name)).map(|(name, it)| (name.to_owned(), it)).collect();
+        rule
     }
 
     /// A rule without a backend, in which these filters follow those of the class.

@@ -57,6 +57,10 @@ impl<'a> Redirects<'a> {
         entry.path.is_some() && self.written_target.is_some_and(|target| target != entry.written())
     }
 
+    pub fn rewrite_to_url(&self) -> Option<&Filter> {
+        self.rewrite.iter().find(|filter| matches!(filter, Filter::RedirectTo { .. }))
+    }
+
     pub fn all_filters(&self) -> Vec<&Filter> {
         self.rewrite.iter().chain(&self.redirect).chain(&self.app_root).collect()
     }

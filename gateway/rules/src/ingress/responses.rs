@@ -3,7 +3,7 @@
 use http::HeaderValue;
 use trireme_controlloop::ObjectKey;
 
-use super::{entries::Entry, scope::Scope};
+use super::{entries::Entry, scope::Scope, snippets::Snippet};
 use crate::{
     annotations::{Annotations, template},
     backends::PortReference,
@@ -20,6 +20,8 @@ pub fn filters(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Vec<Filte
     let mut filters = Vec::new();
     let set = annotations.try_read("custom-headers", |name| custom_headers(name, scope));
     filters.extend(set.map(|set| Filter::ResponseHeaders(HeaderChanges { set, ..HeaderChanges::default() })));
+    let snippet = annotations.try_read("configuration-snippet", |text| snippet(text, scope));
+    filters.extend(snippet.into_iter().flat_map(Snippet::filters));
     let rewrites = ResponseRewrites {
         location: location(annotations),
         cookie_domain: replacement(annotations, "proxy-cookie-domain"),
@@ -43,13 +45,27 @@ pub fn header_templates(key: &ObjectKey, inputs: &Inputs) -> Result<Vec<(String,
     inputs.config_maps.entries(key)?.iter().map(header).collect()
 }
 
+fn check_allowed(name: &str, scope: Scope<'_>) -> Result<(), String> {
+    let allowed = scope.settings.allowed_response_headers.as_ref();
+    if allowed.is_some_and(|allowed| !allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))) {
+        return Err(format!("the header {name} is not in the global-allowed-response-headers of the class"));
+    }
+    Ok(())
+}
+
+fn snippet(text: &str, scope: Scope<'_>) -> Result<Snippet, String> {
+    if scope.settings.forbids_snippets {
+        return Err("the class sets allow-snippet-annotations to false".to_owned());
+    }
+    let snippet = Snippet::parse(text)?;
+    snippet.response.iter().try_for_each(|(name, _)| check_allowed(name, scope))?;
+    Ok(snippet)
+}
+
 fn custom_headers(config_map: &str, scope: Scope<'_>) -> Result<Vec<(String, String)>, String> {
     let mut headers = Vec::new();
     for (name, value) in scope.inputs.config_maps.entries(&scope.key(config_map)?)? {
-        let allowed = scope.settings.allowed_response_headers.as_ref();
-        if allowed.is_some_and(|allowed| !allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))) {
-            return Err(format!("the header {name} is not in the global-allowed-response-headers of the class"));
-        }
+        check_allowed(name, scope)?;
         let value = value.trim();
         HeaderValue::try_from(value).map_err(|_| format!("the value of the header {name} has a control character"))?;
         headers.push((changeable_header(name)?, value.to_owned()));
@@ -109,11 +125,7 @@ pub fn error_pages(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Optio
 }
 
 pub fn error_pages_of(pages: &ErrorPages, entry: &Entry<'_>) -> Filter {
-    let (service_name, service_port) = match entry.service() {
-        Some((name, PortReference::Number(number))) => (name.to_owned(), number.to_string()),
-        Some((name, PortReference::Name(port))) => (name.to_owned(), port.to_owned()),
-        _ => Default::default(),
-    };
+    let (service_name, service_port) = entry.service_texts();
     Filter::ErrorPages(Box::new(ErrorPages { service_name, service_port, ..pages.clone() }))
 }
 

@@ -271,7 +271,10 @@ fn rules_of_whole_host(servers: &Servers<'_>, host: &str) -> Vec<(Rank, Rule)> {
         rules.push((Rank::AppRoot, rule));
     }
     let Some(oldest) = open().next() else { return rules };
-    if let Some(redirect) = &oldest.options.redirects.redirect {
+    // ingress-nginx gives the location `/` the annotations of the host's first Ingress, even without a backend.
+    let has_no_path = entries_of(oldest.ingress).iter().all(|entry| entry.host != host);
+    let redirects = &oldest.options.redirects;
+    if let Some(redirect) = redirects.redirect.as_ref().or(redirects.rewrite_to_url().filter(|_| has_no_path)) {
         rules.push((Rank::DefaultBackend, oldest.rule_with(vec![redirect.clone()])));
     } else if let Some(clients) = servers.clients(host).filter(|_| !host.is_empty()) {
         // They must not reach a wildcard or a default backend without a certificate.

@@ -186,7 +186,7 @@ impl<'a> Servers<'a> {
             return Vec::new();
         }
         let redirect = Filter::RedirectTo {
-            url: format!("$pass_access_scheme://{}$request_uri", host.hostname),
+            url: format!("$pass_access_scheme://{}$pass_port_suffix$request_uri", host.hostname),
             code: settings.handling.https_redirect_code.unwrap_or(308),
             keeps_query: false,
         };

@@ -50,6 +50,7 @@ pub struct Settings<'a> {
     pub allows_other_namespaces: bool,
     pub allows_external_names: bool,
     pub allows_passthrough: bool,
+    pub forbids_snippets: bool,
     /// The private addresses that URLs and external names may have.
     pub allowed_ranges: Vec<String>,
 }
@@ -113,6 +114,7 @@ impl<'a> Settings<'a> {
             allows_other_namespaces: keys.is_on("allow-cross-namespace-resources"),
             allows_external_names: keys.is_on("allow-external-name-services"),
             allows_passthrough: keys.flag("enable-ssl-passthrough").unwrap_or(true),
+            forbids_snippets: keys.flag("allow-snippet-annotations") == Some(false),
             allowed_ranges: keys.ranges("allowed-destination-cidrs").unwrap_or_default(),
         }
     }

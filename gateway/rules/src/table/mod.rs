@@ -121,6 +121,9 @@ pub struct Rule {
     pub affinity: Option<Affinity>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub handling: Arc<Handling>,
+    /// The values of [`OF_ENTRY`](crate::variables::OF_ENTRY), as far as its templates need them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub variables: Box<[(String, String)]>,
     /// Set only in the stored table, where this rule is a stand-in for older nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub actual: Option<Box<Rule>>,

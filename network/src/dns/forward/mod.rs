@@ -1,4 +1,4 @@
-//! Resolves names outside of the cluster with the servers of the node's own `resolv.conf`.
+//! Resolves names outside of the cluster with the servers of their domain, or with those of the node's own `resolv.conf`.
 
 mod cache;
 mod exchange;
@@ -8,7 +8,7 @@ mod response;
 mod upstream;
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     io,
     net::{IpAddr, SocketAddr},
     path::Path,
@@ -43,6 +43,8 @@ type Shared = Option<Arc<Response>>;
 
 pub struct Forwarder {
     upstream: RwLock<Arc<Upstream>>,
+    /// The longest domains come first.
+    by_domain: RwLock<Vec<(Name, Arc<Upstream>)>>,
     in_flight: Mutex<HashMap<Question, watch::Receiver<Option<Shared>>>>,
     /// The names of questions that this server must never get itself.
     loop_tests: Mutex<HashSet<Name>>,
@@ -53,6 +55,7 @@ impl Forwarder {
     pub fn new(seed: [u8; 32]) -> Arc<Forwarder> {
         Arc::new(Forwarder {
             upstream: RwLock::default(),
+            by_domain: RwLock::default(),
             in_flight: Mutex::default(),
             loop_tests: Mutex::default(),
             random: Mutex::new(StdRng::from_seed(seed)),
@@ -61,7 +64,12 @@ impl Forwarder {
 
     /// The response, if it is remembered.
     pub fn cached(&self, question: &Question) -> Option<Arc<Response>> {
-        self.upstream.read().cache.lock().get(question, Instant::now())
+        self.upstream_for(question).cache.lock().get(question, Instant::now())
+    }
+
+    fn upstream_for(&self, question: &Question) -> Arc<Upstream> {
+        let own = self.by_domain.read().iter().find(|(domain, _)| question.is_below(domain)).map(|(_, it)| it.clone());
+        own.unwrap_or_else(|| self.upstream.read().clone())
     }
 
     /// Asks the servers, or waits for the response to the same question of another client. `None` if no server responds, or too
@@ -95,7 +103,7 @@ impl Forwarder {
         let forwarder = self.clone();
         let question = question.clone();
         tokio::spawn(async move {
-            let upstream = forwarder.upstream.read().clone();
+            let upstream = forwarder.upstream_for(&question);
             let response = upstream.ask(&question, &forwarder.random).await.map(Arc::new);
             // In this order, so that no client asks again in between.
             if let Some(response) = &response {
@@ -110,6 +118,16 @@ impl Forwarder {
     /// Uses these servers from now on, and forgets the responses of the others: another network may have other names.
     pub fn set_servers(&self, servers: impl IntoIterator<Item = SocketAddr>) {
         *self.upstream.write() = Arc::new(Upstream::new(servers));
+    }
+
+    /// These servers get the questions for their domains, in the place of the node's servers.
+    pub fn set_domain_servers(&self, domains: &BTreeMap<String, Vec<SocketAddr>>) {
+        let upstream = |(domain, servers): (&String, &Vec<SocketAddr>)| {
+            Some((Name::from_ascii(format!("{domain}.")).ok()?, Arc::new(Upstream::new(servers.iter().copied()))))
+        };
+        let mut by_domain: Vec<_> = domains.iter().filter_map(upstream).collect();
+        by_domain.sort_by_key(|(domain, _)| std::cmp::Reverse(domain.num_labels()));
+        *self.by_domain.write() = by_domain;
     }
 
     /// Uses the servers of a `resolv.conf`, and follows its changes. `own_addresses` are those of this server. Never returns.
@@ -153,10 +171,16 @@ impl Forwarder {
     /// Sends each server that is not known to work a question with a random name. A server that forwards it to this one would do so
     /// with all others.
     pub async fn test_for_loops(self: Arc<Self>) {
-        let upstream = self.upstream.read().clone();
+        let mut all = self.by_domain.read().clone();
+        all.push((Name::root(), self.upstream.read().clone()));
+        futures::future::join_all(all.iter().map(|(domain, upstream)| self.test_servers(domain, upstream))).await;
+    }
+
+    async fn test_servers(&self, domain: &Name, upstream: &Upstream) {
         for server in upstream.servers.iter().filter(|server| !server.is_working()) {
             let random = self.random.lock().next_u64();
-            let Ok(name) = Name::from_ascii(format!("{}.{}.", random >> 32, random & u64::from(u32::MAX))) else { continue };
+            let name = Name::from_ascii(format!("{}.{}", random >> 32, random & u64::from(u32::MAX)));
+            let Ok(name) = name.and_then(|name| name.append_domain(domain)) else { continue };
             self.loop_tests.lock().insert(name.clone());
             // CoreDNS asks for the same type, as nobody else does.
             let question = Question::plain(&name, RecordType::HINFO);
@@ -165,7 +189,7 @@ impl Forwarder {
             if server.set_looping(is_looping) && is_looping {
                 tracing::error!(
                     server = %server.address,
-                    "this DNS server of the node forwards to the cluster's DNS server, which is a loop; it is not used"
+                    "this DNS server forwards to the cluster's DNS server, which is a loop; it is not used"
                 );
             }
         }

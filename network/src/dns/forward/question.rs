@@ -35,6 +35,18 @@ impl Question {
         Question { wire: lower_case(wire(name, kind)), dnssec_ok: false, checking_disabled: false }
     }
 
+    /// Whether its name is `domain`, which must be in lower case, or a name in it.
+    pub fn is_below(&self, domain: &Name) -> bool {
+        let mut labels = Vec::new();
+        let mut rest = self.wire.as_slice();
+        while let Some((length @ 1.., after)) = rest.split_first() {
+            let Some((label, after)) = after.split_at_checked(usize::from(*length)) else { break };
+            labels.push(label);
+            rest = after;
+        }
+        labels.ends_with(&domain.iter().collect::<Vec<_>>())
+    }
+
     /// Whether the question section of a response is this one. Servers may change the case of the name.
     pub fn is_in(&self, section: &[u8]) -> bool {
         let name = self.wire.len() - TYPE_AND_CLASS_BYTES;

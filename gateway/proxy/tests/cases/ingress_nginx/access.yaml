@@ -81,7 +81,7 @@ the authentication server is behind the same gateway:
     - {Ingress: loop, paths: [loop.test/ Prefix v1], annotations: {auth-url: "http://$host/check"}}
     - {Ingress: nowhere, paths: [b.test/app Prefix v1], annotations: {auth-url: "http://$host/check"}}
   requests:
-    - ["ingress GET https://example.org/x", "backend v1 | auth saw GET /oauth2/auth | auth saw host: example.org | auth saw x-original-url: https://example.org/x"]
+    - ["ingress GET https://example.org/x", "backend v1 | auth saw GET /oauth2/auth | auth saw host: example.org | auth saw x-forwarded-proto: https | auth saw x-original-url: https://example.org/x"]
     - ["ingress GET https://example.org/x | x-auth-code: 401", "location: https://example.org/oauth2/start?rd=https://example.org%2Fx$"]
     - ["ingress GET https://example.org/oauth2/start | x-auth-code: 302", code 302 | backend auth]
     - [ingress GET example.org/x, code 308 | !auth saw]

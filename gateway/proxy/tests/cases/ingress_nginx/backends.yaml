@@ -209,3 +209,34 @@ mirrors:
     - ["ingress GET /a | x-mirror-code: 500", code 200 | mirror saw GET]
     - ["ingress POST /b | body: 10", "got 10 bytes | mirror saw POST /log | mirror saw 0 bytes | mirror saw host: copy.test"]
     - [ingress GET /c, backend v1]
+
+# the template: `set $service_name`
+the variables of a path:
+  objects:
+    - {Ingress: i, paths: [/a Prefix v1, /b Prefix v2], annotations: {upstream-vhost: "$service_name.svc:8084"}}
+  requests:
+    - [ingress GET /a, "got host: v1.svc:8084$"]
+    - [ingress GET /b, "got host: v2.svc:8084$"]
+
+snippets that only change headers:
+  objects:
+    - Ingress: headers
+      paths: [/headers Prefix v1]
+      annotations:
+        configuration-snippet: |
+          # deny all;
+          proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection "upgrade";
+          proxy_set_header X-Where ${location_path};
+          more_set_headers "X-Policy: default-src 'self'; img-src *" 'X-Other: \'b\'';
+          add_header X-Frame-Options DENY always;
+          more_clear_headers X-From-Backend;
+    - {Ingress: mixed, paths: [/mixed Prefix v1], annotations: {configuration-snippet: "add_header A b; deny all;"}}
+    - {Ingress: block, paths: [/block Prefix v1], annotations: {configuration-snippet: "if ($arg_a) { add_header A b; }"}}
+    - {Ingress: codes, paths: [/codes Prefix v1], annotations: {configuration-snippet: "more_set_headers -s 404 'A: b';"}}
+    - {Ingress: open, paths: [/open Prefix v1], annotations: {configuration-snippet: "add_header A 'b;"}}
+  requests:
+    - [ingress GET /headers, "got x-where: /headers$ | x-policy: default-src 'self'; img-src *$ | x-other: 'b'$ | x-frame-options: DENY | !x-from-backend"]
+    - [ingress GET /mixed, code 503]
+    - [ingress GET /block, code 503]
+    - [ingress GET /codes, code 503]
+    - [ingress GET /open, code 503]

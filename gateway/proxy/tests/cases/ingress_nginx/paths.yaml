@@ -250,3 +250,10 @@ a parameter in a path is no reason to refuse it, unless it could avoid a protect
   requests:
     - ["ingress GET https://example.org/app;jsessionid=1", backend v2]
     - [ingress GET b.test/app;jsessionid=1, backend v1]
+
+# controller.go: createServers
+a target that is a URL needs no path:
+  objects:
+    - {Ingress: i, hosts: [a.test], annotations: {rewrite-target: "https://new.test/$1"}}
+  requests:
+    - [ingress GET a.test/x, "code 302 | location: https://new.test/$"]

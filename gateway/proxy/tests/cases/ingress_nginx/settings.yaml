@@ -145,7 +145,7 @@ an external name:
   requests: [[ingress GET /, backend web/w1], [ingress GET /node, code 502]]
 
 settings that cannot be followed:
-  settings: {worker-processes: 4, allow-snippet-annotations: true, nginx-status-ipv4-whitelist: 10.0.0.1, proxy-read-timeout: soon, use-http2: false}
+  settings: {worker-processes: 4, nginx-status-ipv4-whitelist: 10.0.0.1, proxy-read-timeout: soon, use-http2: false}
   objects: [{Ingress: i, paths: [/ Prefix v1]}]
   status:
     - "IngressClass trireme: UnsupportedAnnotation The gateway does not support the setting worker-processes of the class. It has no effect"
@@ -161,3 +161,19 @@ settings that cannot be followed:
       objects: [{ConfigMap: settings, delete: true}]
       status: ["the ConfigMap infra/settings does not exist"]
       requests: *closed
+
+# ngx_srv_redirect.lua
+the redirect from www keeps the port of a trusted proxy:
+  settings: {use-forwarded-headers: true}
+  objects:
+    - {Ingress: i, paths: [www.a.test/ Prefix v1], annotations: {from-to-www-redirect: true}}
+  requests:
+    - ["ingress GET a.test/x | x-forwarded-proto: https | x-forwarded-port: 8443", "location: https://www.a.test:8443/x$"]
+    - ["ingress GET a.test/x | x-forwarded-proto: https", "location: https://www.a.test/x$"]
+
+a class can forbid snippets:
+  settings: {allow-snippet-annotations: false}
+  objects:
+    - {Ingress: i, paths: [/ Prefix v1], annotations: {configuration-snippet: "proxy_set_header A b;"}}
+  requests:
+    - [ingress GET /, code 503]

@@ -1,0 +1,87 @@
+//! Snippets that only change headers. The gateway cannot follow any other directive of nginx.
+
+use crate::{
+    annotations::template,
+    table::{Filter, changeable_header},
+};
+
+/// Names and templates. An empty value removes its header.
+type Headers = Vec<(String, String)>;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Snippet {
+    pub request: Headers,
+    pub response: Headers,
+}
+
+impl Snippet {
+    pub fn parse(text: &str) -> Result<Snippet, String> {
+        let header = |name: &str, value: &str| Ok::<_, String>((changeable_header(name.trim())?, template(value.trim())?));
+        let mut snippet = Snippet::default();
+        for directive in directives(text).ok_or("the gateway can follow only directives that change headers")? {
+            let words: Vec<&str> = directive.iter().map(String::as_str).collect();
+            match words[..] {
+                // WebSocket needs neither.
+                ["proxy_set_header", name, _] if ["upgrade", "connection"].contains(&name.to_lowercase().as_str()) => {}
+                ["proxy_set_header", name, value] => snippet.request.push(header(name, value)?),
+                ["more_set_headers" | "more_clear_headers" | "proxy_hide_header", ref lines @ ..]
+                    if lines.iter().all(|line| !line.starts_with('-') && !line.ends_with('*') || line.contains(':')) =>
+                {
+                    for line in lines {
+                        let (name, value) = line.split_once(':').unwrap_or((line, ""));
+                        snippet.response.push(header(name, if words[0] == "more_set_headers" { value } else { "" })?);
+                    }
+                }
+                // nginx would add it beside the backend's own, and by default only to responses without an error.
+                ["add_header", name, value] | ["add_header", name, value, "always"]
+                    if !name.eq_ignore_ascii_case("set-cookie") =>
+                {
+                    snippet.response.push(header(name, value)?);
+                }
+                _ => {
+                    return Err(format!(
+                        "the gateway cannot follow `{:.60}`, only directives that change headers",
+                        words.join(" ")
+                    ));
+                }
+            }
+        }
+        Ok(snippet)
+    }
+
+    pub fn filters(self) -> impl Iterator<Item = Filter> {
+        let request = (!self.request.is_empty()).then_some(Filter::SetRequestHeaders(self.request));
+        request.into_iter().chain((!self.response.is_empty()).then_some(Filter::SetResponseHeaders(self.response)))
+    }
+}
+
+/// The words of each directive. `None` if there is a block, or the last directive has no end.
+fn directives(text: &str) -> Option<Vec<Vec<String>>> {
+    let mut all = Vec::new();
+    let mut words = Vec::new();
+    let mut rest = text.chars().peekable();
+    while let Some(first) = rest.next() {
+        match first {
+            ';' => all.push(std::mem::take(&mut words)),
+            '#' => while rest.next_if(|next| *next != '\n').is_some() {},
+            '{' | '}' => return None,
+            '"' | '\'' => {
+                let mut word = String::new();
+                loop {
+                    match rest.next()? {
+                        '\\' => word.push(rest.next_if(|next| matches!(next, '"' | '\'' | '\\')).unwrap_or('\\')),
+                        next if next == first => break,
+                        next => word.push(next),
+                    }
+                }
+                words.push(word);
+            }
+            _ if first.is_whitespace() => {}
+            _ => {
+                let others = std::iter::from_fn(|| rest.next_if(|next| !next.is_whitespace() && *next != ';'));
+                words.push(std::iter::once(first).chain(others).collect());
+            }
+        }
+    }
+    words.is_empty().then_some(all)
+}
