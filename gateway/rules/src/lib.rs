@@ -24,6 +24,7 @@ pub mod kinds;
 pub mod names;
 pub mod patterns;
 pub mod plan;
+mod planner;
 mod proxies;
 pub mod review;
 pub mod shards;
@@ -31,12 +32,4 @@ pub mod subject;
 pub mod table;
 pub mod variables;
 
-use self::{inputs::Inputs, plan::Plan};
-
-pub fn plan(inputs: &Inputs) -> Plan {
-    let mut plan = Plan::default();
-    let mut ports = front::Ports::new(inputs);
-    ingress::add_to(&mut plan, &mut ports, inputs);
-    gateway_api::add_to(&mut plan, &mut ports, inputs);
-    plan
-}
+pub use planner::plan;

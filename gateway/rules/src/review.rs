@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use trireme_controlloop::ObjectKey;
 
-use crate::inputs::Inputs;
+use crate::{inputs::Inputs, planner::plan};
 
 /// Services and certificates often follow their Ingress in the same manifest, and other reasons depend on other Ingresses.
 const REASONS: [&str; 6] =
@@ -30,7 +30,7 @@ pub fn review(objects: &[Value]) -> Review {
         has_load_balancers: true,
         ..Inputs::default()
     };
-    let mut warnings = crate::plan(&inputs).warnings;
+    let mut warnings = plan(&inputs).warnings;
     warnings.retain(|warning| objects[0]["kind"] == warning.subject.kind && REASONS.contains(&warning.reason));
     // The API server cuts a long list of warnings off.
     warnings.sort_by_key(|warning| !warning.closes_routes());

@@ -2,7 +2,7 @@
 
 use trireme_primitives::duration::split_while;
 
-use super::{hosts::Hosts, responses::header_templates, scope::Scope, snippets::Snippet};
+use super::{hosts::Hosts, scope::Scope, settings::header_templates, snippets::Snippet};
 use crate::{
     annotations::{Annotations, items},
     table::{AuthCache, AuthRequest, changeable_header},

@@ -18,6 +18,7 @@ mod servers;
 mod settings;
 mod snippets;
 mod tls;
+mod tls_policy;
 
 use std::{collections::BTreeMap, sync::Arc};
 

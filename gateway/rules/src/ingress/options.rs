@@ -12,6 +12,7 @@ use super::{
     responses,
     scope::Scope,
     tls::{self, ClientTls},
+    tls_policy::cipher_list,
 };
 use crate::{
     annotations::{Annotations, Problem, items},
@@ -108,7 +109,7 @@ impl HostOptions {
             redirects_from_www: annotations.is_on("from-to-www-redirect"),
             passes_tls,
             clients: tls::clients(annotations, scope),
-            ciphers: tls::cipher_list(annotations, "ssl-ciphers"),
+            ciphers: cipher_list(annotations, "ssl-ciphers"),
             prefers_own_ciphers: annotations.flag("ssl-prefer-server-ciphers"),
         }
     }

@@ -12,8 +12,8 @@ use super::{
     options::Options,
     responses::error_pages_of,
     scope::Scope,
-    servers::Servers,
     settings::Settings,
+    tls::ClientTls,
 };
 use crate::{
     inputs::Inputs,
@@ -26,6 +26,12 @@ use crate::{
 
 /// For one rule with a wildcard or without a host. A certificate of Let's Encrypt has at most as many names.
 const MAX_REDIRECTED_HOSTS: usize = 100;
+
+/// What all Ingresses of a host have decided together.
+pub struct HostTls<'a> {
+    pub is_wanted: bool,
+    pub clients: Option<&'a ClientTls>,
+}
 
 pub struct Reader<'a> {
     pub ingress: &'a Ingress,
@@ -79,10 +85,10 @@ impl<'a> Reader<'a> {
     }
 
     /// The rule has no path yet.
-    pub fn rule(&self, plan: &mut Plan, entry: &Entry<'_>, servers: &Servers<'_>) -> Rule {
+    pub fn rule(&self, plan: &mut Plan, entry: &Entry<'_>, tls: &HostTls<'_>) -> Rule {
         let forwarding = &self.options.forwarding;
         let backend = self.backend(plan, entry, forwarding);
-        let filters = if self.options.is_closed { None } else { self.filters(plan, entry, servers) };
+        let filters = if self.options.is_closed { None } else { self.filters(plan, entry, tls) };
         let Some(filters) = filters else {
             // A rule with a backend keeps the path for its namespace.
             let backends = vec![Backend::new(Target::Invalid(UNAVAILABLE))];
@@ -109,17 +115,17 @@ impl<'a> Reader<'a> {
     }
 
     /// In the order of nginx's phases. `None` if the host does not check clients as the Ingress asks.
-    fn filters(&self, plan: &mut Plan, entry: &Entry<'_>, servers: &Servers<'_>) -> Option<Vec<Filter>> {
+    fn filters(&self, plan: &mut Plan, entry: &Entry<'_>, tls: &HostTls<'_>) -> Option<Vec<Filter>> {
         let Options { cors, redirects, access, host, error_pages, .. } = &self.options;
         let settings = self.scope.settings;
         let mut filters = Vec::new();
         filters.extend(cors.clone().map(Filter::Cors));
         filters.extend(redirects.redirect.clone());
         if !entry.starts_with_any(&settings.paths_without_https) {
-            let hosts = self.redirected_hosts(entry.host, servers);
+            let hosts = self.redirected_hosts(entry.host, tls.is_wanted);
             filters.extend((!hosts.is_empty()).then_some(Filter::HttpsRedirect(hosts)));
         }
-        let of_host = servers.clients(entry.host);
+        let of_host = tls.clients;
         if host.clients.as_ref().is_some_and(|own| of_host.is_none_or(|of_host| of_host.validation != own.validation)) {
             let why = "another Ingress decides which client certificates the host accepts";
             plan.warn(&self.subject, "Conflict", format!("{} returns {UNAVAILABLE}: {why}", entry.describe()));
@@ -139,9 +145,8 @@ impl<'a> Reader<'a> {
     }
 
     /// Of the names that a rule for `host` takes, those that must use HTTPS.
-    fn redirected_hosts(&self, host: &str, servers: &Servers<'_>) -> Vec<String> {
+    fn redirected_hosts(&self, host: &str, has_tls: bool) -> Vec<String> {
         let redirects = &self.options.redirects;
-        let has_tls = servers.certificates.is_tls_wanted(host, self.namespace());
         if redirects.always_to_https || (has_tls && redirects.with_tls_to_https) {
             return vec![String::new()];
         }

@@ -1,20 +1,13 @@
 //! The annotations that change responses.
 
 use http::HeaderValue;
-use trireme_controlloop::ObjectKey;
 
 use super::{entries::Entry, scope::Scope, snippets::Snippet};
 use crate::{
-    annotations::{Annotations, template},
+    annotations::Annotations,
     backends::PortReference,
-    inputs::Inputs,
-    table::{Compression, ErrorPages, Filter, HeaderChanges, ResponseRewrites, changeable_header},
+    table::{ErrorPages, Filter, HeaderChanges, ResponseRewrites, changeable_header},
 };
-
-/// The default of ingress-nginx.
-const COMPRESSED_TYPES: &str = "application/atom+xml application/javascript application/x-javascript application/json \
-    application/rss+xml application/vnd.ms-fontobject application/x-font-ttf application/x-web-app-manifest+json \
-    application/xhtml+xml application/xml font/opentype image/svg+xml image/x-icon text/css text/javascript text/plain text/x-component";
 
 pub fn filters(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Vec<Filter> {
     let mut filters = Vec::new();
@@ -35,14 +28,6 @@ pub fn filters(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Vec<Filte
         filters.push(Filter::Throttle { bytes_per_second: rate * 1024, after_bytes: after * 1024 });
     }
     filters
-}
-
-/// The headers in a ConfigMap. Their values may have variables.
-pub fn header_templates(key: &ObjectKey, inputs: &Inputs) -> Result<Vec<(String, String)>, String> {
-    let header = |(name, value): (&String, &String)| {
-        Ok((changeable_header(name)?, template(value.trim()).map_err(|why| format!("{name} in the ConfigMap {key}: {why}"))?))
-    };
-    inputs.config_maps.entries(key)?.iter().map(header).collect()
 }
 
 fn check_allowed(name: &str, scope: Scope<'_>) -> Result<(), String> {
@@ -127,14 +112,4 @@ pub fn error_pages(annotations: &mut Annotations<'_>, scope: Scope<'_>) -> Optio
 pub fn error_pages_of(pages: &ErrorPages, entry: &Entry<'_>) -> Filter {
     let (service_name, service_port) = entry.service_texts();
     Filter::ErrorPages(Box::new(ErrorPages { service_name, service_port, ..pages.clone() }))
-}
-
-pub fn compression(settings: &mut Annotations<'_>) -> Option<Compression> {
-    let listed = settings.text("gzip-types").unwrap_or(COMPRESSED_TYPES);
-    let compression = Compression {
-        types: listed.split_whitespace().chain(["text/html"]).map(str::to_lowercase).collect(),
-        level: settings.number::<u32>("gzip-level").unwrap_or(1).clamp(1, 9),
-        min_bytes: settings.number("gzip-min-length").unwrap_or(256),
-    };
-    settings.is_on("use-gzip").then_some(compression)
 }

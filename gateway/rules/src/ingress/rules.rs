@@ -10,7 +10,7 @@ use std::{
 
 use super::{
     entries::{Entry, entries_of, hosts_of},
-    reader::Reader,
+    reader::{HostTls, Reader},
     servers::Servers,
 };
 use crate::{
@@ -129,7 +129,8 @@ impl<'a> Builder<'a> {
             }
         }
         self.redirect_to_directory(reader, entry);
-        let mut rule = reader.rule(plan, entry, self.servers);
+        let is_wanted = self.servers.certificates.is_tls_wanted(entry.host, reader.namespace());
+        let mut rule = reader.rule(plan, entry, &HostTls { is_wanted, clients: self.servers.clients(entry.host) });
         if let Some(closer) = self.host_closer(reader, entry) {
             let why = format!("the Ingress {} requires host-wide protection that the gateway cannot provide", closer.name());
             plan.warn(&reader.subject, "UnsupportedAnnotation", format!("{} returns {UNAVAILABLE}: {why}", entry.describe()));

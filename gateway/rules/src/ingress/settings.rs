@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::networking::v1::IngressClass;
 use trireme_controlloop::ObjectKey;
 
-use super::{responses, tls};
+use super::tls_policy;
 use crate::{
-    annotations::{Annotations, Problem, items},
+    annotations::{Annotations, Problem, items, template},
     backends::{PortReference, upstream},
     inputs::{Inputs, Named},
     patterns::regex,
     proxies,
-    table::{Filter, Handling, HeaderChanges, ListenerTls, TextMatch, TrustedProxies, Upstream},
+    table::{Compression, Filter, Handling, HeaderChanges, ListenerTls, TextMatch, TrustedProxies, Upstream, changeable_header},
 };
 
 /// Keys that set the annotation of the same name for all Ingresses.
@@ -25,6 +25,10 @@ const INHERITED: &str = "proxy-body-size client-body-buffer-size proxy-buffer-si
 const GLOBAL_AUTH: &str = "auth-url auth-method auth-signin auth-signin-redirect-param auth-response-headers auth-request-redirect \
     auth-snippet auth-cache-key auth-cache-duration auth-always-set-cookie";
 const ACME_PATH: &str = "/.well-known/acme-challenge";
+/// The default of ingress-nginx.
+const COMPRESSED_TYPES: &str = "application/atom+xml application/javascript application/x-javascript application/json \
+    application/rss+xml application/vnd.ms-fontobject application/x-font-ttf application/x-web-app-manifest+json \
+    application/xhtml+xml application/xml font/opentype image/svg+xml image/x-icon text/css text/javascript text/plain text/x-component";
 
 #[derive(Default)]
 pub struct Settings<'a> {
@@ -98,7 +102,7 @@ impl<'a> Settings<'a> {
             tls: ListenerTls {
                 has_stand_in: !keys.is_on("ssl-reject-handshake"),
                 without_http2: keys.flag("use-http2") == Some(false),
-                policy: tls::policy(keys, "ssl-protocols", "ssl-ciphers"),
+                policy: tls_policy::policy(keys, "ssl-protocols", "ssl-ciphers"),
                 clients: None,
             },
             default_certificate: keys.try_read("default-ssl-certificate", |text| inputs.secrets.certificate(&key(text))),
@@ -148,17 +152,35 @@ fn map_entry(text: &str) -> Option<TextMatch> {
 }
 
 fn header_changes(keys: &mut Annotations<'_>, namespace: &str, inputs: &Inputs) -> Vec<Filter> {
-    let listed_in = |text: &str| responses::header_templates(&object_key(text, namespace), inputs);
+    let listed_in = |text: &str| header_templates(&object_key(text, namespace), inputs);
     let mut filters = Vec::new();
     if keys.is_on("proxy-add-original-uri-header") {
         filters.push(Filter::SetRequestHeaders(vec![("x-original-uri".to_owned(), "$request_uri".to_owned())]));
     }
     filters.extend(keys.try_read("proxy-set-headers", listed_in).map(Filter::SetRequestHeaders));
-    let hidden = keys.try_read("hide-headers", |text| items(text).map(crate::table::changeable_header).collect());
+    let hidden = keys.try_read("hide-headers", |text| items(text).map(changeable_header).collect());
     filters.extend(hidden.map(|remove| Filter::ResponseHeaders(HeaderChanges { remove, ..HeaderChanges::default() })));
     filters.extend(keys.try_read("add-headers", listed_in).map(Filter::SetResponseHeaders));
-    filters.extend(responses::compression(keys).map(Filter::Compress));
+    filters.extend(compression(keys).map(Filter::Compress));
     filters
+}
+
+/// The headers in a ConfigMap. Their values may have variables.
+pub fn header_templates(key: &ObjectKey, inputs: &Inputs) -> Result<Vec<(String, String)>, String> {
+    let header = |(name, value): (&String, &String)| {
+        Ok((changeable_header(name)?, template(value.trim()).map_err(|why| format!("{name} in the ConfigMap {key}: {why}"))?))
+    };
+    inputs.config_maps.entries(key)?.iter().map(header).collect()
+}
+
+fn compression(settings: &mut Annotations<'_>) -> Option<Compression> {
+    let listed = settings.text("gzip-types").unwrap_or(COMPRESSED_TYPES);
+    let compression = Compression {
+        types: listed.split_whitespace().chain(["text/html"]).map(str::to_lowercase).collect(),
+        level: settings.number::<u32>("gzip-level").unwrap_or(1).clamp(1, 9),
+        min_bytes: settings.number("gzip-min-length").unwrap_or(256),
+    };
+    settings.is_on("use-gzip").then_some(compression)
 }
 
 fn handling(keys: &mut Annotations<'_>) -> Handling {

@@ -1,37 +1,12 @@
-//! The annotations for TLS: versions and ciphers, the certificates of clients, and connections to backends.
+//! The annotations for the certificates of clients, and for TLS connections to backends.
 
-use super::scope::Scope;
+use super::{scope::Scope, tls_policy::policy};
 use crate::{
     annotations::Annotations,
-    ciphers,
     inputs::has_authority,
     patterns::regex,
-    table::{BackendTls, ClientCheck, ClientValidation, Demand, TlsPolicy, Trust},
+    table::{BackendTls, ClientCheck, ClientValidation, Demand, Trust},
 };
-
-/// `versions` and `ciphers` are the names of the annotations.
-pub fn policy(annotations: &mut Annotations<'_>, versions: &str, ciphers: &str) -> TlsPolicy {
-    let listed = annotations.read(versions, "a list with TLSv1.2 or TLSv1.3", |text| {
-        let has = |version: &str| text.split_whitespace().any(|word| word == version);
-        (has("TLSv1.2") || has("TLSv1.3")).then(|| (has("TLSv1.2"), has("TLSv1.3"), has("TLSv1") || has("TLSv1.1")))
-    });
-    let (has_tls12, has_tls13, has_older) = listed.unwrap_or((true, true, false));
-    if has_older {
-        annotations.unused(versions, "the gateway has no TLS 1.0 and 1.1, so only the newer versions count");
-    }
-    let ciphers = cipher_list(annotations, ciphers);
-    TlsPolicy { without_tls12: !has_tls12, without_tls13: !has_tls13, prefers_own_order: ciphers.is_some(), ciphers }
-}
-
-pub fn cipher_list(annotations: &mut Annotations<'_>, name: &str) -> Option<Vec<u16>> {
-    let selected = ciphers::select(annotations.text(name)?);
-    if selected.is_empty() {
-        annotations
-            .unused(name, "for TLS 1.2, the gateway has only ECDHE with AES-GCM or ChaCha20, and the list has none of them");
-        return None;
-    }
-    Some(selected)
-}
 
 /// What an Ingress asks of the clients of its hosts.
 #[derive(Clone, PartialEq, Eq)]
