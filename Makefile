@@ -150,9 +150,10 @@ jepsen: packages-test build ## Build bin/trireme-jepsen, which breaks clusters o
 	install --mode=755 $(CARGO_TARGET_DIR)/debug/trireme-jepsen bin/trireme-jepsen
 
 .PHONY: test-apps
-test-apps: packages-test build ## Run Spark, Prometheus, RabbitMQ, a web shop, Traefik, pulled images and real firewalls; downloads about 700 MB once
+test-apps: packages-test-apps build ## Run Spark, Prometheus, RabbitMQ, a web shop, programs around the gateway, pulled images and real firewalls; downloads about 700 MB once
 	cargo xtask images
 	cargo xtask traefik
+	cargo xtask oauth2-proxy
 	@$(if $(AS_ROOT),sudo -v)
 	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test e2e --test machines -- --test-threads=1 applications:: traffic::long::
 

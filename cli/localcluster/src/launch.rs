@@ -15,7 +15,8 @@ use tokio::process::Child;
 use crate::{namespaces, spec::ClusterSpec};
 
 /// Settings that the processes of a local cluster inherit from `trireme up`. Their flags set everything else.
-const INHERITED_SETTINGS: [&str; 13] = [
+const INHERITED_SETTINGS: [&str; 14] = [
+    "TRIREME_CLUSTER_DOMAIN",
     "TRIREME_CONSOLE_BUNDLE",
     "TRIREME_EVENT_TTL",
     "TRIREME_STORE_SIZE_LIMIT",

@@ -124,6 +124,25 @@ fn names_are_resolved_in_pods_and_without_masters() {
     });
 }
 
+// One thread, so that all its work is in the new network.
+#[tokio::test]
+async fn a_cluster_can_have_another_domain() {
+    isolated_network::enter();
+    let cluster = Cluster::start_with(Pods::Real, 1, &["--masters", "1"]);
+    cluster.trireme(&["down"]);
+    assert!(cluster.command(&["up", "--detach"]).env("TRIREME_CLUSTER_DOMAIN", "Corp.Example.").status().unwrap().success());
+    image::load(&cluster);
+    let kubectl = cluster.kubectl();
+    kubectl.apply(OBJECTS);
+    kubectl.until("exec db-0 -- hostname -f", |name| name.trim() == "db-0.db.default.svc.corp.example").await;
+    let search = kubectl.line("exec db-0 -- cat /etc/resolv.conf");
+    assert!(search.contains("search default.svc.corp.example svc.corp.example corp.example"), "{search}");
+    kubectl.until("exec db-0 -- nslookup -type=a web.default.svc.corp.example", |answer| answer.contains("10.96.0.77")).await;
+    // The alias still leads to the usual domain.
+    kubectl.ok(&["-n=kube-system", "annotate", "service/kube-dns", "trireme.io/dns-rewrite=*.cluster.local *.corp.example"]);
+    kubectl.until("exec db-0 -- nslookup -type=a alias.default.svc.corp.example", |answer| answer.contains("10.96.0.77")).await;
+}
+
 #[test]
 fn a_broken_resolv_conf_gets_an_event_and_pods_still_find_the_api() {
     isolated_network::enter();

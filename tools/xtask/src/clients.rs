@@ -51,6 +51,11 @@ pub fn install_traefik() -> Result<()> {
     install_from_conda(&micromamba, &workspace::cache()?.join("traefik"), "traefik=3")
 }
 
+pub fn install_oauth2_proxy() -> Result<()> {
+    let micromamba = process::find_program("micromamba").context("oauth2-proxy comes from conda-forge; install micromamba")?;
+    install_from_conda(&micromamba, &workspace::cache()?.join("oauth2-proxy"), "oauth2-proxy=7")
+}
+
 /// kube-apiserver and kube-controller-manager.
 pub fn install_kubernetes() -> Result<()> {
     let micromamba = process::find_program("micromamba").context("Kubernetes comes from conda-forge; install micromamba")?;

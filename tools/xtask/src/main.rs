@@ -79,6 +79,8 @@ enum Task {
     Moto,
     /// Install Traefik, which the gateway is tested and measured beside, into the cache.
     Traefik,
+    /// Install oauth2-proxy, which a test of the gateway logs in with, into the cache.
+    Oauth2Proxy,
     /// Build the binaries of the releases into the cache, to test upgrades.
     Released,
     /// Run a command in a guest with cgroup v2, systemd, swap and AppArmor.
@@ -106,6 +108,7 @@ fn main() -> ExitCode {
         Task::Kubernetes => packages::provide_program("etcd", "etcd-server").and_then(|_| clients::install_kubernetes()),
         Task::Moto => clients::install_moto(),
         Task::Traefik => clients::install_traefik(),
+        Task::Oauth2Proxy => clients::install_oauth2_proxy(),
         Task::Released => released::run(),
         Task::Guest(args) => guest::run(&args),
         Task::Pgo(args) => pgo::run(&args),

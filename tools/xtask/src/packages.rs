@@ -34,6 +34,8 @@ pub enum Purpose {
     BenchStore,
     /// To measure the gateway beside nginx.
     BenchGateway,
+    /// To run real programs around the gateway.
+    TestApps,
     /// To test the packages of Trireme.
     TestPackages,
 }
@@ -109,6 +111,10 @@ const PACKAGES: &[Package] = &[
     package("bind9-dnsutils", Content::Program("dig"), Purpose::Test, "reads that zone"),
     package("chromium", Content::Program("chromium"), Purpose::Test, "tests use the console with it"),
     package("python3-venv", Content::Library("ensurepip/__init__.py"), Purpose::Test, "installs the Python clients of the API"),
+    package("gunicorn", Content::Program("gunicorn"), Purpose::TestApps, "serves a site behind the gateway"),
+    package("python3-django", Content::Program("django-admin"), Purpose::TestApps, "that site is written with it"),
+    package("python3-grpcio", Content::Library("dist-packages/grpc"), Purpose::TestApps, "streams through the gateway"),
+    package("haproxy", Content::Program("haproxy"), Purpose::TestApps, "sends the PROXY protocol to the gateway"),
     package(
         "libgcc-s1-arm64-cross",
         Content::File("/usr/aarch64-linux-gnu/lib/libgcc_s.so.1"),

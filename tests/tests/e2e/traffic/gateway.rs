@@ -17,7 +17,7 @@ apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
   name: shop
-  annotations: { nginx.ingress.kubernetes.io/ssl-redirect: 'false', nginx.ingress.kubernetes.io/proxy-buffering: 'off' }
+  annotations: { nginx.ingress.kubernetes.io/ssl-redirect: 'false', nginx.ingress.kubernetes.io/proxy-buffering: 'on' }
 spec:
   tls: [{ hosts: [shop.example.test], secretName: shop }]
   rules:
@@ -29,7 +29,12 @@ const GATEWAY: &str = "
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata: { name: edge }
-spec: { gatewayClassName: trireme, listeners: [{ name: http, port: 8080, protocol: HTTP }] }
+spec: { gatewayClassName: trireme, listeners: [{ name: http, port: 8080, protocol: HTTP }, { name: tcp, port: 8081, protocol: TCP }] }
+---
+apiVersion: gateway.networking.k8s.io/v1alpha2
+kind: TCPRoute
+metadata: { name: web }
+spec: { parentRefs: [{ name: edge }], rules: [{ backendRefs: [{ name: web, port: 80 }] }] }
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
@@ -102,7 +107,7 @@ pub async fn an_ingress_gets_an_address_and_serves(cluster: &Cluster) -> String 
     every_thread_of_a_proxy_may_only_bind_ports(cluster);
     let secure = renew_certificate(cluster, &address);
     expect("HTTP/2 200", || curl(&secure)).await;
-    expect("proxy-buffering here. It has no effect", || cluster.kubectl().ok(&["events", "--for=ingress/shop"])).await;
+    expect("It has no effect", || cluster.kubectl().ok(&["events", "--for=ingress/shop"])).await;
     expect(r#"trireme_gateway_requests_total{kind="Ingress",namespace="default",name="shop",code="2xx"}"#, || metrics(cluster))
         .await;
     let log = |node: &str| std::fs::read_to_string(cluster.layout().process(node).join("gateway/access.log")).unwrap_or_default();
@@ -119,7 +124,7 @@ pub async fn no_request_fails_while_everything_changes(cluster: &Cluster, addres
     let secure = renew_certificate(cluster, address);
     expect("HTTP/2 200", || curl(&secure)).await;
     cluster.kubectl().ok(&["annotate", "ingress/shop", "nginx.ingress.kubernetes.io/affinity=cookie"]);
-    expect("set-cookie: INGRESSCOOKIE=", || shop(address)).await;
+    expect("set-cookie: ingresscookie=", || shop(address).to_lowercase()).await;
     cluster.kubectl().ok(&["rollout", "status", "deployment/web", "--timeout=60s"]);
     pods::wait_until_ready(&cluster.client("trireme").await, 3, &[], TIMEOUT).await;
     visitors.have_seen_no_failure("a rolling update, a new certificate and a new route");
@@ -141,14 +146,16 @@ pub async fn no_request_fails_while_everything_changes(cluster: &Cluster, addres
 
 /// Upstream's definitions add schemas and defaults, and need a download.
 pub async fn the_gateway_api_begins_with_its_definitions(cluster: &Cluster) {
-    for (kind, plural, scope) in [
-        ("GatewayClass", "gatewayclasses", "Cluster"),
-        ("Gateway", "gateways", "Namespaced"),
-        ("HTTPRoute", "httproutes", "Namespaced"),
+    for (kind, plural, scope, version) in [
+        ("GatewayClass", "gatewayclasses", "Cluster", "v1"),
+        ("Gateway", "gateways", "Namespaced", "v1"),
+        ("HTTPRoute", "httproutes", "Namespaced", "v1"),
+        // As in release 1.4.
+        ("TCPRoute", "tcproutes", "Namespaced", "v1alpha2"),
     ] {
         let schema = json!({ "openAPIV3Schema": { "type": "object", "x-kubernetes-preserve-unknown-fields": true } });
         let version =
-            json!({ "name": "v1", "served": true, "storage": true, "schema": schema, "subresources": { "status": {} } });
+            json!({ "name": version, "served": true, "storage": true, "schema": schema, "subresources": { "status": {} } });
         let metadata = json!({ "name": format!("{plural}.gateway.networking.k8s.io"), "annotations": { "api-approved.kubernetes.io": "unapproved" } });
         let spec = json!({ "group": "gateway.networking.k8s.io", "scope": scope, "names": { "kind": kind, "plural": plural }, "versions": [version] });
         apply(cluster, &json!({ "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec }).to_string());
@@ -158,6 +165,8 @@ pub async fn the_gateway_api_begins_with_its_definitions(cluster: &Cluster) {
     cluster.kubectl().ok(&["wait", "gateway/edge", "--for=condition=Programmed", "--timeout=60s"]);
     let address = field(cluster, "gateway/edge", ".status.addresses[0].value").await;
     expect("\r\n\r\nweb-", || curl(&format!("-H host:edge.example.test http://{address}:8080/"))).await;
+    expect("\r\n\r\nweb-", || curl(&format!("http://{address}:8081/"))).await;
+    field(cluster, "tcproute/web", ".status.parents[0].conditions").await;
 }
 
 pub async fn the_site_outlives_its_zone_and_all_masters(cluster: &Cluster, address: &str) {

@@ -1,13 +1,16 @@
 //! Ingresses, Gateways, network policies and external DNS in a cluster with real containers.
 
+mod applications;
 mod external_dns;
 mod gateway;
 mod long;
+mod migration;
 mod policies;
 mod visitors;
 
 use std::{process::Command, time::Duration};
 
+use serde_json::json;
 use trireme_tests::{
     cluster::{Cluster, Pods},
     image, isolated_network, pods,
@@ -25,6 +28,17 @@ spec: { type: NodePort, selector: { app: web }, ports: [{ name: http, port: 80, 
 
 fn apply(cluster: &Cluster, manifests: &str) {
     cluster.kubectl().ok_with_input(&["apply", "-f", "-"], manifests);
+}
+
+/// An Ingress of the class `nginx` for the host `NAME.test`.
+fn ingress(name: &str, service: &str, annotations: &[(&str, &str)]) -> String {
+    let annotations: serde_json::Map<_, _> =
+        annotations.iter().map(|(key, value)| (format!("nginx.ingress.kubernetes.io/{key}"), json!(value))).collect();
+    let path =
+        json!({ "path": "/", "pathType": "Prefix", "backend": { "service": { "name": service, "port": { "number": 80 } } } });
+    let spec = json!({ "ingressClassName": "nginx", "rules": [{ "host": format!("{name}.test"), "http": { "paths": [path] } }] });
+    let metadata = json!({ "name": name, "annotations": annotations });
+    json!({ "apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec }).to_string()
 }
 
 async fn start_web(cluster: &Cluster, replicas: usize) {

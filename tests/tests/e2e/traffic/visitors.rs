@@ -28,8 +28,9 @@ impl Connection {
         self.stream.get_mut().write_all(b"GET / HTTP/1.1\r\nhost: shop.example.test\r\n\r\n")?;
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") && self.stream.read_line(&mut head)? > 0 {}
+        head.make_ascii_lowercase();
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-        let length = length.filter(|_| head.starts_with("HTTP/1.1 200")).ok_or_else(|| io::Error::other(head.clone()))?;
+        let length = length.filter(|_| head.starts_with("http/1.1 200")).ok_or_else(|| io::Error::other(head.clone()))?;
         self.is_closing = head.contains("connection: close");
         self.stream.read_exact(&mut vec![0; length])
     }
