@@ -111,10 +111,11 @@ else
 endif
 
 .PHONY: check
-check: packages-check ## Check formatting, lints, licences, links and who imports whom; changes nothing; needs micromamba or cargo-deny
+check: packages-check ## Check formatting, lints, licences, links and who imports whom; changes nothing; needs micromamba, or cargo-deny and Ruff
 	cargo fmt --all --check
 	cargo xtask console check
 	cargo xtask deny
+	cargo xtask ruff
 	$(WITH_ROCKSDB) $(LINT)
 	cargo test --locked --quiet --package xtask
 
@@ -311,7 +312,9 @@ bench-zones: build packages-bench ## Measure what clients see when a zone or a m
 bench-dns: dist packages-bench ## Measure the DNS server side by side with dnsmasq, with the release binary
 	bin/trireme bench dns
 
-.PHONY: packages-build packages-up packages-bench packages-check packages-test packages-bench-store packages-bench-gateway packages-test-packages
-packages-build packages-up packages-bench packages-check packages-test packages-bench-store packages-bench-gateway packages-test-packages: packages-%:
+.PHONY: packages-build packages-up packages-bench packages-check packages-test packages-bench-store packages-bench-gateway \
+  packages-test-apps packages-test-packages
+packages-build packages-up packages-bench packages-check packages-test packages-bench-store packages-bench-gateway \
+  packages-test-apps packages-test-packages: packages-%:
 	@tools/check-build-environment.sh
 	@cargo xtask packages $*

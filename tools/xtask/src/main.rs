@@ -34,6 +34,7 @@ mod portable;
 mod process;
 mod released;
 mod rocksdb;
+mod ruff;
 mod slowest;
 #[cfg(test)]
 mod sources;
@@ -61,6 +62,8 @@ enum Task {
     Console(console::ConsoleArgs),
     /// Check the licences and sources of dependencies with cargo-deny, which is installed into the cache if it is missing.
     Deny,
+    /// Lint the Python files with Ruff, which is installed into the cache if it is missing.
+    Ruff,
     /// Build the manual into bin/docs with mdBook, which is installed into the cache if it is missing.
     Docs,
     /// Show the slowest crates of the last `cargo build --timings`, and the slowest tests of the last run of nextest.
@@ -99,6 +102,7 @@ fn main() -> ExitCode {
         Task::Packages(args) => packages::run(&args),
         Task::Console(args) => console::run(&args),
         Task::Deny => deny::run(),
+        Task::Ruff => ruff::run(),
         Task::Docs => docs::run(),
         Task::Slowest => slowest::run(),
         Task::DemoImage(args) => demo_image::run(&args),
