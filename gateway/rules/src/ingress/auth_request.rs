@@ -65,7 +65,7 @@ fn sign_in(annotations: &mut Annotations<'_>) -> Option<String> {
 /// The manuals of Authelia and authentik set a header in this way.
 fn headers_of_snippet(snippet: &str) -> Result<Vec<(String, String)>, String> {
     match Snippet::parse(snippet)? {
-        Snippet { request, response } if response.is_empty() => Ok(request),
+        Snippet { request, response, added } if response.is_empty() && added.is_empty() => Ok(request),
         _ => Err("the gateway can follow only proxy_set_header here".to_owned()),
     }
 }

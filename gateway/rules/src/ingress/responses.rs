@@ -43,7 +43,7 @@ fn snippet(text: &str, scope: Scope<'_>) -> Result<Snippet, String> {
         return Err("the class sets allow-snippet-annotations to false".to_owned());
     }
     let snippet = Snippet::parse(text)?;
-    snippet.response.iter().try_for_each(|(name, _)| check_allowed(name, scope))?;
+    snippet.response.iter().chain(&snippet.added).try_for_each(|(name, _)| check_allowed(name, scope))?;
     Ok(snippet)
 }
 

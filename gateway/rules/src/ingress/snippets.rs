@@ -2,7 +2,7 @@
 
 use crate::{
     annotations::template,
-    table::{Filter, changeable_header},
+    table::{Filter, HeaderChanges, changeable_header},
 };
 
 /// Names and templates. An empty value removes its header.
@@ -12,6 +12,8 @@ type Headers = Vec<(String, String)>;
 pub struct Snippet {
     pub request: Headers,
     pub response: Headers,
+    /// They join the backend's own, and have no variables.
+    pub added: Headers,
 }
 
 impl Snippet {
@@ -32,11 +34,9 @@ impl Snippet {
                         snippet.response.push(header(name, if words[0] == "more_set_headers" { value } else { "" })?);
                     }
                 }
-                // nginx would add it beside the backend's own, and by default only to responses without an error.
-                ["add_header", name, value] | ["add_header", name, value, "always"]
-                    if !name.eq_ignore_ascii_case("set-cookie") =>
-                {
-                    snippet.response.push(header(name, value)?);
+                // Without `always`, nginx leaves it out of errors.
+                ["add_header", name, value] | ["add_header", name, value, "always"] if !value.contains('$') => {
+                    snippet.added.push(header(name, value)?);
                 }
                 _ => {
                     return Err(format!(
@@ -51,7 +51,10 @@ impl Snippet {
 
     pub fn filters(self) -> impl Iterator<Item = Filter> {
         let request = (!self.request.is_empty()).then_some(Filter::SetRequestHeaders(self.request));
-        request.into_iter().chain((!self.response.is_empty()).then_some(Filter::SetResponseHeaders(self.response)))
+        let response = (!self.response.is_empty()).then_some(Filter::SetResponseHeaders(self.response));
+        let added =
+            (!self.added.is_empty()).then(|| Filter::ResponseHeaders(HeaderChanges { add: self.added, ..Default::default() }));
+        request.into_iter().chain(response).chain(added)
     }
 }
 

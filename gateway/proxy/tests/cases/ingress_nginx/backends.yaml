@@ -230,12 +230,14 @@ snippets that only change headers:
           more_set_headers "X-Policy: default-src 'self'; img-src *" 'X-Other: \'b\'';
           add_header X-Frame-Options DENY always;
           more_clear_headers X-From-Backend;
+    - {Ingress: added, paths: [/added Prefix v1], annotations: {configuration-snippet: "add_header X-From-Backend too;"}}
     - {Ingress: mixed, paths: [/mixed Prefix v1], annotations: {configuration-snippet: "add_header A b; deny all;"}}
     - {Ingress: block, paths: [/block Prefix v1], annotations: {configuration-snippet: "if ($arg_a) { add_header A b; }"}}
     - {Ingress: codes, paths: [/codes Prefix v1], annotations: {configuration-snippet: "more_set_headers -s 404 'A: b';"}}
     - {Ingress: open, paths: [/open Prefix v1], annotations: {configuration-snippet: "add_header A 'b;"}}
   requests:
     - [ingress GET /headers, "got x-where: /headers$ | x-policy: default-src 'self'; img-src *$ | x-other: 'b'$ | x-frame-options: DENY | !x-from-backend"]
+    - [ingress GET /added, "x-from-backend: too | x-from-backend: yes"]
     - [ingress GET /mixed, code 503]
     - [ingress GET /block, code 503]
     - [ingress GET /codes, code 503]
