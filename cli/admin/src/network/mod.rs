@@ -92,7 +92,7 @@ pub async fn run(args: NetworkArgs) -> Result<()> {
     let is_service = endpoints.is_some();
     let policies: Vec<Policy> = list::<NetworkPolicy>(&client).await?.iter().map(Policy::new).collect();
     let mut reports = Vec::new();
-    for to in endpoints.unwrap_or_else(|| vec![Destination { end: to, port, relay: None }]) {
+    for to in endpoints.unwrap_or_else(|| vec![Destination::new(to, port)]) {
         let endpoint = is_service.then(|| format!("{}, port {}", to.end.name, to.port));
         reports.push(Report { endpoint, ..check(&policies, &from, &to, protocol)? });
     }
@@ -116,23 +116,24 @@ pub async fn run(args: NetworkArgs) -> Result<()> {
 }
 
 fn check(policies: &[Policy], from: &End, to: &Destination, protocol: Protocol) -> Result<Report> {
-    let ask = |direction, from: &End, end: &End| -> Result<Side> {
+    let ask = |direction, from: &End, end: &End, port| -> Result<Side> {
         let (source, destination) = from.parties(end)?;
-        let connection = Connection { from: source, to: destination, protocol, port: to.port };
+        let connection = Connection { from: source, to: destination, protocol, port };
         let (subject, peer) = if direction == Direction::Egress { (from, end) } else { (end, from) };
         Ok(side(policies, direction, &connection, subject, peer))
     };
-    let mut egress = ask(Direction::Egress, from, &to.end)?;
-    if let Some(alias) = to.end.alias.as_ref().filter(|_| !egress.allowed) {
-        egress = ask(Direction::Egress, from, alias)?;
+    let (called, called_port) = to.node_port.as_ref().map_or((&to.end, to.port), |(node, port)| (node, *port));
+    let mut egress = ask(Direction::Egress, from, called, called_port)?;
+    if let Some(alias) = called.alias.as_ref().filter(|_| !egress.allowed) {
+        egress = ask(Direction::Egress, from, alias, called_port)?;
     }
-    let mut ingress = ask(Direction::Ingress, from, &to.end)?;
+    let mut ingress = ask(Direction::Ingress, from, &to.end, to.port)?;
     if let Some(alias) = from.alias.as_ref().filter(|_| !ingress.allowed) {
-        ingress = ask(Direction::Ingress, alias, &to.end)?;
+        ingress = ask(Direction::Ingress, alias, &to.end, to.port)?;
     }
     // Connections from outside may also enter at the endpoint's own node, and keep their source.
     if let Some(relay) = to.relay.as_ref().filter(|_| ingress.allowed || from.node.is_some()) {
-        ingress = ask(Direction::Ingress, relay, &to.end)?;
+        ingress = ask(Direction::Ingress, relay, &to.end, to.port)?;
         ingress.reason = format!("it arrives from {}; {}", relay.name, ingress.reason);
     }
     Ok(Report { allowed: egress.allowed && ingress.allowed, endpoint: None, egress, ingress })

@@ -25,6 +25,14 @@ pub struct Destination {
     pub port: u16,
     /// Another node that may pass the connection on, with its own address as the source.
     pub relay: Option<End>,
+    /// The NodePort of another node, which is all that the source's node sees of the destination.
+    pub node_port: Option<(End, u16)>,
+}
+
+impl Destination {
+    pub fn new(end: End, port: u16) -> Destination {
+        Destination { end, port, relay: None, node_port: None }
+    }
 }
 
 /// `None` if the address and the port belong to no Service.
@@ -36,7 +44,8 @@ pub async fn endpoints(
     port: u16,
 ) -> Result<Option<Vec<Destination>>> {
     let (services, nodes) = (list::<Service>(client).await?, list::<Node>(client).await?);
-    let is_node = nodes.iter().flat_map(internal_addresses).any(|own| own == address);
+    let called_node = nodes.iter().find(|node| internal_addresses(node).any(|own| own == address));
+    let is_node = called_node.is_some();
     let is_called = |service: &Service, it: &ServicePort| {
         Protocol::parse(it.protocol.as_deref().unwrap_or("TCP")) == Some(protocol)
             && ((has_address(service, address) && it.port == i32::from(port)) || (is_node && it.node_port == Some(port.into())))
@@ -54,7 +63,15 @@ pub async fn endpoints(
     let slices = slices.list(&ListParams::default().labels(&format!("{SERVICE_NAME_LABEL}={}", key.name))).await;
     let slices = slices.with_context(|| format!("cannot read the endpoints of the Service {key}"))?;
     let is_cluster_ip = spec.cluster_ips.iter().flatten().any(|it| it.parse() == Ok(address));
-    let is_relayed = !is_cluster_ip && spec.external_traffic_policy.as_deref() != Some("Local");
+    let is_local = spec.external_traffic_policy.as_deref() == Some("Local");
+    let is_on = |end: &End, node: &Node| end.node.as_ref().is_some_and(|own| own.name == name(&node.metadata));
+    let other_node = called_node.filter(|node| !is_on(from, node));
+    // The nodes that may choose the endpoint. For any address but a node's, a pod's own node does that.
+    let entries: Vec<&Node> = match other_node {
+        Some(node) => vec![node],
+        None => nodes.iter().filter(|node| from.node.is_none() || is_on(from, node)).collect(),
+    };
+    let node_port = || other_node.map(|node| (End::of_node(node), port));
     let (pods, gateways) = (list::<PodSummary>(client).await?, gateways(nodes.iter()).addresses);
     let mut destinations = Vec::new();
     for slice in slices.iter().filter(|slice| (slice.address_type == "IPv4") == address.is_ipv4()) {
@@ -65,20 +82,21 @@ pub async fn endpoints(
         for endpoint in ready.filter_map(|endpoint| endpoint.addresses.first()?.parse::<IpAddr>().ok()) {
             if gateways.contains(&endpoint) {
                 let end = End::find(client, "@gateway", "").await?;
-                return Ok(Some(vec![Destination { end, port, relay: None }]));
+                return Ok(Some(vec![Destination { node_port: node_port(), ..Destination::new(end, port) }]));
             }
             let end = End::among(client, &pods, endpoint).await?;
-            // A pod's connections enter at its own node.
-            let is_entry = |node: &&Node| from.node.as_ref().is_none_or(|own| own.name == name(&node.metadata));
-            let is_other = |node: &&Node| end.node.as_ref().is_some_and(|own| own.name != name(&node.metadata));
-            let relay = nodes.iter().filter(|_| is_relayed).filter(is_entry).find(is_other).map(End::of_node);
-            destinations.push(Destination { end, port: target, relay });
+            let elsewhere = entries.iter().find(|node| end.node.is_some() && !is_on(&end, node));
+            if is_local && other_node.is_some() && elsewhere.is_some() {
+                continue;
+            }
+            let relay = elsewhere.filter(|_| !is_cluster_ip && !is_local).map(|node| End::of_node(node));
+            destinations.push(Destination { end, port: target, relay, node_port: node_port() });
         }
     }
     if destinations.is_empty() && key == ObjectKey::new(SERVICE_NAMESPACE, SERVICE_NAME) {
-        destinations.push(Destination { end: End::find(client, "@dns", "").await?, port, relay: None });
+        destinations.push(Destination::new(End::find(client, "@dns", "").await?, port));
     }
-    ensure!(!destinations.is_empty(), "the Service {key} has no ready endpoint, so it rejects the connection");
+    ensure!(!destinations.is_empty(), "the Service {key} has no ready endpoint for this connection");
     Ok(Some(destinations))
 }
 

@@ -1,6 +1,7 @@
 //! The manifests of a cluster with ingress-nginx, MetalLB and CoreDNS.
 
 use std::{
+    collections::BTreeSet,
     io::{Read, Write},
     net::TcpListener,
     sync::{
@@ -59,6 +60,7 @@ async fn manifests_for_ingress_nginx_and_its_neighbours_work_unchanged() {
     no_annotation_reaches_a_master_or_a_metadata_service(cluster, &address).await;
     services_share_the_address_of_the_class(cluster, &address).await;
     dns_follows_its_annotations(cluster).await;
+    the_check_agrees_with_the_kernel_about_node_ports(cluster).await;
     policies_see_the_gateway_as_ingress_nginx(cluster, &address).await;
 }
 
@@ -129,6 +131,41 @@ async fn dns_follows_its_annotations(cluster: &Cluster) {
     expect("192.0.2.7", || in_client(cluster, "nslookup -type=a nas.test")).await;
     expect("192.0.2.8", || in_client(cluster, "nslookup -type=a git.corp.test")).await;
     expect("web-", || in_client(cluster, "timeout 2 wget -qO- http://shop.test/")).await;
+}
+
+/// The Service gets one endpoint, so that each connection has one outcome.
+async fn the_check_agrees_with_the_kernel_about_node_ports(cluster: &Cluster) {
+    let kubectl = cluster.kubectl();
+    let pod = field(cluster, "pods", ".items[1].metadata.name").await;
+    kubectl.ok(&["label", "pod", &pod, "only=this"]);
+    let only = |value: Value| {
+        kubectl.ok(&["patch", "service/web", "-p", &json!({ "spec": { "selector": { "only": value } } }).to_string()])
+    };
+    only(json!("this"));
+    let client = json!({ "matchLabels": { "role": "client" } });
+    policy(
+        cluster,
+        "web",
+        &json!({ "podSelector": { "matchLabels": { "app": "web" } }, "ingress": [{ "from": [{ "podSelector": client }] }] }),
+    );
+    let nodes = field(cluster, "nodes", ".items[*].status.addresses[0].address").await;
+    let mut verdicts = BTreeSet::new();
+    for (traffic, port) in [("Cluster", 8080), ("Cluster", 30080), ("Local", 8080), ("Local", 30080)] {
+        kubectl.ok(&["patch", "service/web", "-p", &json!({ "spec": { "externalTrafficPolicy": traffic } }).to_string()]);
+        policy(cluster, "client", &json!({ "podSelector": client, "egress": [{ "ports": [{ "port": port }] }] }));
+        for node in nodes.split(' ') {
+            expect("agree", || {
+                let check = cluster.try_trireme(&["network", "check", "client", &format!("{node}:30080")]);
+                let is_reached = in_client(cluster, &format!("timeout 1 wget -qO- http://{node}:30080/")).contains("web-");
+                if is_reached == check.status.success() { "agree".to_owned() } else { format!("{traffic} {port}: {check:?}") }
+            })
+            .await;
+            verdicts.insert(cluster.try_trireme(&["network", "check", "client", &format!("{node}:30080")]).status.success());
+        }
+    }
+    assert_eq!(verdicts.len(), 2);
+    only(Value::Null);
+    kubectl.line("delete networkpolicies --all");
 }
 
 async fn policies_see_the_gateway_as_ingress_nginx(cluster: &Cluster, address: &str) {
