@@ -197,7 +197,7 @@ impl Controller {
             ingresses: self.ingresses.list(),
             services: self.services.list(),
             slices: self.slices.list(),
-            nodes: self.nodes.list(),
+            nodes: self.nodes.list().into_iter().map(|node| (name(&node.metadata).to_owned(), node)).collect(),
         };
         let mut names = names::collect(&sources, holders);
         let zones: Vec<Zone> = self.zones.list().iter().filter_map(|secret| Zone::of(secret).ok()).collect();

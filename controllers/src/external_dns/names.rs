@@ -206,7 +206,7 @@ mod tests {
             let sources = Sources {
                 services: vec![object(json!({ "metadata": annotated(annotations), "spec": spec }))],
                 slices: vec![object(slice.clone())],
-                nodes: vec![node(1), node(2)],
+                nodes: [1, 2].map(|number| (format!("n{number}"), node(number))).into(),
                 ..Sources::default()
             };
             assert_eq!(summary(&sources), expected, "{annotations} {spec}");
@@ -221,6 +221,20 @@ mod tests {
         let mut metadata = metadata(namespace, day);
         metadata["annotations"] = json!({ HOSTNAME: names });
         Arc::new(serde_json::from_value(json!({ "metadata": metadata, "spec": { "externalIPs": ["192.0.2.1"] } })).unwrap())
+    }
+
+    #[test]
+    fn names_are_not_multiplied_by_pods_or_annotations() {
+        let names: String = (0..1000).map(|number| format!("{number}.test,")).collect();
+        let unsupported: String = (0..100).map(|number| format!(" x{number}=y")).collect();
+        let service =
+            json!({ "metadata": annotated(&format!("hostname={names}{unsupported}")), "spec": { "clusterIP": "None" } });
+        let pods: Value = (0..100).map(|pod| json!({ "addresses": ["10.1.0.1"], "hostname": format!("db-{pod}") })).collect();
+        let slice = json!({ "metadata": { "namespace": "a", "labels": { "kubernetes.io/service-name": "x" } },
+            "addressType": "IPv4", "endpoints": pods });
+        let sources = Sources { services: vec![object(service)], slices: vec![object(slice)], ..Sources::default() };
+        let names = super::collect(&sources, &Holders::new());
+        assert_eq!((names.wanted.len(), names.warnings.len()), (1000 + 100 * 10, 1000 * 6));
     }
 
     #[test]

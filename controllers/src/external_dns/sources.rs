@@ -1,6 +1,9 @@
 //! The names and addresses that each kind of object asks for, with the annotations of the program ExternalDNS. No I/O.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use jiff::Timestamp;
 use k8s_openapi::{
@@ -37,12 +40,18 @@ const SUPPORTED: [&str; 9] = [
     "ttl",
 ];
 
+/// Each name of a headless Service is repeated for each of its pods.
+const MAX_NAMES_WITH_PODS: usize = 10;
+/// The events of an object are prepared for each of its names.
+const MAX_UNSUPPORTED_EVENTS: usize = 5;
+
 #[derive(Default)]
 pub struct Sources {
     pub ingresses: Vec<Arc<Ingress>>,
     pub services: Vec<Arc<Service>>,
     pub slices: Vec<Arc<EndpointSlice>>,
-    pub nodes: Vec<Arc<Node>>,
+    /// By name.
+    pub nodes: BTreeMap<String, Arc<Node>>,
     pub gateway_objects: Vec<Arc<dyn Object>>,
 }
 
@@ -92,7 +101,7 @@ impl<'a> Claim<'a> {
             names: names.iter().filter(|name| !name.is_empty()).map(|name| (*name).to_owned()).collect(),
             addresses: if chosen.is_empty() { addresses } else { chosen },
             ttl: setting(metadata, "ttl"),
-            problems: keys.filter(is_unsupported).map(problem).collect(),
+            problems: keys.filter(is_unsupported).take(MAX_UNSUPPORTED_EVENTS).map(problem).collect(),
         }
     }
 }
@@ -143,18 +152,29 @@ impl Sources {
             for (hostname, endpoint) in endpoints.iter().filter_map(|it| Some((it.hostname.as_deref()?, *it))) {
                 by_hostname.entry(hostname).or_default().push(endpoint);
             }
-            let of_pods = by_hostname.iter().map(|(hostname, endpoints)| Claim {
-                names: names.iter().map(|name| format!("{hostname}.{name}")).collect(),
-                ..claim(&[], of(endpoints))
-            });
-            return std::iter::once(claim(&names, of(endpoints))).chain(of_pods).collect();
+            let mut whole = claim(&names, of(endpoints));
+            if names.len() > MAX_NAMES_WITH_PODS {
+                let message = format!("Only the first {MAX_NAMES_WITH_PODS} names get a record for each pod");
+                whole.problems.push(("TooManyDNSNames", message));
+            }
+            let of_pod = |(hostname, endpoints): (&&str, &Vec<&'a Endpoint>)| Claim {
+                owner: whole.owner.clone(),
+                names: names.iter().take(MAX_NAMES_WITH_PODS).map(|name| format!("{hostname}.{name}")).collect(),
+                addresses: of(endpoints),
+                problems: Vec::new(),
+                ..whole
+            };
+            let mut claims: Vec<Claim<'a>> = by_hostname.iter().map(of_pod).collect();
+            claims.insert(0, whole);
+            return claims;
         }
         let kind = spec.type_.as_deref().unwrap_or("ClusterIP");
         if kind == "NodePort" && addresses.is_empty() {
             let is_local = spec.external_traffic_policy.as_deref() == Some("Local");
-            let has_endpoint = |node: &Node| endpoints.iter().any(|it| it.node_name.as_deref() == Some(name(&node.metadata)));
+            let with_endpoints: BTreeSet<&str> = endpoints.iter().filter_map(|it| it.node_name.as_deref()).collect();
+            let has_endpoint = |node: &Node| with_endpoints.contains(name(&node.metadata));
             let is_cordoned = |node: &Node| node.spec.as_ref().is_some_and(|spec| spec.unschedulable == Some(true));
-            let nodes = self.nodes.iter().filter(|node| !is_cordoned(node) && (!is_local || has_endpoint(node)));
+            let nodes = self.nodes.values().filter(|node| !is_cordoned(node) && (!is_local || has_endpoint(node)));
             let of_type = |kind| nodes.clone().flat_map(|node| node_addresses(node, kind)).collect::<Vec<_>>();
             addresses = match (setting(metadata, "access"), of_type("ExternalIP")) {
                 (Some("public"), external) => external,
@@ -179,7 +199,7 @@ impl Sources {
             Some("HostIP") => "InternalIP",
             _ => return endpoint.addresses.first().map(String::as_str).into_iter().collect(),
         };
-        let node = self.nodes.iter().find(|node| node.metadata.name == endpoint.node_name);
+        let node = endpoint.node_name.as_ref().and_then(|name| self.nodes.get(name));
         node.into_iter().flat_map(|node| node_addresses(node, kind)).collect()
     }
 }

@@ -142,8 +142,8 @@ impl Endpoint {
     }
 
     /// `protocol` is offered if the backend speaks TLS.
-    pub async fn connect(&self, patience: Duration, protocol: Option<&str>) -> io::Result<Stream> {
-        let connecting = self.lost.run_until_cancelled(timeout(patience, self.dial(protocol)));
+    pub async fn connect(&self, connect_timeout: Duration, protocol: Option<&str>) -> io::Result<Stream> {
+        let connecting = self.lost.run_until_cancelled(timeout(connect_timeout, self.dial(protocol)));
         let connected = connecting.await.and_then(Result::ok).unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
         *self.paused_until.lock() = connected.is_err().then(|| Instant::now() + FAILURE_PAUSE);
         connected
@@ -171,12 +171,12 @@ impl Endpoint {
     pub async fn send(
         self: &Arc<Self>,
         request: Request<RequestBody>,
-        patience: Duration,
+        connect_timeout: Duration,
         may_reuse: bool,
     ) -> Result<(Response<Incoming>, Lease), SendError> {
         let unsent = |request, cause| SendError::Unsent { request: Box::new(request), cause, is_stale: false };
         if request.version() == Version::HTTP_2 {
-            let (connection, is_old) = match Box::pin(self.shared_connection(patience)).await {
+            let (connection, is_old) = match Box::pin(self.shared_connection(connect_timeout)).await {
                 Ok(connection) => connection,
                 Err(cause) => return Err(unsent(request, cause)),
             };
@@ -187,7 +187,7 @@ impl Endpoint {
         let is_old = idle.is_some();
         let mut sender = match idle {
             Some(sender) => sender,
-            None => match Box::pin(self.new_connection(patience)).await {
+            None => match Box::pin(self.new_connection(connect_timeout)).await {
                 Ok(sender) => sender,
                 Err(cause) => return Err(unsent(request, cause)),
             },
@@ -203,8 +203,8 @@ impl Endpoint {
         idle.remove(position).map(|(sender, _)| sender)
     }
 
-    async fn new_connection(&self, patience: Duration) -> io::Result<http1::SendRequest<RequestBody>> {
-        let stream = TokioIo::new(self.connect(patience, Some("http/1.1")).await?);
+    async fn new_connection(&self, connect_timeout: Duration) -> io::Result<http1::SendRequest<RequestBody>> {
+        let stream = TokioIo::new(self.connect(connect_timeout, Some("http/1.1")).await?);
         let mut builder = http1::Builder::new();
         builder.max_buf_size(self.dialer.buffer_bytes as usize).max_headers(MAX_HEADERS);
         // Some programs tell names apart by their case, although HTTP does not.
@@ -215,13 +215,13 @@ impl Endpoint {
     }
 
     /// Also returns whether the connection was there before.
-    async fn shared_connection(&self, patience: Duration) -> io::Result<(Arc<SharedConnection>, bool)> {
-        let mut shared = timeout(patience, self.shared.lock()).await?;
+    async fn shared_connection(&self, connect_timeout: Duration) -> io::Result<(Arc<SharedConnection>, bool)> {
+        let mut shared = timeout(connect_timeout, self.shared.lock()).await?;
         shared.retain(|connection| !connection.sender.is_closed());
         if let Some(connection) = shared.iter().find(|connection| connection.has_room()) {
             return Ok((connection.clone(), true));
         }
-        let stream = self.connect(patience, Some("h2")).await?;
+        let stream = self.connect(connect_timeout, Some("h2")).await?;
         let connection = Arc::new(SharedConnection::start(stream, UntilLost(self.lost.clone()), self.dialer.buffer_bytes).await?);
         shared.push(connection.clone());
         Ok((connection, false))
