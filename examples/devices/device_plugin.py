@@ -70,9 +70,7 @@ def identity(path: Path) -> tuple[int, int] | None:
 
 
 def register(node_socket: Path) -> bool:
-    # The default authority is the socket's path, which is not a valid one.
-    options = [("grpc.default_authority", "localhost"), ("grpc.use_local_subchannel_pool", 1)]
-    with grpc.insecure_channel(node_plugin.socket_address(node_socket), options) as channel:
+    with grpc.insecure_channel(node_plugin.socket_address(node_socket)) as channel:
         try:
             request = api.RegisterRequest(version="v1beta1", endpoint=SOCKET, resource_name=RESOURCE)
             api_services.RegistrationStub(channel).Register(request, timeout=10)

@@ -207,9 +207,11 @@ fn edits(answer: ContainerAllocateResponse, data_dir: &Path) -> ContainerEdits {
         });
     }
     for device in answer.devices {
+        // As in containerd, a device without a path in the container keeps its own.
+        let container_path = if device.container_path.is_empty() { &device.host_path } else { &device.container_path };
         edits.host_devices.push(HostDevice {
+            container_path: Path::new("/").join(container_path),
             host_path: device.host_path.into(),
-            container_path: Path::new("/").join(device.container_path),
             permissions: device.permissions,
         });
     }
@@ -225,6 +227,13 @@ mod tests {
 
     fn ids(text: &str) -> BTreeSet<String> {
         text.split_whitespace().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn a_device_without_a_container_path_keeps_its_path() {
+        let mut answer = ContainerAllocateResponse { devices: vec![Default::default()], ..Default::default() };
+        answer.devices[0].host_path = "/dev/fuse".to_owned();
+        assert_eq!(edits(answer, Path::new("/data")).host_devices[0].container_path, Path::new("/dev/fuse"));
     }
 
     #[test]

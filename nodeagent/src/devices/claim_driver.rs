@@ -73,7 +73,7 @@ impl ClaimDriver {
         let calling = async {
             let path = PathAndQuery::try_from(format!("/k8s.io.kubelet.pkg.apis.dra.{}/{method}", self.service));
             let path = path.map_err(|error| Status::internal(error.to_string()))?;
-            let mut client = Grpc::new(self.channel.clone());
+            let mut client = Grpc::new(socket::with_time_limit(self.channel.clone(), CALL_TIMEOUT));
             client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
             client.unary(Request::new(request), path, ProstCodec::<Q, A>::default()).await
         };

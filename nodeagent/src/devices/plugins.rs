@@ -13,11 +13,9 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{
-    Request, Response, Status,
-    transport::{Channel, Server},
-};
+use tonic::{Request, Response, Status};
 use trireme_containers::files::write_atomically;
+use trireme_controlloop::EventKind;
 use trireme_placement::nodes::is_extended;
 use trireme_primitives::names::is_qualified_name;
 
@@ -31,7 +29,7 @@ use crate::drivers::{
     error::{DriverError, answer_of, shortened},
     folder::{AGENT_SOCKET, DEVICE_PLUGINS},
     host::DriverHost,
-    socket,
+    socket::{self, TimedChannel},
 };
 
 const VERSION: &str = "v1beta1";
@@ -71,7 +69,7 @@ impl Resource {
 }
 
 pub(super) struct Plugin {
-    pub client: DevicePluginClient<Channel>,
+    pub client: DevicePluginClient<TimedChannel>,
     pub options: DevicePluginOptions,
 }
 
@@ -106,20 +104,25 @@ impl DevicePlugins {
         for entry in fs::read_dir(&folder)?.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_socket())) {
             fs::remove_file(entry.path())?;
         }
-        let incoming = socket::listen(&folder.join(AGENT_SOCKET))?;
+        let path = folder.join(AGENT_SOCKET);
         let service = RegistrationServer::new(Desk(Arc::clone(self)));
         let forget_absent = async {
             sleep(RESTART_GRACE).await;
             self.change(|all| {
                 all.values_mut().filter(|resource| resource.connection == 0).for_each(|absent| absent.capacity = 0)
             });
+            Ok(())
         };
-        let (served, ()) = tokio::join!(Server::builder().serve_with_incoming(service, incoming), forget_absent);
-        served.map_err(io::Error::other)
+        tokio::try_join!(socket::serve(&path, service), forget_absent).map(drop)
     }
 
     fn check(&self, resource: &str, versions: &[String]) -> Result<(), DriverError> {
-        let refuse = |text: String| Err(DriverError::Refused(shortened(&text)));
+        let refuse = |reason: String| {
+            let reason = shortened(&reason);
+            let text = shortened(&format!("Refused the device plugin for {resource:?}: {reason}"));
+            self.host.recorder.node(&self.host.node_name, EventKind::Warning, "FailedRegisterDevicePlugin", text);
+            Err(DriverError::Refused(reason))
+        };
         if !versions.iter().any(|version| version == VERSION) {
             return refuse(format!("requested API version {versions:?} is not supported; the supported version is {VERSION:?}"));
         }
@@ -184,12 +187,14 @@ impl Connection {
             sleep(CONNECT_DELAY).await;
         }
         let name = &self.name;
-        let mut client = DevicePluginClient::new(socket::channel(endpoint));
+        let channel = socket::channel(endpoint);
+        let mut client = DevicePluginClient::new(socket::with_time_limit(channel.clone(), CALL_TIMEOUT));
         let options = answer_of(name, "GetDevicePluginOptions", CALL_TIMEOUT, client.get_device_plugin_options(Empty {})).await?;
-        let plugin = Arc::new(Plugin { client: client.clone(), options });
+        let plugin = Arc::new(Plugin { client, options });
+        tracing::info!(resource = name, socket = %endpoint.display(), "connected to a device plugin");
         let broken = |status: Status| DriverError::Uncertain(format!("ListAndWatch failed: {}", shortened(status.message())));
         // A server may hold back its headers until it has a list.
-        let mut lists = client.list_and_watch(Empty {}).await.map_err(broken)?.into_inner();
+        let mut lists = DevicePluginClient::new(channel).list_and_watch(Empty {}).await.map_err(broken)?.into_inner();
         while let Some(list) = lists.message().await.map_err(broken)? {
             change_if_current(&self.plugins, name, self.number, |resource| {
                 resource.devices = list.devices.into_iter().map(|device| (device.id.clone(), device)).collect();

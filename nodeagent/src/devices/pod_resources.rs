@@ -3,9 +3,12 @@
 use std::{io, path::Path, sync::Arc};
 
 use async_trait::async_trait;
+use http::Uri;
+use hyper::body::Incoming;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use kube::ResourceExt;
-use tonic::{Request, Response, Status, transport::Server};
+use tonic::{Request, Response, Status};
+use tower::util::MapRequest;
 
 use super::{container::claim_uses, manager::Devices, record::PodDevices};
 use crate::{
@@ -28,9 +31,16 @@ use crate::{
 /// # Errors
 /// If the socket cannot be created.
 pub async fn serve(data_dir: &Path, devices: Arc<Devices>, ledger: Arc<Ledger>) -> io::Result<()> {
-    let incoming = socket::listen(&data_dir.join(POD_RESOURCES).join(AGENT_SOCKET))?;
     let service = PodResourcesListerServer::new(Lister { devices, ledger });
-    Server::builder().serve_with_incoming(service, incoming).await.map_err(io::Error::other)
+    socket::serve(&data_dir.join(POD_RESOURCES).join(AGENT_SOCKET), MapRequest::new(service, as_version_1)).await
+}
+
+/// The kubelet also serves `v1alpha1`. It has one call, whose messages are those of `v1` with fewer fields.
+fn as_version_1(mut request: http::Request<Incoming>) -> http::Request<Incoming> {
+    if request.uri().path() == "/v1alpha1.PodResourcesLister/List" {
+        *request.uri_mut() = Uri::from_static("/v1.PodResourcesLister/List");
+    }
+    request
 }
 
 struct Lister {

@@ -106,7 +106,7 @@ async fn keep_registered(data_dir: PathBuf, socket: PathBuf, registrars: Arc<[Ar
 }
 
 async fn register(data_dir: &Path, socket: &Path, registrars: &[Arc<dyn Registrar>]) -> Result<Registration, DriverError> {
-    let mut client = RegistrationClient::new(socket::channel(socket));
+    let mut client = RegistrationClient::new(socket::with_time_limit(socket::channel(socket), CALL_TIMEOUT));
     let file_name = socket.file_name().unwrap_or_default().to_string_lossy();
     let info = answer_of(&file_name, "GetInfo", CALL_TIMEOUT, client.get_info(InfoRequest {})).await?;
     let registered = match registrars.iter().find(|registrar| registrar.driver_type() == info.r#type) {

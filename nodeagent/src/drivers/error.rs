@@ -2,6 +2,7 @@
 
 use std::{io, time::Duration};
 
+use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Response, Status};
 use trireme_controlloop::error::message;
 
@@ -70,10 +71,12 @@ pub async fn answer_of<T>(
     timeout: Duration,
     response: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, DriverError> {
-    let too_late = |_| Err(Status::deadline_exceeded(format!("no response within {} s", timeout.as_secs())));
-    let status = match tokio::time::timeout(timeout, response).await.unwrap_or_else(too_late) {
-        Ok(response) => return Ok(response.into_inner()),
-        Err(status) => status,
+    let deadline = Instant::now() + timeout;
+    let status = match timeout_at(deadline, response).await {
+        Ok(Ok(response)) => return Ok(response.into_inner()),
+        Ok(Err(status)) if Instant::now() < deadline => status,
+        // tonic and the driver know the deadline too, and each has its own words for it.
+        _ => Status::deadline_exceeded(format!("no response within {} s", timeout.as_secs())),
     };
     // tonic calls a connection that breaks `Unknown`, as if the driver had answered. Only a local error has a source.
     let code = if std::error::Error::source(&status).is_some() { Code::Unavailable } else { status.code() };

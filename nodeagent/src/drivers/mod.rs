@@ -5,6 +5,7 @@
 //! - **Invariant**: a call that changes something runs to its end, also if its pod is deleted. The call that undoes it comes after.
 
 pub mod api;
+mod authority;
 pub mod discovery;
 pub mod error;
 pub mod folder;

@@ -9,6 +9,7 @@ use std::{
 use nix::mount::{MsFlags, mount, umount};
 use parking_lot::Mutex;
 use serde_json::json;
+use tokio_stream::wrappers::UnixListenerStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, transport::Server};
 use trireme_nodeagent::drivers::{
@@ -43,7 +44,7 @@ impl Driver {
         let registry = node.path("agent/plugins_registry");
         fs::create_dir_all(&registry).unwrap();
         let driver = Self { behavior, socket: registry.join("disks.sock"), calls: Arc::default() };
-        let incoming = socket::listen(&driver.socket).unwrap();
+        let incoming = UnixListenerStream::new(socket::listen(&driver.socket).unwrap());
         let services =
             Server::builder().add_service(RegistrationServer::new(driver.clone())).add_service(NodeServer::new(driver.clone()));
         let server = tokio::spawn(async { services.serve_with_incoming(incoming).await.unwrap() });
@@ -114,6 +115,9 @@ impl csi::node_server::Node for Driver {
         &self,
         request: Request<csi::NodePublishVolumeRequest>,
     ) -> Reply<csi::NodePublishVolumeResponse> {
+        if !request.metadata().contains_key("grpc-timeout") {
+            return Err(Status::invalid_argument("the call has no deadline"));
+        }
         self.handle("publish", &request.get_ref().target_path)
     }
 

@@ -11,3 +11,4 @@ mod node;
 mod providers;
 mod provisioner;
 mod registry;
+mod sockets;

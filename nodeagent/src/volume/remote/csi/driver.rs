@@ -14,7 +14,7 @@ use kube::{
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::sleep;
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 use trireme_primitives::names::is_dns1123_subdomain;
 
 use crate::drivers::{
@@ -26,7 +26,7 @@ use crate::drivers::{
     error::{DriverError, answer_of, from_api, shortened},
     folder::DriverView,
     host::DriverHost,
-    socket,
+    socket::{self, TimedChannel},
     table::{DriverTable, Listed},
 };
 
@@ -46,7 +46,7 @@ pub struct CsiDrivers {
 pub struct CsiDriver {
     pub name: String,
     pub view: DriverView,
-    channel: Channel,
+    channel: TimedChannel,
     pub info: Mutex<NodeGetInfoResponse>,
     capabilities: Vec<Capability>,
     /// The size that this process has expanded each published path to.
@@ -54,7 +54,7 @@ pub struct CsiDriver {
 }
 
 impl CsiDriver {
-    pub fn client(&self) -> NodeClient<Channel> {
+    pub fn client(&self) -> NodeClient<TimedChannel> {
         NodeClient::new(self.channel.clone())
     }
 
@@ -163,7 +163,7 @@ impl Registrar for CsiDrivers {
         let mut driver = CsiDriver {
             name,
             view,
-            channel: socket::channel(&endpoint),
+            channel: socket::with_time_limit(socket::channel(&endpoint), CALL_TIMEOUT),
             info: Mutex::default(),
             capabilities: Vec::new(),
             expanded_to: Mutex::default(),

@@ -67,7 +67,7 @@ async fn a_restarted_agent_gives_out_only_free_devices(namespace: &Namespace<'_>
 
 async fn the_pod_resources_api_lists_the_devices(cluster: &Cluster) {
     let program = "import grpc; api, services = grpc.protos_and_services('pod_resources.proto'); \
-        channel = grpc.insecure_channel('unix:kubelet.sock', [('grpc.default_authority', 'localhost')]); \
+        channel = grpc.insecure_channel('unix:/proc/self/cwd/kubelet.sock'); \
         print(services.PodResourcesListerStub(channel).List(api.ListPodResourcesRequest()))";
     let mut python = tokio::process::Command::new(trireme_tests::cache::folder().join("python/bin/python"));
     python.args(["-c", program]).env("PYTHONPATH", example("../nodeagent/proto"));
