@@ -4,7 +4,7 @@ use std::{
     fs::{self, File},
     io,
     os::unix::fs::{MetadataExt, PermissionsExt, chown},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 use k8s_openapi::api::core::v1::Pod;
@@ -49,25 +49,39 @@ impl FsGroup {
 
     /// Lets the group read the files that the agent has written.
     pub fn allow_reading(self, folder: &Path) -> io::Result<()> {
-        self.change(&File::open(folder)?, 0o440, 0)
+        self.change_all(&File::open(folder)?, 0o440)
     }
 
     /// Lets the group read and write all files of a persistent volume.
     pub fn allow_writing(self, volume: &Path) -> io::Result<()> {
-        let root = File::open(volume)?;
-        if self.policy == ChangePolicy::OnRootMismatch && self.has_access(&root.metadata()?, FOLDER_BITS) {
-            return Ok(());
-        }
-        self.change(&root, 0o660, 0)
+        let change = || {
+            let root = File::open(volume)?;
+            if self.policy == ChangePolicy::OnRootMismatch && self.has_access(&root.metadata()?, FOLDER_BITS) {
+                return Ok(());
+            }
+            self.change_all(&root, 0o660)
+        };
+        change().map_err(|error| io::Error::other(format!("failed to apply fsGroup to {}: {error}", volume.display())))
     }
 
     fn has_access(self, metadata: &fs::Metadata, bits: u32) -> bool {
         metadata.gid() == self.group && metadata.mode() & bits == bits
     }
 
+    /// As in the kubelet, a file that refuses its new group or mode does not keep the pod from starting. Many shares refuse both.
+    fn change_all(self, root: &File, file_bits: u32) -> io::Result<()> {
+        let mut refusals = Refusals::default();
+        self.change(root, file_bits, 0, &mut refusals)?;
+        if let Some((file, error)) = refusals.first {
+            let file = file.display();
+            tracing::warn!(group = self.group, refusals = refusals.count, %file, %error, "failed to apply fsGroup to some files");
+        }
+        Ok(())
+    }
+
     /// Uses only descriptors, as a pod may replace a name by a link at any time. Changes a folder after its content, so that a
     /// root that matches proves a complete pass.
-    fn change(self, file: &File, file_bits: u32, depth: usize) -> io::Result<()> {
+    fn change(self, file: &File, file_bits: u32, depth: usize, refusals: &mut Refusals) -> io::Result<()> {
         let metadata = file.metadata()?;
         if metadata.is_dir() && depth < MAX_DEPTH {
             let flags = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
@@ -75,7 +89,7 @@ impl FsGroup {
             for entry in fs::read_dir(descriptor(file))? {
                 match openat2(file, entry?.file_name().as_os_str(), how) {
                     Err(Errno::ENOENT | Errno::EXDEV) => {}
-                    child => self.change(&child?.into(), file_bits, depth + 1)?,
+                    child => self.change(&child?.into(), file_bits, depth + 1, refusals)?,
                 }
             }
         }
@@ -83,14 +97,29 @@ impl FsGroup {
         if self.has_access(&metadata, bits) {
             return Ok(());
         }
-        match fchownat(file, "", None, Some(Gid::from_raw(self.group)), AtFlags::AT_EMPTY_PATH) {
-            Ok(()) if !metadata.is_symlink() => {
-                fs::set_permissions(descriptor(file), fs::Permissions::from_mode(metadata.mode() | bits))
-            }
-            // An immutable file, or a file system without owners, must not keep the pod from starting.
-            Ok(()) | Err(Errno::EPERM | Errno::EROFS) => Ok(()),
-            Err(error) => Err(error.into()),
+        if let Err(error) = fchownat(file, "", None, Some(Gid::from_raw(self.group)), AtFlags::AT_EMPTY_PATH) {
+            refusals.note(file, error.into());
         }
+        if !metadata.is_symlink()
+            && let Err(error) = fs::set_permissions(descriptor(file), fs::Permissions::from_mode(metadata.mode() | bits))
+        {
+            refusals.note(file, error);
+        }
+        Ok(())
+    }
+}
+
+/// The failed calls of one pass. A volume can have millions of files, so only the first is logged.
+#[derive(Default)]
+struct Refusals {
+    count: u64,
+    first: Option<(PathBuf, io::Error)>,
+}
+
+impl Refusals {
+    fn note(&mut self, file: &File, error: io::Error) {
+        self.count += 1;
+        self.first.get_or_insert_with(|| (fs::read_link(descriptor(file)).unwrap_or_default(), error));
     }
 }
 
@@ -124,8 +153,32 @@ impl Access {
 mod tests {
     use std::os::unix::fs::symlink;
 
+    use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+
     use super::*;
     use crate::volume::mount::{self, MountOptions};
+
+    #[test]
+    #[ignore = "needs root to change owners"]
+    fn a_file_that_refuses_its_group_or_its_mode_gets_the_other() {
+        for (missing, expected) in [(CapabilitySet::CHOWN, (0o660, 0)), (CapabilitySet::FOWNER, (0o600, 7))] {
+            let volume = tempfile::tempdir().unwrap();
+            let file = volume.path().join("file");
+            File::create(&file).unwrap().set_permissions(fs::Permissions::from_mode(0o600)).unwrap();
+            chown(&file, Some(1000), None).unwrap();
+
+            let all = capabilities(None).unwrap();
+            let mut fewer = all;
+            fewer.effective.remove(missing);
+            set_capabilities(None, fewer).unwrap();
+            let outcome = FsGroup { group: 7, policy: ChangePolicy::Always }.allow_writing(volume.path());
+            set_capabilities(None, all).unwrap();
+
+            outcome.unwrap();
+            let found = fs::metadata(&file).unwrap();
+            assert_eq!((found.mode() & 0o777, found.gid()), expected, "{missing:?}");
+        }
+    }
 
     #[test]
     #[ignore = "needs root to mount"]
