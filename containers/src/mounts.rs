@@ -2,6 +2,7 @@
 
 use std::{
     fs, io,
+    os::fd::AsRawFd,
     path::{Path, PathBuf},
 };
 
@@ -53,6 +54,21 @@ pub fn mounts_under(folder: &Path) -> io::Result<Vec<PathBuf>> {
     // The list has the source of each sub path, and a pod can give that any name.
     let table = fs::read("/proc/self/mountinfo")?;
     Ok(mount_points(&String::from_utf8_lossy(&table)).filter(|mounted| mounted.starts_with(folder)).collect())
+}
+
+/// Whether the mount that contains `path` passes new mounts on to its copies (mount_namespaces(7)).
+///
+/// # Errors
+/// If the path does not exist, or the list of mounts cannot be read.
+pub fn is_in_shared_mount(path: &Path) -> io::Result<bool> {
+    let opened = open(path, OFlag::O_PATH | OFlag::O_CLOEXEC, Mode::empty())?;
+    let facts = fs::read_to_string(format!("/proc/thread-self/fdinfo/{}", opened.as_raw_fd()))?;
+    let id = facts.lines().find_map(|line| line.strip_prefix("mnt_id:")).ok_or(io::ErrorKind::InvalidData)?.trim();
+    let table = fs::read("/proc/thread-self/mountinfo")?;
+    let table = String::from_utf8_lossy(&table);
+    let line = table.lines().find(|line| line.split(' ').next() == Some(id)).unwrap_or_default();
+    let mut optional_fields = line.split(' ').skip(6).take_while(|field| *field != "-");
+    Ok(optional_fields.any(|field| field.starts_with("shared:")))
 }
 
 /// The fifth field of each line of `mountinfo`, with its octal escapes decoded (proc(5)).

@@ -4,14 +4,18 @@
 use std::{fs, io, path::Path};
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
-use trireme_containers::mounts::mounts_under;
+use trireme_containers::mounts::{is_in_shared_mount, mounts_under};
 
-/// Makes the folder a shared mount (mount_namespaces(7)).
+/// Makes the folder a shared mount (mount_namespaces(7)), unless it is inside one. A bind mount there would be a peer of that
+/// mount, and every volume would be mounted in both.
 ///
 /// # Errors
 /// If the kernel refuses the mount, for example without root.
 pub fn share(folder: &Path) -> io::Result<()> {
     fs::create_dir_all(folder)?;
+    if is_in_shared_mount(folder)? {
+        return Ok(());
+    }
     if !mounts_under(folder)?.iter().any(|mounted| mounted == folder) {
         mount(Some(folder), folder, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)?;
     }
@@ -26,5 +30,28 @@ pub fn release(folder: &Path) -> io::Result<()> {
     match mounts_under(folder)?.as_slice() {
         [only] if only == folder => Ok(umount2(folder, MntFlags::MNT_DETACH)?),
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use trireme_containers::mounts::unmount_under;
+
+    use super::*;
+    use crate::volume::{ownership::Access, tmpfs};
+
+    #[test]
+    #[ignore = "needs root to mount"]
+    fn a_volume_is_mounted_once_also_below_a_shared_root() {
+        let temporary = tempfile::tempdir().unwrap();
+        let root = temporary.path().canonicalize().unwrap();
+        let volume = root.join("pods/volume");
+        share(&root).unwrap();
+        share(&root.join("pods")).unwrap();
+        fs::create_dir(&volume).unwrap();
+        tmpfs::ensure(&volume, Access::new(0o700, None), None).unwrap();
+        let found = (mounts_under(&volume).unwrap().len(), is_in_shared_mount(&volume).unwrap());
+        unmount_under(&root).unwrap();
+        assert_eq!(found, (1, true));
     }
 }
