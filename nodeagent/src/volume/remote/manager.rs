@@ -44,6 +44,8 @@ use crate::{
 
 /// After this time, an event says why the volume is not attached. The next attempt waits again.
 const ATTACH_WAIT: Duration = Duration::from_secs(10);
+/// After a restart of the agent, drivers have this long to register before an event reports that they are missing.
+const REGISTRATION_WAIT: Duration = Duration::from_secs(30);
 /// Statistics leave out a volume that takes longer.
 const MEASURE_WAIT: Duration = Duration::from_secs(2);
 /// The volumes of a pod are set up at once, and each can take a process or a thread. Claims have a limit of their own.
@@ -107,7 +109,7 @@ impl RemoteVolumes {
                 let user = users.add(&located.key(), &located.place.unique_name);
                 user.progress = located.volume.remote.progress;
                 user.is_ready = record.is_ready && is_mount_point(&located.place.path).unwrap_or(false);
-                user.is_staged = user.is_ready;
+                user.is_inherited = user.is_ready;
                 if located.volume.remote.is_attached {
                     users.mark_in_use(&located.key());
                 }
@@ -220,12 +222,9 @@ impl RemoteVolumes {
             return Ok(std::fs::create_dir_all(&place.path)?);
         }
         self.save(&mut located, before.max(Progress::Staged), false).await?;
-        let is_staged = self.change_user(&key, |user| user.is_staged) == Some(true)
-            || self.users.lock().any_other(&key, |other| other.is_staged);
-        if !is_staged && let Err(error) = plugin.stage(&volume, pod).await {
+        if let Err(error) = self.stage_once(pod, &located).await {
             return self.fail(&mut located, before, error).await;
         }
-        self.change_user(&key, |user| user.is_staged = true);
         self.save(&mut located, Progress::Published, false).await?;
         let ownership = match plugin.publish(&volume, &place.path, pod).await {
             Ok(ownership) => ownership,
@@ -238,6 +237,17 @@ impl RemoteVolumes {
         }
         plugin.expand(&volume, &place.path, pod).await?;
         self.save(&mut located, Progress::Published, true).await
+    }
+
+    async fn stage_once(&self, pod: &Pod, located: &Located) -> Result<(), DriverError> {
+        let key = located.key();
+        let is_staged = self.change_user(&key, |user| user.is_staged) == Some(true)
+            || self.users.lock().any_other(&key, |other| other.is_staged);
+        if !is_staged {
+            located.plugin.stage(&located.volume, pod).await?;
+        }
+        self.change_user(&key, |user| user.is_staged = true);
+        Ok(())
     }
 
     /// A step that has certainly had no effect need not be undone.
@@ -259,7 +269,7 @@ impl RemoteVolumes {
         Ok(())
     }
 
-    /// Starts to expand the volumes of a running pod, and to publish those again whose drivers ask for it.
+    /// Starts to expand the volumes of a running pod, and to publish those again that are inherited or whose drivers ask for it.
     pub fn refresh(self: &Arc<Self>, pod: &Arc<Pod>) {
         let keys = self.users.lock().of_pod(model::uid(pod));
         for key in keys {
@@ -279,11 +289,30 @@ impl RemoteVolumes {
     }
 
     async fn refresh_one(&self, pod: &Pod, key: &UserKey) -> Result<(), DriverError> {
-        let Some(name) = self.change_user(key, |user| user.unique_name.clone()) else { return Ok(()) };
-        let _lock = self.locks.lock(&name).await;
-        let Some(Located { plugin, volume, place }) = self.ready_volume(key) else { return Ok(()) };
-        let republished = plugin.republish(&volume, &place.path, pod).await;
-        plugin.expand(&volume, &place.path, pod).await.and(republished)
+        let Some(user) = self.change_user(key, |user| user.clone()) else { return Ok(()) };
+        if user.is_inherited
+            && let Some(located) = self.ready_volume(key)
+        {
+            drop(timeout(REGISTRATION_WAIT, located.plugin.until_available(&located.volume)).await);
+        }
+        let _lock = self.locks.lock(&user.unique_name).await;
+        let Some(located) = self.ready_volume(key) else { return Ok(()) };
+        let Located { plugin, volume, place } = &located;
+        let republished = if user.is_inherited {
+            self.repeat_steps(pod, &located).await
+        } else {
+            plugin.republish(volume, &place.path, pod).await
+        };
+        plugin.expand(volume, &place.path, pod).await.and(republished)
+    }
+
+    /// A restarted kubelet does this too, which lets a driver replace a mount whose FUSE server has died. The pod's containers do
+    /// not wait for it.
+    async fn repeat_steps(&self, pod: &Pod, located: &Located) -> Result<(), DriverError> {
+        self.stage_once(pod, located).await?;
+        located.plugin.publish(&located.volume, &located.place.path, pod).await?;
+        self.change_user(&located.key(), |user| user.is_inherited = false);
+        Ok(())
     }
 
     /// The usage of a pod's volumes. A volume that does not answer is asked again only after it has.

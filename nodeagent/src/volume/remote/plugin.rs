@@ -37,6 +37,9 @@ pub trait RemotePlugin: Send + Sync {
     /// `None` for the volumes of other plug-ins. No I/O.
     fn locate(&self, volume: &PodVolume) -> Option<Place>;
 
+    /// Returns when the volume's driver can be called. May never end.
+    async fn until_available(&self, _volume: &PodVolume) {}
+
     /// Whether the control plane must first give the volume to this node.
     async fn needs_attaching(&self, _volume: &PodVolume) -> Result<bool, DriverError> {
         Ok(false)

@@ -26,6 +26,8 @@ pub struct User {
     pub is_ready: bool,
     /// Whether this process knows that the volume is staged, even if it could not be published yet.
     pub is_staged: bool,
+    /// Whether an earlier process has set the volume up, and this one has not repeated the steps yet.
+    pub is_inherited: bool,
     pub is_refreshing: bool,
     pub is_measuring: bool,
 }
@@ -41,6 +43,7 @@ impl Users {
             progress: Progress::None,
             is_ready: false,
             is_staged: false,
+            is_inherited: false,
             is_refreshing: false,
             is_measuring: false,
         })

@@ -198,3 +198,32 @@ async fn a_publish_that_mounts_and_fails_is_undone_by_the_driver_and_stages_once
     assert_eq!(driver.count("stage"), 1);
     node.finish().await;
 }
+
+/// Publishes a volume as a tmpfs.
+fn in_memory(call: &str, path: &Path) -> Result<(), Status> {
+    match call {
+        "publish" if fs::create_dir(path).is_ok() => {
+            mount(Some("tmpfs"), path, Some("tmpfs"), MsFlags::empty(), None::<&str>).unwrap();
+        }
+        "unpublish" => umount(path).unwrap(),
+        _ => {}
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restarted_agent_stages_and_publishes_once_more() {
+    let mut node = Node::new().await;
+    let (driver, _server) = Driver::start(&node, in_memory).await;
+    tokio::join!(node.keep_running("first", claim("data")), node.keep_running("second", claim("data")));
+    node.stop().await;
+    node.start();
+    node.api.until("both pods have the volume again", |_| driver.count("publish") == 4).await;
+    assert_eq!(node.event("first", "FailedMount"), None);
+    for name in ["first", "second"] {
+        node.api.delete_gracefully(&pod_path(name), 1);
+        node.api.until_gone(&pod_path(name)).await;
+    }
+    assert_eq!(["stage", "publish", "unpublish", "unstage"].map(|call| driver.count(call)), [2, 4, 2, 1]);
+    node.finish().await;
+}

@@ -54,6 +54,11 @@ impl RemotePlugin for Csi {
         Some(Place { unique_name: unique_volume_name(&source.driver, &source.volume_handle), path })
     }
 
+    async fn until_available(&self, volume: &PodVolume) {
+        let Ok(source) = source(volume) else { return };
+        drop(self.0.table.changes().wait_for(|drivers| drivers.contains_key(&source.driver)).await);
+    }
+
     async fn needs_attaching(&self, volume: &PodVolume) -> Result<bool, DriverError> {
         let driver = self.driver(volume)?;
         let settings = self.0.settings(&driver.name).await?;
@@ -94,12 +99,13 @@ impl RemotePlugin for Csi {
             volume_context: source.volume_attributes.clone().unwrap_or_default(),
         };
         // Looking into a mount could hang.
-        if !is_mount_point(&path)? {
+        let is_new = !is_mount_point(&path)? && !path.exists();
+        if is_new {
             fs::create_dir_all(&path)?;
         }
         match driver.answer("NodeStageVolume", driver.client().node_stage_volume(request)).await {
             Ok(_) => Ok(()),
-            Err(error) if error.is_final() => {
+            Err(error) if error.is_final() && is_new => {
                 drop(remove_path_and_parent(&path));
                 Err(error)
             }
