@@ -12,13 +12,18 @@ use crate::services::{remove, remove_or_empty};
 /// The volumes of the built-in provisioner.
 const PROVISIONED: &str = "pods/volumes";
 /// The mount points of drivers. A pod writes to the node's own disk there if the driver's mount has not reached the node. `*` stands
-/// for any name.
-const MOUNT_POINTS: [&str; 4] = [
+/// for any name, `DIGEST` for a SHA-256, and `FLEX` for any type of volume that is not built in.
+const MOUNT_POINTS: [&str; 6] = [
     "pods/pods/*/volumes/kubernetes.io~csi/*/mount",
-    "pods/pods/*/volumes/kubernetes.io~flexvolume/*",
+    "pods/pods/*/volumes/FLEX/*",
     "pods/plugins/kubernetes.io/csi/*/*/globalmount",
-    "pods/plugins/kubernetes.io/flexvolume/*",
+    "pods/plugins/kubernetes.io/flexvolume/*/mounts/*",
+    "pods/plugins/kubernetes.io/flexvolume/*/*/mounts/*",
+    "pods/plugins/kubernetes.io/flexvolume/DIGEST",
 ];
+const BUILT_IN_TYPES: [&str; 11] =
+    ["configmap", "csi", "downward-api", "empty-dir", "fc", "image", "iscsi", "local-volume", "nfs", "projected", "secret"];
+const DIGEST_LENGTH: usize = 64;
 /// The provisioner's own records, beside its volumes.
 const CLAIM_RECORDS: &str = ".claims";
 
@@ -37,12 +42,19 @@ pub fn volumes(data: &Path) -> Vec<PathBuf> {
 fn expand(root: &Path, pattern: &str) -> Vec<PathBuf> {
     let mut paths = vec![root.to_owned()];
     for part in pattern.split('/') {
-        paths = match part {
-            "*" => paths.iter().flat_map(|path| entries(path)).collect(),
-            name => paths.iter().map(|path| path.join(name)).collect(),
-        };
+        paths = paths.iter().flat_map(|path| entries(path)).filter(|entry| matches(part, entry)).collect();
     }
     paths
+}
+
+fn matches(part: &str, entry: &Path) -> bool {
+    let name = entry.file_name().unwrap_or_default().to_string_lossy();
+    match part {
+        "*" => true,
+        "DIGEST" => name.len() == DIGEST_LENGTH,
+        "FLEX" => name.strip_prefix("kubernetes.io~").is_none_or(|kind| !BUILT_IN_TYPES.contains(&kind)),
+        _ => name == part,
+    }
 }
 
 fn entries(directory: &Path) -> Vec<PathBuf> {
@@ -76,19 +88,22 @@ mod tests {
             "pods/volumes/pvc-1",
             "pods/pods/1/volumes/kubernetes.io~csi/pv/mount/table",
             "pods/plugins/kubernetes.io/csi/driver/1f/globalmount/table",
+            "pods/pods/1/volumes/example~disks/pv/table",
+            "pods/plugins/kubernetes.io/flexvolume/example/disks/mounts/pv/table",
         ];
         let deleted = [
             "images/layers",
             "pods/logs",
             "pods/pods/1/volumes/kubernetes.io~secret/token/key",
             "pods/pods/2/volumes/kubernetes.io~csi/pv/mount",
+            "pods/plugins/kubernetes.io/flexvolume/other/disks/mounts",
         ];
         for path in kept.iter().chain(&deleted).chain(&["pods/volumes/.claims"]) {
             fs::create_dir_all(data.join(path)).unwrap();
         }
         delete_all_but_volumes(&data).unwrap();
-        assert_eq!(kept.map(|path| data.join(path).exists()), [true; 3]);
-        assert_eq!(deleted.map(|path| data.join(path).exists()), [false; 4]);
+        assert_eq!(kept.map(|path| data.join(path).exists()), [true; 5]);
+        assert_eq!(deleted.map(|path| data.join(path).exists()), [false; 5]);
 
         for path in kept {
             remove(data.join(path)).unwrap();

@@ -22,23 +22,27 @@ pub fn host_path(data_dir: &Path, path: &Path) -> PathBuf {
     }
 }
 
+/// The reverse of [`host_path`]: where a pod that mounts the kubelet's folder finds a path of the machine.
+pub fn path_in_pods(data_dir: &Path, path: &Path) -> PathBuf {
+    path.strip_prefix(data_dir).map_or_else(|_| path.to_owned(), |rest| Path::new(KUBELET).join(rest))
+}
+
 /// Where a driver sees the data folder: in a pod at the kubelet's place, in a process of the machine where it really is.
 #[derive(Clone, Debug)]
 pub struct DriverView {
     data_dir: PathBuf,
-    seen_at: PathBuf,
+    is_in_pod: bool,
 }
 
 impl DriverView {
     /// The path that a driver gives for its own socket shows what it sees.
     pub fn new(data_dir: &Path, endpoint: &Path) -> Self {
-        let is_translated = host_path(data_dir, endpoint) != endpoint;
-        Self { data_dir: data_dir.to_owned(), seen_at: if is_translated { KUBELET.into() } else { data_dir.to_owned() } }
+        Self { data_dir: data_dir.to_owned(), is_in_pod: host_path(data_dir, endpoint) != endpoint }
     }
 
     /// What the driver calls a path of the machine.
     pub fn name_of(&self, path: &Path) -> String {
-        let seen = path.strip_prefix(&self.data_dir).map_or_else(|_| path.to_owned(), |rest| self.seen_at.join(rest));
+        let seen = if self.is_in_pod { path_in_pods(&self.data_dir, path) } else { path.to_owned() };
         seen.to_string_lossy().into_owned()
     }
 }

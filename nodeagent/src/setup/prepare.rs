@@ -268,7 +268,7 @@ fn mounts(
                 Some(sub_path) if agent.runtime.kind() == RuntimeKind::Simulated => volume.join(sub_path),
                 Some(sub_path) => {
                     let uid = from.pod.metadata.uid.as_deref().unwrap_or_default();
-                    let bind_path = subpath::bind_path(data_dir, uid, &container.name, number);
+                    let bind_path = subpath::bind_path(data_dir, uid, record.volume_name(), &container.name, number);
                     subpath::bind(volume, &sub_path, &bind_path).map_err(|cause| {
                         format!(
                             "failed to prepare subPath for volumeMount {:?} of container {:?}: {cause}",
@@ -355,9 +355,9 @@ fn node_hosts(agent: &AgentContext) -> String {
     }
 }
 
-/// The path of a container instance's termination log on the node.
+/// The path of a container instance's termination log on the node. The kubelet's names also have eight hexadecimal digits.
 pub fn termination_log(pod_folder: &Path, container: &str, attempt: u32) -> PathBuf {
-    pod_folder.join(TERMINATION_LOGS).join(container).join(format!("{attempt}.termination"))
+    pod_folder.join(TERMINATION_LOGS).join(container).join(format!("{attempt:08x}"))
 }
 
 fn create_termination_log(path: &Path) -> io::Result<()> {

@@ -5,6 +5,7 @@
 
 pub mod atomic;
 pub mod claim;
+mod device_map;
 mod disk;
 mod mount;
 mod mount_point;
@@ -30,9 +31,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::drivers::folder::PLUGINS;
+
 /// In a pod's folder. Its containers can write to both.
 pub const HOSTS_FILE: &str = "etc-hosts";
 pub const TERMINATION_LOGS: &str = "containers";
+/// In a pod's folder: its volumes with a file system, its raw block volumes, and its mounts with a `subPath`.
+const VOLUMES: &str = "volumes";
+const VOLUME_DEVICES: &str = "volumeDevices";
+const SUB_PATHS: &str = "volume-subpaths";
+/// Describes a CSI volume, in the folder of its mount point.
+const CSI_DATA_FILE: &str = "vol_data.json";
 
 /// In the folder of the provisioned volumes.
 const PROVISIONER_RECORDS: &str = ".claims";
@@ -44,7 +53,7 @@ pub fn pods_directory(data_dir: &Path) -> PathBuf {
 
 /// The folders in which volumes are mounted.
 pub fn mount_directories(data_dir: &Path) -> [PathBuf; 2] {
-    [pods_directory(data_dir), data_dir.join(crate::drivers::folder::PLUGINS)]
+    [pods_directory(data_dir), data_dir.join(PLUGINS)]
 }
 
 /// Creates the folder of all pods. Limits its mode to root and root's group, as it contains Secrets.
@@ -65,7 +74,12 @@ pub fn pod_directory(data_dir: &Path, uid: &str) -> PathBuf {
 
 /// The folder of a volume. `kind` is the kubelet's name of the plug-in, such as `empty-dir`.
 pub fn volume_directory(data_dir: &Path, uid: &str, kind: &str, name: &str) -> PathBuf {
-    pod_directory(data_dir, uid).join("volumes").join(format!("kubernetes.io~{kind}")).join(name)
+    pod_directory(data_dir, uid).join(VOLUMES).join(format!("kubernetes.io~{kind}")).join(name)
+}
+
+/// The node's folder for all volumes of a kind.
+fn plugin_directory(data_dir: &Path, kind: &str) -> PathBuf {
+    data_dir.join(PLUGINS).join("kubernetes.io").join(kind)
 }
 
 /// The names in a folder. A missing folder has none.

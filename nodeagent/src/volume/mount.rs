@@ -64,7 +64,8 @@ pub fn device(source: &Path, file_system: &str, target: &Path, options: &MountOp
 /// Prepares a mount next to `target` and then binds it there. A new mount propagates to the namespace of the pod's sandbox, but
 /// later changes of its flags do not.
 pub fn staged(target: &Path, flags: MsFlags, attach: impl FnOnce(&Path) -> io::Result<()>) -> io::Result<()> {
-    let stage = target.with_extension("new");
+    // No volume's name starts with a dot.
+    let stage = target.with_file_name(format!(".{}", target.file_name().unwrap_or_default().display()));
     unmount(&stage)?;
     fs::create_dir_all(&stage)?;
     fs::create_dir_all(target)?;
@@ -82,7 +83,7 @@ pub fn staged(target: &Path, flags: MsFlags, attach: impl FnOnce(&Path) -> io::R
     mounted
 }
 
-fn bind(source: &Path, target: &Path) -> nix::Result<()> {
+pub fn bind(source: &Path, target: &Path) -> nix::Result<()> {
     mount(Some(source), target, None::<&str>, MsFlags::MS_BIND, None::<&str>)
 }
 

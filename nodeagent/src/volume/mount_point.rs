@@ -6,9 +6,9 @@
 
 use std::{fs, io, path::Path};
 
-use trireme_containers::mounts::is_mount_point;
+use trireme_containers::{files::remove_tree, mounts::is_mount_point};
 
-use super::names_in;
+use super::{CSI_DATA_FILE, names_in};
 
 /// Removes an empty directory, an empty file, a link or a device. Succeeds if the path does not exist.
 ///
@@ -34,6 +34,26 @@ pub fn remove(path: &Path) -> io::Result<()> {
         _ => error.to_string(),
     };
     Err(io::Error::new(error.kind(), format!("failed to remove {}: {cause}", path.display())))
+}
+
+/// Removes a mount point, and its parent unless that has other entries.
+///
+/// # Errors
+/// As [`remove`].
+pub fn remove_with_parent(path: &Path) -> io::Result<()> {
+    remove(path)?;
+    drop(path.parent().map(fs::remove_dir));
+    Ok(())
+}
+
+/// Removes the mount point of a CSI volume like [`remove_with_parent`], and the agent's description beside it.
+///
+/// # Errors
+/// As [`remove`]. The description then stays, and tells whose files were found.
+pub fn remove_with_csi_data(path: &Path) -> io::Result<()> {
+    remove(path)?;
+    remove_tree(&path.with_file_name(CSI_DATA_FILE))?;
+    remove_with_parent(path)
 }
 
 /// Removes the mount points directly inside a directory, and then the directory.

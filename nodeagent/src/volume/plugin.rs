@@ -14,7 +14,7 @@ use trireme_containers::runtime::{Runtime, RuntimeKind};
 use super::{
     mount,
     ownership::FsGroup,
-    record::{ClaimedVolume, Location, VolumeRecord},
+    record::{ClaimedVolume, Format, Location, VolumeRecord},
     volume_directory,
 };
 use crate::{
@@ -40,7 +40,7 @@ pub trait VolumePlugin: Sync {
     }
 
     /// Undoes `set_up`, even an incomplete one. Deletes no files: `removal.rs` decides which of them may go.
-    fn tear_down(&self, record: &VolumeRecord) -> io::Result<()> {
+    fn tear_down(&self, _data_dir: &Path, _uid: &str, record: &VolumeRecord) -> io::Result<()> {
         mount::unmount(&record.location.path)
     }
 }
@@ -60,7 +60,7 @@ pub struct VolumeContext<'a> {
 
 impl VolumeContext<'_> {
     pub fn directory(&self, kind: &str, source: Source<'_>) -> PathBuf {
-        volume_directory(self.data_dir, self.uid, kind, &source.volume.name)
+        volume_directory(self.data_dir, self.uid, kind, source.format.directory_name(&source.volume.name, source.claim))
     }
 
     /// With a simulated runtime the agent may not be root. It mounts nothing and changes no owners.
@@ -100,6 +100,7 @@ pub struct PulledImage {
 pub struct Source<'a> {
     pub volume: &'a Volume,
     pub claim: Option<&'a ClaimedVolume>,
+    pub format: Format,
 }
 
 impl<'a> Source<'a> {
@@ -108,6 +109,10 @@ impl<'a> Source<'a> {
     }
 
     pub fn is_read_only_claim(self) -> bool {
-        self.volume.persistent_volume_claim.as_ref().is_some_and(|claim| claim.read_only == Some(true))
+        is_read_only_claim(self.volume)
     }
+}
+
+pub fn is_read_only_claim(volume: &Volume) -> bool {
+    volume.persistent_volume_claim.as_ref().is_some_and(|claim| claim.read_only == Some(true))
 }

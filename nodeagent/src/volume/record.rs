@@ -18,6 +18,8 @@ pub const PROJECTED: &str = "projected";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct VolumeRecord {
+    #[serde(default = "Format::first")]
+    pub format: Format,
     /// The volume's name in the pod.
     pub name: String,
     /// The name of the plug-in that tears the volume down.
@@ -28,6 +30,29 @@ pub struct VolumeRecord {
     pub is_ready: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote: Option<RemoteVolume>,
+}
+
+/// Decides where a volume is mounted. A volume keeps its format as long as its pod exists, since containers are using its path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Format(u32);
+
+impl Format {
+    /// The directories are the kubelet's.
+    pub const CURRENT: Self = Self(2);
+
+    /// Up to Trireme 0.3, records had no number. Except for CSI, the directory of a claim had the volume's name in the pod.
+    pub const fn first() -> Self {
+        Self(1)
+    }
+
+    /// The name of a volume's directory. Backup programs look for the name of the PersistentVolume.
+    pub fn directory_name<'a>(self, name_in_pod: &'a str, claim: Option<&'a ClaimedVolume>) -> &'a str {
+        match claim {
+            Some(claim) if self != Self::first() => &claim.volume_name,
+            _ => name_in_pod,
+        }
+    }
 }
 
 /// What the agent needs to undo its steps for a volume whose data are not on the node.
@@ -90,6 +115,11 @@ pub fn directory(data_dir: &Path, uid: &str) -> PathBuf {
 }
 
 impl VolumeRecord {
+    /// The name of the PersistentVolume, or else the volume's name in the pod.
+    pub fn volume_name(&self) -> &str {
+        self.claim.as_ref().map_or(&self.name, |claim| &claim.volume_name)
+    }
+
     pub fn is_raw_block(&self) -> bool {
         self.claim.as_ref().is_some_and(ClaimedVolume::is_raw_block)
     }

@@ -7,10 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use trireme_containers::{files::remove_tree, mounts::unmount_under};
+use trireme_containers::{
+    files::remove_tree,
+    mounts::{is_mount_point, unmount_under},
+};
 
 use super::{
-    mount, mount_point, names_in,
+    SUB_PATHS, VOLUME_DEVICES, VOLUMES, mount, mount_point, names_in,
     plugins::PLUGINS,
     pod_directory,
     record::{self, VolumeRecord},
@@ -27,8 +30,8 @@ const DISPOSABLE_KINDS: [&str; 6] = [
 ];
 const CSI_KIND: &str = "kubernetes.io~csi";
 
-pub(super) fn unmount_volume(record: &VolumeRecord) -> io::Result<()> {
-    PLUGINS.iter().filter(|plugin| plugin.name() == record.plugin).try_for_each(|plugin| plugin.tear_down(record))
+pub(super) fn unmount_volume(data_dir: &Path, uid: &str, record: &VolumeRecord) -> io::Result<()> {
+    PLUGINS.iter().filter(|plugin| plugin.name() == record.plugin).try_for_each(|plugin| plugin.tear_down(data_dir, uid, record))
 }
 
 /// Removes the volumes of a pod. The files on what was mounted stay.
@@ -42,10 +45,9 @@ pub fn release(data_dir: &Path, uid: &str) -> io::Result<()> {
         return Err(io::Error::other(format!("the volume {:?} must first be removed by its plugin", record.name)));
     }
     let pod = pod_directory(data_dir, uid);
-    let volumes = pod.join("volumes");
-    let sub_paths = pod.join("volume-subpaths");
-    records.iter().try_for_each(unmount_volume)?;
+    let volumes = pod.join(VOLUMES);
     unmount_sub_paths(&pod)?;
+    records.iter().try_for_each(|record| unmount_volume(data_dir, uid, record))?;
     for kind in DISPOSABLE_KINDS {
         remove_with_mounts(&volumes.join(kind))?;
     }
@@ -57,9 +59,10 @@ pub fn release(data_dir: &Path, uid: &str) -> io::Result<()> {
 
     let csi_volumes = volumes.join(CSI_KIND);
     for name in names_in(&csi_volumes)? {
-        mount_point::remove(&csi_volumes.join(name).join("mount"))?;
+        mount_point::remove_with_csi_data(&csi_volumes.join(name).join("mount"))?;
     }
-    for parent in [volumes, sub_paths] {
+    sub_path_binds(&pod)?.iter().try_for_each(|path| mount_point::remove(path))?;
+    for parent in [volumes, pod.join(VOLUME_DEVICES), pod.join(SUB_PATHS)] {
         for name in names_in(&parent)? {
             mount_point::remove_with_entries(&parent.join(name))?;
         }
@@ -71,7 +74,21 @@ pub fn release(data_dir: &Path, uid: &str) -> io::Result<()> {
 /// # Errors
 /// If something cannot be unmounted.
 pub fn unmount_sub_paths(pod_directory: &Path) -> io::Result<()> {
-    paths_two_levels_below(&pod_directory.join("volume-subpaths"))?.iter().try_for_each(|path| mount::unmount(path))
+    sub_path_binds(pod_directory)?.iter().try_for_each(|path| mount::unmount(path))
+}
+
+/// The paths `VOLUME/CONTAINER/NUMBER`, and the paths `CONTAINER/NUMBER` of pods that started with Trireme 0.3 or earlier.
+fn sub_path_binds(pod_directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut binds = Vec::new();
+    for path in paths_two_levels_below(&pod_directory.join(SUB_PATHS))? {
+        let names = if is_mount_point(&path)? { Vec::new() } else { names_in(&path)? };
+        if !names.is_empty() && names.iter().all(|name| name.parse::<usize>().is_ok()) {
+            binds.extend(names.iter().map(|name| path.join(name)));
+        } else {
+            binds.push(path);
+        }
+    }
+    Ok(binds)
 }
 
 /// Removes the volumes of a pod, then its directory.
@@ -102,8 +119,6 @@ fn remove_with_mounts(directory: &Path) -> io::Result<()> {
 mod tests {
     use std::fs;
 
-    use trireme_containers::mounts::is_mount_point;
-
     use super::*;
     use crate::volume::{mount::MountOptions, volume_directory};
 
@@ -116,7 +131,9 @@ mod tests {
             "volumes/kubernetes.io~fc/data",
             "volumes/kubernetes.io~flexvolume/data",
             "volumes/kubernetes.io~local-volume/data",
+            "volumes/example~disks/data",
             "volume-subpaths/container/0",
+            "volume-subpaths/data/container/0",
         ] {
             let root = tempfile::tempdir().unwrap();
             let pod = pod_directory(root.path(), "u");

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{
     plugin::{Source, VolumeContext},
     plugins::PLUGINS,
-    record::VolumeRecord,
+    record::{Format, VolumeRecord},
     removal::unmount_volume,
 };
 use crate::pod::model::uses_volume;
@@ -62,16 +62,18 @@ impl VolumeContext<'_> {
 
     fn set_up(&self, volume: &Volume) -> io::Result<VolumeRecord> {
         let claim = self.fetched.claims.get(&volume.name).cloned().transpose().map_err(io::Error::other)?;
-        let source = Source { volume, claim: claim.as_ref() };
+        let known = VolumeRecord::load(self.data_dir, self.uid, &volume.name)?;
+        let format = known.as_ref().map_or(Format::CURRENT, |known| known.format);
+        let source = Source { volume, claim: claim.as_ref(), format };
         if let Some(remote) = self.fetched.remote.get(&volume.name) {
             return remote.clone().map_err(|error| io::Error::other(format!("{}: {error}", type_of(source))));
         }
         let located = PLUGINS.iter().find_map(|plugin| Some((plugin, plugin.locate(self, source)?)));
         let (plugin, location) = located.ok_or_else(|| unsupported(source))?;
-        let known = VolumeRecord::load(self.data_dir, self.uid, &volume.name)?;
         // A volume without a claim has no step that runs only once, so its record is written only once.
         let is_ready = claim.is_none() || known.as_ref().is_some_and(|known| known.is_ready);
         let mut record = VolumeRecord {
+            format,
             name: volume.name.clone(),
             plugin: plugin.name().to_owned(),
             location,
@@ -81,7 +83,9 @@ impl VolumeContext<'_> {
         };
         if known.as_ref() != Some(&record) {
             // An attempt that failed may have mounted another PersistentVolume, or with other options.
-            known.iter().filter(|known| !known.is_ready).try_for_each(unmount_volume)?;
+            if let Some(failed) = known.filter(|known| !known.is_ready) {
+                unmount_volume(self.data_dir, self.uid, &failed)?;
+            }
             record.reserve(self.data_dir, self.uid)?;
         }
         plugin.set_up(self, source, &record)?;

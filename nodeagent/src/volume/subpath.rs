@@ -21,11 +21,11 @@ use nix::{
 };
 use trireme_containers::files::descriptor;
 
-use super::{mount::unmount, mount_point, pod_directory};
+use super::{SUB_PATHS, mount::unmount, mount_point, pod_directory};
 
 /// The path to which a mount with a `subPath` is bound. `number` is the mount's position in the container's spec.
-pub fn bind_path(data_dir: &Path, uid: &str, container: &str, number: usize) -> PathBuf {
-    pod_directory(data_dir, uid).join("volume-subpaths").join(container).join(number.to_string())
+pub fn bind_path(data_dir: &Path, uid: &str, volume_name: &str, container: &str, number: usize) -> PathBuf {
+    pod_directory(data_dir, uid).join(SUB_PATHS).join(volume_name).join(container).join(number.to_string())
 }
 
 /// Checks the text of the path: it must not lead out of the volume.
@@ -86,10 +86,12 @@ fn open_in_volume(volume: &Path, subpath: &str) -> Result<OwnedFd, String> {
 }
 
 fn bind_to(source: &OwnedFd, target: &Path) -> io::Result<()> {
-    unmount(target)?;
     if let Some(folder) = target.parent() {
+        // Up to Trireme 0.3, the binds were on this level. Nothing may be created inside one of those.
+        unmount(folder)?;
         fs::create_dir_all(folder)?;
     }
+    unmount(target)?;
     let is_folder = SFlag::from_bits_truncate(fstat(source.as_fd())?.st_mode & SFlag::S_IFMT.bits()) == SFlag::S_IFDIR;
     if fs::symlink_metadata(target).is_ok_and(|found| found.is_dir() != is_folder) {
         mount_point::remove(target)?;
@@ -147,7 +149,7 @@ mod tests {
         let volume = root.join("volume");
         fs::create_dir_all(volume.join("data")).unwrap();
         fs::write(volume.join("data/own"), "mine").unwrap();
-        let target = bind_path(&root, "u", "c", 0);
+        let target = bind_path(&root, "u", "v", "c", 0);
         bind(&volume, "data", &target).unwrap();
         // The pod replaces the folder by a link to a folder of the node.
         fs::rename(volume.join("data"), volume.join("moved")).unwrap();

@@ -117,7 +117,12 @@ impl Worker {
 
     fn termination_message(&self, pod: &Pod, container: &ContainerStatus) -> String {
         let Some(folder) = self.pod_folder() else { return container.message.clone() };
-        let message = termination_message::from_file(&prepare::termination_log(&folder, &container.name, container.attempt));
+        let mut log = prepare::termination_log(&folder, &container.name, container.attempt);
+        if !log.exists() {
+            // The name up to Trireme 0.3.
+            log.set_file_name(format!("{}.termination", container.attempt));
+        }
+        let message = termination_message::from_file(&log);
         let slots = model::all_slots(pod);
         let slot = slots.iter().find(|slot| slot.name() == container.name);
         let falls_back =

@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::case::POD;
 
-const CLUSTER_KINDS: [&str; 4] = ["Namespace", "PersistentVolume", "PriorityClass", "RuntimeClass"];
+const CLUSTER_KINDS: [&str; 5] = ["CSIDriver", "Namespace", "PersistentVolume", "PriorityClass", "RuntimeClass"];
 
 /// What is known of one case's pod.
 #[derive(Clone, Debug, Default)]

@@ -10,6 +10,7 @@ needs:
   huge-pages: test "$(cat /sys/kernel/mm/hugepages/hugepages-2048kB/nr_hugepages)" -ge 4
   no-huge-pages: "! grep -q '^[1-9]' /sys/kernel/mm/hugepages/hugepages-2048kB/nr_hugepages"
   linux-6.3: printf '%s\n' 6.3 "$(uname -r)" | sort --version-sort --check
+  loop-devices: losetup --find
   nftables: nft add table inet probe && nft delete table inet probe
   swap: grep -q '^/' /proc/swaps
   traffic-shaping: unshare --net sh -c 'ip link add probe type ifb && tc qdisc add dev probe root tbf rate 1mbit burst 1mb latency 1s'

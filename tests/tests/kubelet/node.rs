@@ -37,6 +37,8 @@ pub struct Node {
     /// Unique on this machine, so that its cgroups can be found.
     pub name: String,
     pub folder: PathBuf,
+    /// What the node has in place of `/var/lib/kubelet`.
+    pub kubelet_dir: PathBuf,
     process: Child,
 }
 
@@ -63,7 +65,13 @@ impl Node {
         command.env("NODE", &name).env("ADDRESS", ADDRESS).env("MASTER", format!("127.0.0.1:{}", cluster.port_base() + 1));
         command.env("AUTHORITY", cluster.layout().pki()).env("BINARY", cluster::binary()).env("PEER", peer);
         let process = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().expect("this test needs util-linux");
-        Self { name, folder: folder.to_owned(), process }
+        let kubelet_dir = folder.join(if kind == NodeKind::Kubelet { "data" } else { "data/agent/pods" });
+        Self { name, folder: folder.to_owned(), kubelet_dir, process }
+    }
+
+    /// A process that has the node's mounts, and whose children are the node's processes.
+    pub fn process_id(&self) -> u32 {
+        self.process.id()
     }
 
     /// Removes the empty cgroups that have the node's name in their path. Returns whether none is left.

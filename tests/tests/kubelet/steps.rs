@@ -9,10 +9,11 @@ use tokio::{
     process::Command,
     time::{Instant, sleep, timeout},
 };
+use trireme_tests::cache;
 
 use crate::{
     api::{self, Api, Seen},
-    case::{Case, POD, Step},
+    case::{self, Case, POD, Step},
     describe::Description,
     node::{self, Node},
     registry::{self, Storage},
@@ -26,6 +27,8 @@ const LAG_DIVISOR: u32 = 4;
 const SHOWN_BY_DEFAULT: [&str; 3] = ["status", "warnings", "logs"];
 /// Longer lines of an answer are cut in the middle.
 const MAX_LINE_CHARACTERS: usize = 400;
+const SHELL_FUNCTIONS: &str = r#"kubectl() { command kubectl --namespace "$CASE" "$@"; }
+inside_node() { nsenter --target "$NODE_PROCESS" --mount --pid="/proc/$NODE_PROCESS/ns/pid_for_children" "$@"; }"#;
 
 /// What all cases of a run use.
 pub struct Context<'a> {
@@ -215,10 +218,14 @@ impl Run<'_> {
 
     fn command(&self, script: &str) -> Command {
         let mut command = Command::new("bash");
-        let script = format!("kubectl() {{ command kubectl --namespace \"$CASE\" \"$@\"; }}\n{script}");
+        let script = format!("{SHELL_FUNCTIONS}\n{script}");
         command.args(["-c", &script, "script"]).current_dir(self.case.node_folder()).envs(self.words.iter().cloned());
         command.env("KUBECONFIG", &self.context.kubeconfig).env("HOME", &self.context.node.folder);
         command.env("SECCOMP", self.context.node.folder.join("data/seccomp")).env("ADDRESS", node::ADDRESS);
+        command
+            .env("KUBELET_DIR", &self.context.node.kubelet_dir)
+            .env("NODE_PROCESS", self.context.node.process_id().to_string());
+        command.env("TOOLS", case::folder().join("tools")).env("PYTHON", cache::folder().join("python/bin/python"));
         command.env("POD_IP", self.seen().pod["status"]["podIP"].as_str().unwrap_or_default());
         command.stdin(Stdio::null()).kill_on_drop(true);
         command

@@ -49,7 +49,7 @@ impl VolumePlugin for HostPath {
     }
 
     /// The path belongs to the machine.
-    fn tear_down(&self, _: &VolumeRecord) -> io::Result<()> {
+    fn tear_down(&self, _: &Path, _: &str, _: &VolumeRecord) -> io::Result<()> {
         Ok(())
     }
 }

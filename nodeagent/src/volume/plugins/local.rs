@@ -1,35 +1,46 @@
 //! `local` PersistentVolumes with a file system: a folder or a disk of the node, or a file of the built-in provisioner.
 
-use std::{fs, io, os::unix::fs::FileTypeExt, path::Path};
+use std::{
+    fs, io,
+    os::unix::fs::FileTypeExt,
+    path::{Path, PathBuf},
+};
 
 use k8s_openapi::api::core::v1::LocalVolumeSource;
 use nix::mount::MsFlags;
 use parking_lot::Mutex;
 use trireme_containers::mounts::is_mount_point;
 
-use crate::volume::{
-    disk,
-    mount::{self, MountOptions},
-    plugin::{Source, VolumeContext, VolumePlugin},
-    provisioner,
-    record::{Location, Medium, VolumeRecord},
-    size_limit::VolumeFile,
+use crate::{
+    pod::model::spec,
+    volume::{
+        disk,
+        mount::{self, MountOptions},
+        mount_point, names_in,
+        plugin::{Source, VolumeContext, VolumePlugin, is_read_only_claim},
+        plugin_directory, pods_directory, provisioner,
+        record::{ClaimedVolume, Location, Medium, VolumeRecord},
+        size_limit::VolumeFile,
+        volume_directory,
+    },
 };
 
-/// Two pods must not both find a disk empty.
-static FORMATTING: Mutex<()> = Mutex::new(());
+const NAME: &str = "local-volume";
+
+/// Two pods must not both find a disk empty, and the last pod of a disk must not miss a new one.
+static DISKS: Mutex<()> = Mutex::new(());
 
 pub struct Local;
 
 impl VolumePlugin for Local {
     fn name(&self) -> &'static str {
-        "local-volume"
+        NAME
     }
 
     fn locate(&self, context: &VolumeContext<'_>, source: Source<'_>) -> Option<Location> {
         source.persistent()?.local.as_ref()?;
-        let read_only = options(source).flags.contains(MsFlags::MS_RDONLY);
-        Some(Location { path: context.directory(self.name(), source), read_only, medium: Some(Medium::Persistent) })
+        let read_only = source.is_read_only_claim() || options(context, source.claim?).flags.contains(MsFlags::MS_RDONLY);
+        Some(Location { path: context.directory(NAME, source), read_only, medium: Some(Medium::Persistent) })
     }
 
     fn set_up(&self, context: &VolumeContext<'_>, source: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
@@ -40,8 +51,16 @@ impl VolumePlugin for Local {
             return fs::create_dir_all(target);
         }
         if !is_mount_point(target)? {
-            attach(context.data_dir, local, target, &options(source))
+            attach(context.data_dir, local, target, &options(context, claim))
                 .map_err(|error| io::Error::other(format!("failed to mount {:?}: {error}", local.path)))?;
+        }
+        if is_disk(local) {
+            let global = global_mount(context.data_dir, &claim.volume_name);
+            let _lock = DISKS.lock();
+            if !is_mount_point(&global)? {
+                fs::create_dir_all(&global)?;
+                mount::bind(target, &global)?;
+            }
         }
         // As in the kubelet, files do not change their group while another pod uses them.
         if let Some(group) = context.fs_group().filter(|_| !record.is_ready && !read_only)
@@ -51,15 +70,43 @@ impl VolumePlugin for Local {
         }
         Ok(())
     }
+
+    fn tear_down(&self, data_dir: &Path, _: &str, record: &VolumeRecord) -> io::Result<()> {
+        mount::unmount(&record.location.path)?;
+        let global = global_mount(data_dir, record.volume_name());
+        if !is_mount_point(&global)? && !global.exists() {
+            return Ok(());
+        }
+        let _lock = DISKS.lock();
+        for uid in names_in(&pods_directory(data_dir))? {
+            if is_mount_point(&volume_directory(data_dir, &uid, NAME, record.volume_name()))? {
+                return Ok(());
+            }
+        }
+        mount::unmount(&global)?;
+        mount_point::remove(&global)
+    }
+}
+
+fn is_disk(local: &LocalVolumeSource) -> bool {
+    fs::metadata(Path::new("/").join(&local.path)).is_ok_and(|found| found.file_type().is_block_device())
+}
+
+/// Where the kubelet mounts a disk while any pod uses it. Monitoring programs find the disk's PersistentVolume by this path.
+fn global_mount(data_dir: &Path, volume_name: &str) -> PathBuf {
+    plugin_directory(data_dir, NAME).join("mounts").join(volume_name)
 }
 
 fn is_writable(record: &VolumeRecord) -> bool {
     record.is_ready && !record.location.read_only
 }
 
-fn options(source: Source<'_>) -> MountOptions {
-    let mut options = MountOptions::parse(source.persistent().and_then(|spec| spec.mount_options.as_deref()).unwrap_or_default());
-    if source.is_read_only_claim() {
+/// A claim that a pod has under several names is mounted once, and writable if one of the names is.
+fn options(context: &VolumeContext<'_>, claim: &ClaimedVolume) -> MountOptions {
+    let mut options = MountOptions::parse(claim.spec.mount_options.as_deref().unwrap_or_default());
+    let is_of_claim =
+        |name| matches!(context.fetched.claims.get(name), Some(Ok(other)) if other.volume_name == claim.volume_name);
+    if spec(context.downward.pod).volumes.iter().flatten().filter(|volume| is_of_claim(&volume.name)).all(is_read_only_claim) {
         options.flags |= MsFlags::MS_RDONLY;
     }
     options
@@ -77,6 +124,6 @@ fn attach(data_dir: &Path, local: &LocalVolumeSource, target: &Path, options: &M
     if !kind.is_block_device() {
         return Err(io::Error::other("only directory and block device are supported"));
     }
-    let _lock = FORMATTING.lock();
+    let _lock = DISKS.lock();
     disk::mount(&path, local.fs_type.as_deref(), target, options)
 }

@@ -2,9 +2,14 @@
 
 use std::{fs, io, os::unix::fs::FileTypeExt, path::Path};
 
-use crate::volume::{
-    plugin::{Source, VolumeContext, VolumePlugin},
-    record::{Location, VolumeRecord},
+use crate::{
+    drivers::folder::PLUGINS,
+    volume::{
+        VOLUME_DEVICES,
+        device_map::DeviceMap,
+        plugin::{Source, VolumeContext, VolumePlugin},
+        record::{Location, VolumeRecord},
+    },
 };
 
 pub struct RawBlock;
@@ -21,14 +26,23 @@ impl VolumePlugin for RawBlock {
 
     fn set_up(&self, context: &VolumeContext<'_>, _: Source<'_>, record: &VolumeRecord) -> io::Result<()> {
         let path = &record.location.path;
-        if context.is_real() && !fs::metadata(path).is_ok_and(|found| found.file_type().is_block_device()) {
+        if !context.is_real() {
+            return Ok(());
+        }
+        if !fs::metadata(path).is_ok_and(|found| found.file_type().is_block_device()) {
             return Err(io::Error::other(format!("{} is not a block device", path.display())));
         }
-        Ok(())
+        device_map(context.data_dir, context.uid, record).create(path)
     }
 
-    /// The path belongs to the machine.
-    fn tear_down(&self, _: &VolumeRecord) -> io::Result<()> {
-        Ok(())
+    /// The device itself belongs to the machine.
+    fn tear_down(&self, data_dir: &Path, uid: &str, record: &VolumeRecord) -> io::Result<()> {
+        device_map(data_dir, uid, record).remove()
     }
+}
+
+fn device_map(data_dir: &Path, uid: &str, record: &VolumeRecord) -> DeviceMap {
+    // The kubelet writes the plug-in's name with a tilde only here.
+    let all = data_dir.join(PLUGINS).join("kubernetes.io~local-volume").join(VOLUME_DEVICES);
+    DeviceMap::new(data_dir, uid, "local-volume", record.volume_name(), &all.join(record.volume_name()))
 }

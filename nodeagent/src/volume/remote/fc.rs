@@ -10,18 +10,27 @@ use k8s_openapi::api::core::v1::{FCVolumeSource, Pod};
 use trireme_placement::volumes::attachment::exclusive_name;
 
 use super::{
-    plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, wrong_plugin},
+    plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, directory_name, wrong_plugin},
     scsi::{self, SYSFS, attribute},
 };
 use crate::{
     drivers::{error::DriverError, host::on_own_thread},
-    volume::{mount_point, names_in},
+    volume::{VOLUME_DEVICES, mount_point, names_in},
 };
 
 pub struct FibreChannel;
 
 fn staging(volume: &PodVolume) -> PathBuf {
     volume.plugin_directory("fc").join(digest(&exclusive_name(volume.spec()).unwrap_or_default()))
+}
+
+/// The kubelet's name for the folders of a disk.
+fn disk_name(source: &FCVolumeSource) -> String {
+    let name = match (source.target_wwns.as_deref(), source.lun) {
+        (Some(targets @ [_, ..]), Some(lun)) => format!("{}-lun-{lun}", targets.join("-")),
+        _ => source.wwids.as_deref().unwrap_or_default().join("-"),
+    };
+    directory_name(&name)
 }
 
 #[async_trait]
@@ -33,6 +42,10 @@ impl RemotePlugin for FibreChannel {
     fn locate(&self, volume: &PodVolume) -> Option<Place> {
         volume.spec().fc.as_ref()?;
         Some(Place { unique_name: exclusive_name(volume.spec())?, path: scsi::path(volume, "fc", &staging(volume)) })
+    }
+
+    fn global_map_directory(&self, volume: &PodVolume) -> Option<PathBuf> {
+        Some(volume.plugin_directory("fc").join(VOLUME_DEVICES).join(disk_name(volume.spec().fc.as_ref()?)))
     }
 
     async fn needs_attaching(&self, _: &PodVolume) -> Result<bool, DriverError> {
@@ -54,7 +67,8 @@ impl RemotePlugin for FibreChannel {
         let device =
             device.ok_or_else(|| DriverError::Refused("no fc disk found; check its zoning and its masking".to_owned()))?;
         fs::create_dir_all(staging(volume))?;
-        scsi::stage(volume, &staging(volume), device, source.fs_type.as_deref()).await
+        let global_mount = volume.plugin_directory("fc").join(disk_name(source));
+        scsi::stage(volume, &staging(volume), &global_mount, device, source.fs_type.as_deref()).await
     }
 
     async fn publish(&self, volume: &PodVolume, path: &Path, _: &Pod) -> Result<Ownership, DriverError> {
@@ -103,6 +117,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_folders_of_a_disk_have_the_names_of_the_kubelet() {
+        let name = |source| disk_name(&serde_json::from_value(source).unwrap());
+        assert_eq!(name(json!({ "targetWWNs": ["500a", "500b"], "lun": 2 })), "500a-500b-lun-2");
+        assert_eq!(name(json!({ "wwids": ["3600a", "3600b"] })), "3600a-3600b");
+    }
 
     #[test]
     fn a_disk_is_found_by_its_ports_or_by_its_name() {

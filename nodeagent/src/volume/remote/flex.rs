@@ -16,7 +16,7 @@ use serde_json::json;
 use trireme_containers::mounts::is_mount_point;
 
 use super::{
-    plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, unmount, wrong_plugin},
+    plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, directory_name, unmount, wrong_plugin},
     program::Program,
 };
 use crate::{
@@ -25,7 +25,7 @@ use crate::{
         host::on_own_thread,
     },
     pod::model,
-    volume::{disk, mount::MountOptions, mount_point, ownership::FsGroup},
+    volume::{VOLUMES, disk, mount::MountOptions, mount_point, ownership::FsGroup, pod_directory, record::Format},
 };
 
 pub struct Flex {
@@ -64,8 +64,18 @@ fn unique_name(volume: &PodVolume) -> String {
     format!("kubernetes.io/flexvolume/{}", digest(&json!([volume.volume_name(), volume.spec().flex_volume]).to_string()))
 }
 
-fn staging(volume: &PodVolume) -> PathBuf {
-    volume.plugin_directory("flexvolume").join(digest(&unique_name(volume)))
+/// Where the driver mounts its device. The caller has checked the driver's name by running it.
+fn staging(volume: &PodVolume) -> Result<PathBuf, DriverError> {
+    let all = volume.plugin_directory("flexvolume");
+    let digest = digest(&unique_name(volume));
+    // A device that Trireme 0.3 has mounted stays there, also for later pods.
+    let former = all.join(&digest);
+    if is_mount_point(&former)? || former.exists() {
+        return Ok(former);
+    }
+    // The kubelet also uses the name of a pod's own volume, and so gives one device to all pods with a volume of that name.
+    let name = volume.claim.as_ref().map_or(&digest, |claim| &claim.volume_name);
+    Ok(all.join(&source(volume)?.driver).join("mounts").join(name))
 }
 
 #[async_trait]
@@ -75,16 +85,24 @@ impl RemotePlugin for Flex {
     }
 
     fn locate(&self, volume: &PodVolume) -> Option<Place> {
-        source(volume).ok()?;
-        Some(Place { unique_name: unique_name(volume), path: volume.directory(self.name()) })
+        let driver = directory_name(&source(volume).ok()?.driver.replace('/', "~"));
+        let path = if volume.format == Format::first() {
+            volume.directory(self.name())
+        } else {
+            pod_directory(&volume.host.data_dir, &volume.uid).join(VOLUMES).join(driver).join(volume.volume_name())
+        };
+        Some(Place { unique_name: unique_name(volume), path })
     }
 
     async fn stage(&self, volume: &PodVolume, _: &Pod) -> Result<(), DriverError> {
         if volume.is_raw_block() || volume.spec().mount_options.iter().flatten().next().is_some() {
             return Err(DriverError::Refused("flexVolume supports neither mount options nor volumeMode Block".to_owned()));
         }
-        let staging = staging(volume);
-        if !self.capabilities(volume).await?.attach || is_mount_point(&staging)? {
+        if !self.capabilities(volume).await?.attach {
+            return Ok(());
+        }
+        let staging = staging(volume)?;
+        if is_mount_point(&staging)? {
             return Ok(());
         }
         let options = json!(options(volume)?).to_string();
@@ -108,10 +126,11 @@ impl RemotePlugin for Flex {
             fs::create_dir_all(path)?;
             let options = json!(options_for_pod(volume, pod).await?).to_string();
             if self.call(volume, &["mount", &path.to_string_lossy(), &options]).await?.is_none() {
-                if !is_mount_point(&staging(volume))? {
+                let staging = staging(volume)?;
+                if !is_mount_point(&staging)? {
                     return Err(DriverError::Refused(format!("driver {} mounts nothing", source(volume)?.driver)));
                 }
-                volume.bind(staging(volume), path).await?;
+                volume.bind(staging, path).await?;
             }
         }
         Ok(if capabilities.fs_group { Ownership::Change } else { Ownership::Keep })
@@ -128,7 +147,7 @@ impl RemotePlugin for Flex {
         if !self.capabilities(volume).await?.attach {
             return Ok(());
         }
-        let staging = staging(volume);
+        let staging = staging(volume)?;
         if is_mount_point(&staging)? {
             self.unmount_with("unmountdevice", volume, &staging).await?;
         }

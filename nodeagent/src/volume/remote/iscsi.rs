@@ -13,16 +13,18 @@ use k8s_openapi::api::core::v1::{ISCSIPersistentVolumeSource, Pod};
 use trireme_placement::volumes::attachment::exclusive_name;
 
 use super::{
-    plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, wrong_plugin},
+    plugin::{Ownership, Place, PodVolume, RemotePlugin, digest, directory_name, wrong_plugin},
     program::Program,
     scsi::{self, SYSFS, attribute},
 };
 use crate::{
     drivers::{error::DriverError, locks::NamedLocks},
-    volume::{mount_point, names_in},
+    volume::{VOLUME_DEVICES, mount_point, names_in},
 };
 
 const DEFAULT_PORT: u16 = 3260;
+/// The kubelet has a folder for each interface.
+const INTERFACE_FOLDER_PREFIX: &str = "iface-";
 /// Exit codes of iscsiadm(8).
 const SESSION_EXISTS: i32 = 15;
 const NOT_FOUND: i32 = 21;
@@ -44,6 +46,11 @@ impl RemotePlugin for Iscsi {
     fn locate(&self, volume: &PodVolume) -> Option<Place> {
         let path = scsi::path(volume, "iscsi", &Target::of(volume).ok()?.staging);
         Some(Place { unique_name: exclusive_name(volume.spec())?, path })
+    }
+
+    fn global_map_directory(&self, volume: &PodVolume) -> Option<PathBuf> {
+        let target = Target::of(volume).ok()?;
+        Some(volume.plugin_directory("iscsi").join(VOLUME_DEVICES).join(disk_path(target.source, &target.interface)))
     }
 
     async fn needs_attaching(&self, _: &PodVolume) -> Result<bool, DriverError> {
@@ -69,7 +76,8 @@ impl RemotePlugin for Iscsi {
         let ISCSIPersistentVolumeSource { iqn, lun, fs_type, .. } = target.source;
         let device = scsi::wait_for_device(|| disks(Path::new(SYSFS), iqn, &portals, Some(*lun))).await;
         let device = device.ok_or_else(|| DriverError::Uncertain(format!("the iSCSI target {iqn} has no disk at LUN {lun}")))?;
-        scsi::stage(volume, &target.staging, device, fs_type.as_deref()).await
+        let global_mount = volume.plugin_directory("iscsi").join(disk_path(target.source, &target.interface));
+        scsi::stage(volume, &target.staging, &global_mount, device, fs_type.as_deref()).await
     }
 
     async fn publish(&self, volume: &PodVolume, path: &Path, _: &Pod) -> Result<Ownership, DriverError> {
@@ -184,6 +192,12 @@ impl<'a> Target<'a> {
     }
 }
 
+/// The kubelet's path for a disk, relative to the plug-in's folder.
+fn disk_path(source: &ISCSIPersistentVolumeSource, interface: &str) -> PathBuf {
+    let disk = format!("{}-{}-lun-{}", with_port(&source.target_portal), source.iqn, source.lun);
+    Path::new(&format!("{INTERFACE_FOLDER_PREFIX}{}", directory_name(interface))).join(directory_name(&disk))
+}
+
 /// The author of a pod chooses these names. open-iscsi writes them into the lines of its records, and the interface is a file.
 fn check_names(source: &ISCSIPersistentVolumeSource) -> Result<(), DriverError> {
     let interface = source.iscsi_interface.as_deref().unwrap_or_default();
@@ -256,7 +270,10 @@ fn serves_other_volume(sysfs: &Path, own: &Path, iqn: &str, portal: SocketAddr) 
         devices.extend(scsi::multipath_device(sysfs, std::slice::from_ref(&disk)));
         devices.push(disk);
     }
-    for folder in names_in(all)?.into_iter().map(|name| all.join(name)).filter(|folder| folder.as_path() != own) {
+    let is_of_target = |name: &String| !name.starts_with(INTERFACE_FOLDER_PREFIX) && name != VOLUME_DEVICES;
+    for folder in
+        names_in(all)?.into_iter().filter(is_of_target).map(|name| all.join(name)).filter(|folder| folder.as_path() != own)
+    {
         for unit in names_in(&folder)? {
             let Ok(used) = fs::read_link(folder.join(unit).join("device")) else { continue };
             if devices.iter().any(|device| used.ends_with(device)) {
@@ -287,6 +304,13 @@ mod tests {
     }
 
     #[test]
+    fn the_path_of_a_disk_is_that_of_the_kubelet() {
+        let source = serde_json::json!({ "targetPortal": "10.0.0.1", "iqn": "iqn.2026-01.com.example:disks", "lun": 1 });
+        let path = disk_path(&serde_json::from_value(source).unwrap(), "default");
+        assert_eq!(path, Path::new("iface-default/10.0.0.1:3260-iqn.2026-01.com.example:disks-lun-1"));
+    }
+
+    #[test]
     fn a_session_stays_while_a_volume_with_another_target_portal_uses_it() {
         let root = tempfile::tempdir().unwrap();
         let sysfs = root.path().join("sys");
@@ -304,9 +328,13 @@ mod tests {
         }
         let all = root.path().join("iscsi");
         let portal: SocketAddr = "192.0.2.1:3260".parse().unwrap();
-        for (folder, device, expected) in
-            [("other", "/dev/sdc", true), ("other", "/dev/dm-0", true), ("other", "/dev/sdd", false), ("own", "/dev/sdc", false)]
-        {
+        for (folder, device, expected) in [
+            ("other", "/dev/sdc", true),
+            ("other", "/dev/dm-0", true),
+            ("other", "/dev/sdd", false),
+            ("own", "/dev/sdc", false),
+            ("iface-default", "/dev/sdc", false),
+        ] {
             let staging = all.join(folder).join("7");
             fs::create_dir_all(&staging).unwrap();
             symlink(device, staging.join("device")).unwrap();

@@ -21,8 +21,9 @@ use super::{
     fc::FibreChannel,
     flex::Flex,
     iscsi::Iscsi,
+    located::Located,
     nfs::Nfs,
-    plugin::{Ownership, Place, PodVolume, RemotePlugin},
+    plugin::{Ownership, PodVolume, RemotePlugin},
     source,
     users::{User, UserKey, Users},
 };
@@ -36,8 +37,9 @@ use crate::{
     volume::{
         names_in,
         ownership::FsGroup,
+        plugin::is_read_only_claim,
         pods_directory,
-        record::{ClaimedVolume, Location, Medium, Progress, VolumeRecord},
+        record::{ClaimedVolume, Format, Medium, Progress, VolumeRecord},
         usage::VolumeUsage,
     },
 };
@@ -60,26 +62,6 @@ pub struct RemoteVolumes {
     locks: NamedLocks,
     /// The version of the volumes in use that the Node's status has.
     reported: watch::Sender<u64>,
-}
-
-/// A volume with its plug-in.
-#[derive(Clone)]
-struct Located {
-    plugin: Arc<dyn RemotePlugin>,
-    volume: PodVolume,
-    place: Place,
-}
-
-impl Located {
-    fn key(&self) -> UserKey {
-        (self.volume.uid.clone(), self.volume.name.clone())
-    }
-
-    fn record(&self, is_ready: bool) -> VolumeRecord {
-        let PodVolume { name, claim, remote, read_only, .. } = self.volume.clone();
-        let location = Location { path: self.place.path.clone(), read_only, medium: Some(Medium::Persistent) };
-        VolumeRecord { name, plugin: self.plugin.name().to_owned(), location, claim, is_ready, remote: Some(remote) }
-    }
 }
 
 impl RemoteVolumes {
@@ -108,6 +90,7 @@ impl RemoteVolumes {
                 let mut users = volumes.users.lock();
                 let user = users.add(&located.key(), &located.place.unique_name);
                 user.progress = located.volume.remote.progress;
+                user.format = record.format;
                 user.is_ready = record.is_ready && is_mount_point(&located.place.path).unwrap_or(false);
                 user.is_inherited = user.is_ready;
                 if located.volume.remote.is_attached {
@@ -168,7 +151,7 @@ impl RemoteVolumes {
         let result = if names.iter().all(|located| located.place == mounted.place) {
             self.set_up(pod, mounted).await
         } else {
-            // A CSI volume's folder has the name of its PersistentVolume, or else its name in the pod.
+            // A volume's folder has the name of its PersistentVolume, or else its name in the pod.
             let text =
                 format!("two different volumes of the pod need the directory {:?}; rename one", mounted.volume.volume_name());
             Err(DriverError::Refused(text))
@@ -185,7 +168,7 @@ impl RemoteVolumes {
         if known.unique_name != located.place.unique_name {
             // The claim is now bound to another volume.
             self.tear_down(key.clone()).await?;
-            self.users.lock().add(&key, &located.place.unique_name);
+            self.users.lock().add(&key, &located.place.unique_name).format = located.volume.format;
         }
         located.volume.remote.is_attached = located.plugin.needs_attaching(&located.volume).await?;
         if located.volume.remote.is_attached && timeout(ATTACH_WAIT, self.until_attached(&located)).await.is_err() {
@@ -230,6 +213,7 @@ impl RemoteVolumes {
             Ok(ownership) => ownership,
             Err(error) => return self.fail(&mut located, before.max(Progress::Staged), error).await,
         };
+        located.map_device().await?;
         let changes_owner = ownership == Ownership::Change && is_real && !volume.read_only && !volume.is_raw_block();
         if let Some(group) = FsGroup::of(pod).filter(|_| changes_owner) {
             let path = place.path.clone();
@@ -311,6 +295,7 @@ impl RemoteVolumes {
     async fn repeat_steps(&self, pod: &Pod, located: &Located) -> Result<(), DriverError> {
         self.stage_once(pod, located).await?;
         located.plugin.publish(&located.volume, &located.place.path, pod).await?;
+        located.map_device().await?;
         self.change_user(&located.key(), |user| user.is_inherited = false);
         Ok(())
     }
@@ -356,6 +341,7 @@ impl RemoteVolumes {
             if located.volume.remote.progress == Progress::Published || is_mount_point(&located.place.path)? {
                 // A volume that is half unpublished must not count as ready, also for the next process.
                 self.save(&mut located, Progress::Published, false).await?;
+                located.unmap_device().await?;
                 located.plugin.unpublish(&located.volume, &located.place.path).await?;
                 self.save(&mut located, Progress::Staged, false).await?;
             }
@@ -395,10 +381,11 @@ impl RemoteVolumes {
                 Err(error) => return Some(Err(error)),
             },
         };
-        let is_read_only_claim = volume.persistent_volume_claim.as_ref().is_some_and(|claim| claim.read_only == Some(true));
-        let read_only = is_read_only_claim || source::is_read_only(&remote.spec);
+        let key = (uid.to_owned(), volume.name.clone());
+        let format = self.change_user(&key, |user| user.format).unwrap_or(Format::CURRENT);
+        let read_only = is_read_only_claim(volume) || source::is_read_only(&remote.spec);
         let host = Arc::clone(&self.host);
-        self.locate(PodVolume { host, uid: uid.to_owned(), name: volume.name.clone(), claim, remote, read_only }).map(Ok)
+        self.locate(PodVolume { host, uid: uid.to_owned(), name: volume.name.clone(), claim, remote, read_only, format }).map(Ok)
     }
 
     fn locate_record(&self, uid: &str, record: &VolumeRecord) -> Option<Located> {
@@ -409,6 +396,7 @@ impl RemoteVolumes {
             remote: record.remote.clone()?,
             claim: record.claim.clone(),
             read_only: record.location.read_only,
+            format: record.format,
         })
     }
 

@@ -9,6 +9,7 @@ pub mod csi;
 mod fc;
 mod flex;
 mod iscsi;
+mod located;
 pub mod manager;
 mod nfs;
 mod plugin;

@@ -21,9 +21,10 @@ impl RemotePlugin for Nfs {
     }
 
     fn locate(&self, volume: &PodVolume) -> Option<Place> {
-        volume.spec().nfs.as_ref()?;
+        let NFSVolumeSource { server, path, .. } = volume.spec().nfs.as_ref()?;
         // Pods share nothing, so one that hangs on a dead server does not hold the lock of another.
-        Some(Place { unique_name: format!("kubernetes.io/nfs/{}/{}", volume.uid, volume.name), path: volume.directory("nfs") })
+        let unique_name = format!("kubernetes.io/nfs/{}/{}/{server}:{path}", volume.uid, volume.volume_name());
+        Some(Place { unique_name, path: volume.directory("nfs") })
     }
 
     async fn publish(&self, volume: &PodVolume, path: &Path, _: &Pod) -> Result<Ownership, DriverError> {

@@ -18,13 +18,12 @@ use trireme_containers::{
 use crate::{
     drivers::{
         error::DriverError,
-        folder::PLUGINS,
         host::{DriverHost, on_own_thread},
     },
     volume::{
         mount::{self, MountOptions},
-        mount_point,
-        record::{ClaimedVolume, RemoteVolume},
+        mount_point, plugin_directory,
+        record::{ClaimedVolume, Format, RemoteVolume},
         volume_directory,
     },
 };
@@ -36,6 +35,11 @@ pub trait RemotePlugin: Send + Sync {
 
     /// `None` for the volumes of other plug-ins. No I/O.
     fn locate(&self, volume: &PodVolume) -> Option<Place>;
+
+    /// For a raw block volume, the kubelet's folder that has the device once for each pod. No I/O.
+    fn global_map_directory(&self, _volume: &PodVolume) -> Option<PathBuf> {
+        None
+    }
 
     /// Returns when the volume's driver can be called. May never end.
     async fn until_available(&self, _volume: &PodVolume) {}
@@ -110,6 +114,7 @@ pub struct PodVolume {
     pub claim: Option<ClaimedVolume>,
     pub remote: RemoteVolume,
     pub read_only: bool,
+    pub format: Format,
 }
 
 impl PodVolume {
@@ -127,12 +132,12 @@ impl PodVolume {
     }
 
     pub fn directory(&self, kind: &str) -> PathBuf {
-        volume_directory(&self.host.data_dir, &self.uid, kind, &self.name)
+        volume_directory(&self.host.data_dir, &self.uid, kind, self.format.directory_name(&self.name, self.claim.as_ref()))
     }
 
     /// The node's folder for all volumes of a kind.
     pub fn plugin_directory(&self, kind: &str) -> PathBuf {
-        self.host.data_dir.join(PLUGINS).join("kubernetes.io").join(kind)
+        plugin_directory(&self.host.data_dir, kind)
     }
 
     /// The `mountOptions`, with `ro` for a read-only volume.
@@ -157,6 +162,13 @@ pub fn digest(text: &str) -> String {
     format!("{:x}", Sha256::digest(text))
 }
 
+/// The text itself if it can be the name of a folder, and else its digest. The author of a pod may have chosen it.
+pub fn directory_name(text: &str) -> String {
+    const MAX_BYTES: usize = 254;
+    let is_usable = (1..=MAX_BYTES).contains(&text.len()) && !text.starts_with('.') && !text.contains(['/', '\0']);
+    if is_usable { text.to_owned() } else { digest(text) }
+}
+
 pub async fn unmount(path: &Path) -> io::Result<()> {
     let path = path.to_owned();
     on_own_thread(move || mount::unmount(&path)).await
@@ -165,4 +177,20 @@ pub async fn unmount(path: &Path) -> io::Result<()> {
 /// For a plug-in that is called with a volume that it has not located.
 pub fn wrong_plugin() -> DriverError {
     DriverError::Refused("the volume's type differs from its recorded type".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_text_names_a_folder_elsewhere() {
+        assert_eq!(
+            directory_name("192.0.2.1:3260-iqn.2026-01.com.example:a-lun-0"),
+            "192.0.2.1:3260-iqn.2026-01.com.example:a-lun-0"
+        );
+        for text in ["", "..", "iqn.2026-01.com.example:/../../etc", "a\0", &"a".repeat(300)] {
+            assert_eq!(directory_name(text), digest(text), "{text:?}");
+        }
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! <staging>/device  a link to the disk; containers get this for `volumeMode: Block`
-//! <staging>/mount   its file system
+//! <staging>/mount   a link to the mount of its file system, which is at the kubelet's path; up to Trireme 0.3, the mount itself
 //! ```
 
 use std::{
@@ -75,15 +75,32 @@ pub async fn wait_for_device(find_disks: impl Fn() -> Vec<String>) -> Option<Pat
     }
 }
 
-/// Mounts the device's file system, unless the volume is a raw one. An empty disk is formatted.
-pub async fn stage(volume: &PodVolume, staging: &Path, device: PathBuf, file_system: Option<&str>) -> Result<(), DriverError> {
+/// Where the file system of a staged volume is mounted. Does not look into the mount, which could hang.
+fn mount_path(staging: &Path) -> PathBuf {
+    let link = staging.join("mount");
+    fs::read_link(&link).unwrap_or(link)
+}
+
+/// Mounts the device's file system at `global_mount`, unless the volume is a raw one. An empty disk is formatted.
+pub async fn stage(
+    volume: &PodVolume,
+    staging: &Path,
+    global_mount: &Path,
+    device: PathBuf,
+    file_system: Option<&str>,
+) -> Result<(), DriverError> {
     let link = staging.join("device");
     mount_point::remove(&link)?;
     symlink(&device, link)?;
-    let target = staging.join("mount");
-    if volume.is_raw_block() || is_mount_point(&target)? {
+    if volume.is_raw_block() || is_mount_point(&mount_path(staging))? {
         return Ok(());
     }
+    let target = global_mount.to_owned();
+    if is_mount_point(&target)? {
+        return Err(DriverError::Uncertain(format!("the disk is already mounted at {} for another volume", target.display())));
+    }
+    mount_point::remove(&staging.join("mount"))?;
+    symlink(&target, staging.join("mount"))?;
     let file_system = file_system.map(str::to_owned);
     let options = MountOptions::parse(&volume.mount_options());
     Ok(on_own_thread(move || disk::mount(&device, file_system.as_deref(), &target, &options)).await?)
@@ -91,7 +108,7 @@ pub async fn stage(volume: &PodVolume, staging: &Path, device: PathBuf, file_sys
 
 pub async fn publish(volume: &PodVolume, staging: &Path, path: &Path) -> Result<Ownership, DriverError> {
     if !volume.is_raw_block() {
-        volume.bind(staging.join("mount"), path).await?;
+        volume.bind(mount_path(staging), path).await?;
     }
     Ok(Ownership::Change)
 }
@@ -109,11 +126,12 @@ pub async fn unstage(staging: &Path, disks: Vec<String>) -> Result<(), DriverErr
     let sysfs = Path::new(SYSFS);
     let multipath = multipath_device(sysfs, &disks);
     let devices = multipath.clone().map_or_else(|| disks.clone(), |device| vec![device]);
-    let target = staging.join("mount");
+    let target = mount_path(staging);
     on_own_thread(move || {
         while is_mount_point(&target)? {
             umount(&target)?;
         }
+        mount_point::remove(&target)?;
         devices.iter().try_for_each(|device| flush(&Path::new("/dev").join(device)))
     })
     .await?;

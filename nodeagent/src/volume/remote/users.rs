@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::volume::record::Progress;
+use crate::volume::record::{Format, Progress};
 
 /// The uid of a pod, and the name of one of its volumes.
 pub type UserKey = (String, String);
@@ -22,6 +22,7 @@ pub struct User {
     /// The version from which the user counts for `volumesInUse`.
     pub in_use_since: Option<u64>,
     pub progress: Progress,
+    pub format: Format,
     /// Whether this process knows that the volume is set up. A restart of the machine undoes what the records say.
     pub is_ready: bool,
     /// Whether this process knows that the volume is staged, even if it could not be published yet.
@@ -41,6 +42,7 @@ impl Users {
             unique_name: unique_name.to_owned(),
             in_use_since: None,
             progress: Progress::None,
+            format: Format::CURRENT,
             is_ready: false,
             is_staged: false,
             is_inherited: false,

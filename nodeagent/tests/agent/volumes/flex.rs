@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::volumes::node::{Node, pod_path, script};
 
 /// Installs the driver `example/NAME`. It logs its commands to the file `calls`, and `cases` answer them.
-async fn install(node: &mut Node, name: &str, cases: &str) {
+pub async fn install(node: &mut Node, name: &str, cases: &str) {
     let folder = node.path("drivers").join(format!("example~{name}"));
     fs::create_dir_all(&folder).unwrap();
     let calls = node.path("calls").display().to_string();

@@ -7,6 +7,7 @@ mod csi;
 mod drivers;
 mod flex;
 mod isolation;
+mod layout;
 mod node;
 mod providers;
 mod provisioner;

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use serde_json::{Value, json};
 use trireme_tests::{
     cache,
     cluster::{Cluster, Pods, binary},
@@ -126,4 +127,66 @@ async fn a_local_cluster_of_each_release_opens_with_its_objects_and_images() {
         kubectl.ok_with_input(&["replace", "-f", "-"], &pods::web(3, "second").to_string());
         kubectl.ok(&["rollout", "status", "deployment/web", "--timeout=120s"]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and the binaries of the releases"]
+async fn running_pods_keep_their_volumes_and_leave_nothing_behind() {
+    for version in RELEASES {
+        upgrade_with_volumes(version).await;
+    }
+}
+
+/// The container `writer` notes each of its starts in the volume, and exits when it finds the file `stop`. The log of `reader` shows
+/// the notes, because the shims of the first release cannot run commands.
+fn pod_with_volume(name: &str, mut volume: Value) -> String {
+    volume["name"] = json!("data");
+    let mounts = json!([{ "name": "data", "mountPath": "/data" }, { "name": "data", "mountPath": "/part", "subPath": "part" }]);
+    let container =
+        |name, script| json!({ "name": name, "image": image::BUSYBOX, "command": ["sh", "-c", script], "volumeMounts": mounts });
+    let writer =
+        "hostname >> /part/notes; until rm /data/stop; do sleep 0.2; done 2> /dev/null; echo stopped > /dev/termination-log";
+    let containers = [container("reader", "touch /part/notes; exec tail -f /data/part/notes"), container("writer", writer)];
+    let spec = json!({ "terminationGracePeriodSeconds": 1, "volumes": [volume], "containers": containers });
+    json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name }, "spec": spec }).to_string()
+}
+
+async fn upgrade_with_volumes(version: &str) {
+    let folder = tempfile::tempdir().unwrap();
+    let place = folder.path().join("trireme");
+    install(&released(version), &place);
+    let cluster = Cluster::start_binary(place.clone(), Pods::Real, 1, &[]);
+    image::load(&cluster);
+    let kubectl = cluster.kubectl();
+    let create = |object: &str| drop(kubectl.ok_with_input(&["create", "-f", "-"], object));
+    let until_notes = async |expected: &str| kubectl.until("logs old -c reader", |notes| notes == expected).await;
+    let has_claims = version != RELEASES[0];
+    let volume =
+        if has_claims { json!({ "persistentVolumeClaim": { "claimName": "notes" } }) } else { json!({ "emptyDir": {} }) };
+    if has_claims {
+        let spec = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "20Mi" } } });
+        let claim = json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": "notes" }, "spec": spec });
+        create(&claim.to_string());
+    }
+    create(&pod_with_volume("old", volume.clone()));
+    until_notes("old\n").await;
+    let pod_folders = cluster.layout().process(NODES[0]).join("pods/pods");
+    let volumes = pod_folders.join(kubectl.line("get pod old -o jsonpath={.metadata.uid}")).join("volumes");
+
+    install(&binary(), &place);
+    for name in cluster.masters().iter().map(String::as_str).chain([NODES[0]]) {
+        cluster.trireme(&["stop", name]);
+    }
+    cluster.up();
+    let kind = if has_claims { "local-volume" } else { "empty-dir" };
+    fs::write(volumes.join(format!("kubernetes.io~{kind}/data/stop")), "").unwrap();
+    until_notes("old\nold\n").await;
+    kubectl.until_shows("pod old", "{..restartCount},{..lastState.terminated.message}", "0 1,stopped\n").await;
+    if has_claims {
+        create(&pod_with_volume("new", volume));
+        until_notes("old\nold\nnew\n").await;
+    }
+
+    kubectl.ok(&["delete", "pods", "--all", "--timeout=120s"]);
+    assert_eq!(fs::read_dir(pod_folders).unwrap().count(), 0, "{version}");
 }

@@ -27,6 +27,9 @@ prepare_machine() {
   mount -t proc proc /var/lib/proc
   mount --make-rshared /
   mkdir -p data/seccomp
+  cp -r "$settings/../tools/flex" data/volume-plugins
+  cp -r "$settings/../tools/sbin" sbin
+  mount -t overlay -o "lowerdir=$FOLDER/sbin:/sbin" sbin /sbin
   "$BINARY" pki node "$NODE" --authority-dir "$AUTHORITY" --address "$ADDRESS"
 }
 

@@ -2,6 +2,7 @@
 
 pub mod driver;
 mod expansion;
+mod layout;
 pub mod node_info;
 mod requests;
 pub(super) mod volume;

@@ -1,6 +1,6 @@
 //! The parts of the requests to a CSI driver, by the rules of `pkg/volume/csi`. No I/O.
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::{
     core::v1::{CSIPersistentVolumeSource, PersistentVolumeSpec, Pod},
@@ -8,7 +8,7 @@ use k8s_openapi::api::{
 };
 use kube::ResourceExt;
 
-use super::driver::CsiDriver;
+use super::{driver::CsiDriver, layout::Layout};
 use crate::{
     drivers::{
         api::csi::{
@@ -21,7 +21,7 @@ use crate::{
     pod::model,
     volume::{
         ownership::FsGroup,
-        remote::plugin::{Ownership, PodVolume, digest, wrong_plugin},
+        remote::plugin::{Ownership, PodVolume, wrong_plugin},
     },
 };
 
@@ -29,20 +29,18 @@ pub fn source(volume: &PodVolume) -> Result<&CSIPersistentVolumeSource, DriverEr
     volume.spec().csi.as_ref().ok_or_else(wrong_plugin)
 }
 
-/// `None` if the volume is not staged.
-pub fn staging_path(driver: &CsiDriver, volume: &PodVolume) -> Option<PathBuf> {
-    let handle = &source(volume).ok()?.volume_handle;
-    let all = volume.plugin_directory("csi");
-    let path = match volume.is_raw_block() {
-        true => all.join("volumeDevices/staging").join(volume.volume_name()),
-        false => all.join(&driver.name).join(digest(handle)).join("globalmount"),
-    };
-    Some(path).filter(|_| driver.can(Capability::StageUnstageVolume) && !volume.remote.is_ephemeral)
+pub fn layout(volume: &PodVolume) -> Result<Layout<'_>, DriverError> {
+    Ok(Layout { volume, source: source(volume)? })
 }
 
-/// [`staging_path`] as the driver sees it. Empty if the volume is not staged.
+/// The staging path as the driver sees it. Empty if the volume is not staged.
 pub fn staging_name(driver: &CsiDriver, volume: &PodVolume) -> String {
-    staging_path(driver, volume).map(|path| driver.view.name_of(&path)).unwrap_or_default()
+    match layout(volume) {
+        Ok(layout) if driver.can(Capability::StageUnstageVolume) && !volume.remote.is_ephemeral => {
+            driver.view.name_of(&layout.staging())
+        }
+        _ => String::new(),
+    }
 }
 
 pub fn capability(driver: &CsiDriver, volume: &PodVolume, pod: &Pod) -> VolumeCapability {

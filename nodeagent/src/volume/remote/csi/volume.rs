@@ -1,6 +1,11 @@
 //! `csi`, and the cloud disks that are translated to it: a driver stages and publishes the volume.
 
-use std::{collections::BTreeMap, fs, io, path::Path, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use async_trait::async_trait;
 use k8s_openapi::api::{
@@ -16,7 +21,7 @@ use trireme_placement::volumes::attachment::{attachment_name, unique_volume_name
 use super::{
     driver::{CsiDriver, CsiDrivers},
     expansion,
-    requests::{self, source, staging_name, staging_path},
+    requests::{self, layout, source, staging_name},
 };
 use crate::{
     drivers::{
@@ -30,7 +35,6 @@ use crate::{
     volume::{
         mount_point,
         remote::plugin::{Ownership, Place, PodVolume, RemotePlugin},
-        volume_directory,
     },
 };
 
@@ -45,13 +49,15 @@ impl RemotePlugin for Csi {
     }
 
     fn locate(&self, volume: &PodVolume) -> Option<Place> {
-        let source = source(volume).ok()?;
-        let path = match volume.is_raw_block() {
-            true => volume.plugin_directory("csi").join("volumeDevices/publish").join(volume.volume_name()).join(&volume.uid),
-            // Drivers and backup programs look for the name of the PersistentVolume here.
-            false => volume_directory(&volume.host.data_dir, &volume.uid, "csi", volume.volume_name()).join("mount"),
-        };
-        Some(Place { unique_name: unique_volume_name(&source.driver, &source.volume_handle), path })
+        let layout = layout(volume).ok()?;
+        Some(Place {
+            unique_name: unique_volume_name(&layout.source.driver, &layout.source.volume_handle),
+            path: layout.target(),
+        })
+    }
+
+    fn global_map_directory(&self, volume: &PodVolume) -> Option<PathBuf> {
+        Some(layout(volume).ok()?.global_map_directory())
     }
 
     async fn until_available(&self, volume: &PodVolume) {
@@ -87,30 +93,26 @@ impl RemotePlugin for Csi {
     }
 
     async fn stage(&self, volume: &PodVolume, pod: &Pod) -> Result<(), DriverError> {
+        if volume.remote.is_ephemeral {
+            return Ok(());
+        }
         let driver = self.driver(volume)?;
-        let Some(path) = staging_path(&driver, volume) else { return Ok(()) };
-        let source = source(volume)?;
-        let request = NodeStageVolumeRequest {
-            volume_id: source.volume_handle.clone(),
-            publish_context: publish_context(volume).await?,
-            staging_target_path: driver.view.name_of(&path),
-            volume_capability: Some(requests::capability(&driver, volume, pod)),
-            secrets: volume.host.secret_texts(source.node_stage_secret_ref.as_ref()).await?,
-            volume_context: source.volume_attributes.clone().unwrap_or_default(),
-        };
+        let layout = layout(volume)?;
+        if !driver.can(Capability::StageUnstageVolume) {
+            return if volume.is_raw_block() { Ok(layout.describe_for_node()?) } else { Ok(()) };
+        }
+        let path = layout.staging();
         // Looking into a mount could hang.
         let is_new = !is_mount_point(&path)? && !path.exists();
         if is_new {
             fs::create_dir_all(&path)?;
         }
-        match driver.answer("NodeStageVolume", driver.client().node_stage_volume(request)).await {
-            Ok(_) => Ok(()),
-            Err(error) if error.is_final() && is_new => {
-                drop(remove_path_and_parent(&path));
-                Err(error)
-            }
-            Err(error) => Err(error),
+        layout.describe_for_node()?;
+        let staged = stage(&driver, volume, pod).await;
+        if is_new && staged.as_ref().is_err_and(DriverError::is_final) {
+            drop(layout.remove_for_node());
         }
+        staged
     }
 
     async fn publish(&self, volume: &PodVolume, path: &Path, pod: &Pod) -> Result<Ownership, DriverError> {
@@ -145,7 +147,7 @@ impl RemotePlugin for Csi {
         let request = NodeUnpublishVolumeRequest { volume_id, target_path: driver.view.name_of(path) };
         let answer = driver.answer("NodeUnpublishVolume", driver.client().node_unpublish_volume(request)).await;
         check_unmounted(&driver, answer.map(drop), path)?;
-        Ok(remove_path_and_parent(path)?)
+        Ok(mount_point::remove_with_csi_data(path)?)
     }
 
     async fn unstage(&self, volume: &PodVolume) -> Result<(), DriverError> {
@@ -153,16 +155,14 @@ impl RemotePlugin for Csi {
             return Ok(());
         }
         let driver = self.driver(volume)?;
-        let Some(path) = staging_path(&driver, volume) else { return Ok(()) };
-        let volume_id = source(volume)?.volume_handle.clone();
-        let request = NodeUnstageVolumeRequest { volume_id, staging_target_path: driver.view.name_of(&path) };
-        let answer = driver.answer("NodeUnstageVolume", driver.client().node_unstage_volume(request)).await;
-        check_unmounted(&driver, answer.map(drop), &path)?;
-        match remove_path_and_parent(&path) {
-            // The kubelet lets a driver leave files in the staging directory of a raw block volume (`csi_block.go`).
-            Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty && volume.is_raw_block() => Ok(()),
-            removed => Ok(removed?),
+        let layout = layout(volume)?;
+        if driver.can(Capability::StageUnstageVolume) {
+            let volume_id = layout.source.volume_handle.clone();
+            let request = NodeUnstageVolumeRequest { volume_id, staging_target_path: staging_name(&driver, volume) };
+            let answer = driver.answer("NodeUnstageVolume", driver.client().node_unstage_volume(request)).await;
+            check_unmounted(&driver, answer.map(drop), &layout.staging())?;
         }
+        Ok(layout.remove_for_node()?)
     }
 
     async fn measure(&self, volume: &PodVolume, path: &Path) -> Option<FileSystem> {
@@ -192,6 +192,19 @@ impl Csi {
     }
 }
 
+async fn stage(driver: &CsiDriver, volume: &PodVolume, pod: &Pod) -> Result<(), DriverError> {
+    let source = source(volume)?;
+    let request = NodeStageVolumeRequest {
+        volume_id: source.volume_handle.clone(),
+        publish_context: publish_context(volume).await?,
+        staging_target_path: staging_name(driver, volume),
+        volume_capability: Some(requests::capability(driver, volume, pod)),
+        secrets: volume.host.secret_texts(source.node_stage_secret_ref.as_ref()).await?,
+        volume_context: source.volume_attributes.clone().unwrap_or_default(),
+    };
+    driver.answer("NodeStageVolume", driver.client().node_stage_volume(request)).await.map(drop)
+}
+
 async fn publish(
     driver: &CsiDriver,
     settings: &CSIDriverSpec,
@@ -218,8 +231,7 @@ async fn publish(
         let fields = if is_secret { &mut request.secrets } else { &mut request.volume_context };
         fields.insert(TOKENS.to_owned(), tokens);
     }
-    // The driver creates the path itself.
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    layout(volume)?.prepare_target()?;
     driver.answer("NodePublishVolume", driver.client().node_publish_volume(request)).await.map(drop)
 }
 
@@ -266,12 +278,5 @@ fn check_unmounted(driver: &CsiDriver, answer: Result<(), DriverError>, path: &P
     if is_mount_point(path)? {
         return Err(DriverError::Uncertain(format!("driver {} has left the volume mounted at {}", driver.name, path.display())));
     }
-    Ok(())
-}
-
-/// Removes an empty mount point, and its parent unless that has other entries.
-fn remove_path_and_parent(path: &Path) -> io::Result<()> {
-    mount_point::remove(path)?;
-    drop(path.parent().map(fs::remove_dir));
     Ok(())
 }
