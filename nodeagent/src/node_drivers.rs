@@ -23,6 +23,7 @@ use crate::{
     pod::{ledger::Ledger, resources::amount_in},
     volume::{
         self,
+        local_expansion::LocalExpansions,
         remote::{
             csi::{driver::CsiDrivers, node_info},
             manager::RemoteVolumes,
@@ -33,6 +34,7 @@ use crate::{
 pub struct NodeDrivers {
     pub host: Arc<DriverHost>,
     pub volumes: Arc<RemoteVolumes>,
+    pub local_expansions: Arc<LocalExpansions>,
     pub devices: Arc<Devices>,
     csi: Arc<CsiDrivers>,
 }
@@ -101,7 +103,13 @@ impl NodeDrivers {
         }
         let host = Arc::new(host);
         let csi = CsiDrivers::new(&host);
-        Ok(Self { volumes: RemoteVolumes::open(&host, &csi, flex_folder)?, devices: Devices::open(&host)?, csi, host })
+        Ok(Self {
+            volumes: RemoteVolumes::open(&host, &csi, flex_folder)?,
+            local_expansions: LocalExpansions::new(&host),
+            devices: Devices::open(&host)?,
+            csi,
+            host,
+        })
     }
 
     /// Never returns.

@@ -1,4 +1,4 @@
-//! Mounts the file system of a disk, and formats a disk that is empty. All calls block.
+//! Mounts the file system of a disk, formats a disk that is empty, and grows a file system. All calls block.
 
 use std::{
     fs::File,
@@ -27,6 +27,17 @@ pub fn mount(device: &Path, wanted: Option<&str>, target: &Path, options: &Mount
         (None, wanted) => format(device, wanted.unwrap_or("ext4"))?,
     };
     mount::device(device, &file_system, target, options)
+}
+
+/// Grows a mounted file system to the size of its disk.
+pub fn grow(device: &Path, mount_point: &Path) -> io::Result<()> {
+    let grown = match probe(device)?.unwrap_or_default().as_str() {
+        "ext3" | "ext4" => run("resize2fs", &[], &[device], &[]),
+        "xfs" => run("xfs_growfs", &["-d"], &[mount_point], &[]),
+        "btrfs" => run("btrfs", &["filesystem", "resize", "max"], &[mount_point], &[]),
+        other => Err(io::Error::other(format!("a file system of type {other:?} cannot be grown"))),
+    };
+    grown.map(drop)
 }
 
 /// The type of the file system. `None` only if the disk has no known content at all.

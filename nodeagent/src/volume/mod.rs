@@ -7,6 +7,8 @@ pub mod atomic;
 pub mod claim;
 mod device_map;
 mod disk;
+mod expansion;
+pub mod local_expansion;
 mod mount;
 mod mount_point;
 pub mod nested;

@@ -70,6 +70,11 @@ impl Worker {
         if !report.containers_can_start() {
             return Err(Waiting { reason: WaitReason::ContainerCreating, message: String::new() }.into());
         }
+        if let Some(drivers) = &self.agent.drivers {
+            for record in report.ready.values() {
+                drivers.local_expansions.start(pod, record);
+            }
+        }
         self.volumes = Some((report.ready, Instant::now()));
         Ok(())
     }

@@ -88,6 +88,15 @@ impl VolumePlugin for Local {
     }
 }
 
+/// Grows the file system of a disk to the disk's size. A directory and a raw block volume need no step.
+pub fn grow(claim: &ClaimedVolume, mount_point: &Path) -> io::Result<()> {
+    let Some(local) = claim.spec.local.as_ref().filter(|local| is_disk(local) && !claim.is_raw_block()) else { return Ok(()) };
+    if !is_mount_point(mount_point)? {
+        return Err(io::Error::other("the volume is no longer mounted"));
+    }
+    disk::grow(&Path::new("/").join(&local.path), mount_point)
+}
+
 fn is_disk(local: &LocalVolumeSource) -> bool {
     fs::metadata(Path::new("/").join(&local.path)).is_ok_and(|found| found.file_type().is_block_device())
 }

@@ -3,7 +3,7 @@
 mod empty_dir;
 mod host_path;
 pub mod image;
-mod local;
+pub(super) mod local;
 mod projected;
 mod raw_block;
 

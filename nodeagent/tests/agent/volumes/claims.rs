@@ -1,6 +1,6 @@
 //! Tests claims of `local` and `hostPath` volumes.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path, process::Command, time::Duration};
 
 use nix::mount::{MsFlags, mount};
 use serde_json::json;
@@ -111,8 +111,8 @@ async fn nothing_is_deleted_through_the_mounts_of_an_agent_that_has_crashed() {
 struct LoopDevice(String);
 
 impl LoopDevice {
-    fn new(file: &Path) -> Self {
-        fs::File::create(file).unwrap().set_len(8 << 20).unwrap();
+    fn new(file: &Path, bytes: u64) -> Self {
+        fs::File::create(file).unwrap().set_len(bytes).unwrap();
         let output = Command::new("losetup").args(["--find", "--show"]).arg(file).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         Self(String::from_utf8(output.stdout).unwrap().trim().to_owned())
@@ -128,7 +128,7 @@ impl Drop for LoopDevice {
 #[tokio::test]
 async fn a_disk_is_formatted_once_and_can_be_used_raw() {
     let mut node = Node::new().await;
-    let disk = LoopDevice::new(&node.path("disk"));
+    let disk = LoopDevice::new(&node.path("disk"), 8 << 20);
     node.bind("files", json!({ "local": { "path": disk.0 }, "mountOptions": ["commit=7"] }));
     node.bind("xfs", json!({ "local": { "path": disk.0, "fsType": "xfs" } }));
     node.bind("raw", json!({ "local": { "path": disk.0 }, "volumeMode": "Block" }));
@@ -144,4 +144,27 @@ async fn a_disk_is_formatted_once_and_can_be_used_raw() {
     assert_eq!(node.run("raw", raw).await, "raw\n");
     node.finish().await;
     assert!(fs::read(&disk.0).unwrap().starts_with(b"raw\n"));
+}
+
+#[tokio::test]
+async fn the_file_system_of_a_disk_grows_with_its_volume() {
+    let mut node = Node::new().await;
+    node.stop().await;
+    node.config.volume_refresh_interval = Duration::from_millis(200);
+    node.config.resync_interval = Duration::from_millis(200);
+    node.start();
+    let disk = LoopDevice::new(&node.path("disk"), 320 << 20);
+    node.bind("data", json!({ "local": { "path": disk.0, "fsType": "xfs" } }));
+    let uid = node.keep_running("user", claim("data")).await;
+
+    fs::File::options().write(true).open(node.path("disk")).unwrap().set_len(640 << 20).unwrap();
+    assert!(Command::new("losetup").args(["--set-capacity", &disk.0]).status().unwrap().success());
+    node.api.edit("persistentvolumes", "data", |volume| volume["spec"]["capacity"] = json!({ "storage": "640Mi" }));
+    let path = "/api/v1/namespaces/default/persistentvolumeclaims/data";
+    node.api.until_at(path, "grown", |claim| claim["status"]["capacity"]["storage"] == "640Mi").await;
+    let measured = usage::of_pod(&node.path("agent"), &uid, &[Medium::Persistent]);
+    assert!(measured[0].capacity_bytes > 500 << 20, "{measured:?}");
+    node.api.delete_gracefully(&pod_path("user"), 1);
+    node.api.until_gone(&pod_path("user")).await;
+    node.finish().await;
 }
