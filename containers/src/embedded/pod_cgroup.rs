@@ -17,10 +17,11 @@ use crate::runtime::{ContainerResources, PodResources};
 
 const BURSTABLE: &str = "burstable";
 const BEST_EFFORT: &str = "besteffort";
+const SHIMS: &str = "shims";
 const MIN_CPU_SHARES: u64 = 2;
 const DEFAULT_CPU_SHARES: u64 = 1024;
 const MAX_CPU_SHARES: u64 = 262_144;
-/// Extra memory for the shim, which is in the pod's cgroup too. Without it, the containers would have less than their limits.
+/// Extra memory for an old shim that is in its pod's cgroup. Without it, the containers would have less than their limits.
 const SHIM_MEMORY_BYTES: i64 = 64 << 20;
 
 /// The cgroup of a node's pods: `/trireme/<hash of the data folder>/<node>`. The hash separates the local clusters of one
@@ -29,6 +30,11 @@ pub fn cgroup_root(data_dir: &Path, name: &str) -> PathBuf {
     let digest = Sha256::digest(data_dir.as_os_str().as_encoded_bytes());
     let folder: String = digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
     Path::new("/trireme").join(folder).join(name)
+}
+
+/// The cgroup of a sandbox's shim. Only the limits of all pods together apply to it.
+pub fn shim_cgroup(root: &Path, sandbox: &str) -> PathBuf {
+    root.join(SHIMS).join(sandbox)
 }
 
 /// Removes the [`cgroup_root`] of a node without pods, and the cgroup of its data folder. Blocking.
@@ -48,7 +54,7 @@ pub fn set_node_limits(root: &Path, resources: PodResources) -> io::Result<()> {
 /// Sets the limits of the pod's cgroup. Blocking.
 pub fn set_pod_limits(record: &SandboxRecord) -> io::Result<()> {
     let Some(pod) = record.cgroup.parent() else { return Ok(()) };
-    limits(with_shim(record.config.resources)).try_for_each(|limit| cgroup::set_limit(pod, limit))
+    limits(with_shim(record, record.config.resources)).try_for_each(|limit| cgroup::set_limit(pod, limit))
 }
 
 /// Changes the limits of a running pod and its containers. The pod's limits rise before those of the containers and fall after
@@ -63,7 +69,7 @@ pub fn resize(record: &SandboxRecord, new: PodResources, containers: &[(String, 
         memory_limit_bytes: if_higher(new.memory_limit_bytes, old.memory_limit_bytes),
     };
     // After a resize that was cut off, a limit may be higher than the record says, and refuse to fall yet. It is set again below.
-    limits(with_shim(rising)).for_each(|limit| drop(cgroup::set_limit(pod, limit)));
+    limits(with_shim(record, rising)).for_each(|limit| drop(cgroup::set_limit(pod, limit)));
     let set_containers = || {
         containers.iter().try_for_each(|(id, resources)| {
             let ContainerResources { cpu_shares, cpu_quota_us, memory_limit_bytes, .. } = *resources;
@@ -72,12 +78,15 @@ pub fn resize(record: &SandboxRecord, new: PodResources, containers: &[(String, 
         })
     };
     let first_attempt = set_containers();
-    limits(with_shim(new)).try_for_each(|limit| cgroup::set_limit(pod, limit))?;
+    limits(with_shim(record, new)).try_for_each(|limit| cgroup::set_limit(pod, limit))?;
     // The pod's limit may also have been lower than the record says.
     first_attempt.or_else(|_| set_containers())
 }
 
-fn with_shim(resources: PodResources) -> PodResources {
+fn with_shim(record: &SandboxRecord, resources: PodResources) -> PodResources {
+    if record.shim_cgroup.is_some() {
+        return resources;
+    }
     let memory_limit_bytes = resources.memory_limit_bytes.map(|bytes| bytes.saturating_add(SHIM_MEMORY_BYTES));
     PodResources { memory_limit_bytes, ..resources }
 }
@@ -120,6 +129,7 @@ mod tests {
             },
             created_at: jiff::Timestamp::UNIX_EPOCH,
             cgroup: "/t/x/s".into(),
+            shim_cgroup: None,
             addresses: Vec::new(),
             complete: true,
             stopped: false,

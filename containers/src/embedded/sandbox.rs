@@ -100,12 +100,14 @@ pub async fn end_processes(folder: &SandboxFolder, record: &SandboxRecord) -> io
     if let Err(error) = client::request(folder, &Request::Shutdown, SHUTDOWN_TIMEOUT).await {
         tracing::debug!(sandbox = record.id, %error, "failed to shut down the shim; killing its cgroup");
     }
-    let cgroup = record.cgroup.clone();
+    let record = record.clone();
     blocking(move || {
-        cgroup::kill_all(&cgroup)?;
-        cgroup::remove(&cgroup)?;
+        for cgroup in record.cgroups() {
+            cgroup::kill_all(cgroup)?;
+            cgroup::remove(cgroup)?;
+        }
         // The pod's cgroup stays if another sandbox of the pod still uses it.
-        cgroup.parent().filter(|pod| pod.components().count() > 2).map_or(Ok(()), cgroup::remove_if_empty)
+        record.cgroup.parent().filter(|pod| pod.components().count() > 2).map_or(Ok(()), cgroup::remove_if_empty)
     })
     .await
 }
@@ -238,10 +240,10 @@ impl Watcher {
         }
         self.alive.store(false, Ordering::Release);
         let folder = self.folder.clone();
-        let cgroup = self.record.cgroup.clone();
+        let record = self.record.clone();
         let clock = self.clock.clone();
         let ended = blocking(move || {
-            cgroup::kill_all(&cgroup)?;
+            record.cgroups().try_for_each(|cgroup| cgroup::kill_all(cgroup))?;
             record_unknown_exits(&folder, &*clock)
         });
         if let Err(error) = ended.await {
@@ -354,6 +356,7 @@ mod tests {
             config: SandboxConfig::default(),
             created_at: jiff::Timestamp::UNIX_EPOCH,
             cgroup: format!("/trireme-test-{}", uuid::Uuid::new_v4()).into(),
+            shim_cgroup: None,
             addresses: Vec::new(),
             complete: true,
             stopped: false,

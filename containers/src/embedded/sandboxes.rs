@@ -97,6 +97,7 @@ impl Sandboxes {
             config: config.clone(),
             created_at: self.config.clock.now(),
             cgroup: self.config.cgroup_root.join(parent).join(id),
+            shim_cgroup: Some(pod_cgroup::shim_cgroup(&self.config.cgroup_root, id)),
             addresses: Vec::new(),
             complete: false,
             stopped: false,

@@ -34,8 +34,12 @@ pub struct SandboxRecord {
     pub id: String,
     pub config: SandboxConfig,
     pub created_at: Timestamp,
-    /// The pod's cgroup, absolute in each hierarchy.
+    /// The cgroup above those of the containers, absolute in each hierarchy. Its parent is the pod's.
     pub cgroup: PathBuf,
+    /// Outside the pod's, so that the shim uses nothing of the pod's limits. `None` for a sandbox of Trireme 0.3 or earlier, whose
+    /// shim is below `cgroup`.
+    #[serde(default)]
+    pub shim_cgroup: Option<PathBuf>,
     /// Empty until the network is set up. Always empty for pods on the node's network.
     pub addresses: Vec<IpAddr>,
     /// False until the sandbox is ready. An agent that starts removes incomplete sandboxes.
@@ -45,6 +49,13 @@ pub struct SandboxRecord {
     /// The OCI runtime that starts the containers. `None` if the shim does.
     #[serde(default)]
     pub handler_program: Option<PathBuf>,
+}
+
+impl SandboxRecord {
+    /// The cgroups that together have all processes of the sandbox. The shim's comes first, since the shim starts the others.
+    pub fn cgroups(&self) -> impl Iterator<Item = &PathBuf> {
+        self.shim_cgroup.iter().chain([&self.cgroup])
+    }
 }
 
 /// The processes of a sandbox, written by its shim.

@@ -137,8 +137,8 @@ impl RuntimeFixture {
                 found.push(format!("process {:?} {command:?}", process.file_name()));
             }
         }
-        let is_class = |folder: &PathBuf| folder.ends_with("besteffort") || folder.ends_with("burstable");
-        let folders = cgroup_folders(&self.cgroup).into_iter().filter(|folder| !is_class(folder));
+        let is_shared = |folder: &PathBuf| ["besteffort", "burstable", "shims"].iter().any(|name| folder.ends_with(name));
+        let folders = cgroup_folders(&self.cgroup).into_iter().filter(|folder| !is_shared(folder));
         found.extend(folders.map(|folder| folder.display().to_string()));
         found
     }

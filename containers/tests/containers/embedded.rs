@@ -367,8 +367,12 @@ async fn cpu_shares_and_limits_apply_between_pods() {
     assert_eq!(found, if unified { ["20", "10", "79", "30", "1"] } else { ["512", "256", "2048", "768", "2"] });
     if !unified {
         assert_eq!(cgroup_file(&fixture.cgroup.join("podthree"), "cpu.cfs_quota_us").unwrap(), "50000");
-        assert_eq!(cgroup_file(&fixture.cgroup.join("podthree"), "memory.limit_in_bytes").unwrap(), (128 << 20).to_string());
     }
+    // The containers have the pod's memory to themselves, and no more.
+    let limit = cgroup_file(&fixture.cgroup.join("podthree"), if unified { "memory.max" } else { "memory.limit_in_bytes" });
+    assert_eq!(limit.unwrap(), (64 << 20).to_string());
+    let usage = cgroup_file(&fixture.cgroup.join("podthree"), if unified { "memory.current" } else { "memory.usage_in_bytes" });
+    assert_eq!(usage.unwrap(), "0");
     // A container may have its pod's whole CPU quota.
     let mut wanted = container("main", "true");
     wanted.resources.cpu_quota_us = Some(50_000);

@@ -48,7 +48,7 @@ pub fn become_sandbox(folder: SandboxFolder) -> io::Result<(Pod, UnixListener)> 
     daemon(true, true)?;
     prctl::set_child_subreaper(true)?;
     prctl::set_name(c"trireme-shim")?;
-    cgroup::enter_where_possible(&sandbox.cgroup.join("shim"))?;
+    cgroup::enter_where_possible(&sandbox.shim_cgroup.clone().unwrap_or_else(|| sandbox.cgroup.join("shim")))?;
     // The kernel kills other processes first when memory is short. It refuses that without CAP_SYS_RESOURCE.
     drop(fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJUSTMENT));
 

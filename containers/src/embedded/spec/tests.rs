@@ -20,6 +20,7 @@ fn records() -> (SandboxRecord, ShimRecord, ContainerRecord) {
         config,
         created_at: jiff::Timestamp::UNIX_EPOCH,
         cgroup: "/trireme/besteffort/podu1".into(),
+        shim_cgroup: None,
         addresses: Vec::new(),
         complete: true,
         stopped: false,
