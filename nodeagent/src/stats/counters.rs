@@ -9,7 +9,7 @@ use prometheus_client::{
 };
 use trireme_containers::runtime::{ContainerStatus, PodIdentity};
 
-use crate::pod::model::{Role, all_slots, container_statuses, identity};
+use crate::pod::model::{Role, all_slots, container_statuses, identity, spec};
 
 const BUCKETS_SECONDS: [f64; 14] = [0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0];
 
@@ -22,6 +22,15 @@ pub struct Counters {
     steps: Family<Labels<1>, Histogram, fn() -> Histogram>,
     starts: Histogram,
     probes: Family<Labels<6>, Counter>,
+    all_pods: PodStarts,
+    user_namespaced_pods: PodStarts,
+}
+
+/// Counts the attempts to create a sandbox.
+#[derive(Default)]
+struct PodStarts {
+    attempts: Counter,
+    errors: Counter,
 }
 
 /// The results of one probe. They are shown until this is dropped.
@@ -38,6 +47,8 @@ impl Default for Counters {
             steps: Family::new_with_constructor(|| Histogram::new(BUCKETS_SECONDS)),
             starts: Histogram::new(BUCKETS_SECONDS),
             probes: Family::default(),
+            all_pods: PodStarts::default(),
+            user_namespaced_pods: PodStarts::default(),
         }
     }
 }
@@ -61,6 +72,25 @@ impl Counters {
             ("reason", container.reason.clone()),
         ];
         self.terminations.get_or_create(&labels).inc();
+    }
+
+    pub fn count_sandbox(&self, pod: &Pod) {
+        self.all_pods.attempts.inc();
+        if has_user_namespace(pod) {
+            self.user_namespaced_pods.attempts.inc();
+        }
+    }
+
+    pub fn count_failed_sandbox(&self, pod: &Pod) {
+        self.all_pods.errors.inc();
+        self.count_failed_first_container(pod);
+    }
+
+    /// A problem with a user namespace often shows only when the first container of a sandbox starts.
+    pub fn count_failed_first_container(&self, pod: &Pod) {
+        if has_user_namespace(pod) {
+            self.user_namespaced_pods.errors.inc();
+        }
     }
 
     pub fn count_eviction(&self, signal: &str) {
@@ -94,6 +124,11 @@ impl Counters {
             self.terminations.clone(),
         );
         registry.register("kubelet_evictions", "Number of evicted pods, by eviction signal", self.evictions.clone());
+        for (pods, starts) in [("pods", &self.all_pods), ("user_namespaced_pods", &self.user_namespaced_pods)] {
+            let name = format!("kubelet_started_{pods}");
+            registry.register(format!("{name}_errors"), "Number of failed attempts to start such a pod", starts.errors.clone());
+            registry.register(name, "Number of attempts to start such a pod", starts.attempts.clone());
+        }
         let help = "Time taken to sync a pod";
         registry.register("kubelet_pod_worker_duration_seconds", help, self.steps.clone());
         registry.register(
@@ -106,6 +141,10 @@ impl Counters {
     pub fn register_probes(&self, registry: &mut Registry) {
         registry.register("prober_probe", "Number of probes, by result", self.probes.clone());
     }
+}
+
+fn has_user_namespace(pod: &Pod) -> bool {
+    spec(pod).host_users == Some(false)
 }
 
 impl ProbeCounter {

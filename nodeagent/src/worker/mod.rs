@@ -79,6 +79,7 @@ pub fn new(
     agent.ledger.register(&identity.uid, sender.clone(), Arc::clone(&wake));
     let mut worker = Box::new(Worker {
         is_admitted: false,
+        is_sandbox_new: false,
         probes: Probes::new(Arc::clone(&agent), Arc::clone(&wake)),
         agent,
         identity,

@@ -35,9 +35,14 @@ impl Worker {
             let text = "Pod sandbox changed, it will be killed and re-created.";
             self.agent.recorder.pod(pod, EventKind::Normal, "SandboxChanged", text);
         }
+        self.agent.counters.count_sandbox(pod);
         match self.create_sandbox(pod, attempt).await {
-            Ok(()) => Ok(Progress::Made),
+            Ok(()) => {
+                self.is_sandbox_new = true;
+                Ok(Progress::Made)
+            }
             Err(error) => {
+                self.agent.counters.count_failed_sandbox(pod);
                 let text = format!("Failed to create pod sandbox: {error}");
                 self.agent.recorder.pod(pod, EventKind::Warning, "FailedCreatePodSandBox", text);
                 Ok(Progress::None)

@@ -54,12 +54,19 @@ impl Worker {
         let mut tracked = std::mem::take(self.tracked.container(name));
         let starting = self.try_start(pod, observed, slot, &sandbox.id, (attempt, exited_at), &mut tracked);
         let result = starting.instrument(tracing::debug_span!("start", container = name, attempt)).await;
+        // The kubelet waits for the volumes before it creates the sandbox.
+        let waits_for_volumes =
+            matches!(&result, Err(StartError::Waiting(waiting)) if waiting.reason == WaitReason::ContainerCreating);
+        let is_first = !waits_for_volumes && std::mem::take(&mut self.is_sandbox_new);
         let progress = match result {
             Ok(()) => {
                 tracked.waiting = None;
                 Ok(Progress::Made)
             }
             Err(StartError::Waiting(waiting)) => {
+                if is_first {
+                    self.agent.counters.count_failed_first_container(pod);
+                }
                 if let Some(text) = event_text(&waiting) {
                     self.agent.recorder.container(pod, name, EventKind::Warning, "Failed", text);
                 }

@@ -43,6 +43,8 @@ pub(super) struct Worker {
     pub tracked: TrackedPod,
     /// Whether the pod has room on the node.
     pub is_admitted: bool,
+    /// Whether the worker has created a sandbox, and has not tried to start a container in it yet.
+    pub is_sandbox_new: bool,
     /// The last status that the worker has generated.
     pub last_status: Option<Arc<PodStatus>>,
     /// The pod at the last call of `sync_pod`.

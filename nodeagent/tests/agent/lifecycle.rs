@@ -328,6 +328,19 @@ impl AgentOnDisk {
 }
 
 #[tokio::test]
+async fn a_pod_with_a_user_namespace_that_cannot_start_is_counted() {
+    let node = AgentOnDisk::start();
+    let api = &node.cluster.api;
+    api.put_at(POD, pod(json!({ "hostUsers": false })));
+    api.until("the failure", |api| api.list("events").iter().any(|event| event["reason"] == "FailedCreatePodSandBox")).await;
+    let metrics = node.get("/metrics").await;
+    for name in ["pods", "pods_errors", "user_namespaced_pods", "user_namespaced_pods_errors"] {
+        let count = metrics.lines().find_map(|line| line.strip_prefix(&format!("kubelet_started_{name}_total ")));
+        assert!(count.is_some_and(|count| count != "0"), "{name}: {count:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_pods_volumes_and_logs_exist_as_long_as_the_pod() {
     let node = AgentOnDisk::start();
     let api = &node.cluster.api;
