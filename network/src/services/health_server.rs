@@ -1,4 +1,4 @@
-//! The plain HTTP servers that answer the health checks of load balancers.
+//! The plain HTTP servers that answer the health checks of load balancers, and those of monitoring programs.
 
 use std::{
     convert::Infallible,
@@ -67,10 +67,14 @@ async fn answer(stream: TcpConnection, respond: Arc<impl Fn(&str) -> Response>) 
 }
 
 pub fn json_response(status: StatusCode, body: String) -> Response {
+    typed_response(status, "application/json", body)
+}
+
+pub fn typed_response(status: StatusCode, content_type: &'static str, body: String) -> Response {
     let mut response = Response::new(Full::new(Bytes::from(body)));
     *response.status_mut() = status;
     let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     headers.insert("x-content-type-options", HeaderValue::from_static("nosniff"));
     response
 }

@@ -21,6 +21,7 @@ mod objects;
 #[cfg(test)]
 mod plan_tests;
 mod planner;
+mod proxy_metrics;
 mod ruleset;
 mod script;
 mod service_plan;
@@ -142,6 +143,7 @@ impl Services {
 
     /// Brings the kernel up to date. Returns whether that succeeded.
     async fn update(&mut self) -> bool {
+        let started_at = Instant::now();
         let Update { plans, node, has_node_moved, has_more_silent_machines } = self.planner.update();
         if let Some(node) = &node {
             self.node_health.note_node(node);
@@ -158,7 +160,7 @@ impl Services {
         let changes = self.ruleset.update(plans);
         let applied = self.kernel.apply(self.planner.node(), &self.ruleset, &changes).await;
         match &applied {
-            Ok(()) => self.note_success(),
+            Ok(()) => self.note_success(started_at.elapsed()),
             Err(error) => self.note_failure(error),
         }
         self.node_health.listen(&self.planner.node().addresses).await;
@@ -170,8 +172,8 @@ impl Services {
         applied.is_ok()
     }
 
-    fn note_success(&mut self) {
-        self.node_health.note_success();
+    fn note_success(&mut self, took: Duration) {
+        self.node_health.note_success(took);
         if self.last_failure.take().is_some() {
             tracing::info!("the rules for Services are up to date again");
         }

@@ -305,18 +305,23 @@ fn no_service_can_take_over_the_address_of_the_clusters_dns() {
 }
 
 #[test]
-fn a_node_has_the_health_port_and_the_timeouts_of_kube_proxy() {
+fn a_node_has_the_ports_and_the_timeouts_of_kube_proxy() {
     let cluster = Cluster::start(false);
     let [first, second] = &cluster.nodes;
-    let port = (first.address, 10256);
-    let health = || {
-        second.machine.run(async move || {
-            let mut stream = TcpStream::connect(port).ok()?;
-            stream.write_all(b"GET /healthz HTTP/1.0\r\n\r\n").ok()?;
+    let get = |from: &Namespace, server: String, path: &'static str| {
+        from.run(async move || {
+            let mut stream = TcpStream::connect(server).ok()?;
+            stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
             std::io::read_to_string(stream).ok()
         })
     };
+    let health = || get(&second.machine, format!("{}:10256", first.address), "/healthz");
     eventually("the node is healthy", |answer: Option<String>| answer.is_some_and(|answer| answer.contains(" 200 OK")), health);
+    let get_locally = |path| get(&first.machine, "127.0.0.1:10249".to_owned(), path).unwrap_or_default();
+    eventually("the node names its mode", |answer: String| answer.ends_with("\r\nnftables"), || get_locally("/proxyMode"));
+    assert!(get_locally("/healthz").ends_with("\r\nok"));
+    assert!(get_locally("/metrics").contains("kubeproxy_proxy_healthz_total{code=\"200\"} 1\n"));
+    assert_eq!(get(&second.machine, format!("{}:10249", first.address), "/metrics"), None);
     assert_eq!(output(&first.machine, "sysctl -n net.netfilter.nf_conntrack_tcp_timeout_close_wait"), "3600\n");
 }
 
