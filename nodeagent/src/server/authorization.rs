@@ -76,7 +76,7 @@ impl Access {
         };
         // One of them is enough (KEP-2862).
         let subresources: &[&str] = match request.uri.path().split('/').nth(1) {
-            Some("healthz") => return Ok(()),
+            Some("healthz") => &["healthz", "proxy"],
             Some("pods" | "runningpods") => &["pods", "proxy"],
             Some("metrics") => &["metrics"],
             Some("stats") => &["stats"],

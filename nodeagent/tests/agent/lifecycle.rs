@@ -386,9 +386,7 @@ async fn a_pods_volumes_and_logs_exist_as_long_as_the_pod() {
     assert!(node.get("/metrics").await.contains("kubelet_running_pods 1"));
     assert!(node.get("/pods").await.contains("uid-of-web"));
     assert!(node.get_as("system:masters", "/pods").await.contains("uid-of-web"));
-    // Other nodes may only request the agent's health.
-    assert!(node.get_as("system:nodes", "/healthz").await.ends_with("ok"));
-    for path in ["/pods", "/metrics", "/containerLogs/default/web/c"] {
+    for path in ["/healthz", "/pods", "/metrics", "/containerLogs/default/web/c"] {
         let refused = node.get_as("system:nodes", path).await;
         assert!(refused.starts_with("HTTP/1.1 403") && !refused.contains("uid-of-web"), "{path}: {refused}");
     }

@@ -113,8 +113,8 @@ ports:
     always: "closed BAD-CERTIFICATES; 401 BAD-TOKENS anonymous"
     otherwise: "403 ALL"
     requests:
-      GET /healthz: 200 ALL
-      GET /healthz/../pods: 404 ALL
+      GET /healthz: 200 AGENT-ADMINS GC
+      GET /healthz/../pods: 404 AGENT-ADMINS GC
       GET /metrics: 200 AGENT-ADMINS GC scraper monitoring
       GET /pods: 200 AGENT-ADMINS GC scraper
       GET /containerLogs/shop/web/c: 200 AGENT-ADMINS GC
