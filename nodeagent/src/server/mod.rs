@@ -6,6 +6,8 @@ mod dial;
 mod find;
 mod host_listeners;
 pub mod images;
+mod journal;
+mod log_query;
 mod logs;
 mod metrics;
 mod node_logs;

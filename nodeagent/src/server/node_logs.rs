@@ -1,5 +1,5 @@
-//! `GET /logs/…`: the files in the node's `/var/log`. Unlike with the kubelet, links cannot lead out of that folder: pods that
-//! collect logs can often write there.
+//! `GET /logs/…`: the files in the node's `/var/log`, and the logs of its services. Unlike with the kubelet, links cannot lead out
+//! of that folder: pods that collect logs can often write there.
 
 use std::{
     fmt::Write,
@@ -14,6 +14,7 @@ use axum::{
     extract::{self, RawQuery, State},
     response::{IntoResponse, Response},
 };
+use futures::{StreamExt, stream};
 use http::{StatusCode, header};
 use nix::{
     errno::Errno,
@@ -21,10 +22,13 @@ use nix::{
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio_util::io::ReaderStream;
-use trireme_containers::files::descriptor;
+use trireme_containers::files::{blocking, descriptor};
 
-use super::query::decode_query;
-use crate::{context::AgentContext, log::folders::LogFolders};
+use super::{
+    journal,
+    log_query::{self, LogQuery},
+};
+use crate::{capacity::machine::Machine, context::AgentContext, log::folders::LogFolders};
 
 const ESCAPED_IN_LINKS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
@@ -42,16 +46,14 @@ pub(super) async fn entry(
     extract::Path(path): extract::Path<String>,
     RawQuery(query): RawQuery,
 ) -> Response {
-    if decode_query(&query.unwrap_or_default()).iter().any(|(name, _)| name == "query") {
-        return (StatusCode::BAD_REQUEST, "queries of the journal are not supported; name a file: /logs/FILE").into_response();
-    }
-    let opening = trireme_system::spawn_blocking(move || open(agent.logs.as_ref().ok_or(io::ErrorKind::NotFound)?, &path));
-    match opening.await.unwrap_or_else(|error| Err(error.into())) {
-        Ok(Entry::Listing(text)) => ([(header::CONTENT_TYPE, "text/html; charset=utf-8")], text).into_response(),
-        Ok(Entry::File(file)) => {
-            let headers = [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")];
-            (headers, Body::from_stream(ReaderStream::new(tokio::fs::File::from_std(file)))).into_response()
-        }
+    let response = match log_query::parse(&query.unwrap_or_default()) {
+        Ok(None) => file_or_listing(agent, path).await,
+        Ok(Some(LogQuery::File(path))) => file_or_listing(agent, path).await,
+        Ok(Some(LogQuery::Services { names, filters })) => logs_of_services(agent, names, &filters).await,
+        Err(refusal) => Ok(refusal.into_response()),
+    };
+    match response {
+        Ok(response) => response,
         Err(error) => match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => {
                 (StatusCode::NOT_FOUND, "404 page not found").into_response()
@@ -60,6 +62,49 @@ pub(super) async fn entry(
             _ => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
         },
     }
+}
+
+async fn file_or_listing(agent: Arc<AgentContext>, path: String) -> io::Result<Response> {
+    match blocking(move || open(agent.logs.as_ref().ok_or(io::ErrorKind::NotFound)?, &path)).await? {
+        Entry::Listing(text) => Ok(([(header::CONTENT_TYPE, "text/html; charset=utf-8")], text).into_response()),
+        Entry::File(file) => Ok(plain_text(content_of(vec![file]))),
+    }
+}
+
+/// The journal of a shared machine is not that of the node.
+async fn logs_of_services(agent: Arc<AgentContext>, names: Vec<String>, filters: &[String]) -> io::Result<Response> {
+    if agent.config.machine == Machine::Own && journal::has_services(&names).await {
+        return journal::entries(&names, filters).map(plain_text);
+    }
+    if !filters.is_empty() {
+        let text = format!("the journal does not have all of {names:?}, and log files cannot be filtered; try without options\n");
+        return Ok((StatusCode::NOT_ACCEPTABLE, text).into_response());
+    }
+    let files = blocking(move || {
+        let folders = agent.logs.as_ref().ok_or(io::ErrorKind::NotFound)?;
+        names.iter().map(|name| file_of_service(folders, name)).collect()
+    });
+    Ok(plain_text(content_of(files.await?)))
+}
+
+/// The kubelet tries these paths for a service that does not log to the journal.
+fn file_of_service(folders: &LogFolders, name: &str) -> io::Result<File> {
+    for path in [name.to_owned(), format!("{name}.log"), format!("{name}/{name}.log")] {
+        match open(folders, &path) {
+            Ok(Entry::File(file)) => return Ok(file),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(Entry::Listing(_)) | Err(_) => {}
+        }
+    }
+    Err(io::ErrorKind::NotFound.into())
+}
+
+fn content_of(files: Vec<File>) -> Body {
+    Body::from_stream(stream::iter(files).flat_map(|file| ReaderStream::new(tokio::fs::File::from_std(file))))
+}
+
+fn plain_text(body: Body) -> Response {
+    ([(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::X_CONTENT_TYPE_OPTIONS, "nosniff")], body).into_response()
 }
 
 fn open(folders: &LogFolders, path: &str) -> io::Result<Entry> {
@@ -101,7 +146,18 @@ mod tests {
     use std::os::unix::fs::symlink;
 
     use super::*;
-    use crate::capacity::machine::Machine;
+
+    #[test]
+    fn a_service_without_a_journal_has_a_file_of_its_name() {
+        let data = tempfile::tempdir().unwrap();
+        let folders = LogFolders::new(data.path(), Machine::Shared);
+        fs::create_dir_all(folders.root().join("audit")).unwrap();
+        for (name, path) in [("syslog", "syslog"), ("dpkg", "dpkg.log"), ("audit", "audit/audit.log")] {
+            fs::write(folders.root().join(path), path).unwrap();
+            assert_eq!(io::read_to_string(file_of_service(&folders, name).unwrap()).unwrap(), path);
+        }
+        assert_eq!(file_of_service(&folders, "none").unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
 
     #[test]
     fn only_files_in_the_folder_are_served() {
