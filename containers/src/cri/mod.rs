@@ -50,6 +50,8 @@ use crate::{
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(240);
 const PULL_TIMEOUT: Duration = Duration::from_secs(3600);
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
+/// Go's limit. The text of an error is a header, and may quote all that a program has printed.
+const MAX_HEADER_BYTES: u32 = 16 << 20;
 /// How often the containers are listed to find changes. The interface's own events are optional.
 const RELIST_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -80,7 +82,9 @@ impl CriRuntime {
             async move { UnixStream::connect(path).await.map(TokioIo::new) }
         });
         let unavailable = |error: tonic::transport::Error| RuntimeError::Unavailable(format!("{}: {error}", socket.display()));
-        let endpoint = Endpoint::try_from("http://cri.invalid").map_err(unavailable)?.connect_timeout(REQUEST_TIMEOUT);
+        let endpoint = Endpoint::from_static("http://localhost")
+            .connect_timeout(REQUEST_TIMEOUT)
+            .http2_max_header_list_size(MAX_HEADER_BYTES);
         let channel = endpoint.connect_with_connector(connector).await.map_err(unavailable)?;
         let mut runtime = CriRuntime {
             owner,

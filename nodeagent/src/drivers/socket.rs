@@ -31,6 +31,8 @@ use super::authority;
 
 /// The pause after a failure to accept a connection, which usually means that the process has no descriptor left.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Go's limit for responses. The text of an error is a header, and drivers quote the whole output of mount or fsck in it.
+const MAX_HEADER_BYTES: u32 = 16 << 20;
 
 /// A channel for calls that are not streams. Each call tells the driver its time limit, so that the driver can give up in time.
 pub type TimedChannel = InterceptedService<Channel, TimeLimit>;
@@ -72,7 +74,7 @@ pub fn channel(socket: &Path) -> Channel {
         let socket = socket.clone();
         async move { connect(&socket).await.map(TokioIo::new) }
     });
-    Endpoint::from_static("http://localhost").connect_with_connector_lazy(connector)
+    Endpoint::from_static("http://localhost").http2_max_header_list_size(MAX_HEADER_BYTES).connect_with_connector_lazy(connector)
 }
 
 /// Replaces the socket of an earlier process.

@@ -159,6 +159,19 @@ async fn files_that_a_pod_wrote_without_a_mount_stay_until_they_are_rescued() {
 }
 
 #[tokio::test]
+async fn the_start_of_a_long_error_reaches_the_event() {
+    let mut node = Node::new().await;
+    let (_driver, _server) = Driver::start(&node, |call, _| match call {
+        "stage" => Err(Status::internal("bad block; ".repeat(5000))),
+        _ => Ok(()),
+    })
+    .await;
+    let event = node.run("reader", script(claim("data"), "true")).await;
+    assert!(event.contains("code = Internal desc = bad block; bad block;"), "{event}");
+    node.finish().await;
+}
+
+#[tokio::test]
 async fn a_failed_stage_leaves_the_files_of_the_driver() {
     let mut node = Node::new().await;
     let (driver, _server) = Driver::start(&node, |call, path| match call {
