@@ -130,17 +130,22 @@ impl Allocation {
 
     /// Whether the `resizePolicy` of a container demands a new instance for its allocated resources.
     pub fn needs_restart(&self, container: &Container, id: &str) -> bool {
-        let Some(actual) = self.actual(id) else { return false };
+        let (Some(resize), Some(actual)) = (&self.in_progress, self.actual(id)) else { return false };
         let allocated = container.resources.clone().unwrap_or_default();
         let mut restarting =
             container.resize_policy.iter().flatten().filter(|policy| policy.restart_policy == "RestartContainer");
         restarting.any(|policy| {
-            let amounts = |of: &ResourceRequirements| {
-                [&of.requests, &of.limits].map(|list| amount_in(list.as_ref(), &policy.resource_name))
-            };
-            amounts(actual) != amounts(&allocated)
+            let resource = &policy.resource_name;
+            request_and_limit(actual, resize.actual_of_pod.as_ref(), resource)
+                != request_and_limit(&allocated, self.pod.as_ref(), resource)
         })
     }
+}
+
+/// A container without a limit of its own has the pod's.
+fn request_and_limit(own: &ResourceRequirements, of_pod: Option<&ResourceRequirements>, resource: &str) -> [Option<i64>; 2] {
+    let limit = amount_in(own.limits.as_ref(), resource).or_else(|| amount_in(of_pod?.limits.as_ref(), resource));
+    [amount_in(own.requests.as_ref(), resource), limit]
 }
 
 /// All containers but the ephemeral ones, which have no resources.

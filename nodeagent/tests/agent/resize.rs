@@ -58,6 +58,19 @@ async fn the_resize_policy_restarts_a_container_and_never_shows_it_as_finished()
     assert!(history.iter().all(|pod| pod["status"]["containerStatuses"][0]["state"]["terminated"].is_null()));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_new_limit_of_the_pod_restarts_only_the_containers_that_inherit_it() {
+    let node = SmallNode::start().await;
+    let policy = json!([{ "resourceName": "cpu", "restartPolicy": "RestartContainer" }]);
+    let own = json!({ "name": "own", "image": "i:1", "resizePolicy": policy, "resources": { "limits": { "cpu": "100m" } } });
+    node.add("web", json!({ "resources": { "limits": { "cpu": "250m" } }, "containers": [{ "resizePolicy": policy }, own] }))
+        .await;
+    node.until("web", |status| condition(status, "Ready")["status"] == "True").await;
+    node.api.edit("pods", "web", |pod| pod["spec"]["resources"]["limits"]["cpu"] = json!("500m"));
+    node.until("web", |status| status["resources"]["limits"]["cpu"] == "500m").await;
+    assert_eq!(node.calls(&["stop"]), ["stop web"]);
+}
+
 #[tokio::test]
 async fn the_next_agent_finishes_an_allocated_resize() {
     let (mut node, folder) = (SmallNode::start().await, tempfile::tempdir().unwrap());
