@@ -50,13 +50,21 @@ impl Kernel {
         let script = script::change(changes, &mut self.choices);
         run(&script.text).await?;
         self.is_complete = true;
+        self.note_used(changes);
+        self.note_unused(script);
+        Ok(())
+    }
+
+    /// A chain that waits for its deletion can come back into use.
+    fn note_used(&mut self, changes: &[Change]) {
         for change in changes {
             if let (Item::Chain(name), Some(_)) = (&change.item, &change.after) {
                 self.unused_chains.remove(name);
             }
         }
-        self.note_unused(script);
-        Ok(())
+        for name in self.choices.chains() {
+            self.unused_chains.remove(&name);
+        }
     }
 
     async fn replace(&mut self, node: &ThisNode, ruleset: &Ruleset) -> Result<(), NetworkError> {
@@ -174,4 +182,28 @@ async fn read_names(is_ipv4: bool, existing: &mut Existing) -> Result<(), Networ
         existing.clients.extend(name(&object["set"]).filter(|set| set.name.starts_with("clients-")));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        protocol::Protocol,
+        services::items::{FrontendRules, Target, Value},
+    };
+
+    #[test]
+    fn a_chain_of_an_earlier_process_is_not_deleted_once_a_service_needs_it() {
+        let mut kernel = Kernel::default();
+        let left_behind = Name { is_ipv4: true, name: "one-of-1-tcp-endpoints".into() };
+        kernel.note_unused(Script { unused_chains: [left_behind].into(), ..Script::default() });
+
+        let target = Target::OneOf(["10.0.0.2:80".parse().unwrap()].into());
+        let rules = FrontendRules { target, target_from_outside: None, hides_client: false, allowed_clients: Vec::new() };
+        let item = Item::Frontend(Protocol::Tcp, "10.96.0.1:80".parse().unwrap());
+        let changes = [Change { item, before: None, after: Some(Value::Frontend(rules)) }];
+        script::change(&changes, &mut kernel.choices);
+        kernel.note_used(&changes);
+        assert_eq!(kernel.next_deletion(), None);
+    }
 }

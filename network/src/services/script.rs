@@ -62,6 +62,12 @@ pub struct Script {
 #[derive(Clone, Debug, Default)]
 pub struct Choices(BTreeSet<(bool, Choice)>);
 
+impl Choices {
+    pub fn chains(&self) -> impl Iterator<Item = Name> {
+        self.0.iter().map(|(is_ipv4, choice)| Name { is_ipv4: *is_ipv4, name: choice.chain().into() })
+    }
+}
+
 /// Chooses one of a number of endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Choice {
@@ -117,7 +123,7 @@ pub fn replace_all<'a>(
             _ => {}
         }
     }
-    used.extend(choices.0.iter().map(|(is_ipv4, choice)| Name { is_ipv4: *is_ipv4, name: choice.chain().into() }));
+    used.extend(choices.chains());
     for name in existing.clients.iter().filter(|name| !clients.contains(name)) {
         let _ = writeln!(script.text, "delete set {} {TABLE} {}", version_keyword(name.is_ipv4), name.name);
     }
