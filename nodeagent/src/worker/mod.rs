@@ -137,6 +137,7 @@ impl Worker {
         if !images(&self.handled).eq(images(&pod)) {
             self.publications.send_modify(|publication| publication.not_before = Some(Instant::now() + IMAGE_CHANGE_PAUSE));
         }
+        self.reset_back_off_of_changed_images(&pod);
         self.handled = Arc::clone(&pod);
         if presence == Presence::Gone {
             return Box::pin(self.clean_up(&pod)).instrument(debug_span!("clean_up")).await.map(|()| NextSync::Now);

@@ -38,6 +38,19 @@ impl Worker {
         }
     }
 
+    /// A container with a new image does not wait for the delays of the old image.
+    pub fn reset_back_off_of_changed_images(&mut self, pod: &Pod) {
+        let (Some(before), Some(after)) = (&self.handled.spec, &pod.spec) else { return };
+        let init_containers = before.init_containers.iter().flatten().zip(after.init_containers.iter().flatten());
+        for (before, after) in init_containers.chain(before.containers.iter().zip(&after.containers)) {
+            if before.image != after.image {
+                let container = self.tracked.container(&after.name);
+                container.restarts.reset();
+                container.pulls.reset();
+            }
+        }
+    }
+
     pub async fn execute(&mut self, pod: &Arc<Pod>, observed: &ObservedPod, steps: Vec<Step>) -> Result<Progress, Interrupted> {
         let mut progress = Progress::None;
         // The containers with an old instance that may still start. They get no new instance yet, as two would run then.

@@ -251,6 +251,24 @@ async fn an_image_that_cannot_be_pulled_backs_off() {
     node.stop().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_corrected_image_is_pulled_without_back_off() {
+    let clock = PausedClock::start();
+    let runtime = ScriptedRuntime::new(HollowRuntime::new(HollowConfig::default(), clock.clone()));
+    runtime.set_registry(false);
+    let node = Node::start_with_clock(None, api_server(), runtime, pod(json!({})), clock);
+    let is_backing_off = |pod: &Value| container_status(pod)["state"]["waiting"]["reason"] == "ImagePullBackOff";
+    // The fifth failure is after 150 s, and is followed by a delay of 160 s.
+    tokio::time::sleep(Duration::from_secs(200)).await;
+    node.api.until_at(POD, "backing off", is_backing_off).await;
+
+    node.runtime.set_registry(true);
+    node.api.edit("pods", "web", |pod| pod["spec"]["containers"][0]["image"] = json!("example.com/web:2"));
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(container_status(&node.api.get_at(POD).unwrap())["ready"], true);
+    node.stop().await;
+}
+
 #[tokio::test]
 async fn an_image_that_must_not_be_pulled_is_not() {
     let node = Node::start(runtime(), pod(json!({ "imagePullPolicy": "Never" })));
