@@ -6,12 +6,13 @@ use std::{collections::BTreeMap, net::IpAddr};
 use k8s_openapi::{
     api::core::v1::{
         ContainerState as ApiState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting,
-        ContainerStatus as ApiContainerStatus, ContainerUser as ApiUser, HostIP, LinuxContainerUser, PodIP, PodStatus,
+        ContainerStatus as ApiContainerStatus, ContainerUser as ApiUser, HostIP, LinuxContainerUser, PodIP, PodSpec, PodStatus,
         VolumeMount, VolumeMountStatus,
     },
-    apimachinery::pkg::apis::meta::v1::Time,
+    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Time},
 };
 use trireme_containers::runtime::{ContainerState, ContainerStatus, ContainerUser, RuntimeFeatures};
+use trireme_primitives::pod_resources::pod_requests;
 
 use super::tracked::WaitReason;
 use crate::pod::{
@@ -53,7 +54,7 @@ pub fn generate(view: PodView<'_>, node: &NodeFacts, previous: Option<&PodStatus
     let allocated = view.pod.spec.as_ref().and_then(|spec| spec.resources.as_ref());
     let actual = view.tracked.allocation.in_progress.as_ref().and_then(|resize| resize.actual_of_pod.as_ref());
     PodStatus {
-        allocated_resources: allocated.and_then(|allocated| allocated.requests.clone()),
+        allocated_resources: view.pod.spec.as_ref().and_then(allocated_requests),
         resources: actual.or(allocated).cloned(),
         conditions: Some(Conditions { view, previous }.generate(phase, &init, &regular)),
         container_statuses: Some(sorted_by_name(regular)),
@@ -71,6 +72,16 @@ pub fn generate(view: PodView<'_>, node: &NodeFacts, previous: Option<&PodStatus
         start_time: view.tracked.start_time.map(Time),
         ..PodStatus::default()
     }
+}
+
+/// The pod-level requests, or else the total of the containers.
+fn allocated_requests(spec: &PodSpec) -> Option<BTreeMap<String, Quantity>> {
+    if let Some(resources) = &spec.resources {
+        return resources.requests.clone();
+    }
+    let total: BTreeMap<_, _> =
+        pod_requests(spec).into_iter().map(|(name, amount)| (name, Quantity(amount.to_string()))).collect();
+    (!total.is_empty()).then_some(total)
 }
 
 fn sorted_by_name(mut statuses: Vec<ApiContainerStatus>) -> Vec<ApiContainerStatus> {

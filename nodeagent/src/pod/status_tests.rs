@@ -265,4 +265,5 @@ fn a_running_container_reports_the_resources_that_it_was_started_with() {
     let allocated = Allocation::restore(&resized, None).apply(&resized.into());
     let after = generated(json!(allocated.spec), state, &TrackedPod::default(), Some(before));
     assert_eq!(after["containerStatuses"][0]["allocatedResources"]["cpu"], "8");
+    assert_eq!(after["allocatedResources"], json!({ "cpu": "8" }));
 }
