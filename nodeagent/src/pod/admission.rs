@@ -114,7 +114,7 @@ impl NodeView {
 }
 
 /// What a pod takes from its node.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub struct Demand {
     /// All are more than zero.
     requests: Amounts,

@@ -3,7 +3,7 @@
 //! Invariant: a pod keeps its room until its sandbox has stopped. The scheduler gives the room away earlier: when the pod is gone
 //! from the API or has a final phase there. A new pod that needs this room waits for it, and is not rejected.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::Mutex;
@@ -15,6 +15,7 @@ use crate::pod::{
     admission::{Demand, NodeView, Shortage},
     desired::{DesiredPod, Presence},
     model, preemption,
+    qos::{QosClass, qos_class},
     tracked::PodFailure,
 };
 
@@ -33,8 +34,22 @@ struct Entry {
     wake: Arc<Notify>,
     /// The pod with its allocated resources, once it is admitted.
     room: Option<(Arc<Pod>, Demand)>,
-    wants_more_room: bool,
+    deferred: Option<Box<DeferredResize>>,
     stopped: CancellationToken,
+}
+
+/// A resize that waits for room.
+struct DeferredResize {
+    demand: Demand,
+    rank: ResizeRank,
+}
+
+/// The resize with the highest rank gets free room first. The order of the fields is that of the kubelet's `sortPendingResizes`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ResizeRank {
+    priority: i32,
+    is_guaranteed: bool,
+    arrival: Reverse<u64>,
 }
 
 impl Entry {
@@ -64,7 +79,7 @@ impl Ledger {
     pub fn register(&self, uid: &str, desired: watch::Sender<DesiredPod>, wake: Arc<Notify>) {
         let mut entries = self.entries.lock();
         let (room, stopped) = entries.remove(uid).map(|old| (old.room, old.stopped)).unwrap_or_default();
-        entries.insert(uid.to_owned(), Entry { desired, wake, room, wants_more_room: false, stopped });
+        entries.insert(uid.to_owned(), Entry { desired, wake, room, deferred: None, stopped });
     }
 
     /// Gives room to a pod that was admitted before, whether it fits or not.
@@ -114,16 +129,34 @@ impl Ledger {
     pub fn resize(&self, pod: &Arc<Pod>, node: &NodeView) -> Result<(), Shortage> {
         let demand = Demand::new(pod);
         let mut entries = self.entries.lock();
-        let shortages = node.shortages(&demand, &demands(others(&entries, pod)));
+        let rank = resize_rank(&entries, pod);
+        // It must fit now, and also after the resizes that come first.
+        let mut shortages = node.shortages(&demand, &demands(others(&entries, pod)));
+        shortages.extend(node.shortages(&demand, &demands_after_higher_ranks(&entries, pod, rank, node)));
         let Some(entry) = entries.get_mut(model::uid(pod)) else { return Ok(()) };
         let grows =
             |shortage: &Shortage| entry.room.as_ref().is_none_or(|(_, old)| shortage.requested > old.of(&shortage.resource));
         let worst = shortages.into_iter().filter(grows).min_by_key(|shortage| shortage.requested <= shortage.capacity);
-        entry.wants_more_room = worst.is_some();
-        worst.map_or(Ok(()), Err)?;
+        if let Some(shortage) = worst {
+            let before = entry.deferred.replace(Box::new(DeferredResize { demand, rank }));
+            // Others may have left the room to the resize that this one replaces.
+            if before.is_some_and(|before| before.demand != Demand::new(pod)) {
+                wake_waiting(&entries);
+            }
+            return Err(shortage);
+        }
+        entry.deferred = None;
         set_room(&mut entries, pod, demand);
         wake_waiting(&entries);
         Ok(())
+    }
+
+    /// Forgets the resize that a pod has waited for.
+    pub fn cancel_resize(&self, uid: &str) {
+        let mut entries = self.entries.lock();
+        if entries.get_mut(uid).and_then(|entry| entry.deferred.take()).is_some() {
+            wake_waiting(&entries);
+        }
     }
 
     /// Frees the room of a pod of which nothing runs.
@@ -176,6 +209,49 @@ fn find_room(pod: &Pod, demand: &Demand, node: &NodeView, staying: &[&Entry]) ->
     preemption::victims(pod, &shortages, rooms.map(|(pod, demand)| (pod, demand)).collect())
 }
 
+fn resize_rank(entries: &BTreeMap<String, Entry>, pod: &Pod) -> ResizeRank {
+    if let Some(deferred) = entries.get(model::uid(pod)).and_then(|entry| entry.deferred.as_ref()) {
+        return deferred.rank;
+    }
+    let last_arrival = entries.values().filter_map(|entry| Some(entry.deferred.as_ref()?.rank.arrival.0)).max();
+    ResizeRank {
+        priority: model::priority(pod),
+        is_guaranteed: qos_class(pod) == QosClass::Guaranteed,
+        arrival: Reverse(last_arrival.map_or(0, |last| last + 1)),
+    }
+}
+
+/// What the other pods take once the deferred resizes above `rank` have got the room that is free. Their workers run
+/// concurrently, and may ask later.
+fn demands_after_higher_ranks<'a>(
+    entries: &'a BTreeMap<String, Entry>,
+    pod: &Pod,
+    rank: ResizeRank,
+    node: &NodeView,
+) -> Vec<&'a Demand> {
+    let mut taken = BTreeMap::new();
+    let mut higher = Vec::new();
+    for (uid, entry) in entries {
+        let Some((_, demand)) = &entry.room else { continue };
+        taken.insert(uid.as_str(), demand);
+        if let Some(deferred) = &entry.deferred
+            && deferred.rank > rank
+            && !entry.is_leaving()
+        {
+            higher.push((uid.as_str(), deferred));
+        }
+    }
+    higher.sort_by_key(|(_, deferred)| Reverse(deferred.rank));
+    for (uid, deferred) in higher {
+        let of_others: Vec<&Demand> = taken.iter().filter(|(other, _)| **other != uid).map(|(_, demand)| *demand).collect();
+        if node.shortages(&deferred.demand, &of_others).is_empty() {
+            taken.insert(uid, &deferred.demand);
+        }
+    }
+    taken.remove(model::uid(pod));
+    taken.into_values().collect()
+}
+
 /// The other pods that have room.
 fn others<'a>(entries: &'a BTreeMap<String, Entry>, pod: &Pod) -> impl Iterator<Item = &'a Entry> {
     entries.iter().filter(|(uid, entry)| *uid != model::uid(pod) && entry.room.is_some()).map(|(_, entry)| entry)
@@ -192,7 +268,7 @@ fn set_room(entries: &mut BTreeMap<String, Entry>, pod: &Arc<Pod>, demand: Deman
 }
 
 fn wake_waiting(entries: &BTreeMap<String, Entry>) {
-    for entry in entries.values().filter(|entry| entry.wants_more_room) {
+    for entry in entries.values().filter(|entry| entry.deferred.is_some()) {
         entry.wake.notify_one();
     }
 }

@@ -27,6 +27,7 @@ impl Worker {
     pub async fn resize(&mut self, desired: &Arc<Pod>, observed: &ObservedPod) -> Result<Progress, Interrupted> {
         if self.tracked.allocation.matches(desired) {
             self.tracked.allocation.pending = None;
+            self.agent.ledger.cancel_resize(&self.identity.uid);
         } else {
             self.interruptible(self.agent.ledger.complete.cancelled()).await?;
             self.ask_for_room(desired, observed);

@@ -43,6 +43,42 @@ async fn a_resize_waits_for_room_and_keeps_the_container() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn deferred_resizes_get_room_by_priority_and_then_by_age() {
+    let node = SmallNode::start().await;
+    node.add("large", requesting("cpu", "600m")).await;
+    for (name, priority) in [("b-early", 0), ("a-late", 0), ("important", 1000)] {
+        let mut spec = requesting("cpu", "100m");
+        spec["priority"] = json!(priority);
+        node.add(name, spec).await;
+        resize(&node, name, "600m");
+        until(&node, name, "100m 100m Deferred").await;
+    }
+    for (leaving, next) in [("large", "important"), ("important", "b-early"), ("b-early", "a-late")] {
+        node.api.delete_gracefully(&path(leaving), 1);
+        until(&node, next, "600m 600m").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deferred_resize_takes_no_room_that_another_has_yet_to_free() {
+    let node = SmallNode::start().await;
+    let requests = |cpu: &str, memory: &str| json!({ "cpu": cpu, "memory": memory });
+    for name in ["leaving", "c-first", "b-second", "a-third"] {
+        node.add(name, json!({ "containers": [{ "resources": { "requests": requests("250m", "200Mi") } }] })).await;
+    }
+    // Each one fits only after the one before it.
+    let resizes = [("c-first", "333m", "40Mi"), ("b-second", "41m", "650Mi"), ("a-third", "625m", "200Mi")];
+    for (name, cpu, memory) in resizes {
+        node.api.edit("pods", name, |pod| pod["spec"]["containers"][0]["resources"]["requests"] = requests(cpu, memory));
+        until(&node, name, "250m 250m Deferred").await;
+    }
+    node.api.delete_gracefully(&path("leaving"), 1);
+    for (name, cpu, _) in resizes {
+        until(&node, name, &format!("{cpu} {cpu}")).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_resize_policy_restarts_a_container_and_never_shows_it_as_finished() {
     let node = SmallNode::start().await;
     let mut spec = requesting("cpu", "250m");
