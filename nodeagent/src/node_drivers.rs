@@ -150,6 +150,11 @@ impl NodeDrivers {
         volumes.and(devices.map_err(ReleaseError::Devices))
     }
 
+    /// Whether all that is left of a pod are volumes to unstage. They stay in the Node's `volumesInUse` until then.
+    pub fn waits_only_for_unstaging(&self, uid: &str) -> bool {
+        self.volumes.is_used_by(uid) && !self.volumes.is_published_for(uid) && !self.devices.has_claims(uid)
+    }
+
     async fn release_volumes(&self, uid: &str) -> Result<(), ReleaseError> {
         if !self.volumes.is_used_by(uid) {
             return Ok(());

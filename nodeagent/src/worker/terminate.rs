@@ -98,7 +98,10 @@ impl Worker {
 
     /// Removes the pod's volumes and frees its devices. Then lets the publisher delete the pod from the API.
     pub async fn allow_deletion(&mut self, pod: &Pod) {
-        if self.remove_files(pod, volume::removal::tear_down).await {
+        let is_removed = self.remove_files(pod, volume::removal::tear_down).await;
+        // As with the kubelet, a pod does not wait for NodeUnstageVolume. Housekeeping repeats the call.
+        let drivers = self.agent.drivers.as_ref();
+        if is_removed || drivers.is_some_and(|drivers| drivers.waits_only_for_unstaging(&self.identity.uid)) {
             self.publications.send_if_modified(|publication| {
                 let changed = publication.deletion != Deletion::Due;
                 publication.deletion = Deletion::Due;

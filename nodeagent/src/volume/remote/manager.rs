@@ -322,6 +322,12 @@ impl RemoteVolumes {
         !self.users.lock().of_pod(uid).is_empty()
     }
 
+    /// Whether a volume of the pod may still be mounted in the pod's directory.
+    pub fn is_published_for(&self, uid: &str) -> bool {
+        let mut users = self.users.lock();
+        users.of_pod(uid).iter().any(|key| users.get(key).is_some_and(|user| user.progress == Progress::Published))
+    }
+
     /// Undoes all steps for a pod whose containers have ended.
     ///
     /// # Errors

@@ -3,7 +3,10 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use nix::mount::{MsFlags, mount, umount};
@@ -222,6 +225,26 @@ fn in_memory(call: &str, path: &Path) -> Result<(), Status> {
         _ => {}
     }
     Ok(())
+}
+
+#[tokio::test]
+async fn a_pod_is_deleted_although_its_volume_cannot_be_unstaged() {
+    static IS_BROKEN: AtomicBool = AtomicBool::new(true);
+    let mut node = Node::new().await;
+    let (driver, _server) = Driver::start(&node, |call, path| match call {
+        "unstage" if IS_BROKEN.load(Ordering::Relaxed) => Err(Status::invalid_argument("broken")),
+        _ => in_memory(call, path),
+    })
+    .await;
+    node.keep_running("first", claim("data")).await;
+    node.api.delete_gracefully(&pod_path("first"), 1);
+    node.api.until_gone(&pod_path("first")).await;
+    assert_eq!(driver.count("unpublish"), 1);
+
+    IS_BROKEN.store(false, Ordering::Relaxed);
+    let pods = node.path("agent/pods");
+    node.api.until("the volume is unstaged", |_| fs::read_dir(&pods).unwrap().next().is_none()).await;
+    node.finish().await;
 }
 
 #[tokio::test]
