@@ -103,6 +103,11 @@ fn siblings(pod: &PodInfo, cluster: &Cluster) -> Option<PodSet> {
     (!selectors.is_empty()).then(|| selected(pod, selectors))
 }
 
+/// In kube-scheduler, an empty selector of a spread constraint counts no pods.
+fn counted_by(selector: &LabelSelector) -> LabelSelector {
+    if selector.is_everything() { LabelSelector::nothing() } else { selector.clone() }
+}
+
 fn selected(pod: &PodInfo, selectors: Vec<LabelSelector>) -> PodSet {
     PodSet::Selected { namespace: Arc::clone(&pod.class.namespace), selectors }
 }
@@ -117,7 +122,11 @@ fn listed(pod: &PodInfo, cluster: &Cluster, when: WhenUnsatisfiable) -> Vec<Spre
             topology_key: Arc::clone(&constraint.topology_key),
             max_skew: constraint.max_skew,
             min_domains: constraint.min_domains,
-            pods: if defaults.is_some() { siblings(pod, cluster)? } else { selected(pod, vec![constraint.selector.clone()]) },
+            pods: if defaults.is_some() {
+                siblings(pod, cluster)?
+            } else {
+                selected(pod, vec![counted_by(&constraint.selector)])
+            },
             inclusion: Inclusion { affinity: constraint.node_affinity, taints: constraint.node_taints, keys: Arc::clone(&keys) },
         })
     };

@@ -102,6 +102,13 @@
     - pod: {name: left-out, labels: {app: web}, spec: {topologySpreadConstraints: [{maxSkew: 1, nodeTaintsPolicy: Honor, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: DoNotSchedule, labelSelector: {matchLabels: {app: web}}}]}}
       node: a1
 
+- name: an empty selector counts no pods
+  nodes: [{name: a1, zone: a}, {name: b1, zone: b, allocatable: {pods: 0}}]
+  pods: [{name: one, node: a1}, {name: two, node: a1}]
+  schedule:
+    - pod: {spec: {topologySpreadConstraints: [{maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: DoNotSchedule, labelSelector: {}}]}}
+      node: a1
+
 - name: a soft constraint
   nodes: [{name: a1, zone: a}, {name: b1, zone: b}]
   pods: [{name: web, node: a1, labels: {app: web}}]
