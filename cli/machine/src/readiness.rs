@@ -20,17 +20,26 @@ use crate::{description::Machine, known_masters::NodeMasters, services::Service,
 pub const READY_TIMEOUT: Duration = Duration::from_secs(180);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How the embedded runtime, containerd and CRI-O report that the CNI directory is empty. The Node has only this text.
+const WITHOUT_CNI_PLUGIN: [&str; 2] = ["cni plugin not initialized", "no cni configuration file"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    Ready,
+    /// The node has registered, but has no pod network. A CNI plugin is a DaemonSet, which the user applies afterwards.
+    WaitsForCniPlugin,
+}
 
 /// Fails at once if the service exits. A node must have sent a heartbeat after `since`.
-pub async fn wait(service: Service, machine: &Machine, since: Timestamp) -> Result<()> {
+pub async fn wait(service: Service, machine: &Machine, since: Timestamp) -> Result<Readiness> {
     let deadline = Instant::now() + READY_TIMEOUT;
     loop {
         check_running(service).await?;
         let checked = match service {
-            Service::Master => check_master(machine).await,
+            Service::Master => check_master(machine).await.map(|()| Readiness::Ready),
             Service::Node => timeout(PROBE_TIMEOUT, check_node(machine, since)).await.context("no master responds").flatten(),
         };
-        let Err(error) = checked else { return Ok(()) };
+        let Err(error) = checked else { return checked };
         if Instant::now() >= deadline {
             return Err(error.context(format!("the {} is not ready after {READY_TIMEOUT:?}", service.name())));
         }
@@ -48,7 +57,7 @@ async fn check_master(machine: &Machine) -> Result<()> {
     probe::ready(SocketAddr::new(machine.address, API_PORT), &tls, PROBE_TIMEOUT).await
 }
 
-async fn check_node(machine: &Machine, since: Timestamp) -> Result<()> {
+async fn check_node(machine: &Machine, since: Timestamp) -> Result<Readiness> {
     let client = node_client()?;
     let lease = match Api::<Lease>::namespaced(client.clone(), NODE_LEASE_NAMESPACE).get(&machine.name).await {
         Err(kube::Error::Api(status)) if status.code == StatusCode::UNAUTHORIZED.as_u16() => {
@@ -59,11 +68,15 @@ async fn check_node(machine: &Machine, since: Timestamp) -> Result<()> {
     let renewed = lease.spec.and_then(|spec| spec.renew_time);
     ensure!(renewed.is_some_and(|time| time.0 >= since), "it sends no heartbeat");
     let node = Api::<Node>::all(client).get(&machine.name).await?;
-    if !is_ready(&node) {
-        let mut conditions = node.status.into_iter().flat_map(|status| status.conditions.unwrap_or_default());
-        bail!("{}", conditions.find(|condition| condition.type_ == "Ready").and_then(|ready| ready.message).unwrap_or_default());
+    if is_ready(&node) {
+        return Ok(Readiness::Ready);
     }
-    Ok(())
+    let mut conditions = node.status.into_iter().flat_map(|status| status.conditions.unwrap_or_default());
+    let message = conditions.find(|condition| condition.type_ == "Ready").and_then(|ready| ready.message).unwrap_or_default();
+    if WITHOUT_CNI_PLUGIN.iter().any(|text| message.to_lowercase().contains(text)) {
+        return Ok(Readiness::WaitsForCniPlugin);
+    }
+    bail!("{message}")
 }
 
 /// The API addresses that this machine's node uses.

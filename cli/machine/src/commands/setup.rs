@@ -194,7 +194,12 @@ pub async fn start(service: Service, machine: &Machine) -> Result<()> {
     let since = if service.is_running().await { jiff::Timestamp::UNIX_EPOCH } else { SystemClock.now() };
     service.check_settings(binary::INSTALLED).await?;
     service.start().await?;
-    readiness::wait(service, machine, since).await
+    if readiness::wait(service, machine, since).await? == readiness::Readiness::WaitsForCniPlugin {
+        say!(
+            "Warning: the node stays NotReady until a CNI plugin runs on it; apply the plugin's manifests, if you have not yet."
+        );
+    }
+    Ok(())
 }
 
 pub fn say_ready(Machine { name, zone, address, role }: &Machine) {

@@ -147,7 +147,8 @@ async fn restart(machine: &Machine) -> Result<()> {
         service.stop().await?;
         let since = SystemClock.now();
         service.start().await?;
-        readiness::wait(*service, machine, since).await?;
+        let readiness = readiness::wait(*service, machine, since).await?;
+        ensure!(readiness == readiness::Readiness::Ready, "the node has no CNI configuration; install a CNI plugin first");
     }
     Ok(())
 }

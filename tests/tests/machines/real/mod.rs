@@ -2,6 +2,7 @@
 
 mod access;
 mod bad_input;
+mod cni_plugin;
 mod lab;
 mod long;
 mod lost_data;
