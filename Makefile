@@ -17,6 +17,8 @@ export CARGO_TARGET_DIR
 
 # Tests find the binary by this.
 export TRIREME_BIN := $(CURDIR)/bin/trireme
+# Some tests compare with small Go programs.
+export PATH := $(CACHE)/go/bin:$(PATH)
 # The distribution's kubectl, for tests with an old one beside the machine's own; unset where there is none.
 KUBECTL_OLD := $(CACHE)/kubectl-old/usr/bin/kubectl
 
@@ -111,11 +113,12 @@ else
 endif
 
 .PHONY: check
-check: packages-check ## Check formatting, lints, licences, links and who imports whom; changes nothing; needs micromamba, or cargo-deny and Ruff
+check: packages-check ## Check formatting, lints, licences, links and who imports whom; changes nothing; needs micromamba, or cargo-deny, Ruff and Go
 	cargo fmt --all --check
 	cargo xtask console check
 	cargo xtask deny
 	cargo xtask ruff
+	cargo xtask go
 	$(WITH_ROCKSDB) $(LINT)
 	cargo test --locked --quiet --package xtask
 

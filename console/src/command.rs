@@ -67,7 +67,7 @@ pub async fn run(args: ConsoleArgs, shutdown: CancellationToken) -> Result<()> {
 async fn start(args: &ConsoleArgs) -> Result<Option<(Forwarder, TcpListener)>> {
     let config = args.api.config().await?;
     let server = config.cluster_url.to_string();
-    let code = create_link(&Client::try_from(config.clone())?).await?;
+    let code = create_link(&trireme_controlloop::client::kubeconfig::connect(&config)?).await?;
     if args.direct {
         show(args, server.trim_end_matches('/'), &code);
         return Ok(None);

@@ -10,8 +10,8 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use kube::{Config, client::ConfigExt};
-use rustls::{ClientConfig, RootCertStore};
+use kube::Config;
+use rustls::ClientConfig;
 use serde::Deserialize;
 use tokio::{
     io::copy_bidirectional,
@@ -20,12 +20,14 @@ use tokio::{
     time::sleep,
 };
 use tokio_util::sync::CancellationToken;
+use trireme_controlloop::client::kubeconfig;
 use trireme_localcluster::{balancer, probe};
 use trireme_transport::{
     dial::{MASTER, dial, speaking},
     serve, tcp,
     tcp::TcpConnection,
 };
+use trireme_x509::tls;
 use url::Url;
 
 /// How often it asks for new masters.
@@ -50,12 +52,10 @@ impl Forwarder {
     /// # Errors
     /// When the kubeconfig's server is not a master itself, or cannot be reached directly.
     pub async fn connect(config: &Config) -> Result<Self> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(config.root_cert.iter().flatten().map(|der| der.as_slice().into()));
-        ensure!(!roots.is_empty(), "the kubeconfig does not contain the cluster's CA certificate");
-        let anonymous = speaking("http/1.1", ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
+        ensure!(config.root_cert.is_some(), "the kubeconfig does not contain the cluster's CA certificate");
+        let anonymous = speaking("http/1.1", tls::client(tls::server_verifier(kubeconfig::roots(config)?)).with_no_client_auth());
         let configured = address(&config.cluster_url.to_string()).await?;
-        let for_probes = speaking("http/1.1", config.rustls_client_config()?);
+        let for_probes = speaking("http/1.1", kubeconfig::tls_config(config)?);
         let forwarder = Self { configured, masters: watch::Sender::new(vec![configured]), anonymous, for_probes };
         forwarder.learn_masters(configured).await?;
         Ok(forwarder)

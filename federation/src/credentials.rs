@@ -41,5 +41,5 @@ pub async fn connect(host: &Client, spec: &MemberSpec) -> Result<Client> {
     // The master's own variables are not meant for this, and the work queues repeat what has failed.
     config.proxy_url = None;
     config.default_retry = false;
-    Client::try_from(config).with_context(unusable)
+    trireme_controlloop::client::kubeconfig::connect(&config).with_context(unusable)
 }

@@ -24,6 +24,7 @@ use trireme_controlloop::{
     meta::{self, annotation},
 };
 use trireme_primitives::names::is_dns1123_label;
+use trireme_x509::pem;
 
 use crate::{
     cache::api_of,
@@ -76,7 +77,7 @@ pub async fn join(host: &Client, Joining { name, member: config, server, labels 
         "the kubeconfig does not verify the member's certificate; add the member's CA certificate to it"
     );
     let own_url = config.cluster_url.to_string().trim_end_matches('/').to_owned();
-    let member = Client::try_from(config.clone()).context("cannot use the member's kubeconfig")?;
+    let member = trireme_controlloop::client::kubeconfig::connect(&config).context("cannot use the member's kubeconfig")?;
     let host_id = cluster_id(host).await.context("cannot reach the host cluster")?;
     let member_id = timeout(PATIENCE, cluster_id(&member)).await.map_err(anyhow::Error::from).and_then(|id| Ok(id?));
     let member_id = member_id.with_context(|| format!("cannot reach {own_url}"))?;
@@ -238,7 +239,7 @@ async fn wait_until_reached(host: &Client, name: &str, working: Option<Registrat
 }
 
 fn as_pem(certificate: &[u8]) -> String {
-    pem::encode(&pem::Pem::new("CERTIFICATE", certificate))
+    pem::encode(pem::CERTIFICATE, certificate)
 }
 
 /// Returns its token, which lasts until the account is deleted.

@@ -2,12 +2,8 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::{Args, Subcommand};
-use kube::{
-    Config,
-    config::{KubeConfigOptions, Kubeconfig},
-};
 use trireme_admin::api_args::ApiArgs;
 use trireme_federation::joining::{self, Joining};
 use trireme_output::say;
@@ -63,10 +59,7 @@ fn label(text: &str) -> Result<(String, String), &'static str> {
 pub async fn run(args: FederationArgs) -> Result<()> {
     match args.command {
         FederationCommand::Join(JoinArgs { name, member_kubeconfig: path, member_context, server, labels, host }) => {
-            let kubeconfig = Kubeconfig::read_from(&path).with_context(|| format!("cannot read {}", path.display()))?;
-            let options = KubeConfigOptions { context: member_context, ..KubeConfigOptions::default() };
-            let member = Config::from_custom_kubeconfig(kubeconfig, &options).await;
-            let member = member.with_context(|| format!("cannot use {}", path.display()))?;
+            let member = trireme_controlloop::client::kubeconfig::load(&path, member_context).await?;
             let joining = Joining { name: name.clone(), member, server, labels: labels.into_iter().collect() };
             joining::join(&host.connect().await?, joining).await?;
             say!("{name} is a member.");

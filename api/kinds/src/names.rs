@@ -30,6 +30,7 @@ built_in! {
     ApiServices = "apiregistration.k8s.io" "apiservices",
     Bindings = "" "bindings",
     CertificateSigningRequests = "certificates.k8s.io" "certificatesigningrequests",
+    ClusterTrustBundles = "certificates.k8s.io" "clustertrustbundles",
     ConfigMaps = "" "configmaps",
     CsiDrivers = "storage.k8s.io" "csidrivers",
     CustomResourceDefinitions = "apiextensions.k8s.io" "customresourcedefinitions",
@@ -47,6 +48,7 @@ built_in! {
     Nodes = "" "nodes",
     PersistentVolumeClaims = "" "persistentvolumeclaims",
     PersistentVolumes = "" "persistentvolumes",
+    PodCertificateRequests = "certificates.k8s.io" "podcertificaterequests",
     PodDisruptionBudgets = "policy" "poddisruptionbudgets",
     Pods = "" "pods",
     PriorityClasses = "scheduling.k8s.io" "priorityclasses",
@@ -60,6 +62,7 @@ built_in! {
     ServiceCidrs = "networking.k8s.io" "servicecidrs",
     Services = "" "services",
     StorageClasses = "storage.k8s.io" "storageclasses",
+    StorageVersionMigrations = "storagemigration.k8s.io" "storageversionmigrations",
     ValidatingAdmissionPolicies = "admissionregistration.k8s.io" "validatingadmissionpolicies",
     VolumeAttributesClasses = "storage.k8s.io" "volumeattributesclasses",
 }

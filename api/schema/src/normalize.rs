@@ -88,6 +88,10 @@ impl Walk {
             (Type::Map(map), Value::Object(entries)) => {
                 entries.iter_mut().try_for_each(|(key, entry)| self.value(&map.value, entry, &Path::Key(path, key)))
             }
+            (Type::Scalar(Scalar::Bytes), value @ Value::Array(_)) => {
+                *value = STANDARD.encode(bytes_of_list(value.items())?).into();
+                Ok(())
+            }
             (Type::Scalar(scalar), value) if fits(scalar, value) => canonicalize(scalar, value).map_err(TypeError),
             (_, value) => Err(mismatch(value_type, value, path)),
         }
@@ -180,10 +184,37 @@ pub fn round_up_to_millis(text: &mut Value) {
 fn parse_time(text: &str, layout: &str) -> Result<Option<Timestamp>, String> {
     /// The years before 1 have no form that every client can parse.
     const ZERO_SECOND: i64 = -62_135_596_800;
-    match text.parse::<Timestamp>() {
-        Ok(time) if text.as_bytes().get(10) == Some(&b'T') => Ok(Some(time).filter(|time| time.as_second() > ZERO_SECOND)),
+    match text.parse::<Timestamp>().ok().or_else(|| parse_unusual_time(text)) {
+        Some(time) if text.as_bytes().get(10) == Some(&b'T') => Ok(Some(time).filter(|time| time.as_second() > ZERO_SECOND)),
         _ => Err(format!("parsing time {text:?} as {layout:?}: cannot parse {text:?} as \"2006\"")),
     }
+}
+
+/// Reads the times that Go accepts and jiff does not: an hour of one digit, more than nine decimals, and the last day of the year 9999.
+/// That day is the usual way to say "never". It becomes the latest time that typed clients in Rust can decode.
+fn parse_unusual_time(text: &str) -> Option<Timestamp> {
+    let (date, rest) = text.split_once('T')?;
+    let (clock, zone) = rest.split_at(rest.find(['Z', '+', '-'])?);
+    let (whole, decimals) = clock.split_once(['.', ',']).unwrap_or((clock, "0"));
+    let decimals = decimals.get(..9).filter(|_| decimals.bytes().all(|byte| byte.is_ascii_digit())).unwrap_or(decimals);
+    let time = format!("{whole:0>8}.{decimals}{zone}");
+    match format!("{date}T{time}").parse() {
+        Ok(parsed) => Some(parsed),
+        Err(_) if matches!(date, "9999-12-30" | "9999-12-31") => {
+            format!("2000-01-01T{time}").parse::<Timestamp>().ok().map(|_| Timestamp::MAX)
+        }
+        Err(_) => None,
+    }
+}
+
+/// Go also reads bytes from a list of numbers, which is how serde writes a `Vec<u8>`.
+fn bytes_of_list(items: &[Value]) -> Result<Vec<u8>, TypeError> {
+    let byte = |item: &Value| match item {
+        Value::Null => Some(0),
+        _ => u8::try_from(item.as_u64()?).ok(),
+    };
+    let bytes = items.iter().map(byte).collect::<Option<_>>();
+    bytes.ok_or_else(|| TypeError("json: cannot unmarshal an item of the array into Go value of type uint8".to_owned()))
 }
 
 /// Decodes base64 as Go does: line breaks and unused bits are ignored.
@@ -255,6 +286,29 @@ mod tests {
             "resources": { "limits": { "cpu": "500m", "memory": "1Gi" } },
         });
         assert_eq!(normalized("core.v1.Container", container), Ok((expected, vec!["env[0].x".to_owned()])));
+    }
+
+    #[test]
+    fn bytes_can_be_a_list_of_numbers() {
+        let data = |value: Value| {
+            normalized("core.v1.Secret", json!({ "data": { "a": value } })).map(|(secret, _)| secret["data"].clone())
+        };
+        assert_eq!(data(json!([104, null, 255])), Ok(json!({ "a": "aAD/" })));
+        assert!(data(json!([256])).is_err() && data(json!(["a"])).is_err());
+    }
+
+    #[test]
+    fn every_time_that_go_reads_is_accepted() {
+        for (text, expected) in [
+            ("9999-12-31T23:59:59Z", Some("9999-12-30T22:00:00Z")),
+            ("9999-12-31T23:59:59.9999999+00:00", Some("9999-12-30T22:00:00Z")),
+            ("2020-01-01T3:04:05+01:00", Some("2020-01-01T02:04:05Z")),
+            ("2020-01-01T03:04:05.0123456789012Z", Some("2020-01-01T03:04:05Z")),
+            ("9999-12-31T25:00:00Z", None),
+            ("2020-02-30T00:00:00Z", None),
+        ] {
+            assert_eq!(parse_time(text, "").ok().flatten().map(time_text).as_deref(), expected, "{text}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! types become strings, and only the first document counts.
 
 use std::{
+    borrow::Cow,
     cell::{Cell, RefCell},
     fmt,
 };
@@ -11,7 +12,10 @@ use std::{
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Number, Value};
 use trireme_primitives::field_paths::{FieldPaths, PATHS_LIMIT, shortened};
-use trireme_text::yaml::{self, Content, Documents, Limits, Node, Problem};
+use trireme_text::{
+    unicode,
+    yaml::{self, Content, Documents, Limits, Node, Problem},
+};
 
 use crate::path::Path;
 
@@ -76,9 +80,15 @@ pub fn parse_json(bytes: &[u8]) -> Result<Parsed, DecodeError> {
     if bytes.len() > SIZE_LIMIT_BYTES {
         return Err(DecodeError::TooLarge);
     }
-    let state = ParserState::default();
-    let value = state.json(bytes, 0);
-    state.finish(value)
+    let parse = |bytes: &[u8]| {
+        let state = ParserState::default();
+        let value = state.json(bytes, 0);
+        state.finish(value)
+    };
+    parse(bytes).or_else(|error| match unicode::repair(bytes) {
+        Cow::Owned(repaired) => parse(&repaired),
+        Cow::Borrowed(_) => Err(error),
+    })
 }
 
 /// Parses the body of an apply request. It is YAML by its media type, but most clients send JSON, which has a much faster parser.
@@ -247,6 +257,10 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     }
 
     fn visit_f64<E: de::Error>(self, value: f64) -> Result<Value, E> {
+        // serde_json reads `-0` as a fraction, which no field for an integer would accept.
+        if value == 0.0 && value.is_sign_negative() {
+            return Ok(Value::from(0));
+        }
         Number::from_f64(value).map(Value::Number).ok_or_else(|| E::custom("a number that JSON cannot hold"))
     }
 
@@ -340,6 +354,30 @@ mod tests {
         for (rest, has_more) in [("", false), ("---\n# last\n---", false), ("---\n---\nb: 1", true), ("---\n[", true)] {
             let parsed = parse_yaml(format!("a: 1\n{rest}").as_bytes()).unwrap();
             assert_eq!((parsed.value, parsed.has_more_documents), (json!({ "a": 1 }), has_more), "{rest}");
+        }
+    }
+
+    #[test]
+    fn a_string_in_protobuf_may_end_inside_a_character() {
+        let object = serde_json::json!({ "apiVersion": "v1", "kind": "ConfigMap", "data": { "a": "cut !!" } });
+        let mut encoded = crate::protobuf::encode(&object).unwrap();
+        let position = encoded.windows(2).position(|pair| pair == b"!!").unwrap();
+        encoded[position..position + 2].copy_from_slice(&"€".as_bytes()[..2]);
+        assert_eq!(crate::protobuf::decode(&encoded, ("v1", "ConfigMap")).unwrap()["data"]["a"], "cut \u{fffd}\u{fffd}");
+    }
+
+    #[test]
+    fn broken_characters_are_replaced_as_in_go() {
+        let cases: [(&[u8], &str); 6] = [
+            (br#""a\ud83d""#, "a\u{fffd}"),
+            (br#""\ude00\ud83d\ude00""#, "\u{fffd}\u{1f600}"),
+            (br#""\ud83d\u0041""#, "\u{fffd}A"),
+            (br#""\\ud83d\uD83D""#, "\\ud83d\u{fffd}"),
+            (b"\"caf\xe9\"", "caf\u{fffd}"),
+            (b"\"\xf0\x9f\x98\"", "\u{fffd}\u{fffd}\u{fffd}"),
+        ];
+        for (json, expected) in cases {
+            assert_eq!(parse_json(json).unwrap().value, expected, "{}", json.escape_ascii());
         }
     }
 

@@ -71,6 +71,7 @@ pub struct ApiServer {
 /// The fields of [`ApiServerConfig`] that belong to no part.
 pub(crate) struct Settings {
     pub service_cidrs: ServiceCidrs,
+    pub cluster_domain: String,
     pub event_ttl: Duration,
     pub bookmark_period: Duration,
     pub connection_age: Duration,
@@ -169,6 +170,7 @@ impl ApiServer {
             revoked_nodes: RevokedNodes::default(),
             settings: Settings {
                 service_cidrs: config.service_cidrs,
+                cluster_domain: config.cluster_domain,
                 event_ttl: config.event_ttl,
                 bookmark_period: config.bookmark_period,
                 connection_age: config.connection_age,

@@ -20,6 +20,8 @@ pub struct ApiServerConfig {
     pub service_cidrs: ServiceCidrs,
     /// The ranges of the pods' addresses.
     pub pod_cidrs: Vec<IpCidr>,
+    /// The DNS domain in the certificates of pods.
+    pub cluster_domain: String,
     /// How to connect to node agents. Without it, `pods/log` fails, and the metrics APIs are not served.
     pub node_client: Option<NodeClientConfig>,
     pub security: SecurityConfig,

@@ -2,12 +2,9 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::Args;
-use kube::{
-    Client, Config,
-    config::{KubeConfigOptions, Kubeconfig},
-};
+use kube::{Client, Config};
 use trireme_controlloop::client;
 use trireme_localcluster::{args::DataDirArgs, layout::Layout, spec::ClusterSpec};
 use trireme_transport::tls;
@@ -30,7 +27,7 @@ impl ApiArgs {
             let tls = tls::client(&installed::admin_paths()?)?;
             return client::connect(installed::masters()?.iter().map(|master| master.api().to_string()).collect(), tls);
         }
-        Ok(Client::try_from(self.config().await?)?)
+        client::kubeconfig::connect(&self.config().await?)
     }
 
     pub async fn config(&self) -> Result<Config> {
@@ -43,8 +40,6 @@ impl ApiArgs {
                 layout.kubeconfig()
             }
         };
-        let kubeconfig = Kubeconfig::read_from(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await;
-        config.with_context(|| format!("cannot use {}", path.display()))
+        client::kubeconfig::load(&path, None).await
     }
 }

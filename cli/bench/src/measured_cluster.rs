@@ -90,7 +90,7 @@ impl MeasuredCluster {
         install_provider();
         let options = KubeConfigOptions { context: Some(context.to_owned()), ..KubeConfigOptions::default() };
         let kubeconfig = Kubeconfig::read_from(self.local.layout().kubeconfig())?;
-        Ok(Client::try_from(Config::from_custom_kubeconfig(kubeconfig, &options).await?)?)
+        trireme_controlloop::client::kubeconfig::connect(&Config::from_custom_kubeconfig(kubeconfig, &options).await?)
     }
 
     /// Waits until every master answers and one of them leads.

@@ -1,14 +1,18 @@
 //! Calls a plug-in that is a gRPC service.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
-use anyhow::{Context, Result, anyhow};
-use http::uri::PathAndQuery;
+use anyhow::{Context, Result, anyhow, ensure};
+use http::{Uri, uri::PathAndQuery};
+use hyper_rustls::HttpsConnectorBuilder;
+use rustls::{ClientConfig, sign::SingleCertAndKey};
 use tonic::{
     client::Grpc,
-    transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity},
+    transport::{Channel, Endpoint},
 };
 use tonic_prost::ProstCodec;
+use tower::ServiceExt;
+use trireme_x509::{Roots, private_key, tls};
 
 use super::messages::{Answer, MAX_ANSWER_BYTES, Operation, Request, Throttled};
 use crate::objects::Settings;
@@ -19,16 +23,28 @@ pub fn channel(address: &str, secrets: &Settings, folder: &Path) -> Result<Chann
         Some(socket) => format!("unix:{}", folder.join(socket).display()),
         None => address.to_owned(),
     };
-    let mut endpoint = Endpoint::from_shared(address.clone()).with_context(|| format!("{address} is not an address"))?;
-    if address.starts_with("https:") {
-        let authority = secrets.get("ca.crt").context("for HTTPS, the Secret needs the key ca.crt")?;
-        let mut tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(authority));
-        if let Some((certificate, key)) = secrets.get("tls.crt").zip(secrets.get("tls.key")) {
-            tls = tls.identity(Identity::from_pem(certificate, key));
-        }
-        endpoint = endpoint.tls_config(tls).context("the certificates in the Secret cannot be used")?;
-    }
-    Ok(endpoint.connect_lazy())
+    let Some(server) = address.strip_prefix("https:") else {
+        return Ok(Endpoint::from_shared(address.clone())
+            .with_context(|| format!("{address} is not an address"))?
+            .connect_lazy());
+    };
+    // For `https`, tonic would insist on a handshake of its own.
+    let endpoint = Endpoint::from_shared(format!("http:{server}")).with_context(|| format!("{address} is not an address"))?;
+    let uri: Uri = address.parse()?;
+    let https = HttpsConnectorBuilder::new().with_tls_config(tls_config(secrets)?).https_only().enable_http2().build();
+    Ok(endpoint.origin(uri.clone()).connect_with_connector_lazy(https.map_request(move |_| uri.clone())))
+}
+
+fn tls_config(secrets: &Settings) -> Result<ClientConfig> {
+    const UNUSABLE: &str = "the certificates in the Secret cannot be used";
+    let roots = Roots::from_pem(secrets.get("ca.crt").context("for HTTPS, the Secret needs the key ca.crt")?);
+    ensure!(!roots.is_empty(), "{UNUSABLE}: ca.crt has no certificate in PEM");
+    let builder = tls::client(tls::server_verifier(Arc::new(roots)));
+    let (Some(certificate), Some(key)) = (secrets.get("tls.crt"), secrets.get("tls.key")) else {
+        return Ok(builder.with_no_client_auth());
+    };
+    let pair = private_key::with_chain(certificate, key).context(UNUSABLE)?;
+    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair))))
 }
 
 pub async fn call(channel: &Channel, operation: Operation, mut request: Request) -> Result<Answer> {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use rustls::{ClientConfig, ServerConfig, client::verify_server_name, server::ParsedCertificate};
+use rustls::{ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject};
 use trireme_transport::{
     certificates::{Credentials, peer_dns_name},
@@ -95,5 +95,5 @@ fn check_name(credentials: &Credentials, name: &ServerName<'_>) -> Result<(), Tl
 }
 
 fn has_name(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
-    ParsedCertificate::try_from(certificate).is_ok_and(|parsed| verify_server_name(&parsed, name).is_ok())
+    trireme_x509::Certificate::from_der(certificate).is_ok_and(|parsed| parsed.check_host(&name.to_str()).is_ok())
 }

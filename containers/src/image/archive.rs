@@ -7,7 +7,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use serde::Deserialize;
+use serde::{Deserialize, de::DeserializeOwned};
 use tar::{Archive, EntryType};
 
 use super::{
@@ -286,8 +286,8 @@ fn read_document(source: &dyn ImageFiles, name: &str) -> Result<Vec<u8>, ImageEr
     Ok(bytes)
 }
 
-fn parse<'a, T: Deserialize<'a>>(what: &str, bytes: &'a [u8]) -> Result<T, ImageError> {
-    serde_json::from_slice(bytes).map_err(|error| ImageError::Invalid(format!("failed to parse {what}: {error}")))
+fn parse<T: DeserializeOwned>(what: &str, bytes: &[u8]) -> Result<T, ImageError> {
+    trireme_text::go_json::from_slice(bytes).map_err(|error| ImageError::Invalid(format!("failed to parse {what}: {error}")))
 }
 
 /// Returns the name without `.` components. Refuses an absolute name and one with `..`.

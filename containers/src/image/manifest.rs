@@ -52,7 +52,7 @@ impl Document {
     /// Goes by the content: media types are optional, and some registries send wrong ones.
     pub fn parse(bytes: &[u8]) -> Result<Document, ImageError> {
         let invalid = |problem: &str| ImageError::Invalid(format!("failed to parse the image's manifest: {problem}"));
-        match serde_json::from_slice(bytes).map_err(|error| invalid(&error.to_string()))? {
+        match trireme_text::go_json::from_slice(bytes).map_err(|error| invalid(&error.to_string()))? {
             AnyDocument { schema_version: Some(1), .. } => {
                 Err(invalid("it has Docker's obsolete schema 1; push the image again with a current tool"))
             }

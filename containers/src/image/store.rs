@@ -77,7 +77,7 @@ impl ImageConfiguration {
     /// # Errors
     /// If the text is not an image configuration, or a layer's name is not a sha256 digest.
     pub fn parse(bytes: &[u8]) -> Result<ImageConfiguration, ImageError> {
-        let parsed: ImageConfiguration = serde_json::from_slice(bytes)
+        let parsed: ImageConfiguration = trireme_text::go_json::from_slice(bytes)
             .map_err(|error| ImageError::Invalid(format!("failed to parse the image's configuration: {error}")))?;
         parsed.rootfs.diff_ids.iter().try_for_each(|diff_id| verify_diff_id(diff_id))?;
         Ok(parsed)

@@ -44,6 +44,9 @@ pub(super) fn format_digest(hash: &[u8]) -> String {
     text
 }
 
+/// 512 MiB, as in containerd.
+const MAX_ZSTD_WINDOW_BITS: u32 = 29;
+
 /// Decompresses gzip and zstd, which it recognises by their first bytes. Returns anything else unchanged.
 pub(super) fn decompress<'a>(mut reader: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     // One read from the network may return fewer bytes than are needed here.
@@ -53,8 +56,11 @@ pub(super) fn decompress<'a>(mut reader: impl Read + 'a) -> io::Result<Box<dyn R
     if start.starts_with(&[0x1f, 0x8b]) {
         return Ok(Box::new(BufReader::with_capacity(BUFFER_BYTES, flate2::bufread::MultiGzDecoder::new(reader))));
     }
-    if start.starts_with(&[0x28, 0xb5, 0x2f, 0xfd]) {
-        return Ok(Box::new(zstd::stream::read::Decoder::with_buffer(reader)?));
+    // pzstd starts with a skippable frame.
+    if matches!(start[..], [0x28, 0xb5, 0x2f, 0xfd] | [0x50..=0x5f, 0x2a, 0x4d, 0x18]) {
+        let mut decoder = zstd::stream::read::Decoder::with_buffer(reader)?;
+        decoder.window_log_max(MAX_ZSTD_WINDOW_BITS)?;
+        return Ok(Box::new(decoder));
     }
     Ok(Box::new(reader))
 }
@@ -83,5 +89,16 @@ impl<R: Read> Read for TarPadding<R> {
         }
         self.filled = (self.filled + count) % TAR_BLOCK_BYTES;
         Ok(count)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zstd_may_start_with_a_skippable_frame() {
+        let layer = [&[0x50, 0x2a, 0x4d, 0x18, 1, 0, 0, 0, 7][..], &zstd::encode_all(&b"layer"[..], 0).unwrap()].concat();
+        assert_eq!(io::read_to_string(decompress(&layer[..]).unwrap()).unwrap(), "layer");
     }
 }

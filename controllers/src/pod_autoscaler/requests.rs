@@ -38,44 +38,52 @@ pub struct Requests {
     discovery: Mutex<Option<(Instant, Discovery)>>,
 }
 
+/// An adapter in Go writes `null` for an empty list or map, and for a time that it does not know.
 #[derive(Deserialize)]
 struct List<Item> {
-    items: Vec<Item>,
+    items: Option<Vec<Item>>,
 }
 
 #[derive(Deserialize)]
 struct PodMetrics {
-    metadata: ObjectMeta,
-    timestamp: Time,
-    window: String,
-    containers: Vec<ContainerMetrics>,
+    metadata: Option<ObjectMeta>,
+    timestamp: Option<Time>,
+    window: Option<String>,
+    containers: Option<Vec<ContainerMetrics>>,
 }
 
 #[derive(Deserialize)]
 struct ContainerMetrics {
-    name: String,
-    usage: HashMap<String, Quantity>,
+    name: Option<String>,
+    usage: Option<HashMap<String, Quantity>>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct MetricValue {
     described_object: Option<CrossVersionObjectReference>,
-    value: Quantity,
+    value: Option<Quantity>,
 }
 
 impl PodMetrics {
     fn sample(self, resource: &str, only: Option<&str>) -> Option<(String, PodSample)> {
-        let containers = self.containers.iter().filter(|container| only.is_none_or(|only| container.name == only));
-        let amounts: Vec<i64> = containers.map(|container| millis(container.usage.get(resource)?)).collect::<Option<_>>()?;
-        let since = self.timestamp.0.checked_sub(self.window.parse::<SignedDuration>().ok()?).ok();
-        Some((self.metadata.name?, PodSample { amount: amounts.into_iter().reduce(i64::saturating_add)?, since }))
+        let containers = self.containers.iter().flatten().filter(|container| only.is_none() || container.name.as_deref() == only);
+        let amounts: Vec<i64> =
+            containers.map(|container| millis(container.usage.as_ref()?.get(resource)?)).collect::<Option<_>>()?;
+        let window = self.window.map_or(Some(SignedDuration::ZERO), |window| window.parse().ok())?;
+        let since = self.timestamp.and_then(|time| time.0.checked_sub(window).ok());
+        Some((self.metadata?.name?, PodSample { amount: amounts.into_iter().reduce(i64::saturating_add)?, since }))
     }
 }
 
 impl MetricValue {
+    fn amount(&self) -> Option<i64> {
+        self.value.as_ref().map_or(Some(0), millis)
+    }
+
     fn sample(self) -> Option<(String, PodSample)> {
-        Some((self.described_object?.name, PodSample { amount: millis(&self.value)?, since: None }))
+        let amount = self.amount()?;
+        Some((self.described_object?.name, PodSample { amount, since: None }))
     }
 }
 
@@ -177,7 +185,7 @@ impl Requests {
                 self.items("external", &format!("/apis/external.metrics.k8s.io/v1beta1/namespaces/{namespace}/{metric}")).await?
             }
         };
-        let total = values.iter().try_fold(0, |total, item| Some(millis(&item.value)?.saturating_add(total)));
+        let total = values.iter().try_fold(0, |total, item| Some(item.amount()?.saturating_add(total)));
         Ok(Measured::Total(total.ok_or("the value is not a quantity")?))
     }
 
@@ -191,8 +199,8 @@ impl Requests {
 
     async fn items<Item: DeserializeOwned>(&self, api: &str, path: &str) -> Result<Vec<Item>, String> {
         match self.get::<List<Item>>(path).await {
-            Ok(list) if list.items.is_empty() => Err(format!("no metrics returned from {api} metrics API")),
-            Ok(list) => Ok(list.items),
+            Ok(List { items: Some(items) }) if !items.is_empty() => Ok(items),
+            Ok(_) => Err(format!("no metrics returned from {api} metrics API")),
             Err(why) => Err(format!("unable to fetch metrics from {api} metrics API: {why}")),
         }
     }

@@ -17,10 +17,9 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kube::Resource;
-use rustls::pki_types::{CertificateDer, pem::PemObject};
 use serde::Deserialize;
 use trireme_controlloop::{ObjectKey, summary_of};
-use trireme_transport::trusted_tls;
+use trireme_x509::Roots;
 
 use crate::{claims::Claims, keys, kinds::Object, table::Certificate};
 
@@ -170,7 +169,7 @@ impl Lookup<SecretSummary> {
 
 /// Whether the PEM has a certificate that can be a CA's.
 pub(crate) fn has_authority(text: &str) -> bool {
-    trusted_tls::verifier(CertificateDer::pem_slice_iter(text.as_bytes()).flatten().collect()).is_some()
+    !Roots::from_pem(text).is_empty()
 }
 
 /// What routes can use of a ConfigMap.

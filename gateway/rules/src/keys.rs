@@ -1,20 +1,12 @@
-//! Loads the certificates and keys of users. rustls alone refuses several that nginx serves: certificates of version 1, P-521 keys, and
-//! RSA keys of unusual sizes.
+//! Loads the certificates, keys and revocation lists of users.
 
-use std::{collections::HashSet, fmt, sync::Arc};
+use std::collections::HashSet;
 
-use p521::ecdsa::signature::Signer as _;
-use rsa::{
-    pkcs1::DecodeRsaPrivateKey,
-    pkcs8::{DecodePrivateKey, EncodePublicKey},
-    sha2::Sha256,
-};
 use rustls::{
-    Error, SignatureAlgorithm, SignatureScheme,
-    crypto::ring::sign::any_supported_type,
-    pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, SubjectPublicKeyInfoDer, pem::PemObject},
-    sign::{CertifiedKey, Signer, SigningKey},
+    pki_types::{CertificateDer, CertificateRevocationListDer, pem::PemObject},
+    sign::CertifiedKey,
 };
+use trireme_x509::private_key::{self, KeyError};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer};
 
 use crate::table::Certificate;
@@ -22,18 +14,12 @@ use crate::table::Certificate;
 /// # Errors
 /// A sentence about the Secret.
 pub fn load(certificate: &Certificate) -> Result<CertifiedKey, String> {
-    let chain = CertificateDer::pem_slice_iter(certificate.chain.as_bytes()).collect::<Result<Vec<_>, _>>().unwrap_or_default();
-    let Some(Ok((_, leaf))) = chain.first().map(|leaf| X509Certificate::from_der(leaf)) else {
-        return Err("its tls.crt has no readable certificate in PEM".to_owned());
-    };
-    let key = PrivateKeyDer::from_pem_slice(certificate.key.as_bytes());
-    let key = key.map_err(|_| "its tls.key has no private key in PEM, or the key has a password")?;
-    let key = any_supported_type(&key).ok().or_else(|| UnusualKey::read(&key));
-    let key = key.ok_or("its key is not RSA with 2,048 to 8,192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519")?;
-    if key.public_key().is_some_and(|public| public.as_ref() != leaf.public_key().raw) {
-        return Err("its key does not belong to its first certificate".to_owned());
-    }
-    Ok(CertifiedKey::new(chain, key))
+    private_key::with_chain(&certificate.chain, &certificate.key).map_err(|error| match error {
+        KeyError::NoCertificate => "its tls.crt has no readable certificate in PEM".to_owned(),
+        KeyError::NoKey => "its tls.key has no private key in PEM, or the key has a password".to_owned(),
+        KeyError::Mismatch => "its key does not belong to its first certificate".to_owned(),
+        KeyError::Unsupported => error.to_string(),
+    })
 }
 
 /// The DNS names of a certificate in lower case, or its common name if it has none.
@@ -67,77 +53,4 @@ pub fn revoked(lists: &str) -> Option<HashSet<(Vec<u8>, Vec<u8>)>> {
         revoked.extend(list.iter_revoked_certificates().map(|entry| (issuer.to_vec(), entry.raw_serial().to_vec())));
     }
     (!lists.is_empty()).then_some(revoked)
-}
-
-/// A key that ring cannot use. Signing with it is many times slower.
-#[derive(Clone)]
-enum UnusualKey {
-    P521(Arc<p521::ecdsa::SigningKey>),
-    Rsa(Arc<rsa::PrivateKey>),
-}
-
-impl fmt::Debug for UnusualKey {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.algorithm().fmt(formatter)
-    }
-}
-
-impl UnusualKey {
-    fn read(key: &PrivateKeyDer<'_>) -> Option<Arc<dyn SigningKey>> {
-        let der = key.secret_der();
-        let key = match p521::SecretKey::from_der(der) {
-            Ok(key) => UnusualKey::P521(Arc::new(key.into())),
-            Err(_) => {
-                UnusualKey::Rsa(Arc::new(rsa::PrivateKey::from_pkcs8_der(der).or(rsa::PrivateKey::from_pkcs1_der(der)).ok()?))
-            }
-        };
-        Some(Arc::new(key))
-    }
-}
-
-impl SigningKey for UnusualKey {
-    fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
-        let possible: &[SignatureScheme] = match self {
-            UnusualKey::P521(_) => &[SignatureScheme::ECDSA_NISTP521_SHA512],
-            UnusualKey::Rsa(_) => &[SignatureScheme::RSA_PSS_SHA256, SignatureScheme::RSA_PKCS1_SHA256],
-        };
-        let scheme = *possible.iter().find(|scheme| offered.contains(scheme))?;
-        Some(Box::new(UnusualSigner { key: self.clone(), scheme }))
-    }
-
-    fn public_key(&self) -> Option<SubjectPublicKeyInfoDer<'_>> {
-        let encoded = match self {
-            UnusualKey::P521(key) => p521::PublicKey::from(key.verifying_key()).to_public_key_der(),
-            UnusualKey::Rsa(key) => key.to_public_key().to_public_key_der(),
-        };
-        Some(encoded.ok()?.into_vec().into())
-    }
-
-    fn algorithm(&self) -> SignatureAlgorithm {
-        match self {
-            UnusualKey::P521(_) => SignatureAlgorithm::ECDSA,
-            UnusualKey::Rsa(_) => SignatureAlgorithm::RSA,
-        }
-    }
-}
-
-#[derive(Debug)]
-struct UnusualSigner {
-    key: UnusualKey,
-    scheme: SignatureScheme,
-}
-
-impl Signer for UnusualSigner {
-    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        let signature = match &self.key {
-            UnusualKey::P521(key) => key.try_sign(message).ok().map(|it: p521::ecdsa::DerSignature| it.as_bytes().to_vec()),
-            UnusualKey::Rsa(key) if self.scheme == SignatureScheme::RSA_PSS_SHA256 => key.pss_sign::<Sha256>(message).ok(),
-            UnusualKey::Rsa(key) => key.pkcs1v15_sign::<Sha256>(message).ok(),
-        };
-        signature.ok_or_else(|| Error::General("failed to sign the handshake".to_owned()))
-    }
-
-    fn scheme(&self) -> SignatureScheme {
-        self.scheme
-    }
 }

@@ -56,7 +56,8 @@ impl<'a> Parts<'a> {
         let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
         let (integer, rest) = split_digits(unsigned);
         let (fraction, suffix) = rest.strip_prefix('.').map_or(("", rest), split_digits);
-        if integer.is_empty() && fraction.is_empty() {
+        // As in Kubernetes, a suffix without digits is zero.
+        if text.is_empty() {
             return Err(QuantityError::Format);
         }
         let after_letters = suffix.trim_start_matches(|letter| "eEinumkKMGTP".contains(letter));
@@ -358,7 +359,10 @@ mod tests {
 
     #[test]
     fn errors() {
-        for text in ["", "+", ".", "m", "aoeu", "1.0.0", "1.0 M", "1+1.0M", "0.1am", "1.1.M", " 1", "1é"] {
+        for text in ["+", ".", "m"] {
+            assert_eq!(parse(text).value(), 0, "{text}");
+        }
+        for text in ["", "aoeu", "1.0.0", "1.0 M", "1+1.0M", "0.1am", "1.1.M", " 1", "1é"] {
             assert_eq!(Quantity::parse(text), Err(QuantityError::Format), "{text}");
         }
         for text in ["1i", ".5i", "-3.01e-", "0.1mi", "1KiKi", "1ee1", "1e99999999999999999999"] {

@@ -28,7 +28,7 @@ pub async fn dial(address: impl ToSocketAddrs, name: &str, tls: &Arc<ClientConfi
 /// If the server's certificate is not valid for `name`.
 pub async fn secure(stream: TcpConnection, name: &str, tls: &Arc<ClientConfig>) -> io::Result<TlsStream<TcpConnection>> {
     let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
-    TlsConnector::from(Arc::clone(tls)).connect(name, stream).await
+    TlsConnector::from(Arc::clone(tls)).connect(name, stream).await.map_err(trireme_x509::tls::explain)
 }
 
 /// Restricts a configuration to one protocol, such as `h2` or `http/1.1`.

@@ -11,6 +11,9 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+/// Go limits only their size. A proxy that impersonates a user sends a header for each of the user's groups.
+pub const MAX_HEADERS: usize = 1000;
+
 /// For several requests, one after the other. The connection ends when the sender is dropped and the last answer has been read or
 /// dropped, unless that answer is an upgrade.
 ///
@@ -21,7 +24,11 @@ where
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
-    connect_with(&http1::Builder::new(), stream).await
+    // Go's client accepts all of these.
+    let mut builder = http1::Builder::new();
+    builder.max_headers(MAX_HEADERS).ignore_invalid_headers_in_responses(true);
+    builder.allow_obsolete_multiline_headers_in_responses(true).allow_spaces_after_header_name_in_responses(true);
+    connect_with(&builder, stream).await
 }
 
 /// As [`connect`]. `buffer_bytes` limits the headers of an answer, and how much of its body is read ahead.

@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 use rustls::{ClientConnection, ServerConnection, pki_types::CertificateDer};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use trireme_x509::Certificate;
 
 /// Kubernetes' group of administrators, which have all rights.
 pub const MASTERS: &str = "system:masters";
@@ -39,15 +39,9 @@ impl Identity {
 
     /// TLS must have verified the certificate.
     pub fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
-        let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-        let subject = parsed.subject();
-        let user = subject.iter_common_name().next().and_then(|name| name.as_str().ok()).unwrap_or_default();
-        let groups = subject.iter_organization().filter_map(|name| name.as_str().ok().map(str::to_owned));
-        Some(Self {
-            user: user.to_owned(),
-            groups: groups.collect(),
-            expires_at: Timestamp::from_second(parsed.validity().not_after.timestamp()).ok()?,
-        })
+        let Certificate { subject, not_after, .. } = Certificate::from_der(certificate).ok()?;
+        let groups = subject.organizations().map(str::to_owned).collect();
+        Some(Self { user: subject.common_name().to_owned(), groups, expires_at: not_after })
     }
 
     pub fn is_in(&self, group: &str) -> bool {

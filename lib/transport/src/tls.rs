@@ -15,15 +15,18 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use parking_lot::RwLock;
 use rustls::{
-    ClientConfig, RootCertStore, ServerConfig, SignatureScheme,
+    ClientConfig, ServerConfig, SignatureScheme,
     client::ResolvesClientCert,
-    server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier},
+    server::{ClientHello, NoServerSessionStorage, ResolvesServerCert},
     sign::CertifiedKey,
 };
-use rustls_pki_types::{CertificateDer, pem::PemObject};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 use trireme_primitives::clock::{Clock, SystemClock};
+use trireme_x509::{
+    Roots,
+    tls::{self, ClientVerifier},
+};
 
 use crate::certificates::{Certificate, Credentials, TlsPaths, certified, read_credentials};
 
@@ -37,10 +40,10 @@ pub enum ClientCertificates {
     Optional,
 }
 
-/// Makes ring the crypto provider of this process. Call it before anything else.
+/// Sets the crypto provider of this process. Call it before anything else.
 pub fn install_provider() {
     // It is not an error if a provider is already installed.
-    let _already_installed = rustls::crypto::ring::default_provider().install_default();
+    let _already_installed = tls::provider().install_default();
 }
 
 /// The configuration of a client that does not need to reload its certificate, for short-lived commands.
@@ -50,15 +53,13 @@ pub fn client(paths: &TlsPaths) -> Result<ClientConfig> {
 
 /// The configuration of a client that has no certificate. It trusts the `authorities`, PEM.
 pub fn anonymous_client(authorities: &str) -> Result<ClientConfig> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    Ok(config.with_root_certificates(roots(authorities)?).with_no_client_auth())
+    Ok(tls::client(tls::server_verifier(Arc::new(roots(authorities)?))).with_no_client_auth())
 }
 
 /// A certificate that can be replaced at runtime. Its configurations use the newest certificate for each new connection.
 pub struct LiveCertificate {
     /// The certificate of the peer must be signed by one of them.
-    authorities: Arc<RootCertStore>,
+    authorities: Arc<Roots>,
     current: RwLock<Arc<CertifiedKey>>,
 }
 
@@ -94,15 +95,14 @@ impl LiveCertificate {
 
     /// The configuration of a server.
     pub fn server(self: &Arc<Self>, clients: ClientCertificates) -> Result<ServerConfig> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier = WebPkiClientVerifier::builder_with_provider(self.authorities.clone(), provider.clone());
+        let verifier = ClientVerifier::new(self.authorities.clone());
         let verifier = match clients {
             ClientCertificates::Required => verifier,
-            ClientCertificates::Optional => verifier.allow_unauthenticated(),
+            ClientCertificates::Optional => verifier.optional(),
         };
-        let mut config = ServerConfig::builder_with_provider(provider)
+        let mut config = ServerConfig::builder_with_provider(Arc::new(tls::provider()))
             .with_safe_default_protocol_versions()?
-            .with_client_cert_verifier(verifier.build()?)
+            .with_client_cert_verifier(Arc::new(verifier))
             .with_cert_resolver(self.clone());
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         // No session resumption: it would reuse the client's old certificate, which may have expired.
@@ -113,9 +113,7 @@ impl LiveCertificate {
 
     /// The configuration of a client.
     pub fn client(self: &Arc<Self>) -> Result<ClientConfig> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-        Ok(config.with_root_certificates(self.authorities.clone()).with_client_cert_resolver(self.clone()))
+        Ok(tls::client(tls::server_verifier(self.authorities.clone())).with_client_cert_resolver(self.clone()))
     }
 
     /// Pass the result to [`reload_changed`] to replace this certificate when the files change.
@@ -145,11 +143,10 @@ fn pair(credentials: &Credentials) -> Result<Arc<CertifiedKey>> {
     certified(credentials)?.context("the certificate and the key do not belong together")
 }
 
-fn roots(pem: &str) -> Result<RootCertStore> {
-    let mut roots = RootCertStore::empty();
-    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
-        roots.add(certificate.context("it is not PEM")?).context("it contains a certificate that cannot be used as a CA")?;
-    }
+fn roots(pem: &str) -> Result<Roots> {
+    // A CA that is skipped would only show later, as a refusal of all that it has signed.
+    Certificate::parse_all(pem)?;
+    let roots = Roots::from_pem(pem);
     ensure!(!roots.is_empty(), "it contains no certificate");
     Ok(roots)
 }
@@ -226,6 +223,7 @@ mod tests {
     use std::fs;
 
     use jiff::Timestamp;
+    use rustls_pki_types::{CertificateDer, pem::PemObject};
 
     use super::*;
     use crate::certificates::{Authority, KeyFolder, Lifetime, Subject};

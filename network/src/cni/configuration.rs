@@ -70,7 +70,7 @@ impl NetworkList {
 
     /// Whether GC may be used.
     pub fn can_collect_garbage(&self) -> bool {
-        self.has_status() && self.document.get("disableGC") != Some(&Value::Bool(true))
+        self.has_status() && !is_set(&self.document, "disableGC")
     }
 
     pub fn has_capability(&self, name: &str) -> bool {
@@ -120,10 +120,15 @@ impl TryFrom<Value> for NetworkList {
             return Err("it has no name".to_owned());
         }
         let version = version(&document).to_owned();
-        let disabled = document.get("disableCheck") == Some(&Value::Bool(true));
+        let disabled = is_set(&document, "disableCheck");
         let check_policy = if disabled { CheckPolicy::Disabled } else { CheckPolicy::Allowed };
         Ok(NetworkList { name, version, check_policy, plugins, document })
     }
+}
+
+/// libcni also takes these flags as strings.
+fn is_set(document: &Value, flag: &str) -> bool {
+    document[flag] == true || document[flag].as_str().is_some_and(|text| text.eq_ignore_ascii_case("true"))
 }
 
 impl From<NetworkList> for Value {

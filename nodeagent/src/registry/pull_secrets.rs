@@ -11,6 +11,7 @@ use kube::{Api, Client, ResourceExt};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 use trireme_containers::{image::ImageReference, runtime::RegistryCredentials};
+use trireme_text::go_json;
 
 use super::{
     login::{Login, Owner},
@@ -49,28 +50,23 @@ pub async fn fetch<'a>(client: &Client, pod: &'a Pod, image: &ImageReference) ->
 fn logins_in(secret: &Secret, image: &ImageReference) -> Option<Vec<Login>> {
     let data = secret.data.as_ref()?;
     let entries = match data.get(".dockerconfigjson") {
-        Some(text) => serde_json::from_slice::<DockerConfig>(&text.0).ok()?.auths.unwrap_or_default(),
-        None => serde_json::from_slice(&data.get(".dockercfg")?.0).ok()?,
+        Some(text) => go_json::from_slice::<DockerConfig>(&text.0).ok()?.auths.unwrap_or_default(),
+        None => go_json::from_slice(&data.get(".dockercfg")?.0).ok()?,
     };
     let owner = Owner::Secret { uid: secret.uid()? };
     Some(matching(&entries, image).into_iter().filter_map(|entry| entry.login(&owner)).collect())
 }
 
-/// Go takes `null` for any field, and names with capitals.
 #[derive(Deserialize)]
 struct DockerConfig {
-    #[serde(alias = "Auths")]
     auths: Option<BTreeMap<String, DockerAuth>>,
 }
 
 #[derive(Deserialize)]
 pub(super) struct DockerAuth {
-    #[serde(alias = "Username", alias = "userName", alias = "UserName")]
     username: Option<String>,
-    #[serde(alias = "Password")]
     password: Option<String>,
     /// `username:password` in base64. It overrides the other two.
-    #[serde(alias = "Auth")]
     auth: Option<String>,
 }
 

@@ -78,7 +78,7 @@ async fn connection(
     let routes = routes.layer(Extension(certificate));
     let mut builder = Builder::new(TokioExecutor::new());
     // Limits the time for the headers of a request.
-    builder.http1().timer(TokioTimer::new());
+    builder.http1().timer(TokioTimer::new()).max_headers(trireme_transport::http1::MAX_HEADERS);
     let serving = builder.serve_connection_with_upgrades(TokioIo::new(stream), TowerToHyperService::new(routes));
     tokio::pin!(serving);
     tokio::select! {

@@ -32,7 +32,7 @@ async fn a_secret_is_on_no_disk_in_no_snapshot_and_not_in_the_etcd_api() {
     let (kubectl, etcdctl) = (cluster.kubectl(), Etcdctl::new(&cluster));
     for (kind, data) in [("Secret", HIDDEN), ("ConfigMap", VISIBLE)] {
         let object = format!("apiVersion: v1\nkind: {kind}\nmetadata: {{name: probe}}\ndata: {{a: {data}}}");
-        kubectl.ok_with_input(&["apply", "--validate=false", "-f", "-"], &object);
+        kubectl.ok_with_input(&["apply", "-f", "-"], &object);
     }
     cluster.trireme(&["snapshot", "save", &snapshot]);
     let dump = folder.path().join("dump");

@@ -13,6 +13,8 @@ const PYTHON_PACKAGES: &str = include_str!("../python-packages.txt");
 /// The extra `server` would bring what all of AWS needs.
 const MOTO_PACKAGES: &str = "moto[ec2,s3]==5.* flask flask-cors";
 const HELM_PACKAGE: &str = "kubernetes-helm=4.2.0";
+/// The version that Kubernetes 1.36 is built with.
+const GO_PACKAGE: &str = "go-nocgo=1.26";
 
 /// Makes a virtual environment with the packages `kubernetes`, `kopf` and `grpcio`, and a generator of clients.
 pub fn install_python_packages() -> Result<()> {
@@ -44,6 +46,14 @@ pub fn install_helm() -> Result<()> {
         return Ok(());
     };
     install_from_conda(&micromamba, &folder, HELM_PACKAGE)
+}
+
+/// Installs Go from conda-forge. Without micromamba, the tests use the `go` in `PATH`.
+pub fn install_go() -> Result<()> {
+    match process::find_program("micromamba") {
+        Some(micromamba) => install_from_conda(&micromamba, &workspace::cache()?.join("go"), GO_PACKAGE),
+        None => process::find_program("go").map(drop).context("some tests compare with Go; install go, or micromamba"),
+    }
 }
 
 pub fn install_traefik() -> Result<()> {

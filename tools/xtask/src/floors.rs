@@ -11,6 +11,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("trireme-primitives", 0),
     ("trireme-system", 0),
     ("trireme-text", 0),
+    ("trireme-x509", 0),
     ("trireme-cel", 1),
     ("trireme-schema", 1),
     ("trireme-simulator", 1),

@@ -21,6 +21,7 @@ mod field_paths;
 mod floors;
 #[cfg(test)]
 mod formats;
+mod go;
 mod guest;
 mod image_archive;
 mod images;
@@ -64,6 +65,8 @@ enum Task {
     Deny,
     /// Lint the Python files with Ruff, which is installed into the cache if it is missing.
     Ruff,
+    /// Lint the Go programs of the tests. Go is installed into the cache if it is missing.
+    Go,
     /// Build the manual into bin/docs with mdBook, which is installed into the cache if it is missing.
     Docs,
     /// Show the slowest crates of the last `cargo build --timings`, and the slowest tests of the last run of nextest.
@@ -103,6 +106,7 @@ fn main() -> ExitCode {
         Task::Console(args) => console::run(&args),
         Task::Deny => deny::run(),
         Task::Ruff => ruff::run(),
+        Task::Go => go::lint(),
         Task::Docs => docs::run(),
         Task::Slowest => slowest::run(),
         Task::DemoImage(args) => demo_image::run(&args),

@@ -166,6 +166,7 @@ pub fn run(args: &PackagesArgs) -> Result<()> {
         fetch_prometheus()?;
         clients::install_python_packages()?;
         clients::install_helm()?;
+        clients::install_go()?;
     }
     Ok(())
 }

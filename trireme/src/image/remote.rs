@@ -9,17 +9,17 @@ use futures::{StreamExt, stream};
 use http::{Method, Request, Response};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use hyper_util::rt::TokioExecutor;
 use k8s_openapi::api::core::v1::Node;
-use kube::{Api, Client, Config, ResourceExt, api::ListParams, client::ConfigExt};
+use kube::{Api, Config, ResourceExt, api::ListParams};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
-use tower::{BoxError, ServiceBuilder, ServiceExt};
+use tower::ServiceExt;
 use trireme_containers::{
     files::remove_tree,
     image::{ImageReference, ImageStore},
 };
+use trireme_controlloop::client::kubeconfig;
 use trireme_nodeagent::server::images::ListedImage;
 use trireme_output::{OutputFormat, say};
 use trireme_primitives::plural::counted;
@@ -53,7 +53,7 @@ pub fn shown_names<'a>(names: impl IntoIterator<Item = &'a String> + Copy) -> im
 }
 
 async fn ask_all(config: &Config, method: Method, query: &str, archive: Option<&Path>) -> Result<Answers> {
-    let nodes = Api::<Node>::all(Client::try_from(config.clone())?).list_metadata(&ListParams::default()).await?;
+    let nodes = Api::<Node>::all(kubeconfig::connect(config)?).list_metadata(&ListParams::default()).await?;
     ensure!(!nodes.items.is_empty(), "the cluster has no nodes");
     let asking = stream::iter(nodes.iter().map(ResourceExt::name_any));
     let asking = asking.map(async |node| (ask(config, &node, method.clone(), query, archive).await, node));
@@ -94,10 +94,7 @@ async fn ask(config: &Config, node: &str, method: Method, query: &str, archive: 
 
 /// kube's own client would need the whole body in memory.
 async fn send(config: &Config, request: Request<Body>) -> Result<Response<Incoming>> {
-    let connections = hyper_util::client::legacy::Client::builder(TokioExecutor::new()).build(config.rustls_https_connector()?);
-    let layers = ServiceBuilder::new().layer(config.base_uri_layer()).option_layer(config.auth_layer()?);
-    let service = layers.layer(config.extra_headers_layer()?).map_err(BoxError::from).service(connections);
-    service.oneshot(request).await.map_err(|error: BoxError| anyhow!(error))
+    kubeconfig::service(config)?.oneshot(request).await.map_err(|error| anyhow!(error))
 }
 
 fn query_of(key: &str, values: &[String]) -> String {

@@ -68,6 +68,7 @@ pub struct ServersConfig {
 struct ApiSettings {
     service_cidrs: ServiceCidrs,
     pod_cidrs: Vec<IpCidr>,
+    cluster_domain: String,
     served: (RuntimeConfig, FeatureGates),
     components: Vec<&'static str>,
     node_client: NodeClientConfig,
@@ -98,6 +99,7 @@ impl ServersConfig {
             advertise_api: settings.advertise_api,
             cluster_id: settings.cluster_id.clone(),
             api_settings: ApiSettings {
+                cluster_domain: settings.cluster_domain.clone(),
                 service_cidrs,
                 served: parse_api_switches(&settings.api_switches)?,
                 components: ["controller-manager", "etcd-0"].into_iter().chain(scheduler).collect(),
@@ -257,7 +259,7 @@ fn create_api_server(
     (extra, console): (Router, Option<Arc<MasterConsole>>),
     settings: ApiSettings,
 ) -> Arc<ApiServer> {
-    let ApiSettings { service_cidrs, pod_cidrs, served, components, node_client, security, event_ttl } = settings;
+    let ApiSettings { service_cidrs, pod_cidrs, cluster_domain, served, components, node_client, security, event_ttl } = settings;
     let (runtime_config, feature_gates) = served;
     let api_server = ApiServer::new(ApiServerConfig {
         store: consensus.clone(),
@@ -266,6 +268,7 @@ fn create_api_server(
         clock: Arc::new(SystemClock),
         service_cidrs,
         pod_cidrs,
+        cluster_domain,
         node_client: Some(node_client),
         security,
         components,

@@ -113,6 +113,9 @@ pub struct MasterSettings {
     /// How long an Event is kept after it was last written. Must be the same on every master.
     #[arg(long, env = "TRIREME_EVENT_TTL", value_name = "DURATION", default_value = "1h", value_parser = duration_flag::parse_positive)]
     pub event_ttl: SignedDuration,
+    /// The DNS domain in the certificates of pods. Must be the same as on the nodes.
+    #[arg(long, env = "TRIREME_CLUSTER_DOMAIN", value_name = "DOMAIN", default_value = "cluster.local", value_parser = domain_name)]
+    pub cluster_domain: String,
     /// How long a node may miss heartbeats before it is marked NotReady, in seconds. The time is tripled while the heartbeats of
     /// many nodes are late.
     #[arg(long, env = "TRIREME_NODE_GRACE_SECONDS", value_name = "SECONDS", default_value_t = 40,

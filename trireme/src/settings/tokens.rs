@@ -22,7 +22,7 @@ pub struct TokenSettings {
     /// Where other systems find the keys that verify tokens [default: /openid/v1/jwks under the issuer]
     #[arg(long, value_name = "URL", value_parser = https_url)]
     service_account_jwks_uri: Option<String>,
-    /// A private key that signs service account tokens: RSA or P-256, in PEM [default: each master generates its own keys]
+    /// A private key that signs service account tokens: RSA or ECDSA, in PEM [default: each master generates its own keys]
     #[arg(long, value_name = "FILE", value_parser = absolute)]
     service_account_signing_key_file: Option<PathBuf>,
     /// The maximum lifetime that a client can request for a token, such as 24h

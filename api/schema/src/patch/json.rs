@@ -1,10 +1,15 @@
-//! JSON patch, with the error messages of the library in Kubernetes.
+//! JSON patch, with the behaviour and the error messages of the library in Kubernetes.
 
-use json_patch::{AddOperation, PatchErrorKind, PatchOperation, ReplaceOperation};
 use serde_json::Value;
 
-use super::PatchError;
-use crate::parse::{DEPTH_LIMIT, NESTED_LIMIT, SIZE_LIMIT_BYTES, count_nested};
+use super::{
+    PatchError,
+    pointer::{self, locate},
+};
+use crate::{
+    json::Json,
+    parse::{DEPTH_LIMIT, NESTED_LIMIT, SIZE_LIMIT_BYTES, count_nested},
+};
 
 /// The maximum number of operations in a patch, as in kube-apiserver.
 pub const OPERATIONS_LIMIT: usize = 10_000;
@@ -19,150 +24,159 @@ const VISITED_VALUES_LIMIT: usize = 50_000_000;
 
 /// Applies the operations in order. If one fails, the whole patch fails.
 pub fn json_patch(current: &Value, patch: &Value) -> Result<Value, PatchError> {
-    let Some(listed) = patch.as_array() else {
+    if !patch.is_null() && !patch.as_array().is_some_and(|listed| listed.iter().all(|it| it.is_object() || it.is_null())) {
         return Err(PatchError::Decode("error decoding patch: a JSON patch must be a list of operations".to_owned()));
-    };
-    if listed.len() > OPERATIONS_LIMIT {
-        return Err(PatchError::TooManyOperations(listed.len()));
     }
-    let mut object = current.clone();
-    let mut copied_bytes = 0;
-    let mut copied_nested = 0;
-    let mut visits_left = VISITED_VALUES_LIMIT;
-    for operation in listed {
-        let Some(operation) = as_in_kubernetes(&object, decode(operation)?) else { continue };
-        if let PatchOperation::Copy(copy) = &operation {
-            copied_bytes += object.pointer(copy.from.as_str()).map_or(0, |value| value.to_string().len());
-            if copied_bytes > COPIED_LIMIT_BYTES {
-                let why = "Unable to complete the copy, the accumulated size increase of copy is";
-                return Err(PatchError::Apply(format!("{why} {copied_bytes}, exceeding the limit {COPIED_LIMIT_BYTES}")));
+    if patch.items().len() > OPERATIONS_LIMIT {
+        return Err(PatchError::TooManyOperations(patch.items().len()));
+    }
+    let mut patching = Patching { object: current.clone(), budget: Budget::default() };
+    for operation in patch.items() {
+        patching.apply(operation)?;
+    }
+    Ok(patching.object)
+}
+
+struct Patching {
+    object: Value,
+    budget: Budget,
+}
+
+impl Patching {
+    fn apply(&mut self, operation: &Value) -> Result<(), PatchError> {
+        let name = operation["op"].as_str().unwrap_or("unknown");
+        let pointer = |field: &str| {
+            let missing = || PatchError::Apply(format!("{name} operation failed to decode {field}: missing value"));
+            operation[field].as_str().ok_or_else(missing)
+        };
+        let value = &operation["value"];
+        match name {
+            "add" => self.add(name, pointer("path")?, value.clone()),
+            "remove" => self.remove(name, pointer("path")?).map(drop),
+            "replace" => self.replace(pointer("path")?, value),
+            "move" => {
+                let moved = self.remove(name, pointer("from")?)?;
+                self.add(name, pointer("path")?, moved)
             }
-            copied_nested += object.pointer(copy.from.as_str()).map_or(0, count_nested);
-            if copied_nested > NESTED_LIMIT {
-                return Err(PatchError::Apply(format!("the operations copy more than {NESTED_LIMIT} lists and maps")));
+            "copy" => {
+                let copied = self.copy(pointer("from")?)?;
+                self.add(name, pointer("path")?, copied)
             }
+            "test" => self.test(pointer("path")?, value),
+            _ => Err(PatchError::Apply(format!("Unexpected kind: {name}"))),
         }
-        check_depth(&object, &operation, &mut visits_left)?;
-        count_shifted(&object, &operation, &mut visits_left)?;
-        // Applied one at a time, so that the error message can name the operation.
-        json_patch::patch_unsafe(&mut object, std::slice::from_ref(&operation)).map_err(|error| match &operation {
-            PatchOperation::Test(test) if parent_of(&object, &operation).is_some() => PatchError::Test(test.path.to_string()),
-            _ => PatchError::Apply(describe(&operation, parent_of(&object, &operation), &error.kind)),
+    }
+
+    fn add(&mut self, operation: &str, path: &str, value: Value) -> Result<(), PatchError> {
+        self.budget.check_depth(path, &value)?;
+        let location = locate(&mut self.object, path).ok_or_else(|| match operation {
+            "add" => missing(operation, &format!("doc is missing path: \"{path}\"")),
+            _ => missing(operation, &format!("doc is missing destination path: {path}")),
         })?;
+        self.budget.visit(location.items_behind())?;
+        location.add(value).map_err(|why| failed(operation, path, &why))
     }
-    Ok(object)
-}
 
-fn parent_of<'a>(object: &'a Value, operation: &PatchOperation) -> Option<&'a Value> {
-    object.pointer(operation.path().parent().map_or("", |parent| parent.as_str()))
-}
-
-/// Kubernetes' library takes a missing field of an object for null, and webhooks rely on that: it can be replaced and tested.
-/// `None` for a test that passes for this reason.
-fn as_in_kubernetes(object: &Value, operation: PatchOperation) -> Option<PatchOperation> {
-    let is_missing =
-        parent_of(object, &operation).is_some_and(Value::is_object) && object.pointer(operation.path().as_str()).is_none();
-    match operation {
-        PatchOperation::Replace(ReplaceOperation { path, value }) if is_missing => {
-            Some(PatchOperation::Add(AddOperation { path, value }))
-        }
-        PatchOperation::Test(test) if is_missing && test.value.is_null() => None,
-        other => Some(other),
+    fn remove(&mut self, operation: &str, path: &str) -> Result<Value, PatchError> {
+        let location = locate(&mut self.object, path).ok_or_else(|| match operation {
+            "remove" => missing(operation, &format!("doc is missing path: \"{path}\"")),
+            _ => missing(operation, &format!("doc is missing from path: {path}")),
+        })?;
+        self.budget.visit(location.items_behind())?;
+        location.remove().map_err(|why| failed(operation, path, &why))
     }
-}
 
-/// Refuses an operation whose result would nest deeper than a body may. Many shallow operations together could nest without a
-/// limit, and a value that is too deep overflows the stack even when it is dropped.
-fn check_depth(object: &Value, operation: &PatchOperation, visits_left: &mut usize) -> Result<(), PatchError> {
-    let moved = |from: &str| object.pointer(from);
-    let (path, value) = match operation {
-        PatchOperation::Add(add) => (&add.path, Some(&add.value)),
-        PatchOperation::Replace(replace) => (&replace.path, Some(&replace.value)),
-        PatchOperation::Move(step) => (&step.path, moved(step.from.as_str())),
-        PatchOperation::Copy(copy) => (&copy.path, moved(copy.from.as_str())),
-        PatchOperation::Remove(_) | PatchOperation::Test(_) => return Ok(()),
-    };
-    let room = DEPTH_LIMIT.checked_sub(path.count());
-    let fits = room.is_some_and(|room| value.is_none_or(|value| fits(value, room, visits_left)));
-    if *visits_left == 0 {
-        return Err(too_many_visits());
-    }
-    if fits {
-        return Ok(());
-    }
-    Err(PatchError::Apply(format!("{} nests deeper than {DEPTH_LIMIT} levels", path.as_str().get(..80).unwrap_or(path.as_str()))))
-}
-
-/// Whether a value has at most `room` levels of lists and maps.
-fn fits(value: &Value, room: usize, visits_left: &mut usize) -> bool {
-    *visits_left = visits_left.saturating_sub(1);
-    match value {
-        _ if *visits_left == 0 => false,
-        Value::Array(items) => room > 0 && items.iter().all(|item| fits(item, room - 1, visits_left)),
-        Value::Object(fields) => room > 0 && fields.values().all(|field| fits(field, room - 1, visits_left)),
-        _ => true,
-    }
-}
-
-/// Counts the list items that an operation shifts when it inserts or removes one.
-fn count_shifted(object: &Value, operation: &PatchOperation, visits_left: &mut usize) -> Result<(), PatchError> {
-    let from = match operation {
-        PatchOperation::Move(step) => Some(&*step.from),
-        _ => None,
-    };
-    for path in [operation.path()].into_iter().chain(from) {
-        let list = path.parent().and_then(|parent| object.pointer(parent.as_str())).and_then(Value::as_array);
-        let at = path.last().and_then(|token| token.decoded().parse::<usize>().ok());
-        if let (Some(list), Some(at)) = (list, at) {
-            *visits_left = visits_left.saturating_sub(list.len().saturating_sub(at));
-        }
-    }
-    if *visits_left == 0 { Err(too_many_visits()) } else { Ok(()) }
-}
-
-fn too_many_visits() -> PatchError {
-    PatchError::Apply(format!("the operations shift or move more than {VISITED_VALUES_LIMIT} values"))
-}
-
-fn decode(operation: &Value) -> Result<PatchOperation, PatchError> {
-    let name = operation.get("op").and_then(Value::as_str).unwrap_or_default();
-    if !["add", "remove", "replace", "move", "copy", "test"].contains(&name) {
-        return Err(PatchError::Apply(format!("Unexpected kind: {}", if name.is_empty() { "unknown" } else { name })));
-    }
-    let mut operation = operation.clone();
-    if let (true, Some(fields)) = (matches!(name, "add" | "replace" | "test"), operation.as_object_mut()) {
-        fields.entry("value").or_insert(Value::Null);
-    }
-    serde_json::from_value(operation).map_err(|error| PatchError::Decode(format!("error decoding patch: {error}")))
-}
-
-fn describe(operation: &PatchOperation, parent: Option<&Value>, kind: &PatchErrorKind) -> String {
-    let path = operation.path();
-    match (operation, kind) {
-        (PatchOperation::Test(_), _) => format!("test operation does not apply: is missing path: {path}: missing value"),
-        (PatchOperation::Add(_), _) => format!("add operation does not apply: doc is missing path: \"{path}\": missing value"),
-        (PatchOperation::Remove(_), _) => {
-            let key = path.last().map(|token| token.decoded().into_owned()).unwrap_or_default();
-            match parent {
-                Some(Value::Object(_)) => {
-                    format!("error in remove for path: '{path}': Unable to remove nonexistent key: {key}: missing value")
-                }
-                Some(Value::Array(_)) => {
-                    format!("error in remove for path: '{path}': Unable to access invalid index: {key}: invalid index referenced")
-                }
-                _ => format!("remove operation does not apply: doc is missing path: \"{path}\": missing value"),
+    fn replace(&mut self, path: &str, value: &Value) -> Result<(), PatchError> {
+        self.budget.check_depth(path, value)?;
+        if path.is_empty() {
+            if !value.is_object() && !value.is_array() {
+                return Err(PatchError::Apply("replace operation value must be object or array".to_owned()));
             }
+            self.object.clone_from(value);
+            return Ok(());
         }
-        (PatchOperation::Replace(_), _) => {
-            format!("replace operation does not apply: doc is missing path: {path}: missing value")
+        let location =
+            locate(&mut self.object, path).ok_or_else(|| missing("replace", &format!("doc is missing path: {path}")))?;
+        location.replace(value.clone()).map_err(|_| missing("replace", &format!("doc is missing key: {path}")))
+    }
+
+    fn copy(&mut self, from: &str) -> Result<Value, PatchError> {
+        let location =
+            locate(&mut self.object, from).ok_or_else(|| missing("copy", &format!("doc is missing from path: {from}")))?;
+        let value = location.get().map_err(|why| failed("copy", from, &why))?;
+        self.budget.count_copy(value)?;
+        Ok(value.clone())
+    }
+
+    fn test(&mut self, path: &str, expected: &Value) -> Result<(), PatchError> {
+        let is_equal = if path.is_empty() {
+            self.object == *expected
+        } else {
+            let location = locate(&mut self.object, path).ok_or_else(|| missing("test", &format!("is missing path: {path}")))?;
+            location.get().map_err(|why| failed("test", path, &why))? == expected
+        };
+        if is_equal { Ok(()) } else { Err(PatchError::Test(path.to_owned())) }
+    }
+}
+
+fn missing(operation: &str, what: &str) -> PatchError {
+    PatchError::Apply(format!("{operation} operation does not apply: {what}: missing value"))
+}
+
+fn failed(operation: &str, path: &str, why: &str) -> PatchError {
+    PatchError::Apply(format!("error in {operation} for path: '{path}': {why}"))
+}
+
+/// What the operations of one patch have used so far.
+#[derive(Default)]
+struct Budget {
+    copied_bytes: usize,
+    copied_nested: usize,
+    visited_values: usize,
+}
+
+impl Budget {
+    fn count_copy(&mut self, value: &Value) -> Result<(), PatchError> {
+        self.copied_bytes += value.to_string().len();
+        if self.copied_bytes > COPIED_LIMIT_BYTES {
+            let why = "Unable to complete the copy, the accumulated size increase of copy is";
+            return Err(PatchError::Apply(format!("{why} {}, exceeding the limit {COPIED_LIMIT_BYTES}", self.copied_bytes)));
         }
-        (PatchOperation::Move(_), PatchErrorKind::CannotMoveInsideItself) => format!("move operation does not apply: {kind}"),
-        (PatchOperation::Move(operation), _) => {
-            format!("move operation does not apply: doc is missing from path: {}: missing value", operation.from)
+        self.copied_nested += count_nested(value);
+        if self.copied_nested > NESTED_LIMIT {
+            return Err(PatchError::Apply(format!("the operations copy more than {NESTED_LIMIT} lists and maps")));
         }
-        (PatchOperation::Copy(operation), _) => {
-            format!("copy operation does not apply: doc is missing from path: {}: missing value", operation.from)
+        Ok(())
+    }
+
+    fn visit(&mut self, count: usize) -> Result<(), PatchError> {
+        self.visited_values += count;
+        if self.visited_values > VISITED_VALUES_LIMIT {
+            return Err(PatchError::Apply(format!("the operations shift or move more than {VISITED_VALUES_LIMIT} values")));
         }
+        Ok(())
+    }
+
+    /// Refuses a value that would nest deeper at `path` than a body may. Many shallow operations together could nest without a limit,
+    /// and a value that is too deep overflows the stack even when it is dropped.
+    fn check_depth(&mut self, path: &str, value: &Value) -> Result<(), PatchError> {
+        let mut visited = 0;
+        let depth = pointer::depth(path) + measure_depth(value, &mut visited);
+        self.visit(visited)?;
+        if depth > DEPTH_LIMIT {
+            return Err(PatchError::Apply(format!("{path:.80} nests deeper than {DEPTH_LIMIT} levels")));
+        }
+        Ok(())
+    }
+}
+
+/// The levels of lists and maps in a value.
+fn measure_depth(value: &Value, visited: &mut usize) -> usize {
+    *visited += 1;
+    match value {
+        Value::Array(items) => 1 + items.iter().map(|item| measure_depth(item, visited)).max().unwrap_or(0),
+        Value::Object(fields) => 1 + fields.values().map(|field| measure_depth(field, visited)).max().unwrap_or(0),
+        _ => 0,
     }
 }
 
@@ -246,6 +260,11 @@ mod tests {
                 json!([{ "op": "remove", "path": "/0" }]),
                 Err("error in remove for path: '/0': Unable to access invalid index: 0: invalid index referenced"),
             ),
+            (json!({ "a": [1, 2] }), json!([{ "op": "add", "path": "/a/-1", "value": 3 }]), Ok(json!({ "a": [1, 2, 3] }))),
+            (json!({ "a": [[1], [2]] }), json!([{ "op": "remove", "path": "/a/-1/-1" }]), Ok(json!({ "a": [[1], []] }))),
+            (json!({}), json!([{ "op": "add", "path": "#/a~b~01", "value": 1 }]), Ok(json!({ "a~b~1": 1 }))),
+            (json!({}), json!([{ "op": "copy", "from": "/a", "path": "/b" }]), Ok(json!({ "b": null }))),
+            (json!({}), json!(null), Ok(json!({}))),
             (json!({}), json!([{ "op": "jump", "path": "/a" }]), Err("Unexpected kind: jump")),
         ];
         for (current, patch, expected) in cases {
@@ -253,7 +272,6 @@ mod tests {
             assert_eq!(result, expected.map_err(str::to_owned), "{patch}");
         }
         assert!(matches!(json_patch(&json!({}), &json!({})), Err(PatchError::Decode(_))));
-        assert!(matches!(json_patch(&json!({}), &json!([{ "op": "remove", "path": "a" }])), Err(PatchError::Decode(_))));
         let doubling: Vec<Value> = (0..60).map(|_| json!({ "op": "copy", "from": "/a", "path": "/a/-" })).collect();
         let error = json_patch(&json!({ "a": ["x".repeat(1000)] }), &json!(doubling)).unwrap_err();
         assert!(error.to_string().contains("exceeding the limit 3145728"), "{error}");

@@ -1,6 +1,7 @@
 //! Patches of objects: JSON patch (RFC 6902), JSON merge patch (RFC 7396) and Kubernetes' strategic merge patch.
 
 mod json;
+mod pointer;
 mod strategic;
 
 pub use json::{OPERATIONS_LIMIT, json_patch};
@@ -29,8 +30,36 @@ pub fn merge_patch(current: &Value, patch: &Value) -> Result<Value, PatchError> 
         return Err(PatchError::Decode("error decoding patch: a merge patch must be a JSON object".to_owned()));
     }
     let mut object = current.clone();
-    json_patch::merge(&mut object, patch);
+    merge(&mut object, patch);
     Ok(object)
+}
+
+fn merge(current: &mut Value, patch: &Value) {
+    match (current, patch) {
+        (Value::Object(fields), Value::Object(changes)) => {
+            for (key, change) in changes {
+                if change.is_null() {
+                    fields.remove(key);
+                } else {
+                    merge(fields.entry(key).or_insert(Value::Null), change);
+                }
+            }
+        }
+        (current @ Value::Object(_), _) => current.clone_from(patch),
+        (current, _) => *current = without_null_fields(patch),
+    }
+}
+
+/// Unlike RFC 7396, Kubernetes also removes them from the objects in lists.
+fn without_null_fields(value: &Value) -> Value {
+    match value {
+        Value::Array(items) => items.iter().map(without_null_fields).collect(),
+        Value::Object(fields) => {
+            let kept = fields.iter().filter(|(_, field)| !field.is_null());
+            kept.map(|(key, field)| (key.clone(), without_null_fields(field))).collect()
+        }
+        scalar => scalar.clone(),
+    }
 }
 
 #[cfg(test)]
@@ -76,13 +105,19 @@ mod tests {
         Value::Object(patch)
     }
 
+    #[test]
+    fn a_merge_patch_removes_null_fields_from_the_items_of_lists() {
+        assert_eq!(merge_patch(&json!({}), &json!({ "a": [{ "b": null }, null] })), Ok(json!({ "a": [{}, null] })));
+    }
+
     proptest! {
         #[test]
         fn a_merge_patch_is_idempotent(
             current in object(leaf()),
             patch in object(prop_oneof![3 => leaf(), 1 => Just(Value::Null)].boxed()),
         ) {
-            let once = merge_patch(&current, &patch).unwrap();
+            // A list that replaces an object keeps its null fields, until it replaces itself.
+            let once = merge_patch(&merge_patch(&current, &patch).unwrap(), &patch).unwrap();
             prop_assert_eq!(merge_patch(&once, &patch).unwrap(), once);
         }
 

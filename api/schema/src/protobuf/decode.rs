@@ -133,7 +133,8 @@ fn scalar_value(scalar: &Scalar, field: Field) -> Result<Value> {
         Scalar::Time | Scalar::MicroTime if field.bytes()?.is_empty() => Value::Null,
         Scalar::Time | Scalar::MicroTime => {
             let nanoseconds = i32::try_from(integer(2)?).map_err(|_| ProtobufError::Malformed)?;
-            micro_time_text(Timestamp::new(integer(1)?, nanoseconds).map_err(|_| ProtobufError::Malformed)?).into()
+            let seconds = integer(1)?.min(Timestamp::MAX.as_second());
+            micro_time_text(Timestamp::new(seconds, nanoseconds).map_err(|_| ProtobufError::Malformed)?).into()
         }
     })
 }

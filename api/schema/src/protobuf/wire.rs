@@ -35,7 +35,7 @@ impl<'a> Field<'a> {
     }
 
     pub fn text(self) -> Result<String, ProtobufError> {
-        String::from_utf8(self.bytes()?.to_vec()).map_err(|_| ProtobufError::Malformed)
+        self.bytes().map(trireme_text::unicode::to_text)
     }
 
     /// Negative numbers are written as their two's complement.

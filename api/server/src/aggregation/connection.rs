@@ -59,7 +59,7 @@ impl Aggregation {
 
     async fn tls_connector(&self, link: &Link) -> Result<TlsConnector, BoxError> {
         let mut tls = if link.spec["insecureSkipTLSVerify"].flag() {
-            unverified_tls::client()?
+            unverified_tls::client()
         } else {
             let bundle = decode_base64(link.spec["caBundle"].text())?;
             run_blocking(move || exchange::trusting(&bundle)).await?.with_no_client_auth()

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use trireme_schema::json::Json;
+use trireme_text::unicode;
 
 use super::remotes::Link;
-use crate::http::body::BoxError;
+use crate::{http::body::BoxError, outbound::webhook::decode};
 
 #[derive(Deserialize)]
 struct ResourceList {
@@ -32,8 +33,8 @@ struct Listed {
 
 /// The resources of an APIResourceList, in the form of aggregated discovery.
 pub fn aggregated_resources(list: &[u8], link: &Link) -> Result<Bytes, BoxError> {
-    let list: ResourceList =
-        serde_json::from_slice(list).map_err(|error| format!("the response is not an APIResourceList: {error}"))?;
+    let list: ResourceList = decode::response("meta.v1.APIResourceList", list)
+        .map_err(|error| format!("the response is not an APIResourceList: {error}"))?;
     let mut resources = BTreeMap::<String, Value>::new();
     for listed in list.resources.unwrap_or_default() {
         let (name, subresource) = listed.name.split_once('/').unwrap_or((&listed.name, ""));
@@ -73,7 +74,7 @@ pub fn v3_query(index: &[u8], path: &str) -> Option<String> {
 
 /// The paths below `path` and all definitions of an OpenAPI v2 document. `None` if it refers to something that it does not have.
 pub fn v2_part(document: &[u8], path: &str) -> Option<Bytes> {
-    let mut document: Map<String, Value> = serde_json::from_slice(document).ok()?;
+    let mut document: Map<String, Value> = serde_json::from_slice(&unicode::repair(document)).ok()?;
     let [mut paths, parameters, definitions] =
         ["paths", "parameters", "definitions"].map(|name| document.remove(name).unwrap_or_default());
     paths.as_object_mut()?.retain(|name, _| name.strip_prefix(path).is_some_and(|rest| rest.starts_with('/')));

@@ -125,8 +125,14 @@ impl Probe<'_> {
         let (list, _) = self.get(&self.link.path(), None).await?.ok_or("bad status: 304")?;
         if self.findings.resources.as_ref().is_none_or(|(known, _)| *known != list) {
             let link = self.link.clone();
-            let convert = move || descriptions::aggregated_resources(&list, &link).map(|converted| (list, converted));
-            self.findings.resources = Some(self.aggregation.limits.work_pool().run(CallerClass::Others, convert).await?);
+            // As in Kubernetes, the server is available whatever it has responded with.
+            let convert = move || {
+                let converted = descriptions::aggregated_resources(&list, &link).inspect_err(|error| {
+                    tracing::warn!(api = link.path(), %error, "failed to read the discovery document of an aggregated API");
+                });
+                (list, converted.ok())
+            };
+            self.findings.resources = Some(self.aggregation.limits.work_pool().run(CallerClass::Others, convert).await);
             self.next_openapi = Instant::now();
         }
         Ok(())

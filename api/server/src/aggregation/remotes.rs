@@ -42,8 +42,8 @@ pub struct Unavailable {
 pub struct Findings {
     /// `None` until the first probe has ended.
     pub availability: Option<Result<(), Unavailable>>,
-    /// The APIResourceList, and its resources in the form of aggregated discovery. Both are JSON.
-    pub resources: Option<(Bytes, Bytes)>,
+    /// The APIResourceList, and its resources in the form of aggregated discovery unless it is unreadable. Both are JSON.
+    pub resources: Option<(Bytes, Option<Bytes>)>,
     /// The paths of this version and the definitions, as JSON.
     pub openapi_v2: Option<Bytes>,
     /// The query of the version's OpenAPI v3 document, with its question mark.
@@ -88,6 +88,11 @@ impl Link {
 impl Remote {
     pub fn answers_probes(&self) -> bool {
         self.findings.availability == Some(Ok(()))
+    }
+
+    /// The resources in the form of aggregated discovery.
+    pub fn last_resources(&self) -> Option<&Bytes> {
+        self.findings.resources.as_ref()?.1.as_ref()
     }
 }
 

@@ -15,6 +15,7 @@ use crate::{
     objects::{Objects, form},
     outbound::{Outbound, webhook::call::WebhookError},
 };
+use trireme_text::unicode;
 
 /// As in Kubernetes.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -73,7 +74,10 @@ impl<'a> Converter<'a> {
             return Err(Status::too_many_requests(busy.to_string(), 1));
         }
         // The webhook decides how much work its answer is, so it does not get the threads of a privileged caller.
-        let read = move || review.read(answer.as_deref().map_err(ToString::to_string), keep);
+        let read = move || match &answer {
+            Ok(body) => review.read(Ok(&unicode::repair(body)), keep),
+            Err(error) => review.read(Err(error.to_string()), keep),
+        };
         self.conversions.work_pool.run(CallerClass::Others, read).await.map_err(|why| Status::new(500, Reason::Unknown, why))
     }
 }

@@ -76,19 +76,15 @@ fn group(group: &Group) -> Value {
     let mut entry = json!({ "metadata": if group.name.is_empty() { json!({}) } else { json!({ "name": group.name }) } });
     for Version { name, resources, remote, .. } in &group.versions {
         let resources = remote.map_or_else(|| resources.iter().copied().map(resource).collect(), last_resources);
-        let freshness = if remote.is_none_or(Remote::answers_probes) { "Current" } else { "Stale" };
+        let is_current = remote.is_none_or(|remote| remote.answers_probes() && remote.last_resources().is_some());
+        let freshness = if is_current { "Current" } else { "Stale" };
         entry.push("versions", json!({ "version": name, "resources": resources, "freshness": freshness }));
     }
     entry
 }
 
 fn last_resources(remote: &Remote) -> Value {
-    remote
-        .findings
-        .resources
-        .as_ref()
-        .and_then(|(_, resources)| serde_json::from_slice(resources).ok())
-        .unwrap_or_else(|| json!([]))
+    remote.last_resources().and_then(|resources| serde_json::from_slice(resources).ok()).unwrap_or_else(|| json!([]))
 }
 
 fn resource(resource: &Resource) -> Value {

@@ -29,6 +29,7 @@ use crate::{
         body::{self, RequestBody, ResponseBody},
         respond,
         router::{self, Route, console::ConsoleRoute},
+        time_limit::time_limit,
         warnings::add_warnings,
     },
     limits::caller_class::CallerClass,
@@ -122,7 +123,10 @@ impl ApiServer {
         match route {
             Route::Resource(path) => resource::answer(self, call, path, body, notes).await,
             // Boxed, so that the future of a request for a resource stays small.
-            route => Box::pin(other_paths::answer(self, call, route, body)).await,
+            route => {
+                time_limit(&call.query)?;
+                Box::pin(other_paths::answer(self, call, route, body)).await
+            }
         }
     }
 }

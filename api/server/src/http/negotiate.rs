@@ -98,7 +98,7 @@ impl<'a> MediaType<'a> {
     }
 }
 
-/// Chooses the first form in the `Accept` header that the server supports. Tables and custom objects have no protobuf form,
+/// Chooses the preferred form in the `Accept` header that the server supports. Tables and custom objects have no protobuf form,
 /// and a kind that cannot be read has no table.
 ///
 /// # Errors
@@ -113,7 +113,11 @@ pub fn negotiate(accept: Option<&str>, resource: &Resource) -> Result<Accepted, 
         (Encoding::Protobuf, Form::Full) => !resource.is_custom(),
         _ => true,
     };
-    accept.split(',').filter_map(|media| supported(&MediaType::parse(media))).find(is_possible).ok_or_else(|| {
+    let mut offered: Vec<_> = accept.split(',').map(MediaType::parse).collect();
+    let quality = |media: &MediaType<'_>| media.parameter("q").map_or(1.0, |quality| quality.parse::<f32>().unwrap_or(0.0));
+    let wildcards = |media: &MediaType<'_>| media.essence.matches('*').count();
+    offered.sort_by(|one, other| quality(other).total_cmp(&quality(one)).then(wildcards(one).cmp(&wildcards(other))));
+    offered.iter().filter_map(supported).find(is_possible).ok_or_else(|| {
         let accepted = "only the following media types are accepted: application/json, application/yaml";
         Status::not_acceptable(if resource.is_custom() {
             accepted.to_owned()

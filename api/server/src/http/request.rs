@@ -129,7 +129,7 @@ pub fn invalid_options(kind: &str, errors: &[FieldError]) -> Status {
 /// # Errors
 /// 422 for a value other than `All`.
 pub fn persistence<'a>(options_kind: &str, values: impl Iterator<Item = &'a str>) -> Result<Persistence, Status> {
-    let values: Vec<&str> = values.filter(|value| !value.is_empty()).collect();
+    let values: Vec<&str> = values.collect();
     match values.iter().find(|value| **value != "All") {
         Some(_) => Err(invalid_options(options_kind, &[FieldError::not_supported("dryRun", values, &["All"])])),
         None if values.is_empty() => Ok(Persistence::Stored),

@@ -13,7 +13,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout of the request: that of the client (`timeout=10s`), but at most [`REQUEST_TIMEOUT`].
 pub fn time_limit(query: &Query) -> Result<Duration, Status> {
     let Some(text) = query.non_empty("timeout") else { return Ok(REQUEST_TIMEOUT) };
-    match duration::parse(text).and_then(|given| Duration::try_from(given).ok()) {
+    match duration::parse(text).map(|given| Duration::try_from(given).unwrap_or_default()) {
         None => {
             Err(Status::bad_request(format!("invalid timeout specified in the request URL - time: invalid duration \"{text}\"")))
         }
@@ -33,12 +33,17 @@ mod tests {
     #[test]
     fn a_client_can_shorten_the_timeout() {
         let limit = |query: &str| time_limit(&Query::parse(Some(query))).map_err(|status| status.code);
-        for (query, seconds) in
-            [("", 60.0), ("timeout=10s", 10.0), ("timeout=1m30s", 60.0), ("timeout=500ms", 0.5), ("timeout=0s", 60.0)]
-        {
+        for (query, seconds) in [
+            ("", 60.0),
+            ("timeout=10s", 10.0),
+            ("timeout=1m30s", 60.0),
+            ("timeout=500ms", 0.5),
+            ("timeout=0s", 60.0),
+            ("timeout=-5s", 60.0),
+        ] {
             assert_eq!(limit(query), Ok(Duration::from_secs_f64(seconds)), "{query}");
         }
-        for query in ["timeout=soon", "timeout=10", "timeout=-5s"] {
+        for query in ["timeout=soon", "timeout=10"] {
             assert_eq!(limit(query), Err(400), "{query}");
         }
     }

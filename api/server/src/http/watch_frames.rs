@@ -54,25 +54,29 @@ impl WatchFrames {
             }
             Form::Full => self.add_json(event_type, &bytes),
             Form::Metadata { version } => self.add_json(event_type, &form::partial_metadata(&bytes, version).into()),
-            Form::Table { version } => {
-                let mut table = table::of_object(&self.resource, &bytes, self.include, self.clock.now(), version);
-                if std::mem::replace(&mut self.has_sent_columns, true) {
-                    table.set("columnDefinitions", json!([]));
-                }
-                self.add_value(event_type, &table);
-            }
+            Form::Table { version } => self.add_table(event_type, &bytes, version),
         }
         Ok(())
     }
 
-    pub fn add_bookmark(&mut self, metadata: Value) {
-        let (api_version, kind) = self.accepted.form.kind(&self.resource);
-        let mut object = json!({ "kind": kind, "apiVersion": api_version, "metadata": metadata });
-        if matches!(self.accepted.form, Form::Table { .. }) {
-            object.set("columnDefinitions", json!([]));
-            object.set("rows", json!([]));
+    fn add_table(&mut self, event_type: &str, object: &[u8], version: &str) {
+        let mut table = table::of_object(&self.resource, object, self.include, self.clock.now(), version);
+        if std::mem::replace(&mut self.has_sent_columns, true) {
+            table.set("columnDefinitions", Value::Null);
         }
-        self.add_value("BOOKMARK", &object);
+        self.add_value(event_type, &table);
+    }
+
+    pub fn add_bookmark(&mut self, metadata: Value) {
+        let object_in = |form: Form| {
+            let (api_version, kind) = form.kind(&self.resource);
+            json!({ "kind": kind, "apiVersion": api_version, "metadata": metadata })
+        };
+        match self.accepted.form {
+            // Its row carries the annotation that ends the initial events.
+            Form::Table { version } => self.add_table("BOOKMARK", &form::to_json(&object_in(Form::Full)), version),
+            form => self.add_value("BOOKMARK", &object_in(form)),
+        }
     }
 
     pub fn add_error(&mut self, status: &Status) {

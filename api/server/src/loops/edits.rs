@@ -32,11 +32,7 @@ pub async fn edit_all(
         if changed == stored {
             continue;
         }
-        let target = Target {
-            resource: resource.clone(),
-            namespace: object.namespace().map(str::to_owned),
-            name: object.name().to_owned(),
-        };
+        let target = Target::of_cached(resource, object);
         if let Some(status) =
             Write::own(&server.writer, context, target).edit(part, change).await.err().filter(|it| !it.is_not_found())
         {

@@ -7,6 +7,7 @@ use serde_json::Value;
 use trireme_kinds::{registry::Resource, status::Status};
 use trireme_storage::model::{Compare, Operation, Revision};
 
+use super::cache::CachedObject;
 use super::{keys, metadata};
 
 /// The object that a write is about.
@@ -18,6 +19,10 @@ pub struct Target {
 }
 
 impl Target {
+    pub fn of_cached(resource: &Arc<Resource>, object: &CachedObject) -> Self {
+        Self { resource: resource.clone(), namespace: object.namespace().map(str::to_owned), name: object.name().to_owned() }
+    }
+
     pub fn key(&self) -> String {
         keys::object_key(&self.resource, self.namespace.as_deref(), &self.name)
     }

@@ -9,9 +9,11 @@ use serde_json::Value;
 use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
 use trireme_kinds::{names::BuiltIn, status::Status};
-use trireme_schema::json::Json;
+use trireme_primitives::ip_cidr::IpCidr;
+use trireme_schema::{json::Json, projection::Projection};
 
 use super::{
+    node_client::{NodeReach, is_allowed},
     pod_dialer::Destination,
     webhook::{
         connections::{Connected, first_to_connect},
@@ -27,19 +29,26 @@ const MAX_TRIED_PODS: usize = 3;
 pub enum Server {
     /// In the order in which to try them. Each is on another node, because a pod is reached through its node's agent.
     Pods(Vec<Destination>),
-    /// The host and the port of this URL.
+    /// The host and the port of a webhook's URL, which may be behind a proxy.
     Host(Uri),
+    /// The host and the port of this URL, to which a Service without pods leads.
+    External(Uri),
 }
 
 impl Server {
-    /// The address of the pod that is tried first.
+    /// The address of the endpoint that is tried first.
     pub fn pod_address(&self) -> Option<SocketAddr> {
-        if let Self::Pods(pods) = self { pods.first().map(Destination::address) } else { None }
+        match self {
+            Self::Pods(pods) => pods.first().map(Destination::address),
+            Self::External(url) => url.authority()?.as_str().parse().ok(),
+            Self::Host(_) => None,
+        }
     }
 }
 
 impl Outbound {
-    /// For a `ServiceReference` in an object that only administrators write. So the Service may also be an ExternalName.
+    /// For a `ServiceReference` in an object that only administrators write. So the Service may also be an ExternalName, or have
+    /// endpoints that name no pod.
     ///
     /// # Errors
     /// As [`Outbound::pod_of_service`].
@@ -52,9 +61,27 @@ impl Outbound {
             Err(status) => status,
         };
         let service = self.objects.cached(BuiltIn::Services, &format!("{namespace}/{name}")).map(|service| service.value());
-        let service = service.filter(|service| service.at("spec.type") == "ExternalName");
-        let url = service.and_then(|service| format!("https://{}:{port}", service.at("spec.externalName").text()).parse().ok());
-        url.map(Server::Host).ok_or(without_pod)
+        let service = service.unwrap_or_default();
+        let external = |host: &str| format!("https://{host}").parse().ok().map(Server::External);
+        if service.at("spec.type") == "ExternalName" {
+            return external(&format!("{}:{port}", service.at("spec.externalName").text())).ok_or(without_pod);
+        }
+        let endpoints = self.ready_endpoints(namespace, name, &port)?;
+        let usable = endpoints.iter().find(|it| it.pod_name.is_none() && is_allowed(it.address.ip(), NodeReach::Network));
+        let Some(&ReadyEndpoint { address, .. }) = usable else { return Err(without_pod) };
+        match self.node_of_pod_address(address.ip()) {
+            Some(node) => Ok(Server::Pods(vec![Destination::Pod { node, address }])),
+            None => external(&address.to_string()).ok_or(without_pod),
+        }
+    }
+
+    fn node_of_pod_address(&self, address: IpAddr) -> Option<String> {
+        let ranges = Projection::new(["spec.podCIDRs"]);
+        let has_address = |range: &str| range.parse::<IpCidr>().is_ok_and(|range| range.contains(address));
+        let nodes = self.objects.all_cached(BuiltIn::Nodes, None);
+        let node =
+            nodes.iter().find(|node| ranges.parse(&node.json).unwrap_or_default().at("spec.podCIDRs").texts().any(has_address));
+        node.map(|node| node.name().to_owned())
     }
 
     pub async fn connect_securely(&self, server: &Server, tls: &TlsConnector, server_name: &str) -> Result<Connected, BoxError> {
@@ -65,6 +92,7 @@ impl Outbound {
                 (Some(pods[position].address()), stream)
             }
             Server::Host(url) => (None, Either::Right(exchange::dial(&self.webhooks, url).await?)),
+            Server::External(url) => (server.pod_address(), Either::Right(exchange::dial_directly(&self.webhooks, url).await?)),
         };
         Ok(Connected { pod, sender: exchange::start_tls(stream, tls, server_name).await? })
     }
@@ -79,31 +107,14 @@ impl Outbound {
 
     /// At least one and at most `limit` random ready pods, each on another node.
     fn pods_of_service(&self, namespace: &str, name: &str, port: &str, limit: usize) -> Result<Vec<Destination>, Status> {
-        let services = self.objects.resource(BuiltIn::Services).ok_or_else(Status::unknown_path)?;
-        let service = self.objects.cache(services)?.object(&format!("{namespace}/{name}"));
-        let service = service.ok_or_else(|| Status::not_found(services, name))?.value();
-        let port = port_name(&service, name, port)?;
-        let mut slices = self.objects.slices_of(namespace, name)?;
-        self.shuffle(&mut slices);
         let mut pods = Vec::new();
         let mut nodes = Vec::new();
-        for slice in slices {
-            let slice = slice.value();
-            let Some(port) = port_number(&slice, &port) else { continue };
-            let mut endpoints: Vec<&Value> = slice["endpoints"].as_array().into_iter().flatten().collect();
-            self.shuffle(&mut endpoints);
-            // An endpoint that does not say so is ready.
-            let ready =
-                endpoints.into_iter().filter(|endpoint| endpoint.pointer("/conditions/ready") != Some(&Value::Bool(false)));
-            for endpoint in ready {
-                let Some((node, address)) = self.pod_of_endpoint(namespace, endpoint, port) else { continue };
-                if !nodes.contains(&node) {
-                    nodes.push(node.clone());
-                    pods.push(Destination::Pod { node, address });
-                }
-                if pods.len() == limit {
-                    return Ok(pods);
-                }
+        for endpoint in self.ready_endpoints(namespace, name, port)? {
+            let Some(node) = self.node_of_endpoint(namespace, &endpoint).filter(|node| !nodes.contains(node)) else { continue };
+            nodes.push(node.clone());
+            pods.push(Destination::Pod { node, address: endpoint.address });
+            if pods.len() == limit {
+                break;
             }
         }
         if pods.is_empty() {
@@ -112,21 +123,39 @@ impl Outbound {
         Ok(pods)
     }
 
-    fn shuffle<T>(&self, items: &mut [T]) {
-        items.shuffle(&mut *self.objects.random());
+    /// In random order.
+    fn ready_endpoints(&self, namespace: &str, name: &str, port: &str) -> Result<Vec<ReadyEndpoint>, Status> {
+        let services = self.objects.resource(BuiltIn::Services).ok_or_else(Status::unknown_path)?;
+        let service = self.objects.cache(services)?.object(&format!("{namespace}/{name}"));
+        let service = service.ok_or_else(|| Status::not_found(services, name))?.value();
+        let port = port_name(&service, name, port)?;
+        let mut ready = Vec::new();
+        for slice in self.objects.slices_of(namespace, name)? {
+            let slice = slice.value();
+            let Some(port) = port_number(&slice, &port) else { continue };
+            // An endpoint that does not say so is ready.
+            for endpoint in slice["endpoints"].items().iter().filter(|endpoint| endpoint.at("conditions.ready") != false) {
+                let Ok(address) = endpoint["addresses"][0].text().parse() else { continue };
+                let pod_name = endpoint.at("targetRef.name").as_str().map(str::to_owned);
+                ready.push(ReadyEndpoint { address: SocketAddr::new(address, port), pod_name });
+            }
+        }
+        ready.shuffle(&mut *self.objects.random());
+        Ok(ready)
     }
 
-    /// The node and the address of the pod behind an endpoint. `None` if the endpoint has another address than that pod: an
-    /// EndpointSlice of a user could name any server.
-    fn pod_of_endpoint(&self, namespace: &str, endpoint: &Value, port: u16) -> Option<(String, SocketAddr)> {
-        let address: IpAddr = endpoint.pointer("/addresses/0")?.as_str()?.parse().ok()?;
-        let name = endpoint.pointer("/targetRef/name")?.as_str()?;
-        let pod = self.objects.cached(BuiltIn::Pods, &format!("{namespace}/{name}"))?.value();
-        let addresses = pod.pointer("/status/podIPs")?.as_array()?;
-        let has_address = addresses.iter().any(|own| own["ip"].as_str().and_then(|ip| ip.parse().ok()) == Some(address));
-        let node = pod.pointer("/spec/nodeName")?.as_str()?.to_owned();
-        has_address.then_some((node, SocketAddr::new(address, port)))
+    /// The node of the pod behind an endpoint. `None` if the endpoint has another address than that pod: an EndpointSlice of a user
+    /// could name any server.
+    fn node_of_endpoint(&self, namespace: &str, endpoint: &ReadyEndpoint) -> Option<String> {
+        let pod = self.objects.cached(BuiltIn::Pods, &format!("{namespace}/{}", endpoint.pod_name.as_ref()?))?.value();
+        let has_address = pod.at("status.podIPs").items().iter().any(|own| own["ip"].text().parse() == Ok(endpoint.address.ip()));
+        pod.at("spec.nodeName").as_str().filter(|_| has_address).map(str::to_owned)
     }
+}
+
+struct ReadyEndpoint {
+    address: SocketAddr,
+    pod_name: Option<String>,
 }
 
 /// The name of the Service's port with this name or number. A Service with one port may leave its name out.

@@ -76,12 +76,12 @@ impl ApiServer {
     /// When the listener has no address.
     pub fn serve(
         self: Arc<Self>,
-        listener: impl Into<Listener>,
+        listener: Listener,
         tls: Arc<rustls::ServerConfig>,
         node_threads: Handle,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<(), ServeError>> {
-        Box::pin(self.accept_connections(listener.into(), tls, node_threads, shutdown))
+        Box::pin(self.accept_connections(listener, tls, node_threads, shutdown))
     }
 
     /// Refuses the certificates that these nodes got until the given times, and closes the connections that use one.
@@ -201,6 +201,7 @@ impl ApiServer {
             });
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder.http1().timer(TokioTimer::new()).header_read_timeout(Some(KEEP_ALIVE));
+        builder.http1().max_headers(trireme_transport::http1::MAX_HEADERS).max_buf_size(MAX_HEADER_BYTES as usize);
         builder
             .http2()
             .timer(TokioTimer::new())

@@ -20,9 +20,6 @@ const NAME_ATTEMPTS: usize = 8;
 pub async fn create(server: &ApiServer, request: &mut ApiRequest) -> Result<Answer, Status> {
     let mut object = decode_body::object(request)?;
     check_namespace(&mut object, request.namespace.as_deref())?;
-    if !metadata::text(&object, "resourceVersion").is_empty() {
-        return Err(Status::bad_request("resourceVersion should not be set on objects to be created"));
-    }
     let given = metadata::name(&object);
     let base = metadata::text(&object, "generateName");
     let mut write = Write::of(&server.writer, request)?;
@@ -61,6 +58,10 @@ struct Creation<'a> {
 impl Modification for Creation<'_> {
     async fn plan(&mut self, write: &Write<'_>, current: Option<&Current>) -> Result<Plan, Status> {
         let plan = plan_create(write, self.object.clone()).await?;
+        // As in Kubernetes, it is the store that objects to this, after admission.
+        if metadata::text(self.object, "resourceVersion").parse::<u64>().is_ok_and(|version| version != 0) {
+            return Err(Status::bad_request("resourceVersion should not be set on objects to be created"));
+        }
         if current.is_some() { Err(Status::already_exists(&write.target.resource, &write.target.name)) } else { Ok(plan) }
     }
 }

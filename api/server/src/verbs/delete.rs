@@ -83,7 +83,7 @@ impl DeleteOptions {
     /// As [`DeleteOptions::parse`].
     pub fn from_value(body: &Value) -> Result<Self, Status> {
         let malformed = |what: &str| Status::bad_request(format!("DeleteOptions: {what} has the wrong type"));
-        if !body.is_object() {
+        if !body.is_object() && !body.is_null() {
             return Err(Status::bad_request("DeleteOptions: the body is not an object"));
         }
         if body.get("kind").and_then(Value::as_str).is_some_and(|kind| !kind.is_empty() && kind != "DeleteOptions") {

@@ -217,15 +217,15 @@ async fn the_status_says_why_a_server_is_not_available() {
     }
     add_endpoint(&server, backend(&authority, fault.clone()).await.port()).await;
     until_failure("tls: ").await;
-    for (garbage, cause) in
-        [(b"<html>".to_vec(), "not an APIResourceList"), (vec![b' '; 100 * 1024 * 1024], "length limit exceeded")]
-    {
-        *fault.lock() = Some(garbage);
-        change(json!({ "caBundle": null, "insecureSkipTLSVerify": true })).await;
-        until_failure(cause).await;
-        assert_eq!([server.get(API).await.code, server.get(&format!("{API}/things")).await.code], [503, 503]);
-        assert_eq!(discovered(&server, "example.com").await[0]["freshness"], "Stale");
-    }
+    // As in Kubernetes, a server that responds with anything is available.
+    *fault.lock() = Some(b"<html>".to_vec());
+    change(json!({ "caBundle": null, "insecureSkipTLSVerify": true })).await;
+    until_reason(&server, &path, "Passed").await;
+    assert_eq!(discovered(&server, "example.com").await[0]["freshness"], "Stale");
+    *fault.lock() = Some(vec![b' '; 100 * 1024 * 1024]);
+    until_failure("length limit exceeded").await;
+    assert_eq!([server.get(API).await.code, server.get(&format!("{API}/things")).await.code], [503, 503]);
+    assert_eq!(discovered(&server, "example.com").await[0]["freshness"], "Stale");
     server.until_metric(r#"aggregator_unavailable_apiservice{name="v1.example.com"} 1"#).await;
     *fault.lock() = None;
     until_reason(&server, &path, "Passed").await;

@@ -371,7 +371,7 @@ async fn tables_and_objects_with_only_metadata() {
     assert_eq!(event["object"]["columnDefinitions"].as_array().map(Vec::len), Some(3));
     make(&server, "b", json!({})).await;
     let event = watch.next().await.expect("an event");
-    assert_eq!((&event["object"]["rows"][0]["cells"][0], &event["object"]["columnDefinitions"]), (&json!("b"), &json!([])));
+    assert_eq!((&event["object"]["rows"][0]["cells"][0], &event["object"]["columnDefinitions"]), (&json!("b"), &Value::Null));
 }
 
 #[tokio::test]

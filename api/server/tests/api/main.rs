@@ -50,4 +50,5 @@ mod stolen_node;
 mod storage_protection;
 mod support;
 mod tenants;
+mod unusual_requests;
 mod watch_sockets;

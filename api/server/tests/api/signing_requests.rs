@@ -102,8 +102,8 @@ async fn signers_follow_their_rules_and_certify_no_master() {
         (CLIENT, "/CN=a -addext extendedKeyUsage=serverAuth", Ok("  TLS Web Client Authentication\n")),
         (SERVING, &named("DNS:n1,IP:10.0.0.7"), Ok("DNS:n1, IP Address:10.0.0.7")),
         (SERVING, &named("DNS:n1"), Ok("  TLS Web Server Authentication\n")),
-        (CLIENT, "/CN=a -newkey ec -pkeyopt ec_paramgen_curve:P-521", Err("cannot be verified")),
-        (CLIENT, "/CN=a -newkey rsa:1024 -sha1", Err("cannot be verified")),
+        (CLIENT, "/CN=a -newkey ec -pkeyopt ec_paramgen_curve:P-521", Ok("NIST CURVE: P-521")),
+        (CLIENT, "/CN=a -newkey rsa:1024 -sha1", Ok("Public-Key: (1024 bit)")),
         (CLIENT, "/CN=a/CN=b", Err("more than one common name")),
         (CLIENT, "/CN=a/O=b/O=trireme:node-clients", Err("reserved")),
         (CLIENT, "/CN=a+O=trireme:masters -multivalue-rdn", Err("reserved")),
@@ -164,7 +164,10 @@ async fn requests_wait_for_a_signer_and_are_deleted_when_they_are_old() {
     test.server.until(events, |list| list["items"][0]["message"].text().contains("--authority-dir")).await;
     test.start_signer();
     for (name, _, lifetime) in lifetimes {
-        assert_eq!(Certificate::parse(&test.outcome(name).await.unwrap()).unwrap().lifetime(), lifetime);
+        let issued = Certificate::parse(&test.outcome(name).await.unwrap()).unwrap();
+        let now = test.server.clock.now();
+        assert_eq!(issued.not_before.as_second(), now.as_second() - 300);
+        assert_eq!(Lifetime::seconds(issued.left_seconds(now).unsigned_abs()), lifetime);
     }
     assert!(test.server.get(REQUESTS).await.json()["items"].items()[..3].iter().all(|it| !it.has("status.certificate")));
     for (seconds, left) in [(601, "a-pending denied foreign long"), (3000, "a-pending foreign"), (23 * 3600, "")] {

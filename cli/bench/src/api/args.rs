@@ -1,14 +1,11 @@
 //! The flags of `trireme bench api`, and the clusters that they name.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::{Args, builder::RangedI64ValueParser, value_parser};
 use http::Uri;
-use kube::{
-    Config,
-    config::{KubeConfigOptions, Kubeconfig},
-};
+use kube::Config;
 use trireme_output::{MAX_DURATION_SECONDS, OutputFormat};
 
 use super::target::Target;
@@ -126,12 +123,20 @@ impl ClusterArgs {
 
     pub async fn targets(&self) -> Result<Vec<Target>> {
         let config = match &self.kubeconfig {
-            Some(path) => read_kubeconfig(path).await?,
+            Some(path) => trireme_controlloop::client::kubeconfig::load(path, None).await?,
             None => self.config_from_flags(),
         };
         let mut targets = vec![Target::new(&self.name, &config, &self.server, &self.pids).await?];
         if let Some(path) = &self.peer_kubeconfig {
-            targets.push(Target::new(&self.peer_name, &read_kubeconfig(path).await?, &self.peer_server, &self.peer_pids).await?);
+            targets.push(
+                Target::new(
+                    &self.peer_name,
+                    &trireme_controlloop::client::kubeconfig::load(path, None).await?,
+                    &self.peer_server,
+                    &self.peer_pids,
+                )
+                .await?,
+            );
         }
         Ok(targets)
     }
@@ -144,9 +149,4 @@ impl ClusterArgs {
         config.auth_info.token = self.token.clone().map(Into::into);
         config
     }
-}
-
-async fn read_kubeconfig(path: &Path) -> Result<Config> {
-    let config = Config::from_custom_kubeconfig(Kubeconfig::read_from(path)?, &KubeConfigOptions::default()).await;
-    config.with_context(|| format!("cannot use {}", path.display()))
 }

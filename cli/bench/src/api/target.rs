@@ -38,10 +38,11 @@ impl Target {
     /// Without `servers`, the requests go to the server in `config`.
     pub async fn new(name: &str, config: &Config, servers: &[Uri], pids: &[i32]) -> Result<Self> {
         let servers = if servers.is_empty() { vec![config.cluster_url.clone()] } else { servers.to_vec() };
-        let tls = config.rustls_client_config().with_context(|| format!("cannot load the certificates for {name}"))?;
+        let tls = trireme_controlloop::client::kubeconfig::tls_config(config)
+            .with_context(|| format!("cannot load the certificates for {name}"))?;
         let mut anonymous = config.clone();
         anonymous.auth_info = Default::default();
-        let anonymous_tls = anonymous.rustls_client_config()?;
+        let anonymous_tls = trireme_controlloop::client::kubeconfig::tls_config(&anonymous)?;
         let mut headers = authorization(config).await?;
         headers.insert(header::USER_AGENT, HeaderValue::from_static("trireme-bench"));
         let target =

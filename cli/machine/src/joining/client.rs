@@ -28,7 +28,7 @@ pub fn master(address: SocketAddr, authorities: &str) -> Result<Server> {
 
 /// Anybody on the way may have written this answer. It also arrives if the clock is so wrong that no certificate is valid.
 pub async fn unverified_greeting(address: SocketAddr) -> Result<Greeting> {
-    let server = Server { address, name: MASTER.to_owned(), tls: Arc::new(unverified_tls::client()?) };
+    let server = Server { address, name: MASTER.to_owned(), tls: Arc::new(unverified_tls::client()) };
     match server.get(GREETING).await {
         Err(error) if error.downcast_ref::<Refusal>().is_some_and(|it| it.status != StatusCode::SERVICE_UNAVAILABLE) => {
             bail!("{address} is not a master that `trireme init` or `trireme join` has set up; specify such a master")

@@ -7,9 +7,9 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use reqwest::{Body, Client, RequestBuilder, header::CONTENT_LENGTH, redirect};
-use rustls::{ClientConfig, RootCertStore};
 use rusty_s3::{Credentials, S3Action, UrlStyle, actions::ListObjectsV2};
 use tokio_util::io::ReaderStream;
+use trireme_x509::{Roots, tls};
 use url::Url;
 
 /// How long a signed request is valid. The store checks that when the request starts.
@@ -47,9 +47,7 @@ impl Bucket {
         let prefix = folder.split('/').filter(|part| !part.is_empty()).map(|part| format!("{part}/")).collect();
         let bucket = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name.to_owned(), region);
         let bucket = bucket.context("the endpoint must be a URL such as https://s3.eu-west-1.amazonaws.com")?;
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let tls = tls::client(tls::server_verifier(Roots::of_machine())).with_no_client_auth();
         let client = Client::builder().tls_backend_preconfigured(tls).redirect(redirect::Policy::none()).timeout(REQUEST_TIMEOUT);
         let bucket = Self { bucket, prefix, credentials_file, client: client.build()? };
         bucket.credentials()?;

@@ -14,7 +14,7 @@ use super::{
     failure::{Failure, FailureKind},
     host::{Capabilities, Host, host_and_port},
     login::Login,
-    options::{Proxies, RegistryOptions},
+    options::{Proxies, RegistryOptions, use_proxies},
     tls,
 };
 use crate::{image::reference::ImageReference, runtime::RegistryCredentials};
@@ -62,7 +62,7 @@ impl Connection {
                 .redirect(redirects)
                 .connect_timeout(host.connect_timeout.unwrap_or(CONNECT_TIMEOUT))
                 .read_timeout(READ_TIMEOUT);
-            options.proxies.configure(builder)?.build().map_err(|error| format!("failed to make an HTTP client: {error:?}"))
+            use_proxies(&options.proxies, builder)?.build().map_err(|error| format!("failed to make an HTTP client: {error:?}"))
         };
         Ok(Connection {
             client: client(redirect::Policy::none())?,
@@ -151,7 +151,7 @@ impl Connection {
             headers.insert(header::AUTHORIZATION, authorization.clone());
         }
         let response = self.client.request(request.method.clone(), url.clone()).headers(headers).send().await;
-        response.map_err(|error| Failure::of_transport(url, self.proxies.proxy_for(url), error))
+        response.map_err(|error| Failure::of_transport(url, self.proxies.address_for(url.as_str()), error))
     }
 
     fn url(&self, root: &Url, path: &str) -> Url {

@@ -115,7 +115,7 @@ fn first_cause(mut error: &(dyn Error + 'static)) -> String {
         }
     }
     match error.downcast_ref() {
-        Some(rustls::Error::General(message)) => message.clone(),
+        Some(rustls::Error::Other(refusal)) => refusal.to_string(),
         Some(rustls::Error::InvalidMessage(_)) => {
             "the server does not speak TLS; for plain HTTP, add it to --insecure-registries".to_owned()
         }

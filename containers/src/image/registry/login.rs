@@ -3,12 +3,12 @@
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
-use http_auth::ChallengeRef;
 use reqwest::{Client, RequestBuilder};
 use serde::Deserialize;
 use url::{Url, form_urlencoded};
 
 use super::{
+    challenge::{self, Challenge},
     failure::{Failure, FailureKind, read_body},
     host::host_and_port,
     options::Proxies,
@@ -34,9 +34,8 @@ struct TokenAnswer {
 impl Login<'_> {
     /// The value of `Authorization` for a 401 with these headers. `None` if there is nothing to offer.
     pub async fn answer(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, Failure> {
-        let values = headers.get_all(header::WWW_AUTHENTICATE).iter().filter_map(|value| value.to_str().ok());
-        // The challenges before a malformed part still count.
-        let challenges: Vec<_> = values.flat_map(|value| http_auth::ChallengeParser::new(value).map_while(Result::ok)).collect();
+        let values = headers.get_all(header::WWW_AUTHENTICATE).iter();
+        let challenges: Vec<_> = values.flat_map(|value| challenge::parse(&String::from_utf8_lossy(value.as_bytes()))).collect();
         let find = |scheme: &str| challenges.iter().find(|challenge| challenge.scheme.eq_ignore_ascii_case(scheme));
         let authorization = match (find("bearer"), find("basic"), self.credentials) {
             (Some(challenge), ..) => {
@@ -54,10 +53,8 @@ impl Login<'_> {
         Ok(Some(value))
     }
 
-    async fn fetch_token(&self, challenge: &ChallengeRef<'_>) -> Result<String, Failure> {
-        let parameter = |name: &str| {
-            challenge.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.to_unescaped())
-        };
+    async fn fetch_token(&self, challenge: &Challenge) -> Result<String, Failure> {
+        let parameter = |name: &str| challenge.parameter(name).map(str::to_owned);
         let realm = parameter("realm").and_then(|realm| Url::parse(&realm).ok());
         let realm =
             realm.ok_or_else(|| Failure::protocol("the authentication challenge does not name a token service".to_owned()))?;
@@ -85,12 +82,14 @@ impl Login<'_> {
     }
 
     async fn ask(&self, realm: &Url, request: RequestBuilder) -> Result<String, Failure> {
-        let response =
-            request.send().await.map_err(|error| Failure::of_transport(realm, self.proxies.proxy_for(realm), error))?;
+        let response = request
+            .send()
+            .await
+            .map_err(|error| Failure::of_transport(realm, self.proxies.address_for(realm.as_str()), error))?;
         if !response.status().is_success() {
             return Err(Failure::of_response(response).await);
         }
-        let answer = serde_json::from_slice::<TokenAnswer>(&read_body(response, MAX_TOKEN_ANSWER_BYTES).await?).ok();
+        let answer = trireme_text::go_json::from_slice::<TokenAnswer>(&read_body(response, MAX_TOKEN_ANSWER_BYTES).await?).ok();
         let mut tokens = answer.into_iter().flat_map(|answer| [answer.access_token, answer.token]).flatten();
         tokens.find(|token| !token.is_empty()).ok_or_else(|| Failure::protocol(format!("{} sent none", host_and_port(realm))))
     }

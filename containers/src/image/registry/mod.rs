@@ -3,6 +3,7 @@
 //! [`hosts`] lists the mirrors and the server of a registry. A [`Repository`] asks them in their order, each through a
 //! [`connection`], which follows redirects and logs in.
 
+mod challenge;
 mod connection;
 mod download;
 mod failure;

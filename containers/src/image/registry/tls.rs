@@ -1,39 +1,29 @@
 //! TLS to a registry: whose certificates are trusted, and which one the node shows.
 
 use std::{
+    io,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::{Arc, LazyLock},
 };
 
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
-    client::{
-        ResolvesClientCert,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    },
-    crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
+    ClientConfig, SignatureScheme,
+    client::{ResolvesClientCert, danger::ServerCertVerifier},
+    pki_types::{CertificateDer, pem::PemObject},
     sign::CertifiedKey,
 };
-use trireme_transport::{trusted_tls, unverified_tls};
+use trireme_transport::unverified_tls;
+use trireme_x509::{Roots, VerifyError, private_key, tls};
 
 use super::host::{ClientCertificate, TlsSettings};
 
-/// `advice` tells the user where to put an authority.
+/// `advice` tells the user where to put a CA.
 pub(super) fn client_config(settings: &TlsSettings, advice: String) -> Result<ClientConfig, String> {
-    let provider = Arc::new(ring::default_provider());
     let configured = read_authorities(&settings.authorities)?;
-    let verifier = if settings.skip_verify {
-        unverified_tls::verifier()
-    } else {
-        let algorithms = provider.signature_verification_algorithms;
-        Arc::new(Verifier { configured, trusted: OnceLock::new(), algorithms, advice })
-    };
-    let keys = settings.client_certificates.iter().map(|files| read_client_certificate(files, &provider));
-    let keys = ClientKeys(keys.collect::<Result<_, _>>()?);
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| error.to_string())?;
-    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_client_cert_resolver(Arc::new(keys)))
+    let verifier =
+        if settings.skip_verify { unverified_tls::verifier() } else { verifier(Roots::of_machine, configured, advice) };
+    let keys = ClientKeys(settings.client_certificates.iter().map(read_client_certificate).collect::<Result<_, _>>()?);
+    Ok(tls::client(verifier).with_client_cert_resolver(Arc::new(keys)))
 }
 
 fn read_authorities(files: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -49,12 +39,11 @@ fn read_certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String
     }
 }
 
-fn read_client_certificate(files: &ClientCertificate, provider: &CryptoProvider) -> Result<Arc<CertifiedKey>, String> {
+fn read_client_certificate(files: &ClientCertificate) -> Result<Arc<CertifiedKey>, String> {
     let unusable = |error: String| format!("failed to use the key {}: {error}", files.key.display());
     let chain = read_certificates(&files.certificate)?;
     let key = trireme_text::read_file(&files.key).map_err(|error| unusable(error.to_string()))?;
-    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|error| unusable(error.to_string()))?;
-    let key = provider.key_provider.load_private_key(key).map_err(|error| unusable(error.to_string()))?;
+    let key = private_key::from_pem(&key).map_err(|error| unusable(error.to_string()))?;
     Ok(Arc::new(CertifiedKey::new(chain, key)))
 }
 
@@ -80,98 +69,39 @@ impl ResolvesClientCert for ClientKeys {
 }
 
 /// Trusts the CAs of the machine and the configured ones, and tells the user where to add a missing CA.
-#[derive(Debug)]
-struct Verifier {
+fn verifier(
+    of_machine: fn() -> Arc<Roots>,
     configured: Vec<CertificateDer<'static>>,
-    /// Read at the first handshake: plain HTTP needs none.
-    trusted: OnceLock<Trusted>,
-    algorithms: WebPkiSupportedAlgorithms,
     advice: String,
-}
-
-#[derive(Debug)]
-struct Trusted {
-    /// `None` without any CA.
-    verifier: Option<Arc<dyn ServerCertVerifier>>,
-    machine_has_none: bool,
-}
-
-impl Verifier {
-    fn trusted(&self) -> &Trusted {
-        self.trusted.get_or_init(|| {
-            let mut certificates = rustls_native_certs::load_native_certs().certs;
-            let machine_has_none = certificates.is_empty();
-            certificates.extend(self.configured.iter().cloned());
-            Trusted { verifier: trusted_tls::verifier(certificates), machine_has_none }
-        })
-    }
-
-    fn unknown_authority(&self) -> Error {
-        let mut message = "its certificate is signed by an unknown authority; ".to_owned();
-        if self.trusted().machine_has_none {
-            message.push_str("this machine has no trusted CAs, so install the package ca-certificates, or ");
+) -> Arc<dyn ServerCertVerifier> {
+    // Read at the first handshake: plain HTTP needs none.
+    let roots = LazyLock::new(move || {
+        let mut roots = Arc::unwrap_or_clone(of_machine());
+        roots.extend(configured);
+        roots
+    });
+    tls::server_verifier_with(move |chain, host| match chain.verify_server(&roots, host) {
+        Ok(_) => Ok(()),
+        Err(VerifyError::UnknownIssuer | VerifyError::UnusableIssuer { .. }) => {
+            let mut message = "its certificate is signed by an unknown authority; ".to_owned();
+            if of_machine().is_empty() {
+                message.push_str("this machine has no trusted CAs, so install the package ca-certificates, or ");
+            }
+            Err(tls::refusal(io::Error::other(message + &advice)))
         }
-        Error::General(message + &self.advice)
-    }
-}
-
-/// A self-signed certificate that is not trusted fails for being a CA's, before its issuer is checked.
-fn is_unknown_authority(error: &CertificateError) -> bool {
-    match error {
-        CertificateError::UnknownIssuer => true,
-        CertificateError::Other(other) => matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity)),
-        _ => false,
-    }
-}
-
-impl ServerCertVerifier for Verifier {
-    fn verify_server_cert(
-        &self,
-        server: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let Some(verifier) = &self.trusted().verifier else { return Err(self.unknown_authority()) };
-        match verifier.verify_server_cert(server, intermediates, name, ocsp, now) {
-            Err(Error::InvalidCertificate(error)) if is_unknown_authority(&error) => Err(self.unknown_authority()),
-            verified => verified,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+        Err(error) => Err(tls::refusal(error)),
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use rustls::pki_types::{ServerName, UnixTime};
+
     use super::*;
 
     #[test]
     fn a_machine_without_authorities_is_told_the_package() {
-        let trusted = Trusted { verifier: None, machine_has_none: true };
-        let algorithms = ring::default_provider().signature_verification_algorithms;
-        let verifier = Verifier { configured: Vec::new(), trusted: trusted.into(), algorithms, advice: "add it".to_owned() };
+        let verifier = verifier(Arc::default, Vec::new(), "add it".to_owned());
         let server = rcgen::generate_simple_self_signed(["r.example".to_owned()]).unwrap().cert;
         let name = ServerName::try_from("r.example").unwrap();
         let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_800_000_000));

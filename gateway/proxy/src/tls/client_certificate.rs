@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use base64::{Engine, engine::general_purpose::STANDARD};
 use percent_encoding::utf8_percent_encode;
+use trireme_x509::pem;
 use x509_parser::{
     certificate::X509Certificate,
     objects::{oid_registry, oid2abbrev},
@@ -53,8 +53,7 @@ impl ClientCertificate {
 }
 
 fn escaped_pem(der: &[u8]) -> String {
-    let lines: String = der.chunks(48).map(|chunk| STANDARD.encode(chunk) + "\n").collect();
-    utf8_percent_encode(&format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n"), RESERVED).to_string()
+    utf8_percent_encode(&pem::encode(pem::CERTIFICATE, der), RESERVED).to_string()
 }
 
 /// RFC 2253, as OpenSSL writes it: the last part first.

@@ -9,14 +9,14 @@ use std::sync::Arc;
 pub use client_certificate::{ClientCertificate, Verdict};
 use rustls::{
     SupportedCipherSuite, SupportedProtocolVersion,
-    crypto::{CryptoProvider, ring},
+    crypto::CryptoProvider,
     version::{TLS12, TLS13},
 };
 pub use server::{ServerTls, SharedTls};
 use trireme_gateway_rules::table::TlsPolicy;
 
 pub fn provider(policy: &TlsPolicy) -> Arc<CryptoProvider> {
-    let mut provider = ring::default_provider();
+    let mut provider = trireme_x509::tls::provider();
     if let Some(ciphers) = &policy.ciphers {
         let rank = |suite: &SupportedCipherSuite| ciphers.iter().position(|number| *number == u16::from(suite.suite()));
         provider.cipher_suites.retain(|suite| suite.tls13().is_some() || rank(suite).is_some());

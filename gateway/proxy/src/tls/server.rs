@@ -75,7 +75,7 @@ fn config(tls: &ListenerTls, verifier: Option<Arc<Verifier>>, shared: &SharedTls
     let builder =
         ServerConfig::builder_with_provider(provider(&tls.policy)).with_protocol_versions(&versions(&tls.policy)).ok()?;
     let builder = match verifier {
-        Some(verifier) => builder.with_client_cert_verifier(verifier),
+        Some(verifier) => builder.with_client_cert_verifier(Arc::new(verifier.for_handshakes())),
         None => builder.with_no_client_auth(),
     };
     let mut config = builder.with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new()));

@@ -1,33 +1,20 @@
 //! TLS to backends.
 
-use std::{
-    io,
-    net::SocketAddr,
-    sync::{Arc, LazyLock},
-};
+use std::{io, net::SocketAddr, sync::Arc};
 
-use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
-    client::{
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_name,
-    },
-    pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject},
-    server::ParsedCertificate,
-    sign::SingleCertAndKey,
-};
+use rustls::{ClientConfig, client::danger::ServerCertVerifier, pki_types::ServerName, sign::SingleCertAndKey};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use trireme_gateway_rules::{
     keys,
     table::{BackendTls, Trust},
 };
-use trireme_transport::{tcp::TcpConnection, trusted_tls, unverified_tls};
-use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer};
+use trireme_transport::{tcp::TcpConnection, unverified_tls};
+use trireme_x509::{
+    Purpose, Roots, VerifyError,
+    tls::{self, refusal},
+};
 
 use crate::tls::{provider, versions};
-
-static SYSTEM: LazyLock<Option<Arc<dyn ServerCertVerifier>>> =
-    LazyLock::new(|| trusted_tls::verifier(rustls_native_certs::load_native_certs().certs));
 
 pub struct Connector {
     /// Without protocols. `None` if nobody can be trusted.
@@ -52,19 +39,16 @@ impl Connector {
             Some(name) => ServerName::try_from(name.clone()).map_err(io::Error::other)?,
             None => address.ip().into(),
         };
-        TlsConnector::from(Arc::new(config)).connect(name, stream).await
+        TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(tls::explain)
     }
 }
 
 fn config(tls: &BackendTls) -> Option<ClientConfig> {
-    let mut verifier = match &tls.trust {
+    let verifier = match &tls.trust {
         Trust::Anybody => unverified_tls::verifier(),
-        Trust::System => SYSTEM.clone()?,
-        Trust::Authorities(pem) => trusted_tls::verifier(CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect())?,
+        Trust::System => verifier(Roots::of_machine(), &tls.alternative_names)?,
+        Trust::Authorities(pem) => verifier(Arc::new(Roots::from_pem(pem)), &tls.alternative_names)?,
     };
-    if !tls.alternative_names.is_empty() {
-        verifier = Arc::new(AnyOfNames { chains: verifier, names: tls.alternative_names.clone() });
-    }
     let builder =
         ClientConfig::builder_with_provider(provider(&tls.policy)).with_protocol_versions(&versions(&tls.policy)).ok()?;
     let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
@@ -77,65 +61,20 @@ fn config(tls: &BackendTls) -> Option<ClientConfig> {
     Some(config)
 }
 
-/// Checks the chain, and other names than the server's.
-#[derive(Debug)]
-struct AnyOfNames {
-    chains: Arc<dyn ServerCertVerifier>,
-    names: Vec<String>,
-}
-
-fn has_name(certificate: &CertificateDer<'_>, name: &str) -> bool {
-    if let (Ok(name), Ok(parsed)) = (ServerName::try_from(name), ParsedCertificate::try_from(certificate)) {
-        return verify_server_name(&parsed, &name).is_ok();
+/// If there are `alternative_names`, the certificate needs one of them instead of the server's name.
+fn verifier(roots: Arc<Roots>, alternative_names: &[String]) -> Option<Arc<dyn ServerCertVerifier>> {
+    if roots.is_empty() {
+        return None;
     }
-    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return false };
-    let extension = parsed.subject_alternative_name().ok().flatten();
-    let mut names = extension.iter().flat_map(|extension| &extension.value.general_names);
-    names.any(|listed| matches!(listed, GeneralName::URI(text) | GeneralName::DNSName(text) if *text == name))
-}
-
-impl ServerCertVerifier for AnyOfNames {
-    fn verify_server_cert(
-        &self,
-        server: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        // The name is checked last, so this error means that the chain is valid.
-        match self.chains.verify_server_cert(server, intermediates, name, ocsp, now) {
-            Ok(_)
-            | Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => {}
-            Err(error) => return Err(error),
+    if alternative_names.is_empty() {
+        return Some(tls::server_verifier(roots));
+    }
+    let wanted = alternative_names.to_vec();
+    Some(tls::server_verifier_with(move |chain, _| {
+        let names = chain.verify(&roots, Purpose::Server).map_err(refusal)?.leaf.names().cloned().unwrap_or_default();
+        if wanted.iter().any(|name| names.covers(name) || names.uris.contains(name)) {
+            return Ok(());
         }
-        if self.names.iter().any(|name| has_name(server, name)) {
-            return Ok(ServerCertVerified::assertion());
-        }
-        Err(CertificateError::NotValidForName.into())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls12_signature(message, certificate, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.chains.verify_tls13_signature(message, certificate, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chains.supported_verify_schemes()
-    }
+        Err(refusal(VerifyError::WrongName { valid: [names.dns, names.uris].concat().join(", "), wanted: wanted.join(" or ") }))
+    }))
 }

@@ -95,7 +95,7 @@ async fn damaged_requests_and_handshakes_never_stop_the_proxy() {
         b"POST /a/%2e./b;c?d HTTP/1.1\r\nhost: [::1]:80\r\nconnection: upgrade,te\r\nte: trailers\r\ncookie: a=b\r\n\r\n"
             .to_vec();
     let mut hello = Vec::new();
-    let config = trireme_transport::unverified_tls::client().unwrap();
+    let config = trireme_transport::unverified_tls::client();
     rustls::ClientConnection::new(config.into(), "example.org".try_into().unwrap()).unwrap().write_tls(&mut hello).unwrap();
     let panics = std::sync::Arc::new(std::sync::atomic::AtomicUsize::new(0));
     let (counted, report) = (panics.clone(), std::panic::take_hook());

@@ -45,7 +45,7 @@ impl Client {
         stream.set_nodelay(true)?;
         let mut certificate = String::new();
         let stream = if matches!(scheme, "https" | "h2") {
-            let mut config = unverified_tls::client().unwrap();
+            let mut config = unverified_tls::client();
             config.alpn_protocols = vec![if scheme == "h2" { "h2" } else { "http/1.1" }.into()];
             if let Some(own) = own {
                 config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(certified(own).unwrap().unwrap()));

@@ -7,6 +7,7 @@
 mod failover;
 #[cfg(test)]
 mod failover_tests;
+pub mod kubeconfig;
 mod masters;
 mod ping_monitor;
 mod requests;

@@ -3,25 +3,31 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair,
     KeyUsagePurpose, SanType, SerialNumber, SigningKey,
 };
+use sha2::{Digest, Sha256};
+use trireme_x509::{der, pem};
 
 use super::{
-    certificate::{Certificate, encode_pem},
+    certificate::Certificate,
     files::{Credentials, KeyFolder, write_private},
     lifetime::Lifetime,
-    request::{VerifiedRequest, der_sequence},
+    request::VerifiedRequest,
     subject::Subject,
 };
 
 const AUTHORITY_NAME: &str = "trireme-ca";
 /// The lifetime of the authority's own certificate.
 const AUTHORITY_LIFETIME: Lifetime = Lifetime::days(3650);
-/// The position of the subject among the signed fields of a certificate (RFC 5280, 4.1).
+/// The positions of the subject and of its key among the signed fields of a certificate (RFC 5280, 4.1).
 const SUBJECT_FIELD: usize = 5;
+const KEY_FIELD: usize = 6;
+const KEY_IDENTIFIER_BYTES: usize = 20;
+/// As in Kubernetes, a requested certificate is valid from this long before it is signed.
+const BACKDATE: SignedDuration = SignedDuration::from_mins(5);
 
 /// The cluster's certificate authority.
 pub struct Authority {
@@ -37,14 +43,14 @@ impl Authority {
         let files = KeyFolder::new(folder);
         if !files.certificate("ca").exists() {
             let key = if files.key("ca").exists() { Self::load_key(folder)? } else { KeyPair::generate()? };
-            let certificate = Self::certify(&key, now, now)?;
+            let certificate = Self::certify(AUTHORITY_NAME, &key, now, now)?;
             files.write("ca", &Credentials { certificate, key: key.serialize_pem() })?;
         }
         let path = files.certificate("ca");
         let current = Certificate::parse(Self::load(folder)?.certificate())?;
         if let Some(why) = current.not_valid_yet(now) {
             ensure!(current.subject_text == format!("CN={AUTHORITY_NAME}"), "cannot use {}: {why}", path.display());
-            write_private(&path, Self::certify(&Self::load_key(folder)?, now, current.not_before)?.as_bytes())?;
+            write_private(&path, Self::certify(AUTHORITY_NAME, &Self::load_key(folder)?, now, current.not_before)?.as_bytes())?;
         }
         Self::load(folder)
     }
@@ -65,10 +71,10 @@ impl Authority {
     }
 
     /// Creates the authority's self-signed certificate, PEM. Its lifetime counts from `latest_now`, in case `now` is the wrong one.
-    fn certify(key: &KeyPair, now: Timestamp, latest_now: Timestamp) -> Result<String> {
+    pub(super) fn certify(common_name: &str, key: &KeyPair, now: Timestamp, latest_now: Timestamp) -> Result<String> {
         let mut params = CertificateParams::default();
         let mut name = DistinguishedName::new();
-        name.push(DnType::CommonName, AUTHORITY_NAME);
+        name.push(DnType::CommonName, common_name);
         params.distinguished_name = name;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
@@ -117,30 +123,44 @@ impl Authority {
         // Without any, the certificate would be valid for everything.
         ensure!(params.extended_key_usages.len() == 1, "a certificate is either for a client or for a server");
         params.subject_alt_names = request.encoded_names()?;
-        params.is_ca = IsCa::ExplicitNoCa;
-        params.use_authority_key_identifier_extension = true;
         let latest = Certificate::parse(&self.certificate)?.not_after;
         ensure!(now < latest, "the CA certificate expired at {latest}");
         set_validity(&mut params, now, lifetime, Some(latest))?;
-        let der = self.replace_subject(params.signed_by(&request.key, &self.issuer)?.der(), request.encoded_subject())?;
-        Ok(encode_pem(der))
-    }
-
-    /// rcgen keeps one value of each attribute, but a user has an organization for each group.
-    fn replace_subject(&self, certificate: &[u8], subject: Vec<u8>) -> Result<Vec<u8>> {
-        let elements = |der: &[u8]| yasna::parse_der(der, |list| list.collect_sequence_of(|element| element.read_der()));
-        let mut parts = elements(certificate)?;
-        let [content, _algorithm, signature] = &mut parts[..] else { bail!("the new certificate is malformed") };
-        let mut fields = elements(content)?;
-        *fields.get_mut(SUBJECT_FIELD).context("the new certificate has no subject")? = subject;
-        *content = der_sequence(&fields);
-        let signed = self.issuer.key().sign(content)?;
-        *signature = yasna::construct_der(|der| der.write_bitvec_bytes(&signed, signed.len() * 8));
-        Ok(der_sequence(&parts))
+        params.not_before = time::OffsetDateTime::from_unix_timestamp(now.checked_sub(BACKDATE)?.as_second())?;
+        sign_for_key(&self.issuer, params, request.encoded_subject(), &request.key)
     }
 }
 
-fn set_validity(params: &mut CertificateParams, now: Timestamp, lifetime: Lifetime, latest: Option<Timestamp>) -> Result<()> {
+/// Signs a certificate that is not a CA's, and returns its PEM. `subject` and `key` are DER. rcgen cannot encode them: it keeps one
+/// value of each attribute, but a user has an organization for each group, and it knows no P-521 keys.
+pub(super) fn sign_for_key(
+    issuer: &Issuer<'_, KeyPair>,
+    mut params: CertificateParams,
+    subject: Vec<u8>,
+    key: &[u8],
+) -> Result<String> {
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.use_authority_key_identifier_extension = true;
+    params.key_identifier_method = KeyIdMethod::PreSpecified(Sha256::digest(key)[..KEY_IDENTIFIER_BYTES].to_vec());
+    let template = params.signed_by(issuer.key(), issuer)?;
+    let elements = |der: &[u8]| yasna::parse_der(der, |list| list.collect_sequence_of(|element| element.read_der()));
+    let mut parts = elements(template.der())?;
+    let [content, _algorithm, signature] = &mut parts[..] else { bail!("the new certificate is malformed") };
+    let mut fields = elements(content)?;
+    ensure!(fields.len() > KEY_FIELD, "the new certificate has no key");
+    fields[SUBJECT_FIELD] = subject;
+    fields[KEY_FIELD] = key.to_vec();
+    *content = der::sequence(&fields);
+    *signature = der::bit_string(&issuer.key().sign(content)?);
+    Ok(pem::encode(pem::CERTIFICATE, &der::sequence(&parts)))
+}
+
+pub(super) fn set_validity(
+    params: &mut CertificateParams,
+    now: Timestamp,
+    lifetime: Lifetime,
+    latest: Option<Timestamp>,
+) -> Result<()> {
     let not_before = now.checked_sub(lifetime.skew())?;
     let not_after = now.checked_add(lifetime.as_duration())?;
     let not_after = latest.map_or(not_after, |latest| not_after.min(latest));

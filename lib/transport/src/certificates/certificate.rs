@@ -1,13 +1,10 @@
 //! Parses certificates.
 
-use std::net::IpAddr;
-
 use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
-use rustls::{RootCertStore, server::WebPkiClientVerifier};
-use rustls_pki_types::{CertificateDer, UnixTime, pem::PemObject};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
 use sha2::{Digest, Sha256};
-use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer};
+use trireme_x509::pem;
 
 use super::{lifetime::Lifetime, subject::Subject};
 
@@ -22,7 +19,7 @@ pub struct Certificate {
     pub not_after: Timestamp,
     /// The SHA-256 of its public key (SubjectPublicKeyInfo), in hexadecimal.
     pub key_digest: String,
-    der: CertificateDer<'static>,
+    parsed: trireme_x509::Certificate,
 }
 
 impl Certificate {
@@ -38,22 +35,26 @@ impl Certificate {
     }
 
     fn from_der(der: CertificateDer<'static>) -> Result<Self> {
-        let (_, parsed) = X509Certificate::from_der(&der).context("it is not an X.509 certificate")?;
-        let seconds =
-            |time: x509_parser::time::ASN1Time| Timestamp::from_second(time.timestamp()).context("its dates are out of range");
+        let parsed = trireme_x509::Certificate::from_der(&der).context("it is not an X.509 certificate")?;
+        let names = parsed.names().cloned().unwrap_or_default();
         Ok(Self {
-            subject: subject(&parsed),
-            subject_text: parsed.subject().to_string(),
-            issuer_text: parsed.issuer().to_string(),
-            not_before: seconds(parsed.validity().not_before)?,
-            not_after: seconds(parsed.validity().not_after)?,
-            key_digest: format!("{:x}", Sha256::digest(parsed.public_key().raw)),
-            der: der.clone(),
+            subject: Subject {
+                common_name: parsed.subject.common_name().to_owned(),
+                organizations: parsed.subject.organizations().map(str::to_owned).collect(),
+                dns_names: names.dns,
+                addresses: names.addresses,
+            },
+            subject_text: parsed.subject.to_string(),
+            issuer_text: parsed.issuer.to_string(),
+            not_before: parsed.not_before,
+            not_after: parsed.not_after,
+            key_digest: format!("{:x}", Sha256::digest(&parsed.encoded_key)),
+            parsed,
         })
     }
 
     pub fn to_pem(&self) -> String {
-        encode_pem(self.der.to_vec())
+        pem::encode(pem::CERTIFICATE, &self.parsed.der)
     }
 
     /// The seconds until the certificate expires; negative if it has expired.
@@ -79,45 +80,8 @@ impl Certificate {
 
     /// Whether `authority` has signed the certificate, even if it has expired.
     pub fn is_signed_by(&self, authority: &Certificate) -> bool {
-        let mut roots = RootCertStore::empty();
-        if roots.add(authority.der.clone()).is_err() {
-            return false;
-        }
-        let Ok(verifier) = WebPkiClientVerifier::builder(roots.into()).build() else { return false };
-        // Verify it at the start of its validity, so that an expired certificate is accepted, too.
-        let begin = u64::try_from(self.not_before.as_second()).unwrap_or(0);
-        let moment = UnixTime::since_unix_epoch(std::time::Duration::from_secs(begin));
-        verifier.verify_client_cert(&self.der, &[], moment).is_ok()
+        self.parsed.check_issuer(&authority.parsed).is_ok()
     }
-}
-
-pub(super) fn encode_pem(der: Vec<u8>) -> String {
-    let format = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
-    pem::encode_config(&pem::Pem::new("CERTIFICATE", der), format)
-}
-
-fn subject(certificate: &X509Certificate<'_>) -> Subject {
-    let names = certificate.subject_alternative_name().ok().flatten();
-    let names = names.map(|extension| extension.value.general_names.as_slice()).unwrap_or_default();
-    let dns_names = names.iter().filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some((*name).to_owned()),
-        _ => None,
-    });
-    let addresses = names.iter().filter_map(|name| match name {
-        GeneralName::IPAddress(bytes) => ip_address(bytes),
-        _ => None,
-    });
-    let text = |name: &x509_parser::x509::AttributeTypeAndValue<'_>| name.as_str().ok().map(str::to_owned);
-    Subject {
-        common_name: certificate.subject().iter_common_name().next().and_then(text).unwrap_or_default(),
-        organizations: certificate.subject().iter_organization().filter_map(text).collect(),
-        dns_names: dns_names.collect(),
-        addresses: addresses.collect(),
-    }
-}
-
-pub(super) fn ip_address(bytes: &[u8]) -> Option<IpAddr> {
-    <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
 #[cfg(test)]

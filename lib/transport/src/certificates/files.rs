@@ -16,7 +16,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use nix::fcntl::{Flock, FlockArg};
 use rustls::sign::CertifiedKey;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
+use trireme_x509::private_key::{self, KeyError};
 
 /// How often, and with which pause, to read a certificate and a key that do not match.
 const READ_ATTEMPTS: u32 = 3;
@@ -151,16 +151,9 @@ fn read_matching(certificate_path: &Path, key_path: &Path) -> Result<Option<Cred
 
 /// Converts a certificate and its key for TLS. `None` if they do not match.
 pub fn certified(credentials: &Credentials) -> Result<Option<Arc<CertifiedKey>>> {
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(credentials.certificate.as_bytes())
-        .collect::<Result<_, _>>()
-        .context("it contains no readable certificate")?;
-    if chain.is_empty() {
-        bail!("it contains no certificate");
-    }
-    let key = PrivateKeyDer::from_pem_slice(credentials.key.as_bytes()).context("it contains no readable key")?;
-    match CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()) {
+    match private_key::with_chain(&credentials.certificate, &credentials.key) {
         Ok(pair) => Ok(Some(Arc::new(pair))),
-        Err(rustls::Error::InconsistentKeys(_)) => Ok(None),
+        Err(KeyError::Mismatch) => Ok(None),
         Err(error) => Err(error.into()),
     }
 }

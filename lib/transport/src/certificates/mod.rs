@@ -7,6 +7,7 @@ mod certificate;
 mod files;
 mod issue;
 mod lifetime;
+pub mod pods;
 pub mod renew;
 mod request;
 pub mod signers;

@@ -2,24 +2,16 @@
 
 use std::net::IpAddr;
 
-use anyhow::{Context, Result, bail, ensure};
-use rcgen::{SanType, SubjectPublicKeyInfo};
-use x509_parser::{
-    prelude::{FromDer, GeneralName, ParsedExtension, X509CertificationRequest, X509Name},
-    public_key::PublicKey,
-};
+use anyhow::{Context, Result, ensure};
+use rcgen::SanType;
+use trireme_x509::{AlternativeNames, der, request::Request};
 use yasna::models::ObjectIdentifier;
-
-use super::certificate::ip_address;
 
 /// TLS libraries refuse larger certificates.
 const REQUEST_LIMIT_BYTES: usize = 32 * 1024;
-const SHORTEST_RSA_KEY_BYTES: usize = 256;
-const UNVERIFIED: &str = "the signature of the request cannot be verified; use an RSA key of 2048 to 8192 bits, an Ed25519 key, \
-                          or a P-256 or P-384 key with SHA-256 or SHA-384";
 
 /// Attributes of a subject, by the last number of their identifier 2.5.4.n. As in Kubernetes, a certificate gets no others.
-const COMMON_NAME: u8 = 3;
+pub(super) const COMMON_NAME: u8 = 3;
 const ORGANIZATION: u8 = 10;
 const COPIED_ATTRIBUTES: [u8; 9] = [COMMON_NAME, 5, 6, 7, 8, 9, ORGANIZATION, 11, 17];
 
@@ -36,30 +28,23 @@ pub enum AlternativeName {
 pub struct VerifiedRequest {
     attributes: Vec<(u8, String)>,
     pub alternative_names: Vec<AlternativeName>,
-    pub(super) key: SubjectPublicKeyInfo,
+    /// The SubjectPublicKeyInfo.
+    pub(super) key: Vec<u8>,
 }
 
 impl VerifiedRequest {
     /// The errors are meant for the requester.
     pub fn from_der(der: &[u8]) -> Result<Self> {
         ensure!(der.len() <= REQUEST_LIMIT_BYTES, "the request is larger than {REQUEST_LIMIT_BYTES} bytes");
-        let (_, request) = X509CertificationRequest::from_der(der).context("the request is malformed")?;
-        let info = &request.certification_request_info;
-        // With SHA-1, the signature of a short key can be verified.
-        let is_short = matches!(info.subject_pki.parsed(), Ok(PublicKey::RSA(key)) if key.modulus.len() < SHORTEST_RSA_KEY_BYTES);
-        ensure!(!is_short && request.verify_signature().is_ok(), UNVERIFIED);
-        let names = request.requested_extensions().into_iter().flatten().find_map(|extension| match extension {
-            ParsedExtension::SubjectAlternativeName(names) => Some(&names.general_names),
-            _ => None,
-        });
+        let request = Request::from_der(der).context("the request is malformed")?;
+        ensure!(request.has_valid_signature(), "the signature of the request is not valid");
         let verified = Self {
-            attributes: attributes(&info.subject)?,
-            alternative_names: names.into_iter().flatten().filter_map(alternative_name).collect(),
-            key: SubjectPublicKeyInfo::from_der(info.subject_pki.raw).context(UNVERIFIED)?,
+            attributes: attributes(&request.subject)?,
+            alternative_names: alternative_names(request.names),
+            key: request.encoded_key,
         };
         // kubectl shows an approver the last one, and some servers use the first.
         ensure!(verified.values(COMMON_NAME).count() <= 1, "the subject has more than one common name");
-        verified.encoded_names().context("a subjectAltName is not ASCII")?;
         Ok(verified)
     }
 
@@ -88,45 +73,38 @@ impl VerifiedRequest {
     }
 
     pub(super) fn encoded_subject(&self) -> Vec<u8> {
-        let encode = |(number, value): &(u8, String)| {
-            let name = yasna::encode_der(&ObjectIdentifier::from_slice(&[2, 5, 4, u64::from(*number)]));
-            // A country must be a PrintableString.
-            let is_plain = value.bytes().all(|byte| byte.is_ascii_alphanumeric());
-            let value =
-                yasna::construct_der(
-                    |der| if is_plain { der.write_printable_string(value) } else { der.write_utf8_string(value) },
-                );
-            yasna::construct_der(|der| der.write_set(|set| set.next().write_der(&der_sequence(&[name, value]))))
-        };
-        der_sequence(&self.attributes.iter().map(encode).collect::<Vec<_>>())
+        encode_subject(&self.attributes)
     }
 }
 
-pub(super) fn der_sequence(elements: &[Vec<u8>]) -> Vec<u8> {
-    yasna::construct_der(|der| der.write_sequence(|list| elements.iter().for_each(|element| list.next().write_der(element))))
+pub(super) fn encode_subject(attributes: &[(u8, String)]) -> Vec<u8> {
+    let encode = |(number, value): &(u8, String)| {
+        let name = yasna::encode_der(&ObjectIdentifier::from_slice(&[2, 5, 4, u64::from(*number)]));
+        // A country must be a PrintableString.
+        let is_plain = value.bytes().all(|byte| byte.is_ascii_alphanumeric());
+        let value =
+            yasna::construct_der(|der| if is_plain { der.write_printable_string(value) } else { der.write_utf8_string(value) });
+        yasna::construct_der(|der| der.write_set(|set| set.next().write_der(&der::sequence(&[name, value]))))
+    };
+    der::sequence(&attributes.iter().map(encode).collect::<Vec<_>>())
 }
 
-fn attributes(subject: &X509Name<'_>) -> Result<Vec<(u8, String)>> {
+fn attributes(subject: &trireme_x509::Subject) -> Result<Vec<(u8, String)>> {
     let mut copied = Vec::new();
-    for attribute in subject.iter_attributes() {
-        if let [0x55, 4, number] = attribute.attr_type().as_bytes()
-            && COPIED_ATTRIBUTES.contains(number)
-        {
-            match attribute.as_str() {
-                Ok(value) if !value.contains(char::is_control) => copied.push((*number, value.to_owned())),
-                _ => bail!("the subject must be printable text in UTF-8"),
-            }
+    for (identifier, value) in &subject.attributes {
+        let number = identifier.strip_prefix("2.5.4.").and_then(|number| number.parse().ok());
+        if let Some(number) = number.filter(|number| COPIED_ATTRIBUTES.contains(number)) {
+            ensure!(!value.contains(char::is_control), "the subject must be printable text");
+            copied.push((number, value.clone()));
         }
     }
     Ok(copied)
 }
 
-fn alternative_name(name: &GeneralName<'_>) -> Option<AlternativeName> {
-    match *name {
-        GeneralName::DNSName(name) => Some(AlternativeName::Dns(name.to_owned())),
-        GeneralName::RFC822Name(address) => Some(AlternativeName::Email(address.to_owned())),
-        GeneralName::IPAddress(bytes) => ip_address(bytes).map(AlternativeName::Ip),
-        GeneralName::URI(uri) => Some(AlternativeName::Uri(uri.to_owned())),
-        _ => None,
-    }
+fn alternative_names(names: AlternativeNames) -> Vec<AlternativeName> {
+    let mut all: Vec<_> = names.dns.into_iter().map(AlternativeName::Dns).collect();
+    all.extend(names.emails.into_iter().map(AlternativeName::Email));
+    all.extend(names.addresses.into_iter().map(AlternativeName::Ip));
+    all.extend(names.uris.into_iter().map(AlternativeName::Uri));
+    all
 }

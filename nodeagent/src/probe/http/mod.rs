@@ -71,7 +71,7 @@ async fn send(request: &Request) -> Result<Response, Cause> {
     match request.scheme {
         Scheme::Http => exchange(stream, &head).await,
         Scheme::Https => {
-            let config = unverified_tls::client().map_err(|error| Cause::Other(error.to_string()))?;
+            let config = unverified_tls::client();
             let name = match ServerName::try_from(request.host.clone()) {
                 Ok(name) => name,
                 Err(error) => return Err(Cause::Other(error.to_string())),

@@ -85,7 +85,7 @@ impl CallerSpec {
         });
         let read =
             |(process, name): &(String, String)| KeyFolder::new(&cluster.layout().process_pki(process)).read(name).unwrap();
-        let mut tls = unverified_tls::client().unwrap();
+        let mut tls = unverified_tls::client();
         if let Some(credentials) = issued.or(self.file.as_ref().map(read)) {
             tls.client_auth_cert_resolver = LiveCertificate::new(authority.certificate(), &credentials).unwrap();
         }

@@ -68,7 +68,7 @@ async fn every_caller_gets_the_answers_of_the_matrix() {
     std::fs::write(&tokens, "static-token-of-carol,carol,1\n").unwrap();
     let flags = ["--enable-bootstrap-token-auth=true", "--token-auth-file", tokens.path().to_str().unwrap()];
     let cluster = Cluster::start_with(Pods::Hollow, 2, &flags);
-    cluster.kubectl().ok_with_input(&["create", "--validate=false", "-f", "-"], include_str!("objects.yaml"));
+    cluster.kubectl().ok_with_input(&["create", "-f", "-"], include_str!("objects.yaml"));
     cluster.kubectl().ok(&["wait", "-n", "shop", "pod/web", "--for=condition=Ready"]);
     let callers = join_all(specs.values().map(|spec| spec.issue(&cluster))).await;
 

@@ -8,7 +8,10 @@ mod signing_request;
 mod trust_bundle;
 mod x509;
 
-pub use self::signing_request::{request_der, requests_organization};
+pub use self::{
+    pod_certificate::requested_key,
+    signing_request::{request_der, requests_organization},
+};
 use crate::kind::Kind;
 
 pub(super) fn kinds() -> Vec<Kind> {

@@ -3,12 +3,7 @@
 use serde_json::Value;
 use trireme_primitives::names;
 use trireme_schema::json::Json;
-use x509_parser::{
-    asn1_rs::BitString,
-    oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521, OID_SIG_ECDSA_WITH_SHA256, OID_SIG_ED25519},
-    prelude::{AlgorithmIdentifier, GeneralName, SubjectPublicKeyInfo, X509Certificate},
-    verify::verify_signature,
-};
+use trireme_x509::{AlternativeNames, Certificate, Hash, PublicKey, Scheme, pem, request::Request};
 
 use super::x509;
 use crate::{
@@ -26,7 +21,6 @@ const RESULTS: &[&str] = &["Issued", "Denied", "Failed"];
 pub fn kind() -> Kind {
     let annotations = |request: &Value| cells::labels(request.at("spec.unverifiedUserAnnotations"));
     Kind::new("certificates.k8s.io/v1beta1", "PodCertificateRequest")
-        .without_effect()
         .put_needs_version()
         .reset_fields(Part::Status, &["spec"])
         .status_keeps_metadata()
@@ -81,47 +75,36 @@ fn validate_spec(spec: &Field) {
 }
 
 fn validate_request(field: &Field) {
-    let der = x509::bytes(field);
-    let Some(request) = x509::request(&der) else { return field.invalid_without_value("must be a valid PKCS#10 CSR") };
-    let key = &request.certification_request_info.subject_pki;
-    if accepts_key(field, key) && !x509::accepts_signature(field, key, request.verify_signature()) {
+    let Ok(request) = Request::from_der(&x509::bytes(field)) else {
+        return field.invalid_without_value("must be a valid PKCS#10 CSR");
+    };
+    if accepts_key(field, &request.key) && !request.has_valid_signature() {
         field.invalid_without_value("invalid signature");
     }
 }
 
 fn validate_proof(field: &Field, proof: &Field, pod_uid: &str) {
-    let der = x509::bytes(field);
-    let Some(key) = x509::public_key(&der) else { return field.invalid("must be a valid PKIX-serialized public key") };
-    if !accepts_key(field, &key) {
-        return;
-    }
-    // RSA proofs have a salt of any length, which `ring` does not support.
-    if x509::rsa_bits(&key).is_some() {
-        return proof.warn(x509::UNVERIFIED);
-    }
-    let algorithm = if key.algorithm.algorithm == OID_SIG_ED25519 { OID_SIG_ED25519 } else { OID_SIG_ECDSA_WITH_SHA256 };
-    let algorithm = AlgorithmIdentifier::new(algorithm, None);
-    let signature = x509::bytes(proof);
-    if !x509::accepts_signature(
-        proof,
-        &key,
-        verify_signature(&key, &algorithm, &BitString::new(0, &signature), pod_uid.as_bytes()),
-    ) {
+    let Ok(key) = PublicKey::from_der(&x509::bytes(field)) else {
+        return field.invalid("must be a valid PKIX-serialized public key");
+    };
+    let scheme = match key {
+        PublicKey::Rsa { .. } => Scheme::RsaPssWithAnySalt(Hash::Sha256),
+        PublicKey::Ed25519(_) => Scheme::Ed25519,
+        _ => Scheme::Ecdsa(Hash::Sha256),
+    };
+    if accepts_key(field, &key) && !key.verifies(scheme, pod_uid.as_bytes(), &x509::bytes(proof)) {
         proof.invalid_without_value("could not verify proof-of-possession signature");
     }
 }
 
-fn accepts_key(field: &Field, key: &SubjectPublicKeyInfo) -> bool {
-    let curve = key.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
-    match (x509::rsa_bits(key), curve) {
-        (Some(3072 | 4096), _) => return true,
-        (Some(bits), _) => field.invalid_value(format!("{bits}-bit modulus"), "RSA keys must have modulus size 3072 or 4096"),
-        (_, Some(curve)) if [OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521].contains(&curve) => return true,
-        (_, Some(curve)) => {
-            field.invalid_value(format!("curve {curve}"), "elliptic public keys must use curve P256, P384, or P521")
+fn accepts_key(field: &Field, key: &PublicKey) -> bool {
+    match key.rsa_bits().map(|bits| bits.next_multiple_of(8)) {
+        Some(3072 | 4096) => return true,
+        Some(bits) => field.invalid_value(format!("{bits}-bit modulus"), "RSA keys must have modulus size 3072 or 4096"),
+        None if *key == PublicKey::Unsupported => {
+            field.invalid_without_value("unknown public key type; supported types are Ed25519, ECDSA, and RSA");
         }
-        _ if key.algorithm.algorithm == OID_SIG_ED25519 => return true,
-        _ => field.invalid_without_value("unknown public key type; supported types are Ed25519, ECDSA, and RSA"),
+        None => return true,
     }
     false
 }
@@ -163,15 +146,13 @@ fn validate_issued(status: &Field, spec: &Value, context: &Context) {
     if chain.text().len() > CHAIN_LIMIT_BYTES {
         return chain.too_long(CHAIN_LIMIT_BYTES);
     }
-    let blocks: Vec<_> = x509::blocks(chain.text()).collect();
+    let blocks: Vec<_> = pem::blocks(chain.text()).collect();
     let leaf = match leaf_of(&blocks, spec) {
         Ok(leaf) => leaf,
         Err(why) => return chain.invalid_value(chain.text(), why),
     };
-    if let Ok(Some(names)) = leaf.subject_alternative_name() {
-        for name in names.value.general_names.iter() {
-            validate_alternative_name(&chain, name);
-        }
+    if let Some(names) = leaf.names() {
+        validate_alternative_names(&chain, names);
     }
     for name in ["notBefore", "notAfter"] {
         status.at(name).require_because("must be present and consistent with the issued certificate");
@@ -182,50 +163,56 @@ fn validate_issued(status: &Field, spec: &Value, context: &Context) {
     }
 }
 
-fn leaf_of<'a>(blocks: &'a [x509::Block], spec: &Value) -> Result<X509Certificate<'a>, &'static str> {
+fn leaf_of(blocks: &[pem::Block], spec: &Value) -> Result<Certificate, &'static str> {
     let (first, others) = blocks.split_first().ok_or("issued certificate chain must contain at least one certificate")?;
-    if blocks.iter().any(|block| block.label != x509::CERTIFICATE) {
+    if blocks.iter().any(|block| block.label != pem::CERTIFICATE) {
         return Err("issued certificate chain must consist entirely of CERTIFICATE PEM blocks");
     }
-    let leaf = x509::certificate(&first.der).ok_or("leaf certificate does not parse as valid X.509")?;
-    let request = x509::bytes(&spec["stubPKCS10Request"]);
-    let key = x509::bytes(&spec["pkixPublicKey"]);
-    let requested = x509::request(&request).map_or(&key[..], |request| request.certification_request_info.subject_pki.raw);
-    if leaf.public_key().raw != requested {
+    let leaf = Certificate::from_der(&first.der).map_err(|_| "leaf certificate does not parse as valid X.509")?;
+    if leaf.encoded_key != requested_key(spec) {
         return Err("leaf certificate was not issued to the requested public key");
     }
-    if others.iter().any(|block| x509::certificate(&block.der).is_none()) {
+    if others.iter().any(|block| Certificate::from_der(&block.der).is_err()) {
         return Err("intermediate certificate does not parse as valid X.509");
     }
     Ok(leaf)
 }
 
-fn validate_alternative_name(chain: &Field, name: &GeneralName) {
-    let is_address = |text: &str| text.rsplit_once('@').is_some_and(|(user, domain)| !user.is_empty() && !domain.is_empty());
-    let (name, why) = match *name {
-        GeneralName::DNSName("") => ("", " should not contain empty DNSName"),
-        GeneralName::DNSName(name) if name.contains("..") => (name, "'s DNSName should not contain '..'"),
-        GeneralName::DNSName(name) if name.trim_matches('.') != name => (name, "'s DNSName should not start or end with '.'"),
-        GeneralName::RFC822Name(name) if !is_address(name) => (name, " should not contain invalid EmailAddress"),
-        _ => return,
-    };
-    chain.invalid_value(name, format!("leaf certificate{why}"));
+/// The SubjectPublicKeyInfo in the `spec` of a valid request.
+pub fn requested_key(spec: &Value) -> Vec<u8> {
+    match Request::from_der(&x509::bytes(&spec["stubPKCS10Request"])) {
+        Ok(request) => request.encoded_key,
+        Err(_) => x509::bytes(&spec["pkixPublicKey"]),
+    }
 }
 
-fn validate_times(status: &Field, leaf: &X509Certificate, longest_seconds: i64, context: &Context) {
+fn validate_alternative_names(chain: &Field, names: &AlternativeNames) {
+    let refuse = |name: &str, why: &str| chain.invalid_value(name, format!("leaf certificate{why}"));
+    for name in &names.dns {
+        if name.is_empty() {
+            refuse(name, " should not contain empty DNSName");
+        } else if name.contains("..") {
+            refuse(name, "'s DNSName should not contain '..'");
+        } else if name.trim_matches('.') != name {
+            refuse(name, "'s DNSName should not start or end with '.'");
+        }
+    }
+    for email in &names.emails {
+        if email.rsplit_once('@').is_none_or(|(user, domain)| user.is_empty() || domain.is_empty()) {
+            refuse(email, " should not contain invalid EmailAddress");
+        }
+    }
+}
+
+fn validate_times(status: &Field, leaf: &Certificate, longest_seconds: i64, context: &Context) {
     let [start, end, refresh] =
         ["notBefore", "notAfter", "beginRefreshAt"].map(|name| status[name].time().unwrap_or_default().as_second());
-    let validity = leaf.validity();
     let now = context.now.as_second();
     let too_long = format!("leaf certificate lifetime must be <= spec.maxExpirationSeconds ({longest_seconds})");
     let rules = [
-        (
-            start == validity.not_before.timestamp(),
-            "notBefore",
-            "must be set to the NotBefore time encoded in the leaf certificate",
-        ),
+        (start == leaf.not_before.as_second(), "notBefore", "must be set to the NotBefore time encoded in the leaf certificate"),
         ((start - now).abs() < 300, "notBefore", "must be set to within 5 minutes of kube-apiserver's current time"),
-        (end == validity.not_after.timestamp(), "notAfter", "must be set to the NotAfter time encoded in the leaf certificate"),
+        (end == leaf.not_after.as_second(), "notAfter", "must be set to the NotAfter time encoded in the leaf certificate"),
         (end - start >= HOUR_SECONDS, "certificateChain", "leaf certificate lifetime must be >= 1 hour"),
         (end - start <= longest_seconds, "certificateChain", &too_long),
         (refresh - start >= 600, "beginRefreshAt", "must be at least 10 minutes after status.notBefore"),

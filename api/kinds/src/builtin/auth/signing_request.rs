@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 use trireme_schema::json::{Json, time_text};
-use x509_parser::public_key::PublicKey;
+use trireme_x509::{Certificate, PublicKey, pem, request::Request};
 
 use super::x509;
 use crate::{
@@ -137,32 +137,28 @@ fn validate(request: &Field, old: Option<&Value>, _: &Context) {
 
 fn check_request(field: &Field) -> Result<(), &'static str> {
     let bytes = x509::bytes(field);
-    let pem = String::from_utf8_lossy(&bytes);
-    let block = x509::blocks(&pem).next().filter(|block| block.label == "CERTIFICATE REQUEST");
+    let text = String::from_utf8_lossy(&bytes);
+    let block = pem::blocks(&text).next().filter(|block| block.label == "CERTIFICATE REQUEST");
     let block = block.ok_or("PEM block type must be CERTIFICATE REQUEST")?;
-    let request = x509::request(&block.der).ok_or("x509: malformed certificate request")?;
-    let key = &request.certification_request_info.subject_pki;
-    match key.parsed() {
-        _ if x509::accepts_signature(field, key, request.verify_signature()) => Ok(()),
-        Ok(PublicKey::RSA(_)) => Err("crypto/rsa: verification error"),
-        Ok(PublicKey::EC(_)) => Err("x509: ECDSA verification failure"),
-        _ => Err("x509: Ed25519 verification failure"),
+    let request = Request::from_der(&block.der).map_err(|_| "x509: malformed certificate request")?;
+    match request.key {
+        _ if request.has_valid_signature() => Ok(()),
+        PublicKey::Rsa { .. } => Err("crypto/rsa: verification error"),
+        PublicKey::Ed25519(_) => Err("x509: Ed25519 verification failure"),
+        PublicKey::Unsupported => Err("x509: cannot verify signature: algorithm unimplemented"),
+        _ => Err("x509: ECDSA verification failure"),
     }
 }
 
 /// The PKCS #10 request of a valid object. Admission and the signers must read the same PEM block.
 pub fn request_der(request: &Value) -> Vec<u8> {
     let bytes = x509::bytes(request.at("spec.request"));
-    x509::blocks(&String::from_utf8_lossy(&bytes)).next().map(|block| block.der).unwrap_or_default()
+    pem::blocks(&String::from_utf8_lossy(&bytes)).next().map(|block| block.der).unwrap_or_default()
 }
 
 /// Whether the subject of a valid request has this organization.
 pub fn requests_organization(request: &Value, wanted: &str) -> bool {
-    let der = request_der(request);
-    // Without its zeros, an ASCII name is the same in the string types with wide characters.
-    let is_wanted = |name: &[u8]| name.iter().filter(|byte| **byte != 0).eq(wanted.as_bytes());
-    x509::request(&der)
-        .is_some_and(|it| it.certification_request_info.subject.iter_organization().any(|name| is_wanted(name.as_slice())))
+    Request::from_der(&request_der(request)).is_ok_and(|request| request.subject.organizations().any(|name| name == wanted))
 }
 
 fn validate_status(request: &Field, old: &Value, context: &Context) {
@@ -201,12 +197,12 @@ fn validate_conditions(conditions: &Field) {
     }
 }
 
-fn check_chain(pem: &str) -> Result<(), String> {
-    x509::blocks(pem).next().ok_or("must contain at least one CERTIFICATE PEM block")?;
-    x509::blocks(pem).try_for_each(|block| match block.label {
-        x509::CERTIFICATE if block.has_headers => Err("no PEM block headers are permitted".into()),
-        x509::CERTIFICATE if block.der.is_empty() => Err("found CERTIFICATE PEM block containing 0 certificates".into()),
-        x509::CERTIFICATE => x509::certificate(&block.der).map(drop).ok_or_else(|| "x509: malformed certificate".into()),
+fn check_chain(text: &str) -> Result<(), String> {
+    pem::blocks(text).next().ok_or("must contain at least one CERTIFICATE PEM block")?;
+    pem::blocks(text).try_for_each(|block| match block.label {
+        pem::CERTIFICATE if block.has_headers => Err("no PEM block headers are permitted".into()),
+        pem::CERTIFICATE if block.der.is_empty() => Err("found CERTIFICATE PEM block containing 0 certificates".into()),
+        pem::CERTIFICATE => Certificate::from_der(&block.der).map(drop).map_err(|error| error.to_string()),
         other => Err(format!("only CERTIFICATE PEM blocks are allowed, found {other:?}")),
     })
 }

@@ -3,15 +3,14 @@
 use std::collections::HashMap;
 
 use serde_json::Value;
+use trireme_x509::{Certificate, pem};
 
-use super::x509;
 use crate::{cells, kind::Kind, registry::Context, validation::Field};
 
 const BUNDLE_LIMIT_BYTES: usize = 1024 * 1024;
 
 pub fn kind() -> Kind {
     Kind::new("certificates.k8s.io/v1beta1", "ClusterTrustBundle")
-        .without_effect()
         .put_needs_version()
         .name_rule(|_| Vec::new())
         .selectable(&["spec.signerName"])
@@ -32,22 +31,23 @@ fn validate(bundle: &Field, old: Option<&Value>, _: &Context) {
     }
 }
 
-fn validate_anchors(pem: &Field) {
-    if pem.text().len() > BUNDLE_LIMIT_BYTES {
-        return pem.too_long(BUNDLE_LIMIT_BYTES);
+fn validate_anchors(anchors: &Field) {
+    if anchors.text().len() > BUNDLE_LIMIT_BYTES {
+        return anchors.too_long(BUNDLE_LIMIT_BYTES);
     }
-    let refuse = |why: &str| pem.invalid_value("<value omitted>", why);
-    let (errors, mut positions) = (pem.error_count(), HashMap::<_, Vec<String>>::new());
-    for (position, block) in x509::blocks(pem.text()).enumerate() {
-        match x509::certificate(&block.der).map(|certificate| certificate.is_ca()) {
-            _ if block.label != x509::CERTIFICATE => refuse(&format!("entry {position} has bad block type: {}", block.label)),
+    let refuse = |why: &str| anchors.invalid_value("<value omitted>", why);
+    let errors = anchors.error_count();
+    let mut positions = HashMap::<_, Vec<String>>::new();
+    for (position, block) in pem::blocks(anchors.text()).enumerate() {
+        match Certificate::from_der(&block.der).ok().map(|certificate| certificate.is_ca()) {
+            _ if block.label != pem::CERTIFICATE => refuse(&format!("entry {position} has bad block type: {}", block.label)),
             _ if block.has_headers => refuse(&format!("entry {position} has PEM block headers")),
             None => refuse(&format!("entry {position} does not parse as X.509")),
             Some(false) => refuse(&format!("entry {position} does not have the CA bit set")),
             Some(true) => positions.entry(block.der).or_default().push(position.to_string()),
         }
     }
-    if pem.error_count() > errors {
+    if anchors.error_count() > errors {
         return;
     }
     if positions.is_empty() {

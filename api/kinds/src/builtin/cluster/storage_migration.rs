@@ -19,7 +19,6 @@ pub fn kind() -> Kind {
         if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") }
     };
     Kind::new("storagemigration.k8s.io/v1beta1", "StorageVersionMigration")
-        .without_effect()
         .put_needs_version()
         .status_keeps_metadata()
         .validate(validate)

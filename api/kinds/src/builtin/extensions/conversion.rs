@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 use trireme_primitives::names;
 use trireme_schema::{json::Json, normalize::decode_base64};
-use x509_parser::pem::Pem;
+use trireme_x509::Roots;
 
 use crate::{custom::is_established, validation::Field};
 
@@ -49,5 +49,5 @@ fn validate_review_versions(versions: &Field) {
 
 pub fn has_invalid_bundle(spec: &Value) -> bool {
     let bundle = decode_base64(spec.at("conversion.webhook.clientConfig.caBundle").text()).unwrap_or_default();
-    !bundle.is_empty() && !Pem::iter_from_buffer(&bundle).map_while(Result::ok).any(|block| block.parse_x509().is_ok())
+    !bundle.is_empty() && Roots::from_pem(&String::from_utf8_lossy(&bundle)).is_empty()
 }

@@ -9,7 +9,7 @@ use trireme_schema::json::Json;
 
 use super::{
     authenticator::{Authenticated, Token, TokenAuthenticator, TokenError},
-    jwt::{Jwt, PublicKey, unverified_issuer},
+    jwt::{Jwt, read_key, unverified_issuer},
 };
 use crate::access::{
     Access,
@@ -58,7 +58,7 @@ async fn verify(access: &Access, token: &Token<'_>, now: Timestamp) -> Result<Op
     // Parsed claims can be large, so they are not kept while an unknown caller waits for the store.
     let own = unverified_issuer(token.text).filter(|issuer| is_own(issuer)).and_then(|_| Jwt::parse(token.text));
     let Some(key_id) = own.map(|jwt| jwt.header["kid"].text().to_owned()) else { return Ok(None) };
-    let key = PublicKey::from_jwk(&find_key(access, &key_id, now).await?.value["jwk"]);
+    let key = read_key(&find_key(access, &key_id, now).await?.value["jwk"]);
     let jwt = Jwt::parse(token.text).filter(|jwt| key.is_some_and(|key| jwt.is_signed_by(&key)));
     let jwt = jwt.ok_or_else(|| TokenError::Invalid(BAD_SIGNATURE.to_owned()))?;
     let verified = Arc::new(VerifiedToken::new(&key_id, &jwt.claims, token.digest));

@@ -8,6 +8,7 @@ use trireme_kinds::status::{Cause, Details, Reason, Status};
 use trireme_schema::{json::Json, normalize::decode_base64, parse::parse_json};
 
 use super::webhook::{Phase, Webhook};
+use crate::outbound::webhook::decode;
 
 pub struct WebhookAnswer {
     /// `None` if the webhook allows the request.
@@ -42,8 +43,7 @@ struct Response {
 /// Why the answer counts as a failed call.
 pub fn read(webhook: &Webhook, uid: &str, body: &[u8]) -> Result<WebhookAnswer, String> {
     let undecodable = |why: String| format!("failed to call webhook: the response is not an AdmissionReview: {why}");
-    let parsed = parse_json(body).map_err(|error| undecodable(error.to_string()))?;
-    let review = Review::deserialize(parsed.value).map_err(|error| undecodable(error.to_string()))?;
+    let review = decode::response("admission.k8s.io.v1.AdmissionReview", body).map_err(undecodable)?;
     let response = verify(webhook, uid, review).map_err(|why| format!("received invalid webhook response: {why}"))?;
     let is_allowed = response.allowed == Some(true);
     let patch = response.patch.filter(|patch| is_allowed && webhook.phase == Phase::Mutating && !patch.is_empty());

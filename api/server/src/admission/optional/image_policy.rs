@@ -60,6 +60,8 @@ struct ImageStatus {
 }
 
 impl ReviewStatus for ImageStatus {
+    const REVIEW_TYPE: &str = "imagepolicy.k8s.io.v1alpha1.ImageReview";
+
     fn is_accepted(&self) -> bool {
         self.allowed
     }

@@ -111,6 +111,14 @@ impl ResourcePath {
 }
 
 fn parse_segments(path: &str) -> Route {
+    // Generated clients list all namespaces with an empty name in the path.
+    if let Some((version, plural)) = path.split_once("/namespaces//")
+        && !plural.is_empty()
+        && !plural.contains('/')
+        && matches!(parse_segments(version), Route::GroupVersion { .. })
+    {
+        return parse_segments(&format!("{version}/{plural}"));
+    }
     let Some(parts) = path.split('/').filter(|part| !part.is_empty()).map(percent_decode).collect::<Option<Vec<String>>>() else {
         return Route::Other;
     };

@@ -59,7 +59,7 @@ impl Backend<'_> {
         Ok(match scheme {
             Scheme::Http => exchange(stream, request).await?,
             Scheme::Https => {
-                let tls = TlsConnector::from(Arc::new(unverified_tls::client()?));
+                let tls = TlsConnector::from(Arc::new(unverified_tls::client()));
                 exchange(tls.connect(server_name(destination.address().ip()), stream).await?, request).await?
             }
         })

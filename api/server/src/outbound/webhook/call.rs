@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{Method, Uri};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::Value;
 use tokio_rustls::TlsConnector;
 use trireme_schema::{json::Json, normalize::decode_base64};
@@ -11,6 +12,7 @@ use trireme_schema::{json::Json, normalize::decode_base64};
 use super::{
     connections::{Client, Connected},
     exchange,
+    redirects::{self, Hop},
 };
 use crate::{
     fairness::give_up_seat_if_slow,
@@ -35,18 +37,25 @@ impl Outbound {
         let _waiting = client.admit(body.len()).ok_or(WebhookError::Busy)?;
         work_pool::let_others_start();
         let url = format!("{}?timeout={}s", url_of(config), timeout.as_secs());
-        let call = async {
-            let call = Call::new(self, &client, config, &url)?;
-            let request = exchange::request(Method::POST, &call.url, body)?;
-            exchange::exchange(&client, call.server.pod_address(), request, call.connect()).await
+        let client = &*client;
+        let send = |Hop { url, request, is_first_server }| async move {
+            // The owner of a Service's pods must not be able to lead a master to other servers.
+            if !is_first_server && config.has("service") {
+                return Err(format!("the webhook redirects to {url}, which is not its Service").into());
+            }
+            let call = Call::new(self, client, config, url)?;
+            let unshared = Client::default();
+            let connections = if is_first_server { client } else { &unshared };
+            exchange::exchange(connections, call.server.pod_address(), request, call.connect()).await
         };
+        let call = async { redirects::follow(Method::POST, &url.parse()?, body, send).await };
         give_up_seat_if_slow(within(timeout, call)).await.map_err(|why| WebhookError::Failed { url, why })
     }
 
     /// Connects to a webhook, and sends nothing.
     pub async fn check_webhook(&self, config: &Arc<Value>, timeout: Duration) -> Result<(), BoxError> {
         let client = self.webhooks.get(config);
-        within(timeout, Call::new(self, &client, config, &url_of(config))?.connect()).await.map(drop)
+        within(timeout, Call::new(self, &client, config, url_of(config).parse()?)?.connect()).await.map(drop)
     }
 }
 
@@ -63,8 +72,7 @@ struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    fn new(outbound: &'a Outbound, client: &'a Client, config: &'a Arc<Value>, url: &str) -> Result<Self, BoxError> {
-        let url: Uri = url.parse()?;
+    fn new(outbound: &'a Outbound, client: &'a Client, config: &'a Arc<Value>, url: Uri) -> Result<Self, BoxError> {
         let server = match config.get("service") {
             Some(service) => outbound.server_of_service(service).map_err(|status| status.message)?,
             None => Server::Host(url.clone()),
@@ -80,9 +88,41 @@ impl<'a> Call<'a> {
 }
 
 fn url_of(config: &Value) -> String {
-    let Some(service) = config.get("service") else { return config["url"].text().to_owned() };
-    let [name, namespace, path] = ["name", "namespace", "path"].map(|field| service[field].text());
-    format!("https://{name}.{namespace}.svc:{}{path}", service["port"])
+    if let Some(service) = config.get("service") {
+        let [name, namespace, path] = ["name", "namespace", "path"].map(|field| service[field].text());
+        return format!("https://{name}.{namespace}.svc:{}{}", service["port"], clean_path(path));
+    }
+    let url = config["url"].text().trim_end_matches(['?', '#']);
+    let (scheme, rest) = url.split_once("://").unwrap_or_default();
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    format!("{scheme}://{authority}{}", clean_path(&percent_decode_str(path).decode_utf8_lossy()))
+}
+
+/// kube-apiserver calls `/mutate` when the configuration says `/mutate/`, and webhooks have their routes accordingly.
+fn clean_path(path: &str) -> String {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'.')
+        .remove(b'~')
+        .remove(b'/')
+        .remove(b'$')
+        .remove(b'&')
+        .remove(b'+')
+        .remove(b',')
+        .remove(b':')
+        .remove(b';')
+        .remove(b'=')
+        .remove(b'@');
+    let mut segments = Vec::new();
+    for segment in path.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => drop(segments.pop()),
+            _ => segments.push(segment),
+        }
+    }
+    format!("/{}", utf8_percent_encode(&segments.join("/"), ESCAPED))
 }
 
 /// Trusts the `caBundle`, or the authorities of the machine if there is none.

@@ -1,29 +1,35 @@
 //! HTTP/1.1 and TLS for the requests to webhooks and identity providers.
 
 use std::{
+    io::Read,
     net::SocketAddr,
     sync::{Arc, LazyLock},
     time::Duration,
 };
 
 use bytes::Bytes;
+use flate2::read::GzDecoder;
 use http::{Method, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use rustls::{
-    ClientConfig, ConfigBuilder, RootCertStore,
-    client::WantsClientCert,
-    pki_types::{CertificateDer, ServerName, pem::PemObject},
-};
+use rustls::{ClientConfig, ConfigBuilder, client::WantsClientCert, pki_types::ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
-use trireme_transport::{http1, tcp::TcpConnection, trusted_tls};
+use trireme_transport::{
+    http1,
+    proxies::{self, Proxies},
+    tcp::TcpConnection,
+};
+use trireme_x509::{Roots, tls};
 
 use super::{
     connections::{Client, Connected, Sender, WebhookClients},
     lenient_end,
 };
-use crate::http::body::{BoxError, REQUEST_LIMIT_BYTES, read_start};
+use crate::{
+    http::body::{BoxError, REQUEST_LIMIT_BYTES, read_start},
+    limits::work_pool::run_blocking,
+};
 
 /// For the servers that flags name. Lookups block threads that the store needs, too, so all share one limit. The webhooks of custom
 /// resources have another one.
@@ -36,6 +42,8 @@ pub struct Refused {
     pub status: StatusCode,
     /// How long the webhook asks callers to wait.
     pub retry_after: Option<Duration>,
+    /// Where a redirect leads.
+    pub location: Option<String>,
     body: String,
 }
 
@@ -77,10 +85,12 @@ pub async fn exchange<C: Into<Connected>>(
     };
     let retry_after = answer.headers().get(header::RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
     let status = answer.status();
+    let location = answer.headers().get(header::LOCATION).and_then(|url| Some(url.to_str().ok()?.to_owned()));
+    let is_compressed = answer.headers().get(header::CONTENT_ENCODING).is_some_and(|encoding| encoding == "gzip");
     let body = answer.into_body();
     if !status.is_success() {
         let body = String::from_utf8_lossy(&read_start(body).await).trim().to_owned();
-        return Err(Refused { status, retry_after: retry_after.map(Duration::from_secs), body }.into());
+        return Err(Refused { status, retry_after: retry_after.map(Duration::from_secs), location, body }.into());
     }
     let mut body = Limited::new(body, limit);
     let mut bytes = Vec::new();
@@ -88,7 +98,17 @@ pub async fn exchange<C: Into<Connected>>(
         bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
     }
     client.put_idle(pod, sender);
+    if is_compressed {
+        bytes = run_blocking(move || decompress(&bytes, limit)).await?;
+    }
     Ok(bytes.into())
+}
+
+/// Object stores serve a compressed file as it is, whatever the request accepts.
+fn decompress(compressed: &[u8], limit: usize) -> Result<Vec<u8>, BoxError> {
+    let mut bytes = Vec::new();
+    GzDecoder::new(compressed).take(limit as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > limit { Err("length limit exceeded".into()) } else { Ok(bytes) }
 }
 
 pub async fn send(mut sender: Sender, request: Request<Bytes>) -> hyper::Result<(Sender, Response<Incoming>)> {
@@ -101,9 +121,24 @@ pub fn host(url: &Uri) -> &str {
     url.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 
+pub fn port(url: &Uri) -> u16 {
+    url.port_u16().unwrap_or(if url.scheme_str() == Some("http") { 80 } else { 443 })
+}
+
+/// Uses the machine's `HTTPS_PROXY`, unless its `NO_PROXY` has the server.
 pub async fn dial(dialer: &WebhookClients, url: &Uri) -> Result<TcpConnection, String> {
+    static PROXIES: LazyLock<Proxies> = LazyLock::new(|| Proxies { http: String::new(), ..Proxies::from_environment() });
+    let Some(proxy) = PROXIES.for_url(url) else { return dial_directly(dialer, url).await };
+    if proxy.uri().scheme_str() != Some("http") {
+        return Err("HTTPS_PROXY is not the URL of an HTTP proxy, such as http://proxy:3128".to_owned());
+    }
+    let stream = dial_directly(dialer, proxy.uri()).await.map_err(|why| format!("proxyconnect tcp: {why}"))?;
+    proxies::tunnel(stream, &proxy, url).await.map_err(|why| format!("proxyconnect tcp: {}: {why}", host(proxy.uri())))
+}
+
+pub async fn dial_directly(dialer: &WebhookClients, url: &Uri) -> Result<TcpConnection, String> {
     let host = host(url);
-    let port = url.port_u16().unwrap_or(if url.scheme_str() == Some("http") { 80 } else { 443 });
+    let port = port(url);
     dialer.dial(host, port).await.map_err(|why| format!("dial tcp {host}:{port}: {why}"))
 }
 
@@ -117,22 +152,14 @@ pub async fn start_tls(
     server_name: &str,
 ) -> Result<Sender, BoxError> {
     let name = ServerName::try_from(server_name.to_owned())?;
-    start(lenient_end::wrap(tls.connect(name, stream).await.map_err(|why| format!("tls: {why}"))?)).await
+    start(lenient_end::wrap(tls.connect(name, stream).await.map_err(|why| format!("tls: {}", tls::explain(why)))?)).await
 }
 
 /// Trusts the authorities in PEM, or those of the machine if `bundle` is empty.
 pub fn trusting(bundle: &[u8]) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, BoxError> {
-    static SYSTEM: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        Arc::new(roots)
-    });
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions()?;
-    if bundle.is_empty() {
-        return Ok(builder.with_root_certificates(SYSTEM.clone()));
+    let roots = if bundle.is_empty() { Roots::of_machine() } else { Arc::new(Roots::from_pem(&String::from_utf8_lossy(bundle))) };
+    if !bundle.is_empty() && roots.is_empty() {
+        return Err("the CA bundle must be one or more certificates in PEM".into());
     }
-    let verifier = trusted_tls::verifier(CertificateDer::pem_slice_iter(bundle).map_while(Result::ok).collect());
-    let verifier = verifier.ok_or("the CA bundle must be one or more certificates in PEM")?;
-    Ok(builder.dangerous().with_custom_certificate_verifier(verifier))
+    Ok(tls::client(tls::server_verifier(roots)))
 }

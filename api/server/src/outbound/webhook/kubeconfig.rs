@@ -4,19 +4,18 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Uri, header};
-use rustls::{
-    ClientConfig,
-    pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
-};
+use rustls::{ClientConfig, sign::SingleCertAndKey};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 use trireme_schema::{json::Json, normalize::decode_base64};
 use trireme_transport::unverified_tls;
+use trireme_x509::private_key;
 
 use super::{
     connections::Client,
     exchange,
     exchange::{CONFIGURED_SERVERS, Refused},
+    redirects::{self, Hop},
 };
 use crate::{
     http::body::BoxError,
@@ -74,7 +73,11 @@ impl KubeconfigWebhook {
             Ok(file_or(&part[name], inline.ok_or_else(|| format!("`{name}-data` must be PEM in base64"))?)?)
         };
         let webhook = Self {
-            server_name: cluster["tls-server-name"].as_str().unwrap_or(exchange::host(&url)).to_owned(),
+            server_name: cluster["tls-server-name"]
+                .as_str()
+                .filter(|name| !name.is_empty())
+                .unwrap_or(exchange::host(&url))
+                .to_owned(),
             url,
             first_retry_pause: FIRST_RETRY_PAUSE,
             skips_verification: cluster["insecure-skip-tls-verify"].flag(),
@@ -93,10 +96,9 @@ impl KubeconfigWebhook {
         let mut tls = if certificate.is_empty() {
             builder.with_no_client_auth()
         } else {
-            let key =
-                PrivateKeyDer::from_pem_slice(self.key.get().as_bytes()).map_err(|_| "`client-key` must be a key in PEM")?;
-            builder
-                .with_client_auth_cert(CertificateDer::pem_slice_iter(certificate.as_bytes()).collect::<Result<_, _>>()?, key)?
+            let pair = private_key::with_chain(&certificate, &self.key.get());
+            let pair = pair.map_err(|why| format!("cannot use `client-certificate` and `client-key`: {why}"))?;
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair)))
         };
         if self.skips_verification {
             tls.dangerous().set_certificate_verifier(unverified_tls::verifier());
@@ -130,21 +132,25 @@ impl KubeconfigWebhook {
     }
 
     async fn post_once(&self, body: Bytes) -> Result<Bytes, BoxError> {
-        let mut request = exchange::request(Method::POST, &self.url, body)?;
+        redirects::follow(Method::POST, &self.url, body, |hop| self.send(hop)).await
+    }
+
+    async fn send(&self, Hop { url, mut request, is_first_server }: Hop) -> Result<Bytes, BoxError> {
         let token = self.token.get();
-        let has_tls = self.url.scheme_str() == Some("https");
-        if has_tls && !token.is_empty() {
+        let has_tls = url.scheme_str() == Some("https");
+        if has_tls && is_first_server && !token.is_empty() {
             request.headers_mut().insert(header::AUTHORIZATION, HeaderValue::try_from(format!("Bearer {token}"))?);
         }
         let connect = async {
-            let stream = exchange::dial(&CONFIGURED_SERVERS, &self.url).await?;
+            let stream = exchange::dial(&CONFIGURED_SERVERS, &url).await?;
             if !has_tls {
                 return exchange::start(stream).await;
             }
             let tls = Arc::new(self.tls()?).into();
-            exchange::start_tls(stream, &tls, &self.server_name).await
+            exchange::start_tls(stream, &tls, if is_first_server { &self.server_name } else { exchange::host(&url) }).await
         };
-        exchange::exchange(&self.connections, None, request, connect).await
+        let unshared = Client::default();
+        exchange::exchange(if is_first_server { &self.connections } else { &unshared }, None, request, connect).await
     }
 }
 

@@ -2,8 +2,10 @@
 
 pub mod call;
 pub mod connections;
+pub mod decode;
 pub mod exchange;
 pub mod kubeconfig;
 mod lenient_end;
+pub mod redirects;
 pub mod review;
 pub mod review_status;

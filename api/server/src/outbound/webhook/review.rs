@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::{sync::OnceCell, time::Instant};
 
-use super::kubeconfig::KubeconfigWebhook;
+use super::{decode, kubeconfig::KubeconfigWebhook};
 use crate::{
     expiring_cache::{Digest, ExpiringCache},
     http::body::BoxError,
@@ -29,6 +29,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The `status` of a review.
 pub trait ReviewStatus: DeserializeOwned {
+    /// The Go type of the whole review. Its older versions have the same status.
+    const REVIEW_TYPE: &str;
+
     fn is_accepted(&self) -> bool;
 }
 
@@ -134,7 +137,7 @@ impl<S: ReviewStatus> ReviewWebhook<S> {
             return Err("the response is too large".into());
         }
         let Answer::<S> { status } =
-            serde_json::from_slice(&body).map_err(|_| "the response is not a review with a valid status")?;
+            decode::response(S::REVIEW_TYPE, &body).map_err(|_| "the response is not a review with a valid status")?;
         let after = |start: Timestamp, ttl: Duration| start.checked_add(ttl).unwrap_or(Timestamp::MAX);
         if status.is_accepted() {
             let renew_at = after(now, self.settings.accepted_ttl);

@@ -34,6 +34,8 @@ impl From<TokenReviewStatus> for TokenStatus {
 }
 
 impl ReviewStatus for TokenStatus {
+    const REVIEW_TYPE: &str = "authentication.k8s.io.v1.TokenReview";
+
     fn is_accepted(&self) -> bool {
         self.user.is_some()
     }
@@ -47,6 +49,8 @@ pub struct AccessStatus {
 }
 
 impl ReviewStatus for AccessStatus {
+    const REVIEW_TYPE: &str = "authorization.k8s.io.v1.SubjectAccessReview";
+
     fn is_accepted(&self) -> bool {
         self.allowed == Some(true) && self.denied != Some(true)
     }

@@ -18,13 +18,16 @@ async fn each_fault_is_an_internal_error_and_the_configuration_can_be_deleted() 
         ("huge", &webhook.bundle, "length limit exceeded"),
         ("broken", &webhook.bundle, "out of order"),
         ("wrong-uid", &webhook.bundle, "expected response.uid"),
-        ("allow", &stranger.bundle, "tls: "),
+        ("redirect/loop", &webhook.bundle, "stopped after 10 redirects"),
+        ("redirect/http", &webhook.bundle, "not an https URL"),
+        ("allow", &stranger.bundle, "x509: certificate signed by unknown authority"),
     ]) {
         let mut entry = webhook.entry("a", path);
         entry.set("clientConfig.caBundle", bundle.as_str());
         entry.set("timeoutSeconds", if path == "hang" { 1 } else { 30 });
         let configuration = register(&server, phase, "*/*", entry).await;
-        let refused = server.post(MAPS, &named(path)).await;
+        let object = named(&path.replace('/', "-"));
+        let refused = server.post(MAPS, &object).await;
         let message = refused.message();
         assert_eq!(refused.code, 500, "{message}");
         assert!(
@@ -33,7 +36,7 @@ async fn each_fault_is_an_internal_error_and_the_configuration_can_be_deleted() 
             "{message}"
         );
         assert_eq!(server.delete(&configuration).await.code, 200);
-        assert_eq!(server.post(MAPS, &named(path)).await.code, 201);
+        assert_eq!(server.post(MAPS, &object).await.code, 201);
     }
     let metrics = server.api.metrics_text();
     assert!(

@@ -1,6 +1,7 @@
 //! Webhooks and policies, where kube-apiserver cannot be the measure: faults, several masters, statuses and settings.
 
 mod broken_webhooks;
+mod other_libraries;
 mod settings;
 mod writes;
 

@@ -65,6 +65,24 @@ async fn a_service_leads_to_the_webhook_in_its_pod() {
 }
 
 #[tokio::test]
+async fn an_endpoint_that_was_written_by_hand_leads_to_the_node_with_its_address() {
+    let cluster @ Cluster { server, port, .. } = &Cluster::start().await;
+    let range = json!({ "spec": { "podCIDR": "10.1.0.0/24", "podCIDRs": ["10.1.0.0/24"] } });
+    assert_eq!(server.patch("/api/v1/nodes/n1", "merge", &range).await.code, 200);
+    let service = json!({ "metadata": { "name": "s" }, "spec": { "ports": [{ "port": 443 }] } });
+    server.post("/api/v1/namespaces/default/services", &service).await;
+    let slice = json!({
+        "metadata": { "name": "s", "labels": { "kubernetes.io/service-name": "s" } }, "addressType": "IPv4",
+        "ports": [{ "port": port }], "endpoints": [{ "addresses": ["10.1.0.7"] }],
+    });
+    server.post("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", &slice).await;
+    let reference = json!({ "namespace": "default", "name": "s", "path": "/convert" });
+    cluster.redefine(CLIENT_CONFIG, json!({ "url": null, "service": reference })).await;
+    cluster.create_v1("a", "h:1").await;
+    assert_eq!(column(&server.get(V2).await, "host"), ["h"]);
+}
+
+#[tokio::test]
 async fn a_call_tries_another_pod_when_the_agent_of_a_node_is_stopped() {
     let cluster @ Cluster { server, port, .. } = &Cluster::start().await;
     let service = json!({ "metadata": { "name": "s" }, "spec": { "ports": [{ "port": 443 }] } });
@@ -232,8 +250,11 @@ async fn an_unreachable_webhook_is_reported_and_its_definition_can_be_deleted() 
     cluster.redefine("spec.versions", versions("v2")).await;
     for (config, expected) in [
         (json!({ "url": format!("https://127.0.0.1:{port}") }), "404 Not Found: no such page"),
-        (json!({ "caBundle": bundle(&Authority::new()) }), "tls: invalid peer certificate"),
-        (json!({ "caBundle": null }), "tls: invalid peer certificate"),
+        (
+            json!({ "caBundle": bundle(&Authority::new()) }),
+            "tls: failed to verify certificate: x509: certificate signed by unknown authority",
+        ),
+        (json!({ "caBundle": null }), "tls: failed to verify certificate: x509: certificate signed by unknown authority"),
         (json!({ "url": "https://127.0.0.1:1" }), "dial tcp 127.0.0.1:1"),
     ] {
         cluster.redefine(CLIENT_CONFIG, config).await;

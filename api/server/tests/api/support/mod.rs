@@ -34,8 +34,11 @@ use trireme_storage::{local::LocalStore, store::Store};
 /// The maximum age of connections.
 pub const CONNECTION_AGE: Duration = Duration::from_secs(1);
 
-const ALL_KINDS_GATES: &str =
-    "ClusterTrustBundle=true,PodCertificateRequest=true,GenericWorkload=true,StorageVersionMigrator=true";
+/// Turns off what Trireme has from Kubernetes 1.37.
+const GATES_OF_1_36: &str =
+    "ClusterTrustBundle=false,ClusterTrustBundleProjection=false,PodCertificateRequest=false,StorageVersionMigrator=false";
+const VERSIONS_OF_1_36: &str = "api/all=true,certificates.k8s.io/v1/clustertrustbundles=false,\
+    certificates.k8s.io/v1/podcertificaterequests=false,storagemigration.k8s.io/v1=false";
 
 pub fn empty_store() -> Arc<LocalStore> {
     Arc::new(LocalStore::in_memory().expect("a store in memory"))
@@ -123,9 +126,23 @@ impl TestServer {
 
     /// A server that also serves all alpha and beta kinds.
     pub async fn with_all_kinds() -> Self {
+        Self::with_switches("api/all=true", "GenericWorkload=true").await
+    }
+
+    /// A server with the defaults of kube-apiserver 1.36, for comparisons with it.
+    pub async fn as_in_1_36() -> Self {
+        Self::with_switches("", GATES_OF_1_36).await
+    }
+
+    /// A server with all versions of all kinds that kube-apiserver 1.36 has.
+    pub async fn with_all_kinds_of_1_36() -> Self {
+        Self::with_switches(VERSIONS_OF_1_36, "GenericWorkload=true,ClusterTrustBundleProjection=false").await
+    }
+
+    async fn with_switches(versions: &str, gates: &str) -> Self {
         Self::configured(empty_store(), |config| {
-            config.runtime_config = "api/all=true".parse().expect("versions");
-            config.feature_gates = ALL_KINDS_GATES.parse().expect("gates");
+            config.runtime_config = versions.parse().expect("versions");
+            config.feature_gates = gates.parse().expect("gates");
         })
         .await
     }
@@ -181,6 +198,7 @@ impl TestServer {
             },
             random_seed: [7; 32],
             watch_history: 1000,
+            cluster_domain: "cluster.local".to_owned(),
             event_ttl: Duration::from_secs(3600),
             bookmark_period: Duration::from_secs(60),
             connection_age: CONNECTION_AGE,
@@ -449,7 +467,7 @@ impl TestServer {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (api, tls, shutdown) = (self.api.clone(), authority.server_config(), self.shutdown.clone());
-        tokio::spawn(async move { api.serve(listener, tls, node_threads, shutdown).await.expect("it serves") });
+        tokio::spawn(async move { api.serve(listener.into(), tls, node_threads, shutdown).await.expect("it serves") });
         address
     }
 }

@@ -51,6 +51,18 @@ async fn review(reviews: Arc<Mutex<Vec<Value>>>, request: Request<Incoming>) -> 
         ("garbage", _) => return answer(200, "<html>"),
         ("huge", _) => return answer(200, vec![b' '; 100 * 1024 * 1024]),
         ("broken", _) => return answer(500, "out of order"),
+        ("redirect", rest) => {
+            let mut answer = answer(308, "");
+            let location = if rest == "loop" { "loop".to_owned() } else { format!("/{rest}") };
+            let location = if rest == "http" { "http://127.0.0.1:1/".to_owned() } else { location };
+            answer.headers_mut().insert("location", location.parse().unwrap());
+            return answer;
+        }
+        // As kube-rs writes a patch, with Go's nil in a list and in a map, and a message that was cut inside a character.
+        ("lenient", _) => {
+            let patch = br#"[{"op":"add","path":"/data","value":{"a":"\ud83d"}}]"#.as_slice();
+            json!({ "allowed": true, "patchType": "JSONPatch", "patch": patch, "warnings": [null], "auditAnnotations": { "a": null } })
+        }
         ("wrong-uid", _) => json!({ "allowed": true, "uid": "other" }),
         ("deny", "") => json!({ "allowed": false }),
         ("deny", "invalid") => {

@@ -9,6 +9,7 @@ use std::{
 use jiff::Timestamp;
 use serde_json::Value;
 use trireme_primitives::clock::Clock;
+use trireme_x509::PublicKey;
 
 use super::{
     format::{Anonymous, Configuration},
@@ -16,7 +17,7 @@ use super::{
     provider::{Keys, Provider},
 };
 use crate::{
-    access::authentication::{jwt::PublicKey, token_error::TokenError},
+    access::authentication::token_error::TokenError,
     caller::user::UserInfo,
     expiring_cache::{Digest, ExpiringCache},
     limits::{lane::Lane, work_pool::run_blocking},
@@ -45,7 +46,7 @@ struct Accepted {
 
 impl AuthenticationFile {
     /// The supported signatures.
-    pub const ALGORITHMS: [&str; 8] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384"];
+    pub const ALGORITHMS: [&str; 9] = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512"];
 
     /// Parses one version of a file after another.
     pub fn parser() -> impl FnMut(&str) -> Result<Self, String> + Send {

@@ -71,6 +71,12 @@ impl Issuer {
     }
 }
 
+/// Some providers write the number as a string, or count milliseconds.
 fn time(seconds: &Value) -> Option<Timestamp> {
-    Timestamp::from_second(seconds.as_f64()? as i64).ok()
+    let seconds = seconds.as_f64().or_else(|| serde_json::from_str(seconds.as_str()?).ok())?;
+    // In Go, a larger number overflows.
+    if seconds >= i64::MAX as f64 {
+        return None;
+    }
+    Timestamp::from_second((seconds as i64).min(Timestamp::MAX.as_second())).ok()
 }

@@ -10,16 +10,18 @@ use serde_json::Value;
 use tokio::{sync::Semaphore, time::timeout};
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
-use trireme_schema::json::Json;
+use trireme_schema::{json::Json, parse::parse_json};
+use trireme_x509::PublicKey;
 
 use super::format::IssuerFields;
 use crate::{
-    access::authentication::jwt::PublicKey,
+    access::authentication::jwt,
     http::body::BoxError,
     outbound::webhook::{
         connections::Client,
         exchange,
         exchange::{CONFIGURED_SERVERS, Refused},
+        redirects::{self, Hop},
     },
 };
 
@@ -144,19 +146,21 @@ impl Provider {
         let url = https_url(discovery["jwks_uri"].text()).ok_or("its jwks_uri is not an https URL")?;
         let set = self.get(&url).await?;
         let keys = set["keys"].as_array().ok_or("its jwks_uri has no list of keys")?.iter().filter(|key| key["use"] != "enc");
-        let keys = keys.filter_map(|key| Some((key["kid"].text().to_owned(), PublicKey::from_jwk(key)?)));
+        let keys = keys.filter_map(|key| Some((key["kid"].text().to_owned(), jwt::read_key(key)?)));
         Ok(Arc::new(keys.take(KEYS_LIMIT).collect()))
     }
 
     async fn get(&self, url: &Uri) -> Result<Value, BoxError> {
-        let connect = async {
-            let stream = exchange::dial(&CONFIGURED_SERVERS, url).await?;
-            exchange::start_tls(stream, &self.tls, exchange::host(url)).await
+        let send = |Hop { url, request, .. }| async move {
+            let connect = async {
+                let stream = exchange::dial(&CONFIGURED_SERVERS, &url).await?;
+                exchange::start_tls(stream, &self.tls, exchange::host(&url)).await
+            };
+            exchange::exchange(&Client::default(), None, request, connect).await
         };
-        let request = exchange::request(Method::GET, url, Bytes::new())?;
-        match exchange::exchange(&Client::default(), None, request, connect).await {
+        match redirects::follow(Method::GET, url, Bytes::new(), send).await {
             Ok(body) if body.len() > DOCUMENT_LIMIT_BYTES => Err(format!("{url} is too large").into()),
-            Ok(body) => Ok(serde_json::from_slice(&body).map_err(|_| format!("{url} is not JSON"))?),
+            Ok(body) => Ok(parse_json(&body).map_err(|_| format!("{url} is not JSON"))?.value),
             Err(error) => Err(error.downcast::<Refused>().map(|refused| format!("{url} answered {}", refused.status))?.into()),
         }
     }
