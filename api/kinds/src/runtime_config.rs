@@ -101,7 +101,7 @@ mod tests {
                 .collect()
         };
         assert_eq!(served("batch/v1=false,batch/v1/jobs=true", "", "batch/v1"), ["Job"]);
-        assert_eq!(served("api/beta=true", "ClusterTrustBundle=true", "certificates.k8s.io/v1beta1"), ["ClusterTrustBundle"]);
+        assert_eq!(served("api/beta=true", "PodCertificateRequest=false", "certificates.k8s.io/v1beta1"), ["ClusterTrustBundle"]);
         assert!(served("", "ClusterTrustBundle=true", "certificates.k8s.io/v1beta1").is_empty());
         assert!("batch/v9=true".parse::<RuntimeConfig>().unwrap_err().contains("unknown"));
         assert!("api/all=false".parse::<RuntimeConfig>().unwrap_err().contains("needs"));

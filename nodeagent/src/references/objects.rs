@@ -1,17 +1,19 @@
-//! Fetches the ConfigMaps, Secrets and service account tokens that a pod refers to. The code that uses them needs no I/O then.
+//! Fetches the ConfigMaps, Secrets, tokens and certificates that a pod refers to. The code that uses them needs no I/O then.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 use k8s_openapi::{
     ByteString,
-    api::core::v1::{ConfigMap, Pod, Secret, Volume},
+    api::core::v1::{ClusterTrustBundleProjection, ConfigMap, Pod, PodCertificateProjection, Secret, Volume},
 };
 use kube::{Api, Client};
 
 use super::{
+    pod_certificates::PodCertificate,
     tokens,
     tokens::{TokenKey, Tokens},
+    trust_bundles,
 };
 use crate::pod::model::{all_slots, spec};
 
@@ -19,6 +21,8 @@ use crate::pod::model::{all_slots, spec};
 const ROOT_CA: &str = "kube-root-ca.crt";
 /// A master reads the pod for each of its tokens, so the work grows with the square of their number.
 const TOKENS_LIMIT: usize = 64;
+/// The node generates a key for each.
+const CERTIFICATES_LIMIT: usize = 16;
 
 /// The content of what a pod refers to. `None` if the API has no object of that name.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +32,19 @@ pub struct ReferencedData {
     pub binary_keys: BTreeMap<String, BTreeSet<String>>,
     pub secrets: BTreeMap<String, Option<Content>>,
     pub tokens: Tokens,
+    /// The PEM of each projection, or why there is none.
+    pub trust_bundles: BTreeMap<ProjectionKey, Result<String, String>>,
+    pub certificates: BTreeMap<ProjectionKey, PodCertificate>,
+}
+
+/// Identifies a source of a projected volume by all of its fields.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ProjectionKey(String);
+
+impl ProjectionKey {
+    pub fn of(source: &impl serde::Serialize) -> Self {
+        Self(serde_json::json!(source).to_string())
+    }
 }
 
 impl ReferencedData {
@@ -47,11 +64,13 @@ impl ReferencedData {
 pub type Content = BTreeMap<String, Vec<u8>>;
 
 /// The names of what a pod refers to.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct References {
     pub config_maps: BTreeSet<String>,
     pub secrets: BTreeSet<String>,
     pub tokens: BTreeSet<TokenKey>,
+    pub trust_bundles: Vec<ClusterTrustBundleProjection>,
+    pub certificates: Vec<PodCertificateProjection>,
 }
 
 /// Collects the references in a pod's volumes and in its containers' environments.
@@ -86,6 +105,8 @@ impl References {
             self.config_maps.extend(source.config_map.as_ref().map(|source| source.name.clone()));
             self.secrets.extend(source.secret.as_ref().map(|source| source.name.clone()));
             self.tokens.extend(source.service_account_token.as_ref().map(TokenKey::of));
+            self.trust_bundles.extend(source.cluster_trust_bundle.clone());
+            self.certificates.extend(source.pod_certificate.clone());
         }
     }
 }
@@ -104,6 +125,9 @@ pub async fn fetch(
 ) -> Result<ReferencedData, String> {
     if references.tokens.len() > TOKENS_LIMIT {
         return Err(format!("a pod can have at most {TOKENS_LIMIT} different service account tokens"));
+    }
+    if references.certificates.len() > CERTIFICATES_LIMIT {
+        return Err(format!("a pod can have at most {CERTIFICATES_LIMIT} podCertificate sources"));
     }
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let mut referenced = ReferencedData::default();
@@ -140,6 +164,19 @@ pub async fn fetch(
             Err(error) => known.config_maps.get(&name).cloned().ok_or_else(|| failed("configmap", &name, &error))?,
         };
         referenced.config_maps.insert(name, content);
+    }
+    for source in references.certificates {
+        let key = ProjectionKey::of(&source);
+        let certificate = known.certificates.get(&key).cloned().unwrap_or_default();
+        referenced.certificates.entry(key).or_insert(certificate).refresh(client, pod, &source, now).await;
+    }
+    // After the certificates, because the built-in signer publishes its bundle with its first one.
+    for source in references.trust_bundles {
+        let key = ProjectionKey::of(&source);
+        let content = trust_bundles::fetch(client, &source).await.unwrap_or_else(|error| {
+            known.trust_bundles.get(&key).cloned().unwrap_or_else(|| Err(format!("failed to get ClusterTrustBundles: {error}")))
+        });
+        referenced.trust_bundles.insert(key, content);
     }
     Ok(referenced)
 }

@@ -16,7 +16,8 @@ use crate::{
         model::{all_slots, spec},
     },
     references::{
-        objects::{Content, ReferencedData},
+        objects::{Content, ProjectionKey, ReferencedData},
+        pod_certificates::Credential,
         tokens::TokenKey,
     },
 };
@@ -153,22 +154,27 @@ fn projection_files(
     if let Some(source) = &projection.downward_api {
         return downward_files(source.items.as_deref().unwrap_or_default(), mode, downward);
     }
+    let mut credentials = Vec::new();
     if let Some(source) = &projection.service_account_token {
         let token = referenced.tokens.get(&TokenKey::of(source)).ok_or("the service account token was not requested")?.clone()?;
-        // Other users must not read the token, if it is known who needs it.
-        let owner = common_user(downward.pod);
-        let has_group = spec(downward.pod).security_context.as_ref().is_some_and(|context| context.fs_group.is_some());
-        let mode = if owner.is_some() || has_group { 0o600 } else { bits(mode.unwrap_or(DEFAULT_MODE)) };
-        let file = File { data: token.text.into_bytes(), mode, owner };
-        return Ok([(file_path(&source.path), file)].into());
+        credentials.push((&source.path, token.text));
     }
-    let unsupported = |field: &str| Err(format!("projected sources of type {field:?} are not supported by this node"));
-    match projection {
-        VolumeProjection { cluster_trust_bundle: Some(_), .. } => unsupported("clusterTrustBundle"),
-        VolumeProjection { pod_certificate: Some(_), .. } => unsupported("podCertificate"),
-        // The API has dropped a source whose feature is off.
-        _ => Ok(Payload::new()),
+    if let Some(source) = &projection.cluster_trust_bundle {
+        let bundle = referenced.trust_bundles.get(&ProjectionKey::of(source)).ok_or("the ClusterTrustBundle was not fetched")?;
+        credentials.push((&source.path, bundle.clone()?));
     }
+    if let Some(source) = &projection.pod_certificate {
+        let certificate = referenced.certificates.get(&ProjectionKey::of(source)).ok_or("the certificate was not requested")?;
+        let Credential { key, chain, .. } = certificate.credential()?;
+        credentials.extend(source.credential_bundle_path.iter().map(|path| (path, format!("{key}{chain}"))));
+        credentials.extend(source.key_path.iter().map(|path| (path, key.clone())));
+        credentials.extend(source.certificate_chain_path.iter().map(|path| (path, chain.clone())));
+    }
+    // Other users must not read these files, if it is known who needs them.
+    let owner = common_user(downward.pod);
+    let has_group = spec(downward.pod).security_context.as_ref().is_some_and(|context| context.fs_group.is_some());
+    let mode = if owner.is_some() || has_group { 0o600 } else { bits(mode.unwrap_or(DEFAULT_MODE)) };
+    Ok(credentials.into_iter().map(|(path, text)| (file_path(path), File { data: text.into_bytes(), mode, owner })).collect())
 }
 
 /// The `runAsUser` of all containers, if they have the same one.
@@ -238,7 +244,7 @@ mod tests {
             (json!({ "configMap": { "name": "no" } }), "configmap \"no\" not found"),
             (
                 json!({ "projected": { "sources": [{ "secret": { "name": "no" } }, { "clusterTrustBundle": { "path": "a" } }] } }),
-                "[secret \"no\" not found, projected sources of type \"clusterTrustBundle\" are not supported by this node]",
+                "[secret \"no\" not found, the ClusterTrustBundle was not fetched]",
             ),
             (json!({ "secret": { "secretName": "no" } }), "secret \"no\" not found"),
             (

@@ -73,6 +73,10 @@ pub struct Descriptions(SchemaGenerator);
 impl Descriptions {
     /// The schema with this name, or null. Ask for a kind before the types in it.
     pub fn of(&mut self, name: &str) -> &Value {
+        let stable_in_1_37 = [".v1.ClusterTrustBundle", ".v1.PodCertificateRequest", ".v1.StorageVersionMigration"];
+        // k8s-openapi knows only the beta version of these, which has the same fields.
+        let has_only_beta = !name.contains(".core.") && stable_in_1_37.iter().any(|kind| name.contains(kind));
+        let name = if has_only_beta { &name.replace(".v1.", ".v1beta1.") } else { name };
         if let Some(root) = ROOTS.iter().copied().flatten().find(|root| (root.name)() == name) {
             (root.generate)(&mut self.0);
         }

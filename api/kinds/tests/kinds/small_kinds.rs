@@ -201,7 +201,7 @@ fn every_stored_kind_has_a_row_with_its_name() {
     for resource in builtin::default_registry().iter().filter(|resource| resource.storage.is_some()) {
         let cells = resource.behaviour.row(&json!({ "metadata": { "name": "a" } }), now());
         assert_eq!(cells.len(), resource.columns.len(), "{}", resource.kind);
-        let position = resource.columns.iter().position(|column| column.format == "name");
+        let position = resource.columns.iter().position(|column| column.format == "name" || column.name == "Name");
         assert_eq!(position.map(|position| &cells[position]), Some(&json!("a")), "{}", resource.kind);
     }
 }

@@ -7,10 +7,14 @@ mod definitions;
 mod edits;
 mod event_ttl;
 mod pod_group_protection;
+mod pod_request_cleaner;
+mod pod_signer;
 mod quota_status;
 pub mod signer;
 mod statuses;
+mod storage_migrations;
 mod token_secrets;
+mod trust_bundles;
 
 use std::sync::Arc;
 
@@ -25,15 +29,21 @@ use crate::{ApiServer, caller::context::RequestContext};
 type Start = for<'a> fn(&'a Arc<ApiServer>, &'a RequestContext) -> BoxFuture<'a, ()>;
 
 /// What the leader runs, under the names that `--disable` takes. They are Kubernetes' own where it has the loop as a controller.
-const LEADER_LOOPS: [(&str, Start); 9] = [
+const LEADER_LOOPS: [(&str, Start); 13] = [
     ("api-object-controller", |server, context| api_objects::run(server, context).boxed()),
     ("apiservice-status-controller", |server, context| statuses::of_api_services(server, context).boxed()),
     ("customresourcedefinition-controller", |server, context| definitions::run(server, context).boxed()),
     ("event-ttl", |server, context| event_ttl::run(server, context).boxed()),
     ("flowschema-status-controller", |server, context| statuses::of_flow_schemas(server, context).boxed()),
+    ("kube-apiserver-serving-clustertrustbundle-publisher-controller", |server, context| {
+        trust_bundles::publish_serving_ca(server, context).boxed()
+    }),
+    ("pod-identity-signer", |server, context| pod_signer::run(server, context).boxed()),
+    ("podcertificaterequest-cleaner-controller", |server, context| pod_request_cleaner::run(server, context).boxed()),
     ("podgroup-protection-controller", |server, context| pod_group_protection::run(server, context).boxed()),
     ("resourcequota-controller", |server, context| quota_status::run(server, context).boxed()),
     ("serviceaccount-token-controller", |server, context| token_secrets::run(server, context).boxed()),
+    ("storage-version-migrator-controller", |server, context| storage_migrations::run(server, context).boxed()),
     ("validatingadmissionpolicy-status-controller", |server, context| statuses::of_policies(server, context).boxed()),
 ];
 

@@ -41,7 +41,7 @@ fn assert_references_resolve(document: &Value) {
 
 #[tokio::test]
 async fn resources_and_operations_are_those_of_kubernetes() {
-    let server = TestServer::with_all_kinds().await;
+    let server = TestServer::with_all_kinds_of_1_36().await;
     let (legacy, aggregated) =
         (server.get("/apis").await.json(), server.send(Method::GET, "/apis", &[AGGREGATED], "").await.json());
     let versions =

@@ -47,6 +47,7 @@ mod signing_requests;
 mod size_limit;
 mod stalled_clients;
 mod stolen_node;
+mod storage_migrations;
 mod storage_protection;
 mod support;
 mod tenants;

@@ -4,6 +4,7 @@
 mod applications;
 mod autoscaling;
 mod batch;
+mod certificates;
 mod drivers;
 mod namespace;
 mod operations;
@@ -38,6 +39,7 @@ async fn workloads_run_side_by_side_and_a_database_keeps_its_rows_through_failur
         WebServer::scale_up_under_load(cluster),
         batch::a_job_runs_each_of_100_indexes_once(cluster),
         operations::a_daemon_set_collects_the_logs_of_each_node(cluster),
+        certificates::a_pod_gets_certificates_and_follows_a_trust_bundle(cluster),
         operations::a_claim_grows_and_keeps_its_data(cluster),
         operations::a_disruption_budget_holds_up_a_drain(cluster),
     );

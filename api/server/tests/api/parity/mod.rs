@@ -59,8 +59,8 @@ pub async fn check(name: &str, steps: &[Value]) {
     assert_eq!(recorded.lines().count(), steps.len(), "the steps have changed; record the answers again");
     let server = match name {
         "optional_plugins" => with_optional_plugins().await,
-        _ if name.starts_with("alpha") => TestServer::with_all_kinds().await,
-        _ => TestServer::start().await,
+        _ if name.starts_with("alpha") => TestServer::with_all_kinds_of_1_36().await,
+        _ => TestServer::as_in_1_36().await,
     };
     let server = server.leading_without_controllers();
     let answers = Session::run(Peer(server.client()), steps).await;

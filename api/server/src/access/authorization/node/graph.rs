@@ -41,20 +41,19 @@ pub fn is_related(objects: &Objects, node: &str, attributes: &Attributes<'_>) ->
     let Attributes { group, resource, namespace, name, .. } = *attributes;
     let Some(pods) = objects.cache_of(BuiltIn::Pods) else { return false };
     let is_used = |namespace: &str, reference: Reference| pods.any_on_node(node, namespace, |pod| pod.refers_to(&reference));
-    let object = |version| {
+    let object = || {
         let namespace = Some(namespace).filter(|namespace| !namespace.is_empty());
-        objects.caches().get(objects.builtin().get(group, version, resource)?)?.object(&object_path(namespace, name))
+        objects.caches().get(objects.builtin().get(group, "v1", resource)?)?.object(&object_path(namespace, name))
     };
     let is_on_node = |object: Arc<CachedObject>| object.node() == Some(node);
     match resource {
-        "pods" | "resourceslices" => object("v1").is_some_and(is_on_node),
-        "podcertificaterequests" => object("v1beta1").is_some_and(is_on_node),
-        "volumeattachments" => object("v1").is_some_and(|attachment| attachment.value().at("spec.nodeName") == node),
+        "pods" | "resourceslices" | "podcertificaterequests" => object().is_some_and(is_on_node),
+        "volumeattachments" => object().is_some_and(|attachment| attachment.value().at("spec.nodeName") == node),
         "configmaps" => is_used(namespace, Reference::ConfigMap(name.to_owned())),
         "serviceaccounts" => is_used(namespace, Reference::ServiceAccount(name.to_owned())),
         "resourceclaims" => is_used(namespace, Reference::ResourceClaim(name.to_owned())),
         "persistentvolumeclaims" => is_used(namespace, Reference::VolumeClaim(name.to_owned())),
-        "persistentvolumes" => object("v1").map(|volume| volume.value()).is_some_and(|volume| {
+        "persistentvolumes" => object().map(|volume| volume.value()).is_some_and(|volume| {
             let (namespace, claim) = claim_of(&volume);
             is_used(namespace, Reference::VolumeClaim(claim.to_owned()))
         }),
