@@ -22,7 +22,7 @@ pub fn host_path(data_dir: &Path, path: &Path) -> PathBuf {
     }
 }
 
-/// The reverse of [`host_path`]: where a pod that mounts the kubelet's folder finds a path of the machine.
+/// The reverse of [`host_path`]: where a pod that mounts the kubelet's directory finds a path of the machine.
 pub fn path_in_pods(data_dir: &Path, path: &Path) -> PathBuf {
     path.strip_prefix(data_dir).map_or_else(|_| path.to_owned(), |rest| Path::new(KUBELET).join(rest))
 }

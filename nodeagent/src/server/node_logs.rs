@@ -1,5 +1,5 @@
 //! `GET /logs/…`: the files in the node's `/var/log`, and the logs of its services. Unlike with the kubelet, links cannot lead out
-//! of that folder: pods that collect logs can often write there.
+//! of that directory: pods that collect logs can often write there.
 
 use std::{
     fmt::Write,

@@ -15,14 +15,14 @@ use crate::drivers::folder::path_in_pods;
 
 pub struct DeviceMap {
     data_dir: PathBuf,
-    /// A link to the device, in the pod's folder.
+    /// A link to the device, in the pod's directory.
     link: PathBuf,
-    /// A bind mount of the device, in a folder that has one for each pod of the volume.
+    /// A bind mount of the device, in a directory that has one for each pod of the volume.
     bind: PathBuf,
 }
 
 impl DeviceMap {
-    /// `kind` is the kubelet's name of the plug-in, and `global_folder` its folder for this PersistentVolume.
+    /// `kind` is the kubelet's name of the plug-in, and `global_folder` its directory for this PersistentVolume.
     pub fn new(data_dir: &Path, uid: &str, kind: &str, volume_name: &str, global_folder: &Path) -> Self {
         let link = pod_directory(data_dir, uid).join(VOLUME_DEVICES).join(format!("kubernetes.io~{kind}")).join(volume_name);
         Self { data_dir: data_dir.to_owned(), link, bind: global_folder.join(uid) }

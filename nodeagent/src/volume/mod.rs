@@ -38,11 +38,11 @@ use crate::drivers::folder::PLUGINS;
 /// In a pod's folder. Its containers can write to both.
 pub const HOSTS_FILE: &str = "etc-hosts";
 pub const TERMINATION_LOGS: &str = "containers";
-/// In a pod's folder: its volumes with a file system, its raw block volumes, and its mounts with a `subPath`.
+/// In a pod's directory: its volumes with a file system, its raw block volumes, and its mounts with a `subPath`.
 const VOLUMES: &str = "volumes";
 const VOLUME_DEVICES: &str = "volumeDevices";
 const SUB_PATHS: &str = "volume-subpaths";
-/// Describes a CSI volume, in the folder of its mount point.
+/// Describes a CSI volume, in the directory of its mount point.
 const CSI_DATA_FILE: &str = "vol_data.json";
 
 /// In the folder of the provisioned volumes.
@@ -79,7 +79,7 @@ pub fn volume_directory(data_dir: &Path, uid: &str, kind: &str, name: &str) -> P
     pod_directory(data_dir, uid).join(VOLUMES).join(format!("kubernetes.io~{kind}")).join(name)
 }
 
-/// The node's folder for all volumes of a kind.
+/// The node's directory for all volumes of a kind.
 fn plugin_directory(data_dir: &Path, kind: &str) -> PathBuf {
     data_dir.join(PLUGINS).join("kubernetes.io").join(kind)
 }

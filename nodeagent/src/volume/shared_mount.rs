@@ -6,7 +6,7 @@ use std::{fs, io, path::Path};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use trireme_containers::mounts::{is_in_shared_mount, mounts_under};
 
-/// Makes the folder a shared mount (mount_namespaces(7)), unless it is inside one. A bind mount there would be a peer of that
+/// Makes the directory a shared mount (mount_namespaces(7)), unless it is inside one. A bind mount there would be a peer of that
 /// mount, and every volume would be mounted in both.
 ///
 /// # Errors

@@ -24,7 +24,7 @@ fn staging(volume: &PodVolume) -> PathBuf {
     volume.plugin_directory("fc").join(digest(&exclusive_name(volume.spec()).unwrap_or_default()))
 }
 
-/// The kubelet's name for the folders of a disk.
+/// The kubelet's name for the directories of a disk.
 fn disk_name(source: &FCVolumeSource) -> String {
     let name = match (source.target_wwns.as_deref(), source.lun) {
         (Some(targets @ [_, ..]), Some(lun)) => format!("{}-lun-{lun}", targets.join("-")),

@@ -23,7 +23,7 @@ use crate::{
 };
 
 const DEFAULT_PORT: u16 = 3260;
-/// The kubelet has a folder for each interface.
+/// The kubelet has a directory for each interface.
 const INTERFACE_FOLDER_PREFIX: &str = "iface-";
 /// Exit codes of iscsiadm(8).
 const SESSION_EXISTS: i32 = 15;
@@ -192,7 +192,7 @@ impl<'a> Target<'a> {
     }
 }
 
-/// The kubelet's path for a disk, relative to the plug-in's folder.
+/// The kubelet's path for a disk, relative to the plug-in's directory.
 fn disk_path(source: &ISCSIPersistentVolumeSource, interface: &str) -> PathBuf {
     let disk = format!("{}-{}-lun-{}", with_port(&source.target_portal), source.iqn, source.lun);
     Path::new(&format!("{INTERFACE_FOLDER_PREFIX}{}", directory_name(interface))).join(directory_name(&disk))

@@ -151,7 +151,7 @@ impl RemoteVolumes {
         let result = if names.iter().all(|located| located.place == mounted.place) {
             self.set_up(pod, mounted).await
         } else {
-            // A volume's folder has the name of its PersistentVolume, or else its name in the pod.
+            // A volume's directory has the name of its PersistentVolume, or else its name in the pod.
             let text =
                 format!("two different volumes of the pod need the directory {:?}; rename one", mounted.volume.volume_name());
             Err(DriverError::Refused(text))

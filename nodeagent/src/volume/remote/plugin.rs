@@ -36,7 +36,7 @@ pub trait RemotePlugin: Send + Sync {
     /// `None` for the volumes of other plug-ins. No I/O.
     fn locate(&self, volume: &PodVolume) -> Option<Place>;
 
-    /// For a raw block volume, the kubelet's folder that has the device once for each pod. No I/O.
+    /// For a raw block volume, the kubelet's directory that has the device once for each pod. No I/O.
     fn global_map_directory(&self, _volume: &PodVolume) -> Option<PathBuf> {
         None
     }
@@ -162,7 +162,7 @@ pub fn digest(text: &str) -> String {
     format!("{:x}", Sha256::digest(text))
 }
 
-/// The text itself if it can be the name of a folder, and else its digest. The author of a pod may have chosen it.
+/// The text itself if it can be the name of a directory, and else its digest. The author of a pod may have chosen it.
 pub fn directory_name(text: &str) -> String {
     const MAX_BYTES: usize = 254;
     let is_usable = (1..=MAX_BYTES).contains(&text.len()) && !text.starts_with('.') && !text.contains(['/', '\0']);

@@ -56,7 +56,7 @@ impl Layout<'_> {
         self.global_map_directory().with_file_name("data")
     }
 
-    /// Describes a PersistentVolume in the node's folder for it.
+    /// Describes a PersistentVolume in the node's directory for it.
     pub fn describe_for_node(self) -> io::Result<()> {
         if self.volume.is_raw_block() {
             return write(&self.device_data_directory().join(CSI_DATA_FILE), &self.description());
@@ -65,7 +65,7 @@ impl Layout<'_> {
         write(&self.staging().with_file_name(CSI_DATA_FILE), &description)
     }
 
-    /// Removes the node's folders for the volume, unless the driver has left files there.
+    /// Removes the node's directories for the volume, unless the driver has left files there.
     pub fn remove_for_node(self) -> io::Result<()> {
         if !self.volume.is_raw_block() {
             return mount_point::remove_with_csi_data(&self.staging());
