@@ -70,9 +70,11 @@ async fn start_proxy(target: SocketAddr) -> SocketAddr {
 
 #[tokio::test]
 async fn a_self_signed_certificate_works_once_it_is_trusted() {
-    for (name, last_year, problem) in
-        [("127.0.0.1", 4000, None), ("127.0.0.1", 2001, Some("expired")), ("other", 4000, Some("not valid for"))]
-    {
+    for (name, last_year, problem) in [
+        ("127.0.0.1", 4000, None),
+        ("127.0.0.1", 2001, Some("expired")),
+        ("other", 4000, Some("cannot validate certificate for 127.0.0.1")),
+    ] {
         let own = authority(name, last_year);
         let server = tls_registry(own.as_ref(), own.key(), None);
         let node = Node::new();
