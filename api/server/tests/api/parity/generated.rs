@@ -47,7 +47,14 @@ fn steps_of(object: &Value) -> Vec<Value> {
 
 #[tokio::test]
 async fn alpha_minimal_objects() {
-    super::check("alpha_minimal_objects", &examples::minimal().iter().flat_map(steps_of).collect::<Vec<_>>()).await;
+    let steps: Vec<_> = examples::minimal().iter().filter(|object| !is_new_in_1_37(object)).flat_map(steps_of).collect();
+    super::check("alpha_minimal_objects", &steps).await;
+}
+
+/// The responses were recorded from kube-apiserver 1.36, which serves these kinds only in beta versions.
+fn is_new_in_1_37(object: &Value) -> bool {
+    let kinds = ["ClusterTrustBundle", "PodCertificateRequest", "StorageVersionMigration"];
+    kinds.contains(&object["kind"].text()) && object["apiVersion"].text().ends_with("/v1")
 }
 
 #[tokio::test]
