@@ -130,13 +130,11 @@ impl Ledger {
         let demand = Demand::new(pod);
         let mut entries = self.entries.lock();
         let rank = resize_rank(&entries, pod);
-        // It must fit now, and also after the resizes that come first.
-        let mut shortages = node.shortages(&demand, &demands(others(&entries, pod)));
-        shortages.extend(node.shortages(&demand, &demands_after_higher_ranks(&entries, pod, rank, node)));
+        let old = entries.get(model::uid(pod)).and_then(|entry| entry.room.as_ref()).map(|(_, old)| old);
+        // It must fit now, and also after the resizes that come first. The second check costs more, and is seldom reached.
+        let worst = worst_shortage(&demand, old, &demands(others(&entries, pod)), node)
+            .or_else(|| worst_shortage(&demand, old, &demands_after_higher_ranks(&entries, pod, rank, node), node));
         let Some(entry) = entries.get_mut(model::uid(pod)) else { return Ok(()) };
-        let grows =
-            |shortage: &Shortage| entry.room.as_ref().is_none_or(|(_, old)| shortage.requested > old.of(&shortage.resource));
-        let worst = shortages.into_iter().filter(grows).min_by_key(|shortage| shortage.requested <= shortage.capacity);
         if let Some(shortage) = worst {
             let before = entry.deferred.replace(Box::new(DeferredResize { demand, rank }));
             // Others may have left the room to the resize that this one replaces.
@@ -207,6 +205,12 @@ fn find_room(pod: &Pod, demand: &Demand, node: &NodeView, staying: &[&Entry]) ->
     lack.or_else(|| demand.port_conflict(&taken)).map_or(Ok(()), Err)?;
     let rooms = staying.iter().filter_map(|entry| entry.room.as_ref());
     preemption::victims(pod, &shortages, rooms.map(|(pod, demand)| (pod, demand)).collect())
+}
+
+/// Only a request that grows beyond `old` counts. One that exceeds the node's capacity comes first.
+fn worst_shortage(demand: &Demand, old: Option<&Demand>, taken: &[&Demand], node: &NodeView) -> Option<Shortage> {
+    let grows = |shortage: &Shortage| old.is_none_or(|old| shortage.requested > old.of(&shortage.resource));
+    node.shortages(demand, taken).into_iter().filter(grows).min_by_key(|shortage| shortage.requested <= shortage.capacity)
 }
 
 fn resize_rank(entries: &BTreeMap<String, Entry>, pod: &Pod) -> ResizeRank {
