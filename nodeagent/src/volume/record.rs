@@ -159,10 +159,28 @@ impl VolumeRecord {
     /// `None` if there is no record, or a power failure has damaged it.
     pub fn load(data_dir: &Path, uid: &str, name: &str) -> io::Result<Option<Self>> {
         match fs::read(directory(data_dir, uid).join(name)) {
-            Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok().filter(|record: &Self| record.name == name)),
+            Ok(bytes) => {
+                let record = serde_json::from_slice(&bytes).ok().filter(|record: &Self| record.name == name);
+                Ok(record.map(|record| record.relocated(data_dir, uid)))
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Corrects the paths of a record that was saved before the data directory was moved to `data_dir`.
+    fn relocated(mut self, data_dir: &Path, uid: &str) -> Self {
+        let of_pod = pod_directory(Path::new(""), uid);
+        let former_of_pod = self.location.path.ancestors().find(|directory| directory.ends_with(&of_pod));
+        let Some(former) = former_of_pod.and_then(|directory| directory.ancestors().nth(2)).map(Path::to_owned) else {
+            return self;
+        };
+        let relocate = |path: &Path| path.strip_prefix(&former).map_or_else(|_| path.to_owned(), |inside| data_dir.join(inside));
+        self.location.path = relocate(&self.location.path);
+        if let Some(local) = self.claim.as_mut().and_then(|claim| claim.spec.local.as_mut()) {
+            local.path = relocate(Path::new(&local.path)).to_string_lossy().into_owned();
+        }
+        self
     }
 
     pub fn of_pod(data_dir: &Path, uid: &str) -> io::Result<Vec<Self>> {
