@@ -67,6 +67,7 @@ pub struct MemberBuilder {
     pub tasks: BackgroundTasks,
     pub hashes: StateHashes,
     pub leadership: watch::Receiver<Leadership>,
+    is_tie_breaker: bool,
     timing: Timing,
     limits: Limits,
     log: LogStore,
@@ -101,6 +102,7 @@ impl MemberBuilder {
         tasks.spawn(|shutdown| monitor.run(shutdown));
         let engines = [config.log_engine.clone(), config.state_engine.clone()];
         Self {
+            is_tie_breaker: config.is_tie_breaker,
             timing: config.timing.clone(),
             limits: config.limits.clone(),
             log: data.log.clone(),
@@ -177,10 +179,14 @@ impl MemberBuilder {
         let group = GroupObserver { context: self.context.clone(), leadership: self.leadership.clone() };
         let changes = Arc::new(MembershipChanges::new(group.clone(), read_index.clone()));
         self.tasks.spawn(|shutdown| changes.clone().finish_interrupted(shutdown));
+        let transfer = LeadershipTransfer { group, hashes: self.hashes.clone() };
+        if self.is_tie_breaker {
+            self.tasks.spawn(|shutdown| transfer.clone().hand_over_whenever_leading(shutdown));
+        }
         Arc::new(GroupAdmin {
             context: self.context.clone(),
             changes,
-            transfer: LeadershipTransfer { group, hashes: self.hashes.clone() },
+            transfer,
             request_timeout: self.timing.request_timeout,
             shutdown: self.tasks.shutdown.clone(),
         })
@@ -292,6 +298,7 @@ impl MemberBuilder {
             context: self.context.clone(),
             member,
             client_urls,
+            is_tie_breaker: self.is_tie_breaker,
             folder: self.folder.clone(),
             corruption: self.corruption().clone(),
             disks: self.disks.clone(),

@@ -36,6 +36,8 @@ pub struct MasterConfig {
     pub advertise: String,
     /// URLs at which clients reach this member. Part of its status.
     pub client_urls: Vec<String>,
+    /// A tie-breaker stores the log and the state and votes, but serves no clients. It leads only until another voter can.
+    pub is_tie_breaker: bool,
     /// The wall clock. It sets the deadlines of leases, but a lease expires by the time that passes on the leader.
     pub now_ms: WallClock,
     pub tls: PeerTls,

@@ -313,6 +313,11 @@ impl Consensus {
         self.requests.proposals.wait_for_earlier().await
     }
 
+    /// Whether `id` has not answered this leader's heartbeats for `duration`. False on a member that does not lead.
+    pub fn is_silent(&self, id: MemberId, duration: Duration) -> bool {
+        self.admin.transfer.group.is_silent(id, duration)
+    }
+
     /// Hands the leadership over, if this member has it.
     pub async fn leave_leadership(&self) {
         self.admin.transfer.leave_leadership().await;

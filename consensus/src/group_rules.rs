@@ -34,6 +34,10 @@ pub enum Refusal {
     OtherFolder(MemberId),
     #[error("the cluster uses commands of version {needed}; the member supports only up to {known}")]
     TooOld { known: u32, needed: u32 },
+    #[error("{0} is a tie-breaker, which does not lead")]
+    TieBreaker(MemberId),
+    #[error("{0} is the last master, and a tie-breaker serves no clients")]
+    LastMaster(MemberId),
 }
 
 fn describe_lag(behind: u64, allowed: u64) -> String {
@@ -60,6 +64,8 @@ pub struct Group {
     pub alive: BTreeSet<MemberId>,
     /// Those of them that have nearly all of the log, so that they can soon acknowledge the next entries.
     pub current: BTreeSet<MemberId>,
+    /// The tie-breakers among the other members that answer.
+    pub tie_breakers: BTreeSet<MemberId>,
 }
 
 impl Group {
@@ -107,6 +113,9 @@ impl Group {
         if !self.alive.contains(&id) {
             return Err(Refusal::NotAlive(id));
         }
+        if self.tie_breakers.contains(&id) {
+            return Err(Refusal::TieBreaker(id));
+        }
         let behind = behind.unwrap_or(u64::MAX);
         if behind > PROMOTION_LAG {
             return Err(Refusal::Behind { id, behind, allowed: PROMOTION_LAG });
@@ -126,6 +135,9 @@ impl Group {
         voters.remove(&id);
         if voters.is_empty() {
             return Err(Refusal::LastVoter(id));
+        }
+        if voters.is_subset(&self.tie_breakers) {
+            return Err(Refusal::LastMaster(id));
         }
         self.check_quorum(&voters)?;
         Ok(true)
@@ -169,7 +181,7 @@ mod tests {
     }
 
     fn group(voters: &[u64], learners: &[u64], alive: &[u64]) -> Group {
-        Group { voters: ids(voters), learners: ids(learners), alive: ids(alive), current: ids(alive) }
+        Group { voters: ids(voters), learners: ids(learners), alive: ids(alive), current: ids(alive), ..Group::default() }
     }
 
     /// A refusal travels between members of different versions.
@@ -261,6 +273,15 @@ mod tests {
         assert_eq!(group.check_transfer(MemberId(4), Some(0)), Err(Refusal::NotMember(MemberId(4))));
         assert!(matches!(group.check_transfer(MemberId(2), Some(PROMOTION_LAG + 1)), Err(Refusal::Behind { .. })));
         assert!(matches!(group.check_transfer(MemberId(2), None), Err(Refusal::Behind { .. })));
+    }
+
+    #[test]
+    fn a_tie_breaker_is_never_made_the_leader_or_left_alone() {
+        let with_voters = |voters: &[u64]| Group { tie_breakers: ids(&[3]), ..group(voters, &[], voters) };
+        assert_eq!(with_voters(&[1, 2, 3]).check_transfer(MemberId(3), Some(0)), Err(Refusal::TieBreaker(MemberId(3))));
+        assert_eq!(with_voters(&[1, 2, 3]).check_remove(MemberId(1)), Ok(true));
+        assert_eq!(with_voters(&[1, 3]).check_remove(MemberId(1)), Err(Refusal::LastMaster(MemberId(1))));
+        assert_eq!(with_voters(&[1, 3]).check_remove(MemberId(3)), Ok(true));
     }
 
     #[test]

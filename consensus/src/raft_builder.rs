@@ -46,7 +46,11 @@ pub async fn build_raft(
 fn raft_config(config: &MasterConfig, voters: &BTreeSet<MemberId>) -> Result<Config, ConsensusError> {
     let timing = &config.timing;
     let limits = &config.limits;
-    let election_timeouts = timing.election_timeouts(config.member_id, voters);
+    let election_timeouts = if config.is_tie_breaker {
+        timing.tie_breaker_election_timeouts()
+    } else {
+        timing.election_timeouts(config.member_id, voters)
+    };
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: config.cluster_id.clone(),

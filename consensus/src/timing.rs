@@ -53,6 +53,12 @@ impl Timing {
         let own = voters.iter().zip(0..).find(|(voter, _)| **voter == own);
         own.map_or(shortest..longest, |(_, part)| start_of(part)..start_of(part + 1))
     }
+
+    /// The election timeouts of a tie-breaker follow those of all other voters, so it wins only if none of them can.
+    pub(crate) fn tie_breaker_election_timeouts(&self) -> Range<Duration> {
+        let longest = self.election_timeout_max;
+        longest..longest + (longest - self.election_timeout_min) / 2
+    }
 }
 
 impl Default for Timing {

@@ -64,6 +64,8 @@ pub struct Master {
     pub zone: String,
     /// Whether it is the master that runs these controllers.
     pub is_own: bool,
+    /// Whether it has stopped responding to that master.
+    pub is_silent: bool,
 }
 
 /// Knows the current masters, which are no objects of the API.

@@ -3,10 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use k8s_openapi::api::core::v1::Secret;
-use kube::{
-    Api, Client, Config,
-    config::{KubeConfigOptions, Kubeconfig},
-};
+use kube::{Api, Client, config::Kubeconfig};
 use serde_json::json;
 use trireme_controlloop::error::message;
 
@@ -37,9 +34,8 @@ pub async fn connect(host: &Client, spec: &MemberSpec) -> Result<Client> {
         "users": [{ "name": "member", "user": user }],
     }))?;
     let unusable = || format!("the URL, or a certificate in the Secret {name}, cannot be used");
-    let mut config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default()).await.with_context(unusable)?;
-    // The master's own variables are not meant for this, and the work queues repeat what has failed.
-    config.proxy_url = None;
+    let mut config = trireme_controlloop::client::kubeconfig::configure(kubeconfig, None).await.with_context(unusable)?;
+    // The work queues repeat what has failed.
     config.default_retry = false;
     trireme_controlloop::client::kubeconfig::connect(&config).with_context(unusable)
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 use futures::TryStreamExt;
 use rtnetlink::{
     AddressAddRequest, Handle,
-    packet_route::address::{AddressAttribute, AddressFlags, AddressMessage, AddressScope, CacheInfo},
+    packet_route::address::{AddressAttribute, AddressFlags, AddressHeaderFlags, AddressMessage, AddressScope, CacheInfo},
 };
 use trireme_containers::network::NetworkError;
 use trireme_primitives::ip_cidr::IpCidr;
@@ -19,6 +19,8 @@ const SERVICE_MARK: AddressAttribute = AddressAttribute::RoutePriority(8484);
 const SHARED_MARK: AddressAttribute = AddressAttribute::RoutePriority(8485);
 /// Marks the addresses of the node's gateway.
 const GATEWAY_MARK: AddressAttribute = AddressAttribute::RoutePriority(8486);
+/// Marks the address from which `trireme doctor` probes the pod network.
+const PROBE_MARK: AddressAttribute = AddressAttribute::RoutePriority(8487);
 /// The loopback interface is the first of each network namespace.
 pub const LOOPBACK: u32 = 1;
 /// The lifetime of an address that stays.
@@ -29,17 +31,23 @@ pub struct NodeAddress {
     pub interface: u32,
     pub address: IpAddr,
     pub subnet: IpCidr,
+    /// False for an IPv6 address that is temporary (RFC 8981), about to expire, or not yet known to be unique.
+    pub is_stable: bool,
 }
 
 /// The addresses of the node itself, except those that are valid on one link only.
 pub async fn of_node(handle: &Handle) -> Result<Vec<NodeAddress>, NetworkError> {
     let messages = list(handle).await?;
     let is_own = |message: &&AddressMessage| {
-        [SERVICE_MARK, SHARED_MARK, GATEWAY_MARK].iter().all(|mark| !message.attributes.contains(mark))
+        [SERVICE_MARK, SHARED_MARK, GATEWAY_MARK, PROBE_MARK].iter().all(|mark| !message.attributes.contains(mark))
     };
     let own = messages.iter().filter(is_own).filter_map(|message| {
         let address = address_of(message).filter(|address| !is_link_local(*address))?;
-        Some(NodeAddress { interface: message.header.index, address, subnet: IpCidr::new(address, message.header.prefix_len)? })
+        let subnet = IpCidr::new(address, message.header.prefix_len)?;
+        // For IPv6, `Secondary` means temporary.
+        let unstable = AddressHeaderFlags::Secondary | AddressHeaderFlags::Deprecated | AddressHeaderFlags::Tentative;
+        let is_stable = address.is_ipv4() || !message.header.flags.intersects(unstable);
+        Some(NodeAddress { interface: message.header.index, address, subnet, is_stable })
     });
     Ok(own.collect())
 }
@@ -61,10 +69,24 @@ pub async fn add_shared(handle: &Handle, interface: u32, address: IpAddr, second
     adding.await.map_err(netlink(format!("cannot add the address {address}")))
 }
 
+/// Lets this machine send probes from a pod address during the next seconds.
+pub async fn add_for_probes(handle: &Handle, address: IpAddr, seconds: u32) -> Result<(), NetworkError> {
+    let adding = add_marked(handle, LOOPBACK, address, PROBE_MARK, seconds).replace().execute();
+    adding.await.map_err(netlink(format!("cannot add the address {address}")))
+}
+
+pub async fn remove_for_probes(handle: &Handle) -> Result<(), NetworkError> {
+    remove_marked(handle, PROBE_MARK, "cannot remove the address for probes").await
+}
+
 pub async fn remove_shared(handle: &Handle) -> Result<(), NetworkError> {
-    for message in list(handle).await?.into_iter().filter(|message| message.attributes.contains(&SHARED_MARK)) {
+    remove_marked(handle, SHARED_MARK, "cannot remove the control plane's virtual IP").await
+}
+
+async fn remove_marked(handle: &Handle, mark: AddressAttribute, failure: &str) -> Result<(), NetworkError> {
+    for message in list(handle).await?.into_iter().filter(|message| message.attributes.contains(&mark)) {
         let removed = handle.address().del(message).execute().await;
-        removed.or_else(ignore(&[libc::EADDRNOTAVAIL])).map_err(netlink("cannot remove the control plane's virtual IP"))?;
+        removed.or_else(ignore(&[libc::EADDRNOTAVAIL])).map_err(netlink(failure))?;
     }
     Ok(())
 }

@@ -46,6 +46,7 @@ pub mod gateway_address;
 mod host_ports;
 mod interfaces;
 pub mod load_balancer;
+pub mod machine_network;
 mod namespace;
 mod netlink;
 mod nft;
@@ -68,6 +69,7 @@ mod uplink;
 
 pub use avoided::{Avoided, AvoidedReceiver};
 pub use cni::{CniConfig, CniNetwork};
+pub use encryption::Nat;
 pub use node_informers::node_informers;
 pub use node_network::{NetworkConfig, NodeNetwork};
 pub use node_watch::{ENCRYPTION_KEY, follow_nodes};

@@ -27,7 +27,7 @@ use trireme_primitives::ip_cidr::IpCidr;
 use super::{
     allocator::AddressAllocator,
     bandwidth::{self, DETOUR_PREFIX},
-    encryption::{self, Encryption},
+    encryption::{self, Encryption, Nat},
     host_ports::HostPorts,
     interfaces::{self, set_parameter},
     namespace,
@@ -61,11 +61,12 @@ pub struct NetworkConfig {
     /// Encrypts the traffic of pods to nodes that do the same. This is the command that runs [`encryption::user_space::encrypt`]
     /// where the kernel has no WireGuard; the interface's name is added.
     pub encryption: Option<Vec<OsString>>,
+    pub nat: Nat,
 }
 
 impl NetworkConfig {
     pub fn new(state_dir: PathBuf, node_address: IpAddr) -> NetworkConfig {
-        NetworkConfig { state_dir, node_address, encryption: None }
+        NetworkConfig { state_dir, node_address, encryption: None, nat: Nat::Nowhere }
     }
 }
 
@@ -82,6 +83,7 @@ struct State {
     host_ports: HostPorts,
     /// Empty until the node has its pod ranges.
     ranges: Vec<IpCidr>,
+    service_ranges: Vec<IpCidr>,
     /// `None` until the other nodes are known. The routes to them stay as they are until then.
     peers: Option<BTreeSet<Peer>>,
     packet_rules: Option<PacketRules>,
@@ -100,6 +102,7 @@ impl NodeNetwork {
             allocator: AddressAllocator::open(config.state_dir.join("addresses"))?,
             host_ports: HostPorts::open(config.state_dir.join("host-ports"))?,
             ranges: Vec::new(),
+            service_ranges: Vec::new(),
             peers: None,
             packet_rules: None,
             has_warned_about_nft: false,
@@ -166,6 +169,13 @@ impl NodeNetwork {
         self.configure(&mut state).await
     }
 
+    /// Sets the ranges of cluster IPs. A node without a default route needs a route to them for its own connections.
+    pub async fn set_service_ranges(&self, ranges: Vec<IpCidr>) -> Result<(), NetworkError> {
+        let mut state = self.state.lock().await;
+        state.service_ranges = ranges;
+        self.configure(&mut state).await
+    }
+
     /// Restores what other programs have removed, for example the routes when systemd-networkd starts, or the rules when a firewall
     /// does.
     pub async fn repair(&self) -> Result<(), NetworkError> {
@@ -207,12 +217,13 @@ impl NodeNetwork {
         let mut wanted = topology.routes(uplink, tunnel);
         encryption::delete_interfaces(handle, self.encryption.as_ref()).await?;
         if let Some(encryption) = &self.encryption {
-            wanted.extend(encryption.apply(handle, uplink, &encrypted).await?);
+            wanted.extend(encryption.apply(handle, uplink, &encrypted, self.config.nat).await?);
         }
         let has_tunnel = tunnel.is_some() || self.encryption.is_some();
         let tunnelled = state.ranges.iter().copied().filter(|_| has_tunnel).collect();
         tunnel::set_rules(handle, &tunnelled).await?;
         wanted.extend(state.ranges.iter().map(|range| Route::new(*range, Target::Nowhere, None)));
+        wanted.extend(uplink.routes_without_default(handle, &state.service_ranges).await?);
         let interfaces = interfaces::list(handle).await?;
         wanted.extend(state.allocator.owners().iter().filter_map(|(address, sandbox_id)| {
             let interface = interfaces.get(&interface_name(sandbox_id)).filter(|interface| interface.is_up)?;
@@ -254,6 +265,7 @@ impl NodeNetwork {
             nodes: peers().flat_map(|peer| &peer.addresses).copied().collect(),
             encrypted: peers().filter(|peer| self.encrypts(peer)).flat_map(|peer| &peer.pod_cidrs).copied().collect(),
             is_ipv4: self.config.node_address.is_ipv4(),
+            has_nat: self.config.nat != Nat::Nowhere,
         };
         let status = packet_rules::apply(&wanted, state.packet_rules.as_ref()).await?;
         if status == nft::Status::NotInstalled && !state.has_warned_about_nft {

@@ -33,6 +33,8 @@ pub struct PacketRules {
     pub encrypted: BTreeSet<IpCidr>,
     /// Whether the nodes reach each other over IPv4.
     pub is_ipv4: bool,
+    /// Whether WireGuard packets may come from any address, because nodes may be behind NAT.
+    pub has_nat: bool,
 }
 
 impl PacketRules {
@@ -85,7 +87,7 @@ fn deletion() -> String {
 
 /// The commands that change the sets from one state to the other. `None` if other parts of the rules differ.
 fn update(from: &PacketRules, to: &PacketRules) -> Option<String> {
-    let fixed = |rules: &PacketRules| (rules.own_ranges.clone(), rules.own_addresses.clone(), rules.is_ipv4);
+    let fixed = |rules: &PacketRules| (rules.own_ranges.clone(), rules.own_addresses.clone(), rules.is_ipv4, rules.has_nat);
     if fixed(from) != fixed(to) {
         return None;
     }
@@ -131,6 +133,7 @@ fn rules(wanted: &PacketRules) -> String {
     }
     let deletion = deletion();
     let from_nodes = if wanted.is_ipv4 { "ip saddr @nodes4" } else { "ip6 saddr @nodes6" };
+    let ports = if wanted.has_nat { TUNNEL_PORT.to_string() } else { format!("{TUNNEL_PORT}, {ENCRYPTION_PORT}") };
     // - `spoofing`: the source of a packet must be the address of the pod behind its interface. And `route_localnet`, which host
     //   ports need, must not let pods reach the loopback services of the node (CVE-2020-8558).
     // - `to_itself`: marks a connection that comes back to its own pod after its destination was translated. With the pod's own
@@ -159,8 +162,8 @@ fn rules(wanted: &PacketRules) -> String {
          \t}}\n\
          \tchain tunnel {{\n\
          \t\ttype filter hook input priority filter; policy accept;\n\
-         \t\tudp dport {{ {TUNNEL_PORT}, {ENCRYPTION_PORT} }} {from_nodes} accept\n\
-         \t\tudp dport {{ {TUNNEL_PORT}, {ENCRYPTION_PORT} }} drop\n\
+         \t\tudp dport {{ {ports} }} {from_nodes} accept\n\
+         \t\tudp dport {{ {ports} }} drop\n\
          \t}}\n\
          \tchain forged_tunnel {{\n\
          \t\ttype filter hook postrouting priority srcnat + 1; policy accept;\n\
@@ -205,6 +208,7 @@ mod tests {
             nodes: nodes.iter().map(|node| node.parse().unwrap()).collect(),
             encrypted: BTreeSet::new(),
             is_ipv4: true,
+            has_nat: false,
         }
     }
 

@@ -1,12 +1,16 @@
 //! The routes of the pod network. Only those that differ from the wanted ones are changed.
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
 
 use futures::TryStreamExt;
 use rtnetlink::{
     Handle, RouteMessageBuilder,
-    packet_route::route::{
-        RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType,
+    packet_route::{
+        AddressFamily,
+        route::{RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope, RouteType},
     },
 };
 use trireme_containers::network::NetworkError;
@@ -103,6 +107,58 @@ fn ip_address(address: &RouteAddress) -> Option<IpAddr> {
     }
 }
 
+/// IPv4 first.
+async fn list(handle: &Handle) -> Result<Vec<RouteMessage>, NetworkError> {
+    let mut all = Vec::new();
+    for query in [RouteMessageBuilder::<Ipv4Addr>::new().build(), RouteMessageBuilder::<Ipv6Addr>::new().build()] {
+        let known: Vec<RouteMessage> =
+            handle.route().get(query).execute().try_collect().await.map_err(netlink("cannot read the routes"))?;
+        all.extend(known);
+    }
+    Ok(all)
+}
+
+/// A route that the machine has without Trireme.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MachineRoute {
+    pub destination: IpCidr,
+    /// `None` for a route with several next hops.
+    pub interface: Option<u32>,
+}
+
+impl MachineRoute {
+    pub fn is_default(&self) -> bool {
+        self.destination.prefix_length() == 0
+    }
+}
+
+/// The routes of the main table that are not ours, IPv4 first.
+pub async fn of_machine(handle: &Handle) -> Result<Vec<MachineRoute>, NetworkError> {
+    let mut routes = Vec::new();
+    for RouteMessage { header, attributes, .. } in list(handle).await? {
+        if header.protocol == OUR_ROUTES || header.table != RouteHeader::RT_TABLE_MAIN || header.kind != RouteType::Unicast {
+            continue;
+        }
+        let mut first = if header.address_family == AddressFamily::Inet {
+            IpAddr::from(Ipv4Addr::UNSPECIFIED)
+        } else {
+            IpAddr::from(Ipv6Addr::UNSPECIFIED)
+        };
+        let mut interface = None;
+        for attribute in &attributes {
+            match attribute {
+                RouteAttribute::Destination(address) => first = ip_address(address).unwrap_or(first),
+                RouteAttribute::Oif(index) => interface = Some(*index),
+                _ => {}
+            }
+        }
+        if let Some(destination) = IpCidr::new(first, header.destination_prefix_length) {
+            routes.push(MachineRoute { destination, interface });
+        }
+    }
+    Ok(routes)
+}
+
 /// Adds the route, or replaces the one to the same destination.
 pub async fn add(handle: &Handle, route: &Route) -> Result<(), NetworkError> {
     let request = handle.route().add(route.message()?).replace();
@@ -113,16 +169,10 @@ pub async fn add(handle: &Handle, route: &Route) -> Result<(), NetworkError> {
 pub async fn apply(handle: &Handle, wanted: &BTreeSet<Route>) -> Result<usize, NetworkError> {
     let mut missing = wanted.clone();
     let mut stale = Vec::new();
-    for query in
-        [RouteMessageBuilder::<std::net::Ipv4Addr>::new().build(), RouteMessageBuilder::<std::net::Ipv6Addr>::new().build()]
-    {
-        let known: Vec<RouteMessage> =
-            handle.route().get(query).execute().try_collect().await.map_err(netlink("cannot read the routes"))?;
-        for message in known.into_iter().filter(|message| message.header.protocol == OUR_ROUTES) {
-            match Route::of_message(&message) {
-                Some(route) if missing.remove(&route) => {}
-                route => stale.push((route, message)),
-            }
+    for message in list(handle).await?.into_iter().filter(|message| message.header.protocol == OUR_ROUTES) {
+        match Route::of_message(&message) {
+            Some(route) if missing.remove(&route) => {}
+            route => stale.push((route, message)),
         }
     }
     // A new route replaces the stale one to the same destination, so that no packet finds none.

@@ -2,15 +2,14 @@
 
 use std::net::IpAddr;
 
-use futures::TryStreamExt;
-use rtnetlink::{
-    Handle, RouteMessageBuilder,
-    packet_route::route::{RouteAttribute, RouteMessage},
-};
+use rtnetlink::Handle;
 use trireme_containers::network::NetworkError;
 use trireme_primitives::ip_cidr::IpCidr;
 
-use super::{addresses, interfaces, netlink::netlink};
+use super::{
+    addresses, interfaces,
+    routes::{self, Route, Target},
+};
 
 /// Ethernet's usual limit, for a machine without a network.
 const DEFAULT_MTU: u32 = 1500;
@@ -19,6 +18,7 @@ const DEFAULT_MTU: u32 = 1500;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Uplink {
     pub mtu: u32,
+    index: Option<u32>,
     /// The node's address if this interface has it, then the interface's other addresses, each with its subnet.
     addresses: Vec<(IpAddr, IpCidr)>,
 }
@@ -29,14 +29,14 @@ impl Uplink {
         let known = addresses::of_node(handle).await?;
         let index = match known.iter().find(|known| known.address == node_address && !node_address.is_loopback()) {
             Some(own) => Some(own.interface),
-            None => default_interface(handle).await?,
+            None => routes::of_machine(handle).await?.iter().find(|route| route.is_default()).and_then(|route| route.interface),
         };
-        let Some(index) = index else { return Ok(Uplink { mtu: DEFAULT_MTU, addresses: Vec::new() }) };
+        let Some(index) = index else { return Ok(Uplink { mtu: DEFAULT_MTU, index: None, addresses: Vec::new() }) };
         let mtu = interfaces::with_index(handle, index).await?.map_or(DEFAULT_MTU, |interface| interface.mtu);
         let mut addresses: Vec<_> =
             known.into_iter().filter(|known| known.interface == index).map(|known| (known.address, known.subnet)).collect();
         addresses.sort_by_key(|(address, _)| *address != node_address);
-        Ok(Uplink { mtu, addresses })
+        Ok(Uplink { mtu, index: Some(index), addresses })
     }
 
     /// The node's own addresses.
@@ -54,20 +54,18 @@ impl Uplink {
         self.addresses.iter().any(|(_, subnet)| subnet.contains(address))
     }
 
+    /// Routes for those of `ranges` that the machine has no route to. The kernel looks for a route before it translates the
+    /// destination of a new connection.
+    pub async fn routes_without_default(&self, handle: &Handle, ranges: &[IpCidr]) -> Result<Vec<Route>, NetworkError> {
+        let Some(index) = self.index.filter(|_| !ranges.is_empty()) else { return Ok(Vec::new()) };
+        let existing = routes::of_machine(handle).await?;
+        let missing = ranges.iter().filter(|range| !existing.iter().any(|route| route.destination.contains_range(**range)));
+        Ok(missing.map(|range| Route::new(*range, Target::Interface(index), self.address(range.is_ipv4()))).collect())
+    }
+
     #[cfg(test)]
     pub fn with_addresses(mtu: u32, addresses: &[&str]) -> Uplink {
         let parse = |text: &&str| (text.split('/').next().unwrap().parse().unwrap(), text.parse().unwrap());
-        Uplink { mtu, addresses: addresses.iter().map(parse).collect() }
+        Uplink { mtu, index: None, addresses: addresses.iter().map(parse).collect() }
     }
-}
-
-async fn default_interface(handle: &Handle) -> Result<Option<u32>, NetworkError> {
-    let query = RouteMessageBuilder::<std::net::Ipv4Addr>::new().build();
-    let routes: Vec<RouteMessage> =
-        handle.route().get(query).execute().try_collect().await.map_err(netlink("cannot read the routes"))?;
-    let default = routes.iter().filter(|route| route.header.destination_prefix_length == 0);
-    Ok(default.flat_map(|route| &route.attributes).find_map(|attribute| match attribute {
-        RouteAttribute::Oif(index) => Some(*index),
-        _ => None,
-    }))
 }

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, path::PathBuf};
 
-use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Arg, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::Shell;
 use trireme_admin::{
     api_args::ApiArgs,
@@ -21,17 +21,21 @@ use trireme_localcluster::{args::DataDirArgs, control::Direction, start::UpArgs}
 use trireme_machine::{
     SettingNames,
     commands::{
-        connect::ConnectArgs, doctor::DoctorArgs, init::InitArgs, join::JoinArgs, kubeconfig::KubeconfigArgs, logs::LogsArgs,
-        node::NodeCommand, recover::RecoverArgs, reset::ResetArgs, rotate_authority::RotateAuthorityArgs,
-        support_bundle::SupportBundleArgs, token::TokenArgs, upgrade::UpgradeArgs,
+        configure::ConfigureArgs, connect::ConnectArgs, doctor::DoctorArgs, init::InitArgs, join::JoinArgs,
+        kubeconfig::KubeconfigArgs, logs::LogsArgs, node::NodeCommand, recover::RecoverArgs, reset::ResetArgs,
+        rotate_authority::RotateAuthorityArgs, support_bundle::SupportBundleArgs, token::TokenArgs, upgrade::UpgradeArgs,
     },
 };
-use trireme_output::OutputFormat;
+use trireme_output::{OutputFormat, remark};
 
 use crate::{
     federation::FederationArgs,
     logging::LogArgs,
-    settings::{MasterSettings, NodeSettings, security::SecuritySettings},
+    settings::{
+        MasterSettings, NodeSettings,
+        security::SecuritySettings,
+        unused::{self, Review},
+    },
 };
 
 /// A highly available, multi-zone, Kubernetes-compatible cluster in one binary.
@@ -52,8 +56,13 @@ pub fn definition() -> clap::Command {
 }
 
 /// Prints the help or the mistake and exits, if that is what the arguments call for.
-pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Command, clap::Error> {
-    let matches = definition().get_matches_from(arguments);
+pub fn parse(arguments: Vec<OsString>) -> Result<Command, clap::Error> {
+    let definition = definition();
+    let Review { merged, warnings } = unused::review(&definition, &arguments);
+    for warning in warnings {
+        remark!("trireme: {warning}");
+    }
+    let matches = definition.get_matches_from(arguments.into_iter().chain(merged));
     match matches.subcommand() {
         Some(("node", node)) if node.subcommand().is_some() => NodeCommand::from_arg_matches(node).map(Command::ChangeNodes),
         _ => Cli::from_arg_matches(&matches).map(|cli| cli.command),
@@ -63,11 +72,14 @@ pub fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Command, c
 /// The names of the settings, for `--set`.
 pub fn setting_names() -> SettingNames {
     let commands = Cli::command();
-    let of = |name: &str| {
-        let arguments = commands.find_subcommand(name).into_iter().flat_map(clap::Command::get_arguments);
-        arguments.filter_map(clap::Arg::get_long).map(str::to_owned).collect()
-    };
-    SettingNames { master: of("master"), node: of("node") }
+    let flags_of = |name: &str| commands.find_subcommand(name).into_iter().flat_map(clap::Command::get_arguments);
+    let name_of = |flag: &Arg| flag.get_long().map(str::to_owned);
+    let lists = flags_of("master").chain(flags_of("node")).filter(|flag| flag.get_value_delimiter().is_some());
+    SettingNames {
+        master: flags_of("master").filter_map(name_of).collect(),
+        node: flags_of("node").filter_map(name_of).collect(),
+        lists: lists.filter_map(name_of).chain(unused::MAPS.map(str::to_owned)).collect(),
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -80,15 +92,17 @@ pub enum Command {
     Token(TokenArgs),
     /// Print the administrator's kubeconfig, or merge it into your own.
     Kubeconfig(KubeconfigArgs),
+    /// Change settings, the API's names or the virtual IP, or this machine's address, zone, role or data directories.
+    Configure(Box<ConfigureArgs>),
     /// Upgrade all machines to a new binary, one zone at a time.
     Upgrade(UpgradeArgs),
-    /// Recover a cluster that has lost its quorum, from this master's data or from a snapshot.
+    /// Restore a snapshot, or recover a cluster that has lost its quorum from this master's data.
     Recover(RecoverArgs),
     /// Rotate the cluster's certificate authority (CA), in two steps.
     RotateAuthority(RotateAuthorityArgs),
     /// Remove this machine from its cluster, and delete its data except for volumes.
     Reset(ResetArgs),
-    /// Check this machine: kernel, cgroups, firewall, clock, disk, ports, and the connection to the masters.
+    /// Check this machine: kernel, cgroups, firewall, clock, disk, ports, and the network of machines, pods and Services.
     Doctor(DoctorArgs),
     /// Print the logs of masters and nodes.
     Logs(LogsArgs),

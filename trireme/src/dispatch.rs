@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail};
 use clap::{CommandFactory, Parser, error::ErrorKind};
 use trireme_admin::{certs, members, network, pki, snapshot, store, zones};
 use trireme_localcluster::control::Action;
-use trireme_machine::{commands, control::switch};
+use trireme_machine::{changes::switch, commands};
 use trireme_network::encryption::user_space::encrypt;
 use trireme_primitives::clock::{Clock, SystemClock};
 
@@ -70,7 +70,8 @@ async fn dispatch(command: Command) -> Result<()> {
         Command::Join(args) => commands::join::run(args, &cli::setting_names(), shutdown::on_signals()?).await,
         Command::Token(args) => commands::token::run(&args).await,
         Command::Kubeconfig(args) => commands::kubeconfig::run(&args),
-        Command::Upgrade(args) => commands::upgrade::run(&args).await,
+        Command::Upgrade(args) => commands::upgrade::run(&args, shutdown::on_signals()?).await,
+        Command::Configure(args) => commands::configure::run(&args, &cli::setting_names(), shutdown::on_signals()?).await,
         Command::Recover(args) => commands::recover::run(args).await,
         Command::RotateAuthority(args) => commands::rotate_authority::run(&args).await,
         Command::Reset(args) => commands::reset::run(&args).await,

@@ -29,8 +29,8 @@ fn peer_address(urls: &[String]) -> Result<String, EtcdError> {
 }
 
 fn member(info: MemberInfo) -> Member {
-    let MemberInfo { id, name, peer_urls, client_urls, zone, is_learner } = info;
-    Member { id, name, peer_ur_ls: peer_urls, client_ur_ls: client_urls, is_learner, zone }
+    let MemberInfo { id, name, peer_urls, client_urls, zone, is_learner, is_tie_breaker, applied_index } = info;
+    Member { id, name, peer_ur_ls: peer_urls, client_ur_ls: client_urls, is_learner, zone, is_tie_breaker, applied_index }
 }
 
 impl EtcdServer {
@@ -50,7 +50,7 @@ impl EtcdServer {
             self.inner.group.promote_later(id).await;
         }
         let added =
-            MemberInfo { id, name, peer_urls: request.peer_ur_ls, client_urls: Vec::new(), zone, is_learner: request.is_learner };
+            MemberInfo { id, name, peer_urls: request.peer_ur_ls, zone, is_learner: request.is_learner, ..MemberInfo::default() };
         Ok(MemberAddResponse {
             header: self.header(),
             member: Some(member(added)),

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use trireme_storage::{model::Term, snapshot::SnapshotSource, store::StoreError};
 
 /// One member of the group.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberInfo {
     pub id: u64,
     /// Empty until the member has started for the first time.
@@ -17,6 +17,10 @@ pub struct MemberInfo {
     pub zone: String,
     /// Whether it receives the log without a vote.
     pub is_learner: bool,
+    /// Whether it only votes, and serves no clients.
+    pub is_tie_breaker: bool,
+    /// The last log entry that a tie-breaker has applied, if it responds.
+    pub applied_index: Option<u64>,
 }
 
 /// A member to add.

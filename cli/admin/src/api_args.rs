@@ -31,15 +31,19 @@ impl ApiArgs {
     }
 
     pub async fn config(&self) -> Result<Config> {
-        let path = match &self.kubeconfig {
-            Some(path) => path.clone(),
-            None if installed::is_meant(&self.folder) => installed::admin_paths().map(|_| installed::KUBECONFIG.into())?,
-            None => {
-                let layout = Layout::find(self.folder.data_dir.as_deref())?;
-                ClusterSpec::load_existing(&layout)?;
-                layout.kubeconfig()
-            }
+        if let Some(path) = &self.kubeconfig {
+            return client::kubeconfig::load(path, None).await;
+        }
+        let path = if installed::is_meant(&self.folder) {
+            installed::admin_paths().map(|_| installed::KUBECONFIG.into())?
+        } else {
+            let layout = Layout::find(self.folder.data_dir.as_deref())?;
+            ClusterSpec::load_existing(&layout)?;
+            layout.kubeconfig()
         };
-        client::kubeconfig::load(&path, None).await
+        let mut config = client::kubeconfig::load(&path, None).await?;
+        // A machine always reaches the masters of its own cluster directly.
+        config.proxy_url = None;
+        Ok(config)
     }
 }

@@ -9,11 +9,15 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use axum::body::Body;
 use ring::digest::{self, SHA256};
+use semver::Version;
 use tokio::{
     process::Command,
+    sync::OnceCell,
     time::{sleep, timeout},
 };
+use tokio_util::io::ReaderStream;
 use trireme_localcluster::launch;
 use trireme_transport::certificates::partial;
 
@@ -22,11 +26,16 @@ pub const INSTALLED: &str = "/usr/local/bin/trireme";
 pub const NEXT: &str = "/usr/local/bin/.trireme-next";
 /// Ran before the last upgrade.
 pub const PREVIOUS: &str = "/usr/local/bin/.trireme-previous";
+/// Exists while `upgrade` reads the version of a file that is not executable.
+pub const EXAMINED: &str = "/usr/local/bin/.trireme-examined";
 /// The binary of this process, also after its file was replaced.
 pub const OWN: &str = "/proc/self/exe";
 
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 /// The values of `e_machine` in an ELF header, with Rust's names of the processors.
 const PROCESSORS: [(u16, &str); 2] = [(62, "x86_64"), (183, "aarch64")];
+const CHUNK_BYTES: usize = 256 << 10;
 const RUN_TIMEOUT: Duration = Duration::from_secs(120);
 /// A new file cannot be run while a child of another thread still has it open for writing.
 const BUSY_ATTEMPTS: u32 = 20;
@@ -44,6 +53,34 @@ pub async fn digest(path: impl AsRef<Path>) -> Result<String> {
     trireme_system::spawn_blocking(hashing).await?
 }
 
+/// The digest of the binary of this process.
+pub async fn own_digest() -> Result<&'static String> {
+    static DIGEST: OnceCell<String> = OnceCell::const_new();
+    DIGEST.get_or_try_init(|| digest(OWN)).await
+}
+
+/// Whether `version` is an earlier release than `other`. False if either is no version.
+pub fn is_older(version: &str, other: &str) -> bool {
+    matches!((Version::parse(version), Version::parse(other)), (Ok(version), Ok(other)) if version < other)
+}
+
+/// The version in what `trireme version` prints.
+pub fn parse_version(printed: &str) -> Result<&str> {
+    printed.strip_prefix("trireme ").and_then(|rest| rest.split_whitespace().next()).context("the new binary is not trireme")
+}
+
+/// The version of a binary for this machine's processor. A file that was downloaded is often not executable.
+pub async fn version_of(file: &Path) -> Result<String> {
+    let file = std::path::absolute(file)?.display().to_string();
+    if let Ok(printed) = run(&file, &["version"]).await {
+        return parse_version(&printed).map(str::to_owned);
+    }
+    copy(&file, EXAMINED)?;
+    let printed = run(EXAMINED, &["version"]).await;
+    fs::remove_file(EXAMINED)?;
+    parse_version(&printed?).map(str::to_owned)
+}
+
 /// With ring, whose assembly is fast also where the processor has no instructions for SHA. A status request waits for this.
 fn hash(mut file: File) -> io::Result<String> {
     let mut context = digest::Context::new(&SHA256);
@@ -52,6 +89,13 @@ fn hash(mut file: File) -> io::Result<String> {
         context.update(&buffer[..length]);
     }
     Ok(context.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+/// The content of a binary, for a request or a response.
+pub async fn as_body(path: impl AsRef<Path>) -> Result<Body> {
+    let path = path.as_ref();
+    let file = tokio::fs::File::open(path).await.with_context(|| format!("cannot read {}", path.display()))?;
+    Ok(Body::from_stream(ReaderStream::with_capacity(file, CHUNK_BYTES)))
 }
 
 /// The processor that a binary is for, as in [`std::env::consts::ARCH`].
@@ -113,6 +157,13 @@ mod tests {
         let content = "0123456".repeat(30_000);
         fs::write(file.path(), &content).unwrap();
         assert_eq!(digest(file.path()).await.unwrap(), format!("{:x}", Sha256::digest(content)));
+    }
+
+    #[test]
+    fn versions_are_compared_by_their_numbers() {
+        assert_eq!(parse_version("trireme 0.10.0 (Kubernetes API 1.36)").unwrap(), "0.10.0");
+        assert!(is_older("0.9.1", "0.10.0") && is_older("1.0.0-rc.1", "1.0.0"));
+        assert!(!is_older("0.10.0", "0.9.1") && !is_older("0.4.0", "0.4.0"));
     }
 
     #[test]

@@ -5,14 +5,16 @@ use std::{net::IpAddr, path::Path};
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
-use trireme_admin::installed::{self, DESCRIPTION};
+use trireme_admin::installed::{self, API_PORT, DESCRIPTION, ETCD_PORT, Master, NODE_PORT, PEER_PORT};
 use trireme_primitives::names;
 use trireme_transport::certificates::write_private;
 
 use crate::services::Service;
 
-/// The version of `machine.yaml` that this binary writes, and the newest that it reads.
-const FORMAT: u32 = 1;
+/// The newest version of `machine.yaml` that this binary reads.
+const FORMAT: u32 = 2;
+/// Only a tie-breaker needs format 2. Other machines write this one, so that they can roll back to release 0.3.0.
+const FORMAT_WITHOUT_TIE_BREAKER: u32 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -20,24 +22,46 @@ pub enum Role {
     Master,
     Node,
     Both,
+    TieBreaker,
 }
 
 impl Role {
     /// In the order in which they start.
     pub fn services(self) -> &'static [Service] {
         match self {
-            Role::Master => &[Service::Master],
+            Role::Master | Role::TieBreaker => &[Service::Master],
             Role::Node => &[Service::Node],
             Role::Both => &[Service::Master, Service::Node],
         }
     }
 
+    /// Whether the machine serves the API, and has the CA's key.
     pub fn has_master(self) -> bool {
-        self != Role::Node
+        matches!(self, Role::Master | Role::Both)
     }
 
     pub fn has_node(self) -> bool {
-        self != Role::Master
+        matches!(self, Role::Node | Role::Both)
+    }
+
+    /// Whether the machine is a member of the Raft group.
+    pub fn is_voter(self) -> bool {
+        self != Role::Node
+    }
+
+    /// The TCP ports at which other machines must reach it.
+    pub fn ports(self) -> &'static [u16] {
+        match self {
+            Role::Master => &[API_PORT, ETCD_PORT, PEER_PORT],
+            Role::Node => &[NODE_PORT],
+            Role::Both => &[API_PORT, ETCD_PORT, PEER_PORT, NODE_PORT],
+            Role::TieBreaker => &[PEER_PORT, NODE_PORT],
+        }
+    }
+
+    /// The value of `--role`.
+    pub fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
     /// What follows "is" in a sentence.
@@ -46,6 +70,7 @@ impl Role {
             Role::Master => "a master",
             Role::Node => "a node",
             Role::Both => "a master and a node",
+            Role::TieBreaker => "a tie-breaker",
         }
     }
 }
@@ -59,13 +84,21 @@ pub struct Machine {
 }
 
 impl Machine {
+    pub fn as_master(&self) -> Master {
+        Master { name: self.name.clone(), address: self.address }
+    }
+
     pub fn validate(&self) -> Result<()> {
         let Machine { name, zone, address, .. } = self;
         let is_label = names::is_dns1123_label(name).is_empty();
         ensure!(is_label, "{name:?} is not a name of up to 63 lower case letters, digits and hyphens; give one with --name");
         let is_zone = !zone.is_empty() && names::is_label_value(zone).is_empty();
         ensure!(is_zone, "{zone:?} is not a name of up to 63 letters, digits, hyphens and dots; give one with --zone");
-        let is_reachable = !address.is_loopback() && !address.is_unspecified() && !address.is_multicast();
+        let is_link_local = match address {
+            IpAddr::V4(address) => address.is_link_local(),
+            IpAddr::V6(address) => address.is_unicast_link_local(),
+        };
+        let is_reachable = !is_link_local && !address.is_loopback() && !address.is_unspecified() && !address.is_multicast();
         ensure!(is_reachable, "other machines cannot reach {address}; give another address with --address");
         Ok(())
     }
@@ -112,6 +145,7 @@ impl Description {
     }
 
     pub fn save(&self) -> Result<()> {
-        write_private(Path::new(DESCRIPTION), trireme_text::yaml::to_string(self)?.as_bytes())
+        let format = if self.machine.role == Role::TieBreaker { FORMAT } else { FORMAT_WITHOUT_TIE_BREAKER };
+        write_private(Path::new(DESCRIPTION), trireme_text::yaml::to_string(&Self { format, ..self.clone() })?.as_bytes())
     }
 }

@@ -11,15 +11,24 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use http::{Method, StatusCode, header};
+use hyper::body::Incoming;
 use rustls::ClientConfig;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::timeout;
+use tokio_util::either::Either;
+use trireme_consensus::{ConsensusError, Refusal as GroupRefusal};
 use trireme_storage::store::StoreError;
 use trireme_transport::{
-    dial::dial,
+    dial::{MASTER, secure},
     http1,
     identity::{Identity, MASTERS},
+    node_tunnel::{self, Tunnel},
+    streams::upgrade::upgraded,
+    tcp::TcpConnection,
 };
+
+/// The machines of a cluster, on a master. The tunnel to a node is below it.
+pub const MACHINES: &str = "/trireme/v1/machines";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// For a whole call with JSON, and for the body of such a request.
@@ -37,6 +46,10 @@ pub struct Refusal {
 impl Refusal {
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
         Self { status, message: message.into() }
+    }
+
+    pub fn has_status(error: &anyhow::Error, status: StatusCode) -> bool {
+        error.downcast_ref::<Self>().is_some_and(|refusal| refusal.status == status)
     }
 
     /// Whether the server has decided against the request, so that repeating it is of no use.
@@ -62,6 +75,13 @@ impl From<anyhow::Error> for Refusal {
 impl From<StoreError> for Refusal {
     fn from(error: StoreError) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+    }
+}
+
+impl From<ConsensusError> for Refusal {
+    fn from(error: ConsensusError) -> Self {
+        let is_final = matches!(error, ConsensusError::Refused(GroupRefusal::LastVoter(_) | GroupRefusal::LastMaster(_)));
+        Self::new(if is_final { StatusCode::CONFLICT } else { StatusCode::SERVICE_UNAVAILABLE }, error.to_string())
     }
 }
 
@@ -101,23 +121,58 @@ pub struct Server {
     /// A name in its certificate.
     pub name: String,
     pub tls: Arc<ClientConfig>,
+    /// For a node behind NAT: the API of the master that has its tunnel.
+    pub via: Option<SocketAddr>,
 }
 
 impl Server {
+    pub fn new(address: SocketAddr, name: &str, tls: Arc<ClientConfig>) -> Self {
+        Self { address, name: name.to_owned(), tls, via: None }
+    }
+
     /// Returns when the answer starts. The error is a [`Refusal`] if the server has answered.
     pub async fn send(&self, method: Method, path: &str, body: Body) -> Result<Body> {
+        let stream = match self.via {
+            Some(master) => {
+                let master = Self::new(master, MASTER, self.tls.clone());
+                Either::Right(master.open_tunnel(&format!("{MACHINES}/{}/tunnel", self.name)).await?)
+            }
+            None => Either::Left(self.connect().await?),
+        };
+        let request = Request::builder().method(method).uri(path).body(body)?;
+        Ok(Body::new(self.exchange(stream, request).await?.into_body()))
+    }
+
+    /// Upgrades a connection to this master at `path`.
+    pub async fn open_tunnel(&self, path: &str) -> Result<Tunnel> {
+        let request = Request::get(path).header(header::CONNECTION, "Upgrade").header(header::UPGRADE, node_tunnel::PROTOCOL);
+        let opening = async {
+            let response = self.exchange(Either::Left(self.connect().await?), request.body(Body::empty())?).await?;
+            anyhow::Ok(upgraded(hyper::upgrade::on(response)).await?)
+        };
+        timeout(CALL_TIMEOUT, opening).await.with_context(|| format!("{} does not respond", self.address))?
+    }
+
+    async fn connect(&self) -> Result<TcpConnection> {
+        self.while_connecting(TcpConnection::connect(self.address)).await
+    }
+
+    async fn while_connecting<T>(&self, step: impl Future<Output = std::io::Result<T>>) -> Result<T> {
         let address = self.address;
-        let stream = timeout(CONNECT_TIMEOUT, dial(address, &self.name, &self.tls)).await;
-        let stream = stream.with_context(|| format!("{address} does not respond"))?;
-        let stream = stream.with_context(|| format!("cannot connect to {address}"))?;
-        let request = Request::builder().method(method).uri(path).header(header::HOST, &self.name).body(body)?;
-        let response = http1::exchange(stream, request).await.with_context(|| format!("the connection to {address} broke"))?;
+        let connected = timeout(CONNECT_TIMEOUT, step).await.with_context(|| format!("{address} does not respond"))?;
+        connected.with_context(|| format!("cannot connect to {address}"))
+    }
+
+    async fn exchange(&self, stream: Either<TcpConnection, Tunnel>, mut request: Request) -> Result<Response<Incoming>> {
+        let stream = self.while_connecting(secure(stream, &self.name, &self.tls)).await?;
+        request.headers_mut().insert(header::HOST, self.name.parse()?);
+        let response =
+            http1::exchange(stream, request).await.with_context(|| format!("the connection to {} broke", self.address))?;
         let status = response.status();
-        let body = Body::new(response.into_body());
-        if status.is_success() {
-            return Ok(body);
+        if status.is_success() || status == StatusCode::SWITCHING_PROTOCOLS {
+            return Ok(response);
         }
-        let text = to_bytes(body, REQUEST_LIMIT_BYTES).await.unwrap_or_default();
+        let text = to_bytes(Body::new(response.into_body()), REQUEST_LIMIT_BYTES).await.unwrap_or_default();
         // The API server's own refusals are a `Status`.
         let of_status = serde_json::from_slice::<serde_json::Value>(&text).ok();
         let of_status = of_status.and_then(|status| status["message"].as_str().map(str::to_owned));

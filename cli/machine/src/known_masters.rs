@@ -66,9 +66,19 @@ impl NodeMasters {
         Self { configured: configured.to_vec(), file: data_dir.join("masters") }
     }
 
-    pub fn current(&self) -> Vec<String> {
+    fn remembered(&self) -> BTreeSet<String> {
         let text = trireme_text::read_file(&self.file).unwrap_or_default();
-        in_order(&self.configured, &text.split_whitespace().map(str::to_owned).collect())
+        text.lines().map(str::to_owned).collect()
+    }
+
+    /// The masters that served when the node last heard of them. Its settings may also name some that have moved or left.
+    pub fn last_serving(&self) -> Vec<String> {
+        let remembered = self.remembered();
+        if remembered.is_empty() { self.configured.clone() } else { remembered.into_iter().collect() }
+    }
+
+    pub fn current(&self) -> Vec<String> {
+        in_order(&self.configured, &self.remembered())
     }
 
     /// Keeps the list of the node's client current. Runs until it is dropped.

@@ -11,7 +11,6 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
-use tokio::process::Command;
 use trireme_consensus::{LOG_FOLDER, STATE_FOLDER};
 use trireme_output::say;
 use trireme_primitives::clock::{Clock, SystemClock};
@@ -24,11 +23,15 @@ use trireme_storage::{
 };
 use trireme_transport::certificates::{create_private_folder, write_private};
 
-use crate::{services::remove, snapshots::UPLOAD_FILE};
+use crate::services::{copy_into, remove};
 
-const PARTS: [&str; 2] = [LOG_FOLDER, STATE_FOLDER];
+pub(crate) const PARTS: [&str; 2] = [LOG_FOLDER, STATE_FOLDER];
 /// Holds a copy of the old data, or the new data until they are in place.
 const WORK_FOLDER: &str = "recovering";
+/// A snapshot that `recover` has fetched from a bucket.
+pub(crate) const DOWNLOAD_FILE: &str = "download.snapshot";
+/// In the master's data directory: a snapshot that waits for its upload.
+pub(crate) const UPLOAD_FILE: &str = "upload.snapshot";
 /// In the work directory, from the moment at which the new data are complete.
 const RECOVERY_FILE: &str = "recovery.json";
 
@@ -47,11 +50,7 @@ pub(crate) async fn salvage(data: &Path) -> Result<StateMachine> {
     let work = work_folder(data);
     remove(&work)?;
     create_private_folder(&work)?;
-    let parts = PARTS.map(|part| data.join(part));
-    let copied =
-        Command::new("cp").args(["-a", "--reflink=auto"]).args(parts).arg(&work).output().await.context("cannot run cp")?;
-    let complaint = String::from_utf8_lossy(&copied.stderr);
-    ensure!(copied.status.success(), "cannot copy the data: {}", complaint.lines().next().unwrap_or_default());
+    copy_into(&PARTS.map(|part| data.join(part)), &work).await?;
     let reading = async {
         let log = SegmentEngine::open(work.join(LOG_FOLDER))?;
         let state = RocksEngine::open(work.join(STATE_FOLDER), RocksOptions::for_state())?;
@@ -95,7 +94,7 @@ fn say_where_earlier_data_are(aside: &Path) {
 
 /// Deletes what a master has stored, and the directory unless it has other files or is a mount point.
 pub(crate) fn delete(data: &Path) -> Result<()> {
-    for name in PARTS.into_iter().chain([WORK_FOLDER, UPLOAD_FILE]) {
+    for name in PARTS.into_iter().chain([WORK_FOLDER, UPLOAD_FILE, DOWNLOAD_FILE]) {
         remove(data.join(name))?;
     }
     let _has_other_files = fs::remove_dir(data);
@@ -108,7 +107,7 @@ pub(crate) fn delete(data: &Path) -> Result<()> {
 pub(crate) struct PendingRecovery {
     /// The id of the new cluster.
     pub cluster_id: String,
-    /// The file that the user has named, if any.
+    /// The snapshot that the user has named, if any.
     pub snapshot: Option<PathBuf>,
     /// What to tell the user when the cluster runs.
     pub report: String,

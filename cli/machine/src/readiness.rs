@@ -1,4 +1,4 @@
-//! Waits until this machine's services do their work.
+//! Starts this machine's services, and waits until they do their work.
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
@@ -8,16 +8,28 @@ use jiff::Timestamp;
 use k8s_openapi::api::{coordination::v1::Lease, core::v1::Node};
 use kube::{Api, Client};
 use tokio::time::{Instant, sleep, timeout};
-use trireme_admin::installed::{self, API_PORT, PKI};
+use trireme_admin::installed::{self, API_PORT, NODE_PORT, PKI};
 use trireme_controlloop::client;
 use trireme_localcluster::probe;
+use trireme_output::say;
 use trireme_placement::{nodes::is_ready, zones::NODE_LEASE_NAMESPACE};
+use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_transport::{certificates::TlsPaths, tls};
 
-use crate::{description::Machine, known_masters::NodeMasters, services::Service, settings};
+use crate::{
+    binary,
+    certificates::own_authorities,
+    description::{Machine, Role},
+    https::Server,
+    known_masters::NodeMasters,
+    services::Service,
+    settings,
+};
 
 /// How long a service may take. A master may have to read a large store first.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(180);
+/// The path at which a tie-breaker tells anybody whether it is ready.
+pub const READY: &str = "/readyz";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How the embedded runtime, containerd and CRI-O report that the CNI directory is empty. The Node has only this text.
@@ -30,21 +42,60 @@ pub enum Readiness {
     WaitsForCniPlugin,
 }
 
+/// Starts a service unless it runs, and waits until it is ready.
+pub async fn start(service: Service, machine: &Machine) -> Result<()> {
+    let since = if service.is_running().await { Timestamp::UNIX_EPOCH } else { SystemClock.now() };
+    service.check_settings(binary::INSTALLED).await?;
+    service.start().await?;
+    if wait(service, machine, since, READY_TIMEOUT).await? == Readiness::WaitsForCniPlugin {
+        say!(
+            "Warning: the node stays NotReady until a CNI plugin runs on it; apply the plugin's manifests, if you have not yet."
+        );
+    }
+    Ok(())
+}
+
+/// Starts all services of the machine, and waits until they are ready.
+pub async fn start_all(machine: &Machine) -> Result<()> {
+    for service in machine.role.services() {
+        start(*service, machine).await?;
+    }
+    Ok(())
+}
+
 /// Fails at once if the service exits. A node must have sent a heartbeat after `since`.
-pub async fn wait(service: Service, machine: &Machine, since: Timestamp) -> Result<Readiness> {
-    let deadline = Instant::now() + READY_TIMEOUT;
+pub async fn wait(service: Service, machine: &Machine, since: Timestamp, limit: Duration) -> Result<Readiness> {
+    let deadline = Instant::now() + limit;
     loop {
         check_running(service).await?;
-        let checked = match service {
-            Service::Master => check_master(machine).await.map(|()| Readiness::Ready),
-            Service::Node => timeout(PROBE_TIMEOUT, check_node(machine, since)).await.context("no master responds").flatten(),
-        };
+        let checked = check(service, machine, since).await;
         let Err(error) = checked else { return checked };
         if Instant::now() >= deadline {
-            return Err(error.context(format!("the {} is not ready after {READY_TIMEOUT:?}", service.name())));
+            return Err(error.context(format!("the {} is not ready after {limit:?}", service.name())));
         }
         sleep(POLL_INTERVAL).await;
     }
+}
+
+pub async fn check(service: Service, machine: &Machine, since: Timestamp) -> Result<Readiness> {
+    let checking = async {
+        match service {
+            Service::Master if machine.role == Role::TieBreaker => check_tie_breaker(machine).await.map(|()| Readiness::Ready),
+            Service::Master => check_master(machine).await.map(|()| Readiness::Ready),
+            Service::Node => check_node(machine, since).await,
+        }
+    };
+    timeout(PROBE_TIMEOUT, checking).await.context("no master responds").flatten()
+}
+
+/// Whether all services of the machine run and do their work.
+pub async fn is_machine_ready(machine: &Machine) -> bool {
+    for service in machine.role.services() {
+        if !service.is_running().await || check(*service, machine, Timestamp::UNIX_EPOCH).await.is_err() {
+            return false;
+        }
+    }
+    true
 }
 
 pub async fn check_running(service: Service) -> Result<()> {
@@ -57,11 +108,16 @@ async fn check_master(machine: &Machine) -> Result<()> {
     probe::ready(SocketAddr::new(machine.address, API_PORT), &tls, PROBE_TIMEOUT).await
 }
 
+async fn check_tie_breaker(machine: &Machine) -> Result<()> {
+    let tls = Arc::new(tls::anonymous_client(&own_authorities()?)?);
+    Server::new(SocketAddr::new(machine.address, NODE_PORT), &machine.name, tls).get(READY).await
+}
+
 async fn check_node(machine: &Machine, since: Timestamp) -> Result<Readiness> {
     let client = node_client()?;
     let lease = match Api::<Lease>::namespaced(client.clone(), NODE_LEASE_NAMESPACE).get(&machine.name).await {
         Err(kube::Error::Api(status)) if status.code == StatusCode::UNAUTHORIZED.as_u16() => {
-            bail!("the masters refuse its certificate; if this machine was removed, run `trireme reset`, and join it again")
+            bail!("the masters refuse its certificate; if this machine was removed, run `trireme join` on it again")
         }
         lease => lease?,
     };

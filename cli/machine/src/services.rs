@@ -11,14 +11,17 @@ use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use tokio::process::Command;
-use trireme_admin::installed::FOLDER;
+use trireme_admin::{
+    installed::FOLDER,
+    settings_file::{self, flag_value},
+};
 use trireme_containers::{
     embedded::{cgroup_root, remove_node_cgroup},
     files::{remove_tree, write_atomically},
 };
 use trireme_localcluster::{launch, process::ProcessId};
 
-use crate::binary;
+use crate::{binary, environment};
 
 /// How many lines of the log are searched for the reason of an exit.
 const LAST_WORDS_LINES: u32 = 20;
@@ -52,7 +55,14 @@ impl Service {
         Path::new(&self.settings_file()).exists()
     }
 
+    /// The data directory in its settings.
     pub fn data_dir(self) -> PathBuf {
+        let configured =
+            settings_file::read(Path::new(&self.settings_file())).ok().and_then(|settings| flag_value(settings.get("data-dir")?));
+        configured.map_or_else(|| self.default_data_dir(), PathBuf::from)
+    }
+
+    pub fn default_data_dir(self) -> PathBuf {
         format!("/var/lib/trireme-{}", self.name()).into()
     }
 
@@ -64,6 +74,11 @@ impl Service {
         Path::new("/etc/systemd/system").join(self.unit())
     }
 
+    /// Has the parts of the unit that follow the settings. Users keep their own changes of the unit.
+    fn drop_in_file(self) -> PathBuf {
+        self.unit_file().with_extension("service.d").join("10-trireme.conf")
+    }
+
     /// Only without systemd.
     pub fn log_file(self) -> PathBuf {
         format!("/var/log/trireme-{}.log", self.name()).into()
@@ -73,7 +88,7 @@ impl Service {
         format!("/run/trireme-{}.pid", self.name()).into()
     }
 
-    /// Masters and nodes exit while the machine lacks its address, so the unit retries without a limit. Containers outlive the
+    /// A service may fail for a long time, for example without its disk, so the unit retries without a limit. Containers outlive the
     /// agent, and the process that upgrades the machine outlives both, so systemd must stop only the main process.
     fn unit_text(self) -> String {
         let after = match self {
@@ -82,15 +97,18 @@ impl Service {
         };
         format!(
             "[Unit]\nDescription=Trireme {name}\nWants=network-online.target\nAfter=network-online.target{after}\n\
-             RequiresMountsFor={data_dir}\nStartLimitIntervalSec=0\n\n\
+             StartLimitIntervalSec=0\n\n\
              [Service]\nExecStart={program} {name} --config {settings}\nRestart=always\nRestartSec=2\nKillMode=process\n\
              LimitNOFILE=1048576\nTasksMax=infinity\n\n\
              [Install]\nWantedBy=multi-user.target\n",
             name = self.name(),
-            data_dir = self.data_dir().display(),
             program = binary::INSTALLED,
             settings = self.settings_file(),
         )
+    }
+
+    fn drop_in_text(self) -> String {
+        format!("[Unit]\nRequiresMountsFor={}\n\n[Service]\nEnvironmentFile=-{}\n", self.data_dir().display(), environment::FILE)
     }
 
     /// Fails if `program` refuses this service's settings.
@@ -103,11 +121,17 @@ impl Service {
         if !has_systemd() {
             return if self.is_running().await { Ok(()) } else { self.start_in_background() };
         }
-        let unit = self.unit_file();
-        if !unit.exists() {
-            let written = write_atomically(&unit, self.unit_text().as_bytes());
-            let written = written.and_then(|()| fs::set_permissions(&unit, fs::Permissions::from_mode(0o644)));
-            written.with_context(|| format!("cannot write {}", unit.display()))?;
+        let mut outdated = Vec::new();
+        if !self.unit_file().exists() {
+            outdated.push((self.unit_file(), self.unit_text()));
+        }
+        if fs::read_to_string(self.drop_in_file()).ok() != Some(self.drop_in_text()) {
+            outdated.push((self.drop_in_file(), self.drop_in_text()));
+        }
+        for (path, text) in &outdated {
+            write_public(path, text).with_context(|| format!("cannot write {}", path.display()))?;
+        }
+        if !outdated.is_empty() {
             systemctl(&["daemon-reload"]).await?;
         }
         systemctl(&["enable", "--now", &self.unit()]).await.map(drop)
@@ -119,6 +143,12 @@ impl Service {
         let log = log.with_context(|| format!("cannot open {}", path.display()))?;
         let mut command = launch::command(Path::new(binary::INSTALLED), None, &[]);
         command.args([self.name(), "--config", &self.settings_file()]).current_dir("/");
+        if let Some(variables) = environment::read()? {
+            for name in environment::PROXY_VARIABLES {
+                command.env_remove(name).env_remove(name.to_lowercase());
+            }
+            command.envs(variables);
+        }
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
         let child = Command::from(command).spawn().with_context(|| format!("cannot start {}", binary::INSTALLED))?;
         let id = child.id().and_then(|pid| ProcessId::of(pid.cast_signed())).context("the process exited immediately")?;
@@ -140,6 +170,8 @@ impl Service {
         self.stop().await?;
         if has_systemd() && self.unit_file().exists() {
             systemctl(&["disable", &self.unit()]).await?;
+            remove(self.drop_in_file())?;
+            let _has_files_of_the_user = self.drop_in_file().parent().map(fs::remove_dir);
             remove(self.unit_file())?;
             systemctl(&["daemon-reload"]).await?;
         }
@@ -161,6 +193,12 @@ impl Service {
         let reason = text.lines().rev().find_map(|line| line.strip_prefix("trireme: "));
         reason.unwrap_or("its log does not say why").to_owned()
     }
+}
+
+fn write_public(path: &Path, text: &str) -> std::io::Result<()> {
+    fs::create_dir_all(path.parent().unwrap_or(path))?;
+    write_atomically(path, text.as_bytes())?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o644))
 }
 
 /// Stops the containers of this machine's node, and removes their network, mounts and cgroup. The agent must have stopped.
@@ -204,12 +242,21 @@ pub fn remove(path: impl AsRef<Path>) -> Result<()> {
     remove_tree(path.as_ref()).with_context(|| format!("cannot delete {}", path.as_ref().display()))
 }
 
-/// As [`remove`], but a folder stays if a disk is mounted there.
+/// As [`remove`], but a directory is only emptied if it stands for another disk, as a mount point or a link.
 pub fn remove_or_empty(path: &Path) -> Result<()> {
-    if path.is_dir() && trireme_containers::mounts::is_mount_point(path)? {
+    if path.is_dir() && (path.is_symlink() || trireme_containers::mounts::is_mount_point(path)?) {
         return fs::read_dir(path)?.try_for_each(|entry| remove(entry?.path()));
     }
     remove(path)
+}
+
+/// Copies files and directories into `target`, with their owners, modes and holes.
+pub async fn copy_into(sources: &[PathBuf], target: &Path) -> Result<()> {
+    let copied =
+        Command::new("cp").args(["-a", "--reflink=auto"]).args(sources).arg(target).output().await.context("cannot run cp")?;
+    let complaint = String::from_utf8_lossy(&copied.stderr);
+    ensure!(copied.status.success(), "cannot copy the data: {}", complaint.lines().next().unwrap_or_default());
+    Ok(())
 }
 
 async fn systemctl(arguments: &[&str]) -> Result<String> {

@@ -49,12 +49,16 @@ pub fn shell_word(word: &str) -> String {
     if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }
 
+pub fn has_terminal() -> bool {
+    io::stdin().is_terminal() && io::stderr().is_terminal()
+}
+
 /// On a terminal, shows what a command is about to delete, and fails unless the user agrees.
 pub fn confirm(warning: &str) -> Result<()> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !has_terminal() {
         return Ok(());
     }
-    remark!("{warning}\nDelete it? [y/N]");
+    remark!("{warning}\nContinue? [y/N]");
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).context("cannot read the answer")?;
     ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was stopped or deleted");

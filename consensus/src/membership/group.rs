@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use openraft::type_config::async_runtime::watch::WatchReceiver;
+use openraft::{Instant, type_config::async_runtime::watch::WatchReceiver};
 use tokio::{sync::watch, time::timeout};
 use trireme_primitives::member::MemberId;
 
@@ -45,22 +45,34 @@ impl GroupObserver {
         let others = membership.nodes().filter(|(id, _)| **id != self.context.id);
         let probes = others.map(|(id, member)| async move {
             let answered = timeout(PROBE_TIMEOUT, fetch_status(&self.context.channels, Addressee::new(*id, member))).await;
-            if !matches!(answered, Ok(Ok(_))) {
-                return None;
-            }
+            let status = answered.ok()?.ok()?;
             let keeps_up = timeout(PROBE_TIMEOUT, self.wait_caught_up(*id)).await.is_ok();
-            Some((*id, keeps_up))
+            Some((*id, status, keeps_up))
         });
-        let answers: Vec<_> =
-            futures::future::join_all(probes).await.into_iter().flatten().chain([(self.context.id, true)]).collect();
+        let answers = futures::future::join_all(probes).await;
         // During a change: the voters after it.
         let voters = membership.get_joint_config().last().cloned().unwrap_or_default();
-        Ok(Group {
-            voters,
-            learners: membership.non_write_voter_ids().collect(),
-            alive: answers.iter().map(|(id, _)| *id).collect(),
-            current: answers.iter().filter(|(_, keeps_up)| *keeps_up).map(|(id, _)| *id).collect(),
-        })
+        let mut group = Group { voters, learners: membership.non_write_voter_ids().collect(), ..Group::default() };
+        group.alive.insert(self.context.id);
+        group.current.insert(self.context.id);
+        for (id, status, keeps_up) in answers.into_iter().flatten() {
+            group.alive.insert(id);
+            if keeps_up {
+                group.current.insert(id);
+            }
+            if status.is_tie_breaker {
+                group.tie_breakers.insert(id);
+            }
+        }
+        Ok(group)
+    }
+
+    /// Whether `id` has not answered this leader's heartbeats for `duration`. False on a member that does not lead.
+    pub fn is_silent(&self, id: MemberId, duration: Duration) -> bool {
+        let metrics = self.context.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let Some(answered_at) = metrics.heartbeat.as_ref().and_then(|heartbeats| heartbeats.get(&id)) else { return false };
+        id != self.context.id && answered_at.as_ref().is_none_or(|at| at.elapsed() >= duration)
     }
 
     /// Waits until `id` has nearly all of the log. A new leader does not know at once how much a member has.

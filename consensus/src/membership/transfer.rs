@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 use trireme_primitives::member::MemberId;
 use trireme_storage::fail_point;
 
@@ -21,6 +22,8 @@ use crate::{
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Writes pause during each attempt, so there are only a few.
 const MAX_ATTEMPTS: usize = 3;
+/// How often a tie-breaker that leads checks whether a master can take over.
+const SUCCESSOR_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Transfers the leadership of this member.
 #[derive(Clone)]
@@ -84,6 +87,24 @@ impl LeadershipTransfer {
         }
     }
 
+    /// For a tie-breaker, until `shutdown`. It must be able to win an election, because it may have entries that the only living
+    /// master lacks. It then leads until that master has caught up.
+    pub async fn hand_over_whenever_leading(self, shutdown: CancellationToken) {
+        let mut leadership = self.group.leadership.clone();
+        let work = async {
+            while leadership.wait_for(|now| now.leading().is_some()).await.is_ok() {
+                if let Ok(mut group) = self.group.observe().await {
+                    group.alive.retain(|id| group.current.contains(id));
+                    if let Err(error) = self.hand_over(&group).await {
+                        tracing::warn!(%error, "failed to transfer leadership from the tie-breaker; retrying");
+                    }
+                }
+                sleep(SUCCESSOR_POLL_INTERVAL).await;
+            }
+        };
+        shutdown.run_until_cancelled(work).await;
+    }
+
     /// Hands over, so that this member can be removed.
     pub async fn step_down_before_removal(&self) -> Result<(), ConsensusError> {
         let group = self.group.observe().await?;
@@ -93,7 +114,8 @@ impl LeadershipTransfer {
 
     async fn hand_over(&self, group: &Group) -> Result<(), ConsensusError> {
         let own = self.group.context.id;
-        let mut others: Vec<MemberId> = group.voters.intersection(&group.alive).copied().filter(|id| *id != own).collect();
+        let mut others: Vec<MemberId> = group.voters.intersection(&group.alive).copied().collect();
+        others.retain(|id| *id != own && !group.tie_breakers.contains(id));
         others.sort_by_key(|id| self.group.entries_behind(*id).unwrap_or(u64::MAX));
         let mut result = Ok(());
         for to in others.into_iter().cycle().take(MAX_ATTEMPTS) {

@@ -42,6 +42,8 @@ pub struct MemberStatus {
     pub members: Vec<GroupMember>,
     /// The URLs at which clients reach the member.
     pub client_urls: Vec<String>,
+    /// Whether the member only votes, and serves no clients.
+    pub is_tie_breaker: bool,
     /// Whether the member's disk is full.
     pub no_space: bool,
     /// Why the member's data differ, or may differ, from those of the others.
@@ -114,6 +116,7 @@ impl From<&MemberStatus> for proto::StatusResponse {
             hash_revision: status.hash.0.0,
             hash: status.hash.1,
             client_urls: status.client_urls.clone(),
+            is_tie_breaker: status.is_tie_breaker,
             no_space: status.no_space,
             corrupt: status.corrupt.clone().unwrap_or_default(),
             diverged: status.diverged,
@@ -150,6 +153,7 @@ impl From<proto::StatusResponse> for MemberStatus {
             hash: (Revision(response.hash_revision), response.hash),
             members: members.collect(),
             client_urls: response.client_urls,
+            is_tie_breaker: response.is_tie_breaker,
             no_space: response.no_space,
             corrupt: Some(response.corrupt).filter(|reason| !reason.is_empty()),
             diverged: response.diverged,

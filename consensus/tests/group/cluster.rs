@@ -48,6 +48,7 @@ pub struct Cluster {
     pub links: Links,
     /// The commands that members know, for those that do not know this version's.
     pub commands: BTreeMap<MemberId, Commands>,
+    pub tie_breaker: Option<MemberId>,
     pub timing: Timing,
     pub limits: Limits,
     pub bootstrap: Vec<(MemberId, Member)>,
@@ -57,7 +58,7 @@ pub struct Cluster {
     pub members: BTreeMap<MemberId, Arc<Consensus>>,
 }
 
-pub fn id(number: u64) -> MemberId {
+pub const fn id(number: u64) -> MemberId {
     MemberId(0xa0 + number)
 }
 
@@ -80,6 +81,7 @@ impl Cluster {
             authority: Authority::new(),
             links: Links::new(),
             commands: BTreeMap::new(),
+            tie_breaker: None,
             timing,
             limits,
             bootstrap,
@@ -140,6 +142,7 @@ impl Cluster {
             cluster_id: CLUSTER.to_owned(),
             advertise: listener.local_addr().unwrap().to_string(),
             client_urls: vec![format!("https://master-{member_id}:2379")],
+            is_tie_breaker: self.tie_breaker == Some(member_id),
             now_ms: Arc::new(|| 1_000),
             listener,
             tls: self.keys(),

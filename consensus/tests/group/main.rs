@@ -21,5 +21,6 @@ mod restore;
 mod simulated;
 mod size_limit;
 mod stale_reads;
+mod tie_breaker;
 mod transfer;
 mod upgrade;

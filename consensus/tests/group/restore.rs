@@ -41,6 +41,7 @@ async fn restored(snapshots: &[&[u8]]) -> (Cluster, Vec<(MemberId, TcpListener)>
         authority: Authority::new(),
         links: Links::new(),
         commands: BTreeMap::new(),
+        tie_breaker: None,
         timing: test_timing(),
         limits: Limits { snapshot_entries: 50, kept_entries: 1000, ..Limits::default() },
         bootstrap: Vec::new(),

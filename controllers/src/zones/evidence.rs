@@ -8,6 +8,8 @@ use std::{
 use tokio::time::Instant;
 use trireme_placement::zones::{Link, MAX_PROBED_ZONES, ProbeReport, ZoneCondition};
 
+use crate::context::Master;
+
 /// One node can be stolen or wrong.
 const MIN_WITNESSES: usize = 2;
 /// How long an accused node has to show that it is alive. It notices a broken network when its witnesses do, and reports that.
@@ -58,6 +60,10 @@ pub struct Evidence {
     heard: HashMap<String, Heard>,
     nodes_accused_since: HashMap<String, Instant>,
     zones_accused_since: HashMap<String, Instant>,
+    /// For each zone with masters, whether all of them are silent.
+    zones_of_masters: BTreeMap<String, bool>,
+    /// Whether a node that is the only possible witness has lost all others. The verdict then depends on the masters.
+    has_isolated_witness: bool,
 }
 
 impl Evidence {
@@ -86,14 +92,30 @@ impl Evidence {
         self.heard.remove(node);
     }
 
+    pub fn set_masters(&mut self, masters: &[Master]) {
+        self.zones_of_masters.clear();
+        for master in masters {
+            *self.zones_of_masters.entry(master.zone.clone()).or_insert(true) &= master.is_silent;
+        }
+    }
+
     /// Whether time alone can change the verdict.
     pub fn has_accusations(&self) -> bool {
-        !self.nodes_accused_since.is_empty() || !self.zones_accused_since.is_empty()
+        !self.nodes_accused_since.is_empty() || !self.zones_accused_since.is_empty() || self.has_isolated_witness
     }
 
     pub fn judge(&mut self, nodes: &[NodeFacts<'_>], now: Instant) -> Verdict {
         let zones = by_zone(nodes);
-        let accused = self.accused(nodes, &zones);
+        let mut accused = self.accused(nodes, &zones);
+        self.has_isolated_witness = false;
+        for zone in zones.keys() {
+            if self.only_witness(nodes, &zones, zone).is_some_and(|report| report.isolated) {
+                self.has_isolated_witness = true;
+                if self.zones_of_masters.get(*zone) == Some(&true) {
+                    accused.zones.push(zone);
+                }
+            }
+        }
         let since = |known: &HashMap<String, Instant>, accused: Vec<&str>| -> HashMap<String, Instant> {
             accused.into_iter().map(|name| (name.to_owned(), known.get(name).copied().unwrap_or(now))).collect()
         };
@@ -157,6 +179,19 @@ impl Evidence {
         accused
     }
 
+    /// The report of the only node that probes `zone`, in a cluster with nodes in two zones. If the zone is lost, that node reaches no
+    /// machine, and reports itself as isolated. The leader, which has a quorum without the zone's masters, is then the second witness.
+    fn only_witness<'b>(&'b self, nodes: &'b [NodeFacts<'_>], zones: &NodesByZone<'_>, zone: &str) -> Option<&'b ProbeReport> {
+        if zones.len() != 2 || !self.zones_of_masters.contains_key(zone) {
+            return None;
+        }
+        let mut outside = self.probing(nodes).filter(|(node, _)| node.zone != zone);
+        match (outside.next(), outside.next()) {
+            (Some((_, report)), None) => Some(report),
+            _ => None,
+        }
+    }
+
     /// The ready nodes that probe, with their reports.
     fn probing<'a, 'b>(&'b self, nodes: &'b [NodeFacts<'a>]) -> impl Iterator<Item = (NodeFacts<'a>, &'b ProbeReport)> {
         let ready = nodes.iter().filter(|node| node.is_ready && !node.zone.is_empty());
@@ -215,12 +250,15 @@ impl Evidence {
             return Some(("TooManyZones", format!("Nodes do not probe each other in more than {MAX_PROBED_ZONES} zones.")));
         }
         let outside: Vec<&ProbeReport> = self.probing(nodes).filter(|(node, _)| node.zone != zone).map(|(_, it)| it).collect();
-        if outside.len() < MIN_WITNESSES {
+        if outside.len() < MIN_WITNESSES && self.only_witness(nodes, zones, zone).is_none() {
             let why = "Fewer than two ready nodes in other zones send probes. Kubelets and nodes with a loopback address do not.";
             return Some(("TooFewWitnesses", why.to_owned()));
         }
         let ready: BTreeSet<&str> = members.iter().filter(|node| node.is_ready).map(|node| node.name).collect();
-        let is_blind = |report: &ProbeReport| report.isolated || report.blocked.iter().any(|node| ready.contains(node.as_str()));
+        // The only witness is isolated whenever the zone is lost.
+        let is_blind = |report: &ProbeReport| {
+            (report.isolated && outside.len() > 1) || report.blocked.iter().any(|node| ready.contains(node.as_str()))
+        };
         let blind = outside.iter().filter(|report| is_blind(report)).count();
         let why = "This zone does not respond to probes. Allow ICMP echo between the nodes.";
         (blind * 2 >= outside.len()).then(|| ("ProbesBlocked", why.to_owned()))
@@ -330,6 +368,23 @@ mod tests {
             let start = Instant::now();
             evidence.judge(&nodes, start);
             assert_eq!(describe(evidence.judge(&nodes, start + DEFENCE_TIME)), expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn with_one_node_in_each_of_two_zones_the_leader_is_the_second_witness() {
+        let nodes = [nodes()[0], nodes()[2]];
+        for (is_isolated, is_master_silent, expected) in [(true, true, "a1 a"), (true, false, ""), (false, true, "")] {
+            let mut evidence = evidence(&[]);
+            evidence.set_report("b1", Some(ProbeReport { isolated: is_isolated, ..ProbeReport::default() }));
+            let master =
+                |zone: &str, is_silent| Master { name: zone.to_owned(), zone: zone.to_owned(), is_own: zone == "b", is_silent };
+            evidence.set_masters(&[master("a", is_master_silent), master("b", false), master("c", false)]);
+            let start = Instant::now();
+            evidence.judge(&nodes, start);
+            assert_eq!(describe(evidence.judge(&nodes, start + DEFENCE_TIME)), expected);
+            assert_eq!(evidence.has_accusations(), is_isolated);
+            assert_eq!(evidence.fast_failover(&nodes, ["a"].into_iter())[0].reason, "Active");
         }
     }
 

@@ -99,6 +99,7 @@ impl Suspicion {
         tokio::join!(self.nodes.synced(), self.leases.synced());
         loop {
             let nodes = self.nodes.list();
+            self.evidence.lock().set_masters(&self.context.config.masters.list());
             let verdict = Arc::new(self.evidence.lock().judge(&facts(&nodes), Instant::now()));
             self.verdict.send_if_modified(|before| std::mem::replace(before, verdict.clone()) != verdict);
             let suspects = nodes.iter().filter(|node| is_ready(node) && verdict.suspects.contains(name(&node.metadata)));

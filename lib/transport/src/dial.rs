@@ -5,7 +5,10 @@ use std::{io, sync::Arc};
 use anyhow::Result;
 use hyper_util::rt::TokioIo;
 use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::net::ToSocketAddrs;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::ToSocketAddrs,
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tonic::transport::{Channel, Endpoint};
 
@@ -26,7 +29,11 @@ pub async fn dial(address: impl ToSocketAddrs, name: &str, tls: &Arc<ClientConfi
 ///
 /// # Errors
 /// If the server's certificate is not valid for `name`.
-pub async fn secure(stream: TcpConnection, name: &str, tls: &Arc<ClientConfig>) -> io::Result<TlsStream<TcpConnection>> {
+pub async fn secure<Stream: AsyncRead + AsyncWrite + Unpin>(
+    stream: Stream,
+    name: &str,
+    tls: &Arc<ClientConfig>,
+) -> io::Result<TlsStream<Stream>> {
     let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
     TlsConnector::from(Arc::clone(tls)).connect(name, stream).await.map_err(trireme_x509::tls::explain)
 }

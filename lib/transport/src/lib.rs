@@ -18,6 +18,7 @@ pub mod http1;
 pub mod identity;
 pub mod joined_writes;
 pub mod node_feed;
+pub mod node_tunnel;
 pub mod proxies;
 pub mod serve;
 pub mod splice;

@@ -29,6 +29,16 @@ pub async fn tunnel(stream: TcpConnection, proxy: &Intercept, url: &Uri) -> io::
     tunnel.oneshot(url.clone()).await.map(TokioIo::into_inner).map_err(io::Error::other)
 }
 
+/// Reads the URL of a proxy, which may contain a user and a password.
+pub fn parse(proxy_url: &str) -> Option<Intercept> {
+    Matcher::builder().all(with_encoded_password(proxy_url)).build().intercept(&Uri::from_static("https://server"))
+}
+
+/// Go ends the user and the password at the last `@`, and hyper at the first.
+fn with_encoded_password(proxy_url: &str) -> String {
+    proxy_url.replacen('@', "%40", proxy_url.matches('@').count().saturating_sub(1))
+}
+
 /// The values of the variables `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
 #[derive(Clone, Default)]
 pub struct Proxies {
@@ -47,9 +57,16 @@ impl Proxies {
         Proxies { http: read("HTTP_PROXY"), https: read("HTTPS_PROXY"), exceptions: read("NO_PROXY") }
     }
 
+    /// The URL of the proxy for `url`, as the variable has it. `None` if the server is reached directly.
+    pub fn variable_for(&self, url: &Uri) -> Option<&str> {
+        self.for_url(url)?;
+        Some(if url.scheme_str() == Some("http") { &self.http } else { &self.https })
+    }
+
     /// `None` if the server is reached directly.
     pub fn for_url(&self, url: &Uri) -> Option<Intercept> {
-        Matcher::builder().http(self.http.clone()).https(self.https.clone()).no(self.exception_list()).build().intercept(url)
+        let [http, https] = [&self.http, &self.https].map(|proxy_url| with_encoded_password(proxy_url));
+        Matcher::builder().http(http).https(https).no(self.exception_list()).build().intercept(url)
     }
 
     /// The host and port of the proxy for a URL.
@@ -80,6 +97,13 @@ impl std::fmt::Debug for Proxies {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_password_may_contain_an_at_sign() {
+        let [plain, encoded] =
+            ["p@ss", "p%40ss"].map(|password| parse(&format!("http://ann:{password}@proxy.test:3128")).unwrap());
+        assert_eq!((plain.uri(), plain.basic_auth()), (encoded.uri(), encoded.basic_auth()));
+    }
 
     #[test]
     fn exceptions_have_the_forms_that_go_knows() {

@@ -17,6 +17,7 @@ use trireme_containers::network::NetworkError;
 use trireme_primitives::ip_cidr::IpCidr;
 
 pub use self::wg::ENCRYPTION_PORT;
+pub use self::wg::Nat;
 use self::{key::own_key, wg::WgPeer};
 use super::{
     interfaces,
@@ -31,6 +32,9 @@ use super::{
 /// The names of the interfaces begin with this. User-space WireGuard identifies an interface by its name alone, so nodes that share
 /// a machine need different names.
 pub const ENCRYPTED_PREFIX: &str = "trw";
+
+/// How often a node behind NAT sends a packet to each peer, so that the peer can reach it. WireGuard's manual suggests this time.
+const KEEPALIVE_SECONDS: u16 = 25;
 
 /// This node's side of the encryption.
 pub struct Encryption {
@@ -62,10 +66,16 @@ impl Encryption {
     }
 
     /// Creates the interface if there is none, and makes these its only peers. Returns the routes to them.
-    pub async fn apply(&self, handle: &Handle, uplink: &Uplink, peers: &[&Peer]) -> Result<BTreeSet<Route>, NetworkError> {
+    pub async fn apply(
+        &self,
+        handle: &Handle,
+        uplink: &Uplink,
+        peers: &[&Peer],
+        nat: Nat,
+    ) -> Result<BTreeSet<Route>, NetworkError> {
         let interface = self.ensure_interface(handle, self.mtu(uplink)).await?;
-        let wanted = wg_peers(peers, self.node_address.is_ipv4());
-        wg::apply(&self.interface, &self.key_file, &wanted).await?;
+        let wanted = wg_peers(peers, self.node_address.is_ipv4(), nat);
+        wg::apply(&self.interface, &self.key_file, &wanted, nat).await?;
         Ok(wanted.values().flat_map(|peer| routes(peer, interface, uplink)).collect())
     }
 
@@ -91,14 +101,15 @@ impl Encryption {
 }
 
 /// How to reach the other nodes. Ignores those without an address of this IP version.
-fn wg_peers(peers: &[&Peer], is_ipv4: bool) -> BTreeMap<PublicKey, WgPeer> {
+fn wg_peers(peers: &[&Peer], is_ipv4: bool, nat: Nat) -> BTreeMap<PublicKey, WgPeer> {
+    let keepalive_seconds = if nat == Nat::BeforeThisNode { KEEPALIVE_SECONDS } else { 0 };
     let mut table = BTreeMap::new();
     for peer in peers {
         let endpoint = peer.addresses.iter().find(|address| address.is_ipv4() == is_ipv4);
         if let (Some(key), Some(endpoint)) = (&peer.encryption_key, endpoint) {
             // Only the endpoint: with its other addresses, a node could attract packets for other machines.
             let networks = peer.pod_cidrs.iter().copied().chain([IpCidr::single(*endpoint)]).collect();
-            let entry = WgPeer { endpoint: Some(SocketAddr::new(*endpoint, ENCRYPTION_PORT)), networks };
+            let entry = WgPeer { endpoint: Some(SocketAddr::new(*endpoint, ENCRYPTION_PORT)), networks, keepalive_seconds };
             // WireGuard knows a key only once. Of two nodes that publish the same one, the second is not reached.
             table.entry(key.clone()).or_insert(entry);
         }

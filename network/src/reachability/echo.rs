@@ -70,6 +70,10 @@ impl EchoSocket {
         Ok(EchoSocket { socket, token })
     }
 
+    pub fn send_from(&self, source: IpAddr) -> io::Result<()> {
+        self.socket.bind(&SocketAddr::new(source, 0).into())
+    }
+
     fn receive(&self) -> Option<Answer> {
         let mut packet = [0; MAX_PACKET_BYTES];
         let mut control = cmsg_space!(TimeVal);

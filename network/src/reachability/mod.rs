@@ -12,6 +12,7 @@ mod echo;
 mod links;
 mod machines;
 mod observer;
+mod pod_path;
 mod reporter;
 mod steering;
 
@@ -32,6 +33,7 @@ use trireme_transport::tcp::TcpConnection;
 pub use self::{
     crossing::{crossing_counters, remove_crossing_rules},
     echo::{Answer, Echo, Echoes},
+    pod_path::unreachable_for_pods,
     reporter::write_report,
 };
 use self::{

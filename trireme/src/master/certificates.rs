@@ -20,19 +20,16 @@ pub struct MasterCertificates {
     node_client_paths: TlsPaths,
     /// What node agents see.
     node_client: Arc<LiveCertificate>,
-    /// What the other masters see.
-    peer_paths: TlsPaths,
+    pub peer: PeerCertificate,
 }
 
 impl MasterCertificates {
     pub fn load(pki_dir: &Path) -> Result<Self> {
-        let [api_paths, node_client_paths, peer_paths] =
-            ["api", NODE_CLIENT, "peer"].map(|name| TlsPaths::in_folder(pki_dir, name));
-        let ca = &api_paths.ca;
-        let ca_pem = trireme_text::read_file(ca).with_context(|| format!("cannot read {}", ca.display()))?;
+        let [api_paths, node_client_paths] = ["api", NODE_CLIENT].map(|name| TlsPaths::in_folder(pki_dir, name));
+        let peer = PeerCertificate::load(pki_dir)?;
         let api = LiveCertificate::load(&api_paths)?;
         let node_client = LiveCertificate::load(&node_client_paths)?;
-        Ok(Self { ca_pem, api_paths, api, node_client_paths, node_client, peer_paths })
+        Ok(Self { ca_pem: peer.ca_pem.clone(), api_paths, api, node_client_paths, node_client, peer })
     }
 
     /// A certificate from release 0.1.0, or for another range of Services, lacks the address of the `kubernetes` Service.
@@ -53,20 +50,34 @@ impl MasterCertificates {
         self.node_client.client()
     }
 
-    /// For connections between masters.
-    pub fn peer_tls(&self) -> Result<PeerTls> {
-        Ok(peer_tls(&self.ca_pem, &read_credentials(&self.peer_paths.certificate, &self.peer_paths.key)?))
-    }
-
     /// The files of all certificates, and how new ones are put into use.
     pub fn watched(&self, consensus: Arc<Consensus>) -> Vec<WatchedFiles> {
+        vec![self.api.watched(&self.api_paths), self.node_client.watched(&self.node_client_paths), self.peer.watched(consensus)]
+    }
+}
+
+/// What the other members of the Raft group see.
+pub struct PeerCertificate {
+    ca_pem: String,
+    paths: TlsPaths,
+}
+
+impl PeerCertificate {
+    pub fn load(pki_dir: &Path) -> Result<Self> {
+        let paths = TlsPaths::in_folder(pki_dir, "peer");
+        let ca_pem = trireme_text::read_file(&paths.ca).with_context(|| format!("cannot read {}", paths.ca.display()))?;
+        Ok(Self { ca_pem, paths })
+    }
+
+    pub fn tls(&self) -> Result<PeerTls> {
+        Ok(peer_tls(&self.ca_pem, &read_credentials(&self.paths.certificate, &self.paths.key)?))
+    }
+
+    pub fn watched(&self, consensus: Arc<Consensus>) -> WatchedFiles {
         let ca_pem = self.ca_pem.clone();
-        let replace_peer = move |credentials: &Credentials| Ok(consensus.replace_keys(&peer_tls(&ca_pem, credentials))?);
-        vec![
-            self.api.watched(&self.api_paths),
-            self.node_client.watched(&self.node_client_paths),
-            WatchedFiles::new(&self.peer_paths, replace_peer),
-        ]
+        WatchedFiles::new(&self.paths, move |credentials: &Credentials| {
+            Ok(consensus.replace_keys(&peer_tls(&ca_pem, credentials))?)
+        })
     }
 }
 

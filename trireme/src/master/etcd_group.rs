@@ -25,6 +25,7 @@ struct Description {
     name: String,
     zone: String,
     client_urls: Vec<String>,
+    is_tie_breaker: bool,
 }
 
 /// The group as one master sees it.
@@ -51,8 +52,12 @@ impl EtcdGroup {
         let answers: Vec<MemberStatus> = join_all(asked).await.into_iter().flatten().flatten().collect();
         let mut descriptions = self.descriptions.lock();
         for status in &answers {
-            let description =
-                Description { name: status.name.clone(), zone: status.zone.clone(), client_urls: status.client_urls.clone() };
+            let description = Description {
+                name: status.name.clone(),
+                zone: status.zone.clone(),
+                client_urls: status.client_urls.clone(),
+                is_tie_breaker: status.is_tie_breaker,
+            };
             descriptions.insert(status.member_id, description);
         }
         answers
@@ -68,9 +73,11 @@ fn group_error(error: ConsensusError) -> GroupError {
             Refusal::AddressTaken(_) => GroupError::AddressTaken,
             Refusal::Behind { .. } => GroupError::NotReady(refusal.to_string()),
             Refusal::NotAlive(_) => GroupError::Unhealthy(refusal.to_string()),
-            Refusal::LastVoter(_) | Refusal::QuorumLost { .. } => GroupError::QuorumLost(refusal.to_string()),
+            Refusal::LastVoter(_) | Refusal::LastMaster(_) | Refusal::QuorumLost { .. } => {
+                GroupError::QuorumLost(refusal.to_string())
+            }
             Refusal::InProgress => GroupError::InProgress,
-            Refusal::OtherFolder(_) | Refusal::TooOld { .. } => GroupError::Failed(refusal.to_string()),
+            Refusal::OtherFolder(_) | Refusal::TieBreaker(_) | Refusal::TooOld { .. } => GroupError::Failed(refusal.to_string()),
         },
         ConsensusError::NoLeader(reason) => GroupError::NoLeader(reason),
         other => GroupError::Failed(other.to_string()),
@@ -116,10 +123,12 @@ impl Group for EtcdGroup {
 
     async fn members(&self) -> Vec<MemberInfo> {
         let members = self.consensus.status().members;
-        self.fetch_statuses(&members).await;
+        let statuses = self.fetch_statuses(&members).await;
         let descriptions = self.descriptions.lock();
         let described = members.into_iter().map(|GroupMember { member_id, member, voter, .. }| {
-            let Description { name, zone, client_urls } = descriptions.get(&member_id).cloned().unwrap_or_default();
+            let Description { name, zone, client_urls, is_tie_breaker } =
+                descriptions.get(&member_id).cloned().unwrap_or_default();
+            let of_tie_breaker = statuses.iter().find(|status| status.member_id == member_id && status.is_tie_breaker);
             MemberInfo {
                 id: member_id.0,
                 name: if name.is_empty() { member.name } else { name },
@@ -127,6 +136,8 @@ impl Group for EtcdGroup {
                 peer_urls: vec![format!("https://{}", member.address)],
                 client_urls,
                 is_learner: !voter,
+                is_tie_breaker,
+                applied_index: of_tie_breaker.and_then(|status| status.applied),
             }
         });
         described.collect()

@@ -23,6 +23,6 @@ impl Listeners {
     }
 }
 
-fn listen(address: SocketAddr) -> Result<Listener> {
+pub fn listen(address: SocketAddr) -> Result<Listener> {
     Listener::bind(address).with_context(|| format!("cannot listen on {address}"))
 }

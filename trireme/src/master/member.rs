@@ -7,8 +7,9 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 use trireme_consensus::{
-    Commands, Consensus, LOG_FOLDER, Limits, MasterConfig, Member, PeerTls, STATE_FOLDER, TcpDialer, Timing,
+    Commands, Consensus, Dialer, LOG_FOLDER, Limits, MasterConfig, Member, PeerTls, STATE_FOLDER, TcpDialer, Timing,
 };
+use trireme_machine::managed::ManagedMember;
 use trireme_primitives::{
     clock::{Clock, SystemClock},
     member::MemberId,
@@ -32,20 +33,31 @@ const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A leader calls a silent member every 200 ms, and a member without a leader asks for votes more than once a second.
 const BOOTSTRAP_DELAY: Duration = Duration::from_secs(1);
 
+/// How a member and the others reach each other.
+pub struct Contact {
+    listener: Listener,
+    tls: PeerTls,
+    /// Where it serves the etcd API.
+    client_urls: Vec<String>,
+    dialer: Arc<dyn Dialer>,
+}
+
+impl Contact {
+    pub fn new(listener: Listener, tls: PeerTls, client_urls: Vec<String>, managed: Option<&ManagedMember>) -> Self {
+        Self { listener, tls, client_urls, dialer: managed.map_or(Arc::new(TcpDialer), ManagedMember::dialer) }
+    }
+}
+
 /// Starts the member and waits until it belongs to the cluster. `None` if `shutdown` came first.
-///
-/// The other members connect to `listener`. They learn `etcd_port`, the port of this master's etcd API.
 pub async fn join_cluster(
     settings: &MasterSettings,
-    listener: Listener,
-    etcd_port: u16,
-    tls: PeerTls,
+    contact: Contact,
     resources: MemberResources,
     shutdown: &CancellationToken,
 ) -> Result<Option<Arc<Consensus>>> {
     let marker = MemberMarker::new(settings, own_id(settings));
     marker.check_data_is_present()?;
-    let Some(started) = shutdown.run_until_cancelled(start(settings, listener, etcd_port, tls, resources)).await else {
+    let Some(started) = shutdown.run_until_cancelled(start(settings, contact, resources)).await else {
         return Ok(None);
     };
     let consensus = started?;
@@ -69,13 +81,8 @@ fn own_id(settings: &MasterSettings) -> MemberId {
     settings.member_id.unwrap_or_else(|| MemberId::of_initial_master(&settings.cluster_id, &settings.name))
 }
 
-async fn start(
-    settings: &MasterSettings,
-    listener: Listener,
-    etcd_port: u16,
-    tls: PeerTls,
-    resources: MemberResources,
-) -> Result<Arc<Consensus>> {
+async fn start(settings: &MasterSettings, contact: Contact, resources: MemberResources) -> Result<Arc<Consensus>> {
+    let Contact { listener, tls, client_urls, dialer } = contact;
     create_private_folder(&settings.data_dir)?;
     let initial_id = |name: &str| MemberId::of_initial_master(&settings.cluster_id, name);
     let initial_members = settings.initial_members.iter();
@@ -89,10 +96,11 @@ async fn start(
         cluster_id: settings.cluster_id.clone(),
         listener,
         advertise: own.peer_address.clone(),
-        client_urls: vec![format!("https://{}", settings.advertised_client(etcd_port))],
+        client_urls,
+        is_tie_breaker: settings.tie_breaker,
         now_ms: Arc::new(|| u64::try_from(SystemClock.now().as_millisecond()).unwrap_or(0)),
         tls,
-        dialer: Arc::new(TcpDialer),
+        dialer,
         // A master that joins a running cluster has no initial members, so that it never creates a cluster.
         members: match settings.member_id {
             Some(_) => Vec::new(),
@@ -125,7 +133,11 @@ fn limits(settings: &MasterSettings) -> Limits {
     Limits {
         snapshot_entries: settings.snapshot_entries.unwrap_or(default.snapshot_entries),
         kept_entries: settings.kept_entries.unwrap_or(default.kept_entries),
-        store_bytes: store_size::limit_bytes(settings.store_size_limit),
+        // A tie-breaker has no watch cache, so its memory must not limit the store.
+        store_bytes: match settings.store_size_limit {
+            None if settings.tie_breaker => default.store_bytes,
+            given => store_size::limit_bytes(given),
+        },
         ..default
     }
 }

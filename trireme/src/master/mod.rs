@@ -3,6 +3,7 @@
 //! [`run`] lists the steps from the settings to a running master, and back.
 
 mod certificates;
+mod end;
 mod etcd_group;
 mod leader;
 mod listeners;
@@ -14,27 +15,29 @@ mod servers;
 mod shared_address;
 mod signer;
 mod standby;
+mod tie_breaker;
 mod voters;
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use tokio::{runtime::Handle, task::JoinHandle, time::timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
-use trireme_consensus::{Consensus, Role};
+use trireme_admin::installed::Master;
+use trireme_consensus::Consensus;
 use trireme_controllers::ZoneMetrics;
-use trireme_machine::{joining::succession, master_data};
+use trireme_machine::managed::ManagedMember;
 use trireme_primitives::clock::SystemClock;
 use trireme_scheduler::SchedulerConfig;
-use trireme_transport::tasks::TaskPanic;
 
 pub use self::resources::{MemberResources, Resources};
 use self::{
     certificates::MasterCertificates,
+    end::{End, wait_for_end},
     leader::{AddressRanges, Leader},
     listeners::Listeners,
-    member::join_cluster,
+    member::{Contact, join_cluster},
     servers::{Servers, ServersConfig},
     shared_address::SharedAddressKeeper,
 };
@@ -50,22 +53,24 @@ const LOOPS_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// When the master cannot start, its store fails, or it no longer belongs to its cluster.
 pub async fn run(settings: MasterSettings, resources: Resources, shutdown: CancellationToken) -> Result<()> {
     let Resources { threads, member } = resources;
+    let Some(managed) = shutdown.run_until_cancelled(prepare_machine(&settings, &shutdown)).await else { return Ok(()) };
+    let managed = managed?;
+    let managed = managed.as_ref();
+    if settings.tie_breaker {
+        return tie_breaker::run(&settings, managed, member, &shutdown).await;
+    }
     let certificates = MasterCertificates::load(&settings.pki_dir)?;
-    let servers_config = ServersConfig::new(&settings, &certificates, &shutdown)?;
+    let servers_config = ServersConfig::new(&settings, &certificates)?;
     let ranges = AddressRanges::new(&settings)?;
     let scheduler = leader::scheduler_config(&settings)?;
-    let snapshots = settings.snapshots.schedule(&settings.cluster_id, &settings.data_dir)?;
+    let snapshots = settings.snapshots.schedule(&settings.cluster_id, &settings.data_dir, settings.managed)?;
     let Listeners { api, etcd, peer } = Listeners::bind(&settings)?;
     let shared_address = SharedAddressKeeper::open(&settings, &api).await?;
-    if settings.managed {
-        master_data::check_no_recovery_is_pending(&settings.data_dir)?;
-        succession::check(&settings.cluster_id).await?;
-    }
 
-    let etcd_port = etcd.local_addr()?.port();
-    let joining = join_cluster(&settings, peer, etcd_port, certificates.peer_tls()?, member, &shutdown);
-    let Some(consensus) = joining.await? else { return Ok(()) };
-    let mut servers = Servers::start(servers_config, api, etcd, &consensus, &threads);
+    let client_urls = vec![format!("https://{}", settings.advertised_client(etcd.local_addr()?.port()))];
+    let contact = Contact::new(peer, certificates.peer.tls()?, client_urls, managed);
+    let Some(consensus) = join_cluster(&settings, contact, member, &shutdown).await? else { return Ok(()) };
+    let mut servers = Servers::start(servers_config, api, etcd, &consensus, managed, &threads);
     servers.update_certificates(&settings, &certificates, consensus.clone());
     if settings.managed {
         servers.enforce_revocations(consensus.clone());
@@ -92,7 +97,10 @@ pub async fn run(settings: MasterSettings, resources: Resources, shutdown: Cance
         }
     };
     let serving = async {
-        let end = wait_for_end(&settings, &consensus, &mut servers, &shutdown).await;
+        let end = tokio::select! {
+            end = wait_for_end(&consensus, managed, &shutdown) => end,
+            panic = servers.failure() => End::Panicked(panic),
+        };
         info!(?end, "stopping");
         control_loops.stop().await;
         // While this master is still a member, the requests that it has accepted can succeed.
@@ -114,43 +122,16 @@ pub async fn run(settings: MasterSettings, resources: Resources, shutdown: Cance
     }
     consensus.shutdown().await;
     servers.stop().await;
-    if let Some(reason) = consensus.removal() {
-        return Err(reason.into());
-    }
-    match end {
-        End::Shutdown => Ok(()),
-        End::StoreFailed => {
-            let cause = consensus.failure().unwrap_or_else(|| "see the log".to_owned());
-            bail!("the store of this master has failed: {cause}; check its disk, and replace the master if its data are damaged")
-        }
-        End::Panicked(panic) => Err(panic.into()),
-        End::Replaced(reason) => Err(reason),
-    }
+    end.into_result(&consensus)
 }
 
-/// Why a master stops.
-#[derive(Debug)]
-enum End {
-    Shutdown,
-    StoreFailed,
-    Panicked(TaskPanic),
-    /// Its cluster was recovered without it.
-    Replaced(anyhow::Error),
-}
-
-async fn wait_for_end(
-    settings: &MasterSettings,
-    consensus: &Arc<Consensus>,
-    servers: &mut Servers,
-    shutdown: &CancellationToken,
-) -> End {
-    let mut leadership = consensus.leadership();
-    tokio::select! {
-        () = shutdown.cancelled() => End::Shutdown,
-        _ = leadership.wait_for(|leadership| leadership.role == Role::Stopped) => End::StoreFailed,
-        panic = servers.failure() => End::Panicked(panic),
-        reason = succession::watch(consensus.clone(), &settings.cluster_id, &settings.name), if settings.managed => End::Replaced(reason),
+/// `None` unless `trireme init` or `join` has set up this machine.
+async fn prepare_machine(settings: &MasterSettings, shutdown: &CancellationToken) -> Result<Option<ManagedMember>> {
+    if !settings.managed {
+        return Ok(None);
     }
+    let own = Master { name: settings.name.clone(), address: settings.advertise_api.ip() };
+    ManagedMember::prepare(own, &settings.cluster_id, &settings.data_dir, shutdown.clone()).await.map(Some)
 }
 
 /// The loops of a running master: one keeps it in the list of masters, one runs the control loops while it leads.

@@ -9,7 +9,6 @@ use serde::Serialize;
 use tokio::{runtime::Handle, task::JoinHandle};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
-use trireme_admin::installed::Master;
 use trireme_apiserver::{
     ApiServer, ApiServerConfig, Console, IngressReview, NodeClientConfig, NodeReach, SecurityConfig, ServiceCidrs, VersionInfo,
 };
@@ -18,11 +17,7 @@ use trireme_console::server::MasterConsole;
 use trireme_controllers::gateway::INGRESS_PART;
 use trireme_etcd::{EtcdServer, EtcdServerConfig};
 use trireme_kinds::{features::FeatureGates, runtime_config::RuntimeConfig};
-use trireme_machine::{
-    control,
-    joining::{revocations, server::JoinServer},
-    snapshots::Schedule,
-};
+use trireme_machine::{joining::revocations, managed::ManagedMember, snapshots::Schedule};
 use trireme_placement::traffic::GATEWAY_PART;
 use trireme_primitives::{clock::SystemClock, ip_cidr::IpCidr};
 use trireme_transport::{
@@ -60,8 +55,6 @@ pub struct ServersConfig {
     etcd_tls: Arc<ServerConfig>,
     /// The name of this master, unless it has no console.
     console_name: Option<String>,
-    /// With `--managed`: this master, and the API of its machine.
-    managed: Option<(Master, Router)>,
 }
 
 /// The part of [`ApiServerConfig`] that comes from the settings.
@@ -77,7 +70,7 @@ struct ApiSettings {
 }
 
 impl ServersConfig {
-    pub fn new(settings: &MasterSettings, certificates: &MasterCertificates, shutdown: &CancellationToken) -> Result<Self> {
+    pub fn new(settings: &MasterSettings, certificates: &MasterCertificates) -> Result<Self> {
         // Nodes are on loopback only if the whole cluster shares this machine.
         let reach = if settings.advertise_api.ip().is_loopback() { NodeReach::Loopback } else { NodeReach::Network };
         let scheduler = is_enabled(&settings.disable, SCHEDULER).then_some("scheduler");
@@ -91,10 +84,7 @@ impl ServersConfig {
         if let Some(auditor) = &mut security.auditor {
             settings.security.audit.start_backends(auditor, &security.files, &settings.name)?;
         }
-        let own = Master { name: settings.name.clone(), address: settings.advertise_api.ip() };
-        let machine_routes = settings.managed.then(|| control::server::routes(shutdown.clone())).transpose()?;
         Ok(Self {
-            managed: machine_routes.map(|routes| (own, routes)),
             console_name: is_enabled(&settings.disable, CONSOLE).then(|| settings.name.clone()),
             advertise_api: settings.advertise_api,
             cluster_id: settings.cluster_id.clone(),
@@ -104,7 +94,7 @@ impl ServersConfig {
                 served: parse_api_switches(&settings.api_switches)?,
                 components: ["controller-manager", "etcd-0"].into_iter().chain(scheduler).collect(),
                 pod_cidrs: settings.pod_cidrs()?,
-                node_client: NodeClientConfig { tls: certificates.node_client_tls()?, reach },
+                node_client: NodeClientConfig { tls: certificates.node_client_tls()?, reach, tunnels: Arc::default() },
                 security,
                 event_ttl: settings.event_ttl.unsigned_abs(),
             },
@@ -132,13 +122,13 @@ impl Servers {
         api: Vec<Listener>,
         etcd: Listener,
         consensus: &Arc<Consensus>,
+        managed: Option<&ManagedMember>,
         threads: &MasterThreads,
     ) -> Self {
-        let ServersConfig { advertise_api, cluster_id, api_settings, api_tls, etcd_tls, console_name, managed } = config;
+        let ServersConfig { advertise_api, cluster_id, api_settings, api_tls, etcd_tls, console_name } = config;
         let mut routes = status_route(consensus.clone(), advertise_api);
-        if let Some((own, of_machine)) = managed {
-            let joining = JoinServer { consensus: consensus.clone(), cluster_id: cluster_id.clone(), own };
-            routes = routes.merge(joining.routes()).merge(of_machine);
+        if let Some(managed) = managed {
+            routes = routes.merge(managed.routes(consensus, api_settings.node_client.tunnels.clone()));
         }
         let console = console_name.map(|name| Arc::new(MasterConsole::new(&name, consensus.clone(), Arc::new(SystemClock))));
         let added = (routes, console.clone());

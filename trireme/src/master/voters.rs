@@ -35,8 +35,12 @@ impl fmt::Debug for Voters {
 impl Masters for Voters {
     fn list(&self) -> Vec<Master> {
         let own = self.consensus.member_id();
-        let master =
-            |voter: GroupMember| Master { is_own: voter.member_id == own, name: voter.member.name, zone: voter.member.zone };
+        let master = |voter: GroupMember| Master {
+            is_own: voter.member_id == own,
+            is_silent: self.consensus.is_silent(voter.member_id, ANSWER_TIMEOUT),
+            name: voter.member.name,
+            zone: voter.member.zone,
+        };
         self.members().map(master).collect()
     }
 

@@ -19,9 +19,14 @@ use rustls::{ClientConfig, ServerConfig};
 use tokio_util::sync::CancellationToken;
 use trireme_containers::{choice::RuntimeChoice, mounts::unmount_under, runtime::RuntimeKind};
 use trireme_controlloop::{Informers, client};
-use trireme_machine::{control, joining::renewal, known_masters::NodeMasters};
+use trireme_machine::{
+    changes,
+    joining::{renewal, tunnel},
+    known_masters::NodeMasters,
+    managed::{self, registration},
+};
 use trireme_network::{
-    ENCRYPTION_KEY,
+    ENCRYPTION_KEY, NodeNetwork,
     load_balancer::{HARDWARE_ADDRESS, hardware_address},
     node_informers,
     policy::PolicyConfig,
@@ -63,6 +68,9 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     let power_off::Stops { shutdown, power_off } = power_off::watch(stop, grace)?;
     let is_other_version = settings.second_address.is_none_or(|second| second.is_ipv4() != settings.address.is_ipv4());
     ensure!(is_other_version, "--second-address must be IPv6 if --address is IPv4, and the other way round");
+    if settings.managed && shutdown.run_until_cancelled(managed::wait_for_address(settings.address)).await.is_none() {
+        return Ok(());
+    }
     let paths = TlsPaths::in_folder(&settings.pki_dir, "node");
     let certificate = LiveCertificate::load(&paths)?;
     let serving_tls = certificate.server(ClientCertificates::Optional)?;
@@ -87,7 +95,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     config.credential_providers = credential_providers(&settings)?.into();
     config.pull_records = Some(runtime::image_folder(&settings).join("pull-records"));
     if settings.managed {
-        config.more_routes = control::server::routes(shutdown.clone())?;
+        config.more_routes = changes::server::routes(shutdown.clone())?;
     }
     let has_real_pods = runtime.kind() == RuntimeKind::Real;
     let enabled = |part| is_enabled(&settings.disable, part);
@@ -112,6 +120,7 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
         shutdown.cancel();
         ended
     };
+    let managing = shutdown.run_until_cancelled(serve_machine(&settings, &informers, network.clone(), client_tls.clone()));
     let networking = async {
         if has_real_pods {
             let learning = shutdown.run_until_cancelled(known_masters.follow(informers.get(), &masters));
@@ -123,8 +132,22 @@ pub async fn run(mut settings: NodeSettings, stop: CancellationToken) -> Result<
     };
     let reloading = reload_changed(vec![certificate.watched(&paths)], shutdown.clone());
     let renewing = renew_certificate(&settings, shutdown.clone());
-    let (ended, (), (), ()) = tokio::join!(agent, networking, reloading, renewing);
+    let (ended, ..) = tokio::join!(agent, networking, reloading, renewing, managing);
     ended.context("the node agent cannot run")
+}
+
+/// What the node of a machine that has joined does for that machine. Runs until it is dropped.
+async fn serve_machine(settings: &NodeSettings, informers: &Informers, network: Option<Arc<NodeNetwork>>, tls: ClientConfig) {
+    if !settings.managed {
+        return;
+    }
+    let tunnelling = async {
+        if settings.tunnel {
+            tunnel::keep_open(informers.get(), tls, SocketAddr::new(settings.address, settings.port)).await;
+        }
+    };
+    let registering = registration::keep_registered(settings.name.clone(), informers.get(), network);
+    tokio::join!(managed::follow_address(settings.address), registering, tunnelling);
 }
 
 /// Opens the runtime that this node's data folder belongs to. A new folder becomes this node's.

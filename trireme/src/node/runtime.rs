@@ -21,7 +21,7 @@ use trireme_containers::{
         hollow::{HollowConfig, HollowRuntime, Logs},
     },
 };
-use trireme_network::{CniConfig, CniNetwork, NetworkConfig, NodeNetwork, encryption::user_space::ENCRYPT};
+use trireme_network::{CniConfig, CniNetwork, Nat, NetworkConfig, NodeNetwork, encryption::user_space::ENCRYPT};
 use trireme_primitives::clock::SystemClock;
 use trireme_transport::certificates::TlsPaths;
 
@@ -128,6 +128,11 @@ fn open_network(settings: &NodeSettings, folder: &Path, program: &Path) -> Resul
     }
     let mut config = NetworkConfig::new(folder.join("network"), settings.address);
     config.encryption = settings.encrypt_pods.then(|| vec![program.into(), ENCRYPT.into()]);
+    config.nat = match (settings.nat_traversal, settings.tunnel) {
+        (false, _) => Nat::Nowhere,
+        (true, false) => Nat::BeforeOtherNodes,
+        (true, true) => Nat::BeforeThisNode,
+    };
     let network = Arc::new(NodeNetwork::open(config)?);
     Ok(OpenNetwork { pods: network.clone(), built_in: Some(network) })
 }

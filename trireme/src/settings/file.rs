@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use clap::{
     Arg, ArgAction, Command,
-    error::{ContextKind, ErrorKind},
+    error::{ContextKind, ContextValue, ErrorKind},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -53,7 +53,23 @@ pub fn with_config_file(arguments: Vec<OsString>, command: &Command, depth: usiz
         from_file.push(OsString::from(format!("{prefix}{text}")));
     }
     let (head, tail) = arguments.split_at(depth.min(arguments.len()));
-    Ok(head.iter().cloned().chain(from_file).chain(tail.iter().cloned()).collect())
+    let flags: Vec<OsString> = from_file.into_iter().chain(tail.iter().cloned()).collect();
+    check_is_complete(&path, command, &flags)?;
+    Ok([head, &flags].concat())
+}
+
+/// clap would name the flag that is missing, and not the file.
+fn check_is_complete(path: &Path, command: &Command, flags: &[OsString]) -> Result<(), clap::Error> {
+    let Err(error) = command.clone().no_binary_name(true).args_override_self(true).try_get_matches_from(flags) else {
+        return Ok(());
+    };
+    let (ErrorKind::MissingRequiredArgument, Some(ContextValue::Strings(missing))) =
+        (error.kind(), error.get(ContextKind::InvalidArg))
+    else {
+        return Ok(());
+    };
+    let names: Vec<&str> = missing.iter().filter_map(|usage| usage.trim_start_matches('-').split(' ').next()).collect();
+    Err(clap::Error::raw(error.kind(), format!("{}: add the missing settings: {}\n", path.display(), names.join(", "))))
 }
 
 /// The text of a settings file after adding those of `given` that have a value. `None` if they change nothing.
@@ -77,18 +93,13 @@ pub fn to_yaml(settings: &impl Serialize, log: &impl Serialize) -> Result<String
     Ok(yaml::to_string(&all)?)
 }
 
+/// The last one counts, as for other flags.
 fn config_path(arguments: &[OsString]) -> Option<PathBuf> {
-    let mut arguments = arguments.iter();
-    while let Some(argument) = arguments.next() {
-        let text = argument.to_string_lossy();
-        if text == "--config" {
-            return arguments.next().map(PathBuf::from);
-        }
-        if let Some(path) = text.strip_prefix("--config=") {
-            return Some(PathBuf::from(path));
-        }
-    }
-    std::env::var_os("TRIREME_CONFIG").map(PathBuf::from)
+    let value_at = |index: usize| match arguments[index].to_string_lossy().as_ref() {
+        "--config" => arguments.get(index + 1).map(PathBuf::from),
+        text => text.strip_prefix("--config=").map(PathBuf::from),
+    };
+    (0..arguments.len()).rev().find_map(value_at).or(std::env::var_os("TRIREME_CONFIG").map(PathBuf::from))
 }
 
 fn as_switch(node: &Node) -> Option<bool> {
@@ -185,6 +196,12 @@ mod tests {
         assert_eq!(settings.initial_members.len(), 2);
         assert_eq!(settings.initial_members[1].peer_address, "10.0.0.2:2380");
         assert_eq!(settings.service_cidr, "10.96.0.0/12");
+    }
+
+    #[test]
+    fn a_missing_setting_is_named_with_its_file() {
+        let error = parse(&FILE.replace("cluster-id: c\n", ""), &[]).unwrap_err().to_string();
+        assert!(error.contains("master.yaml: add the missing settings: cluster-id"), "{error}");
     }
 
     #[test]

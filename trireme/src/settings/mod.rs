@@ -10,6 +10,7 @@ pub mod security;
 pub mod snapshots;
 pub mod store_size;
 pub mod tokens;
+pub mod unused;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -88,6 +89,10 @@ pub struct MasterSettings {
     /// The hexadecimal id that `member add` printed. Only for a master that joins a running cluster.
     #[arg(long, env = "TRIREME_MEMBER_ID", value_name = "ID")]
     pub member_id: Option<MemberId>,
+    /// Run a tie-breaker: a member of the Raft group that stores the data and votes, but serves no API and does not stay the leader.
+    /// It needs only `ca.crt` and `peer.crt` with its key.
+    #[arg(long, env = "TRIREME_TIE_BREAKER")]
+    pub tie_breaker: bool,
     /// The CIDR of Services. For dual-stack, give an IPv4 and an IPv6 range, such as `10.96.0.0/12,fd00:10:96::/112`.
     #[arg(long, env = "TRIREME_SERVICE_CIDR", value_name = "CIDR", default_value = "10.96.0.0/12")]
     pub service_cidr: String,
@@ -251,6 +256,13 @@ pub struct NodeSettings {
     /// Encrypt pod traffic with WireGuard, to other nodes that have this setting. Needs the built-in pod network.
     #[arg(long, env = "TRIREME_ENCRYPT_PODS", conflicts_with = "cni_conf_dir")]
     pub encrypt_pods: bool,
+    /// Let pod traffic cross NAT between nodes, through WireGuard. Must be the same on every node.
+    #[arg(long, env = "TRIREME_NAT_TRAVERSAL", requires = "encrypt_pods")]
+    pub nat_traversal: bool,
+    /// Keep connections open to the masters, through which they reach this node behind NAT or a firewall. `trireme join` sets this
+    /// when it is needed.
+    #[arg(long, env = "TRIREME_TUNNEL", requires = "managed")]
+    pub tunnel: bool,
     /// Labels of the Node, as `key=value`, separated by commas. Kubernetes' own labels are allowed only if a kubelet may set
     /// them.
     #[arg(long, env = "TRIREME_LABELS", value_name = "LABELS", value_delimiter = ',')]

@@ -2,19 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::Args;
 use jiff::SignedDuration;
 use serde::Serialize;
-use trireme_machine::snapshots::{Bucket, BucketSettings, Metrics, Place, Schedule};
+use trireme_machine::snapshots::{Metrics, Place, S3Settings, Schedule};
 use trireme_output::MAX_DURATION_SECONDS;
 
 use super::{duration_flag, path_flag::absolute};
 
 const DEFAULT_INTERVAL: SignedDuration = SignedDuration::from_hours(12);
 const DEFAULT_KEEP: u16 = 5;
-/// Stores without regions expect this one.
-const DEFAULT_REGION: &str = "us-east-1";
 
 #[derive(Clone, Debug, Args, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -49,34 +47,21 @@ fn interval(text: &str) -> Result<SignedDuration, &'static str> {
 
 impl SnapshotSettings {
     /// `None` if no snapshots are to be saved.
-    pub fn schedule(&self, cluster_id: &str, data_dir: &Path) -> Result<Option<Schedule>> {
+    pub fn schedule(&self, cluster_id: &str, data_dir: &Path, is_managed: bool) -> Result<Option<Schedule>> {
         let Some(to) = &self.snapshot_to else { return Ok(None) };
+        let s3 = S3Settings {
+            endpoint: self.snapshot_s3_endpoint.clone(),
+            region: self.snapshot_s3_region.clone(),
+            credentials_file: self.snapshot_s3_credentials.clone(),
+        };
         Ok(Some(Schedule {
-            place: self.place(to).with_context(|| format!("--snapshot-to {to}"))?,
+            place: Place::parse(to, s3).with_context(|| format!("--snapshot-to {to}"))?,
             interval: self.snapshot_interval.unwrap_or(DEFAULT_INTERVAL),
             keep: self.snapshot_keep.unwrap_or(DEFAULT_KEEP).into(),
             cluster_id: cluster_id.to_owned(),
+            is_managed,
             data_dir: data_dir.to_owned(),
             metrics: Metrics::default(),
         }))
-    }
-
-    fn place(&self, to: &str) -> Result<Place> {
-        let Some(path) = to.strip_prefix("s3://") else {
-            ensure!(Path::new(to).is_absolute(), "expected an absolute path, or s3://BUCKET/FOLDER");
-            ensure!(self.snapshot_s3_endpoint.is_none(), "with --snapshot-s3-endpoint, expected s3://BUCKET/FOLDER");
-            return Ok(Place::Folder(to.into()));
-        };
-        let endpoint =
-            self.snapshot_s3_endpoint.as_ref().context("specify the object store's URL with --snapshot-s3-endpoint")?;
-        let bucket = Bucket::new(BucketSettings {
-            path,
-            endpoint: endpoint
-                .parse()
-                .context("--snapshot-s3-endpoint must be a URL such as https://s3.eu-west-1.amazonaws.com")?,
-            region: self.snapshot_s3_region.clone().unwrap_or_else(|| DEFAULT_REGION.to_owned()),
-            credentials_file: self.snapshot_s3_credentials.clone(),
-        });
-        Ok(Place::Bucket(Box::new(bucket?)))
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::Result;
-use futures::future::join_all;
+use futures::future::{OptionFuture, join_all};
 use k8s_openapi::api::core::v1::Node;
 use kube::{Api, Client, ResourceExt, api::ListParams};
 use rustls::ClientConfig;
@@ -18,7 +18,7 @@ use trireme_localcluster::{
     process::{ProcessId, ProcessState},
     spec::ClusterSpec,
 };
-use trireme_machine::{description::Description, readiness, services::Service};
+use trireme_machine::{description::Description, inventory, readiness, services::Service};
 use trireme_output::remark;
 use trireme_placement::zones::{Zone, zone_label};
 use trireme_transport::{certificates, tls};
@@ -26,6 +26,7 @@ use trireme_transport::{certificates, tls};
 use super::report::{MasterStatus, Member, NodeStatus, Status};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn local(layout: &Layout, spec: &ClusterSpec) -> Result<Status> {
     let processes: BTreeMap<String, Process> =
@@ -55,15 +56,20 @@ pub(super) async fn local(layout: &Layout, spec: &ClusterSpec) -> Result<Status>
         nodes: nodes.collect(),
         zones: zones.into_iter().map(|zone| zone.status).collect(),
         cuts,
+        ..Status::default()
     })
 }
 
 /// The cluster of a machine that has joined it. Without a master, the machine knows only its own node.
 pub(super) async fn real() -> Result<Status> {
     let own = Description::load_existing()?.machine;
-    let mut status = Status { masters: Vec::new(), nodes: Vec::new(), zones: Vec::new(), cuts: BTreeMap::new() };
+    let mut status = Status::default();
     if !own.role.has_master() {
         remark!("This machine has no master. Run this command on a master to see the whole cluster.");
+        status.machines.push(inventory::of_this_machine().await?);
+        if !own.role.has_node() {
+            return Ok(status);
+        }
         let found = timeout(ANSWER_TIMEOUT, Api::<Node>::all(readiness::node_client()?).get(&own.name)).await;
         let ready = ready_conditions(found.ok().and_then(Result::ok).as_slice()).remove(&own.name);
         let state = if Service::Node.is_running().await { ProcessState::Running } else { ProcessState::Stopped };
@@ -88,6 +94,14 @@ pub(super) async fn real() -> Result<Status> {
     let answering = status.masters.iter().filter(|master| master.member.is_some()).map(|master| master.api.clone());
     let client = client::connect(answering.collect(), ClientConfig::clone(&tls)).ok();
     let (nodes, zones) = tokio::join!(fetch_all::<Node>(client.clone()), fetch_all::<Zone>(client));
+    let has_leader = status.masters.iter().filter_map(|master| master.member.as_ref()).any(|member| member.role == "leader");
+    let machines = OptionFuture::from(has_leader.then(|| timeout(INVENTORY_TIMEOUT, inventory::of_cluster()))).await;
+    if let Some(Ok(Ok(machines))) = machines {
+        status.unmanaged = nodes.iter().map(Node::name_any).filter(|name| machines.iter().all(|one| one.name != *name)).collect();
+        status.machines = machines;
+    } else {
+        status.machines.push(inventory::of_this_machine().await?);
+    }
     let mut conditions = ready_conditions(&nodes);
     for node in &nodes {
         let ready = conditions.remove(&node.name_any());

@@ -4,14 +4,21 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use trireme_localcluster::{control::Cut, process::ProcessState};
+use trireme_machine::inventory::MachineStatus;
 use trireme_placement::zones::ZoneStatus;
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub struct Status {
     pub masters: Vec<MasterStatus>,
     pub nodes: Vec<NodeStatus>,
     /// Empty if the API does not answer.
     pub zones: Vec<ZoneStatus>,
+    /// Only on real machines. Without a quorum or a master, only this machine.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub machines: Vec<MachineStatus>,
+    /// The nodes of which the masters have no record, so that upgrades do not reach them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unmanaged: Vec<String>,
     /// The faults of `trireme cut`, by process.
     pub cuts: BTreeMap<String, Cut>,
 }

@@ -9,6 +9,9 @@ use trireme_placement::zones::ZoneStatus;
 
 use super::report::Status;
 
+/// Enough of a binary's digest to tell builds apart.
+const DIGEST_DIGITS: usize = 8;
+
 pub(super) fn print(status: &Status) {
     let number = |value: Option<u64>| value.map_or("-".to_owned(), |value| value.to_string());
     let pid = |pid: Option<i32>| pid.map_or("-".to_owned(), |pid| pid.to_string());
@@ -42,6 +45,7 @@ pub(super) fn print(status: &Status) {
     }
     say!("{masters}\n\n{nodes}");
     print_zones(&status.zones);
+    print_machines(status);
     if !status.cuts.is_empty() {
         say!("");
     }
@@ -66,6 +70,29 @@ fn print_zones(zones: &[ZoneStatus]) {
         rows.add_row([zone.label.clone(), format!("{:?}", zone.state), nodes, zone.pods.to_string(), zone.masters.join(",")]);
     }
     say!("\n{rows}");
+}
+
+fn print_machines(status: &Status) {
+    if status.machines.is_empty() {
+        return;
+    }
+    let mut rows = table(["MACHINE", "ZONE", "ROLE", "ADDRESS", "VERSION", "BUILD", ""]);
+    for machine in &status.machines {
+        rows.add_row([
+            machine.name.as_str(),
+            &machine.zone,
+            &machine.role.name(),
+            &machine.address.to_string(),
+            machine.version.as_deref().unwrap_or("-"),
+            machine.digest.as_deref().and_then(|digest| digest.get(..DIGEST_DIGITS)).unwrap_or("-"),
+            &machine.notes.join("; "),
+        ]);
+    }
+    say!("\n{}", rows.trim_fmt());
+    if !status.unmanaged.is_empty() {
+        let names = status.unmanaged.join(", ");
+        say!("\nThe masters have no record of {names}. Unless you set them up manually, run `trireme join` there again.");
+    }
 }
 
 fn table<const COLUMNS: usize>(header: [&str; COLUMNS]) -> Table {

@@ -33,8 +33,8 @@ pub fn member(id: u64, address: &str, is_learner: bool) -> MemberInfo {
         name: format!("m{id}"),
         peer_urls: vec![format!("https://{address}")],
         client_urls: vec![format!("https://m{id}:2379")],
-        zone: String::new(),
         is_learner,
+        ..MemberInfo::default()
     }
 }
 

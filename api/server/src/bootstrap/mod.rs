@@ -173,10 +173,11 @@ impl ApiServer {
             },
         });
         self.create_if_missing(context, BuiltIn::Services, Some("default"), service).await?;
-        // Endpoints cannot have loopback addresses, which the masters of a local cluster use. The Service has an IPv4 address,
-        // and that can only lead to IPv4 endpoints. Masters on the same machine have different ports.
+        // Endpoints cannot have loopback addresses, which the masters of a local cluster use. The Service can only lead to
+        // endpoints of its own IP family. Masters on the same machine have different ports.
+        let is_ipv4 = self.settings.service_cidrs.kubernetes_service().is_ipv4();
         let mut by_port: BTreeMap<u16, BTreeSet<String>> = BTreeMap::new();
-        for address in masters.iter().filter(|address| address.is_ipv4() && !address.ip().is_loopback()) {
+        for address in masters.iter().filter(|address| address.is_ipv4() == is_ipv4 && !address.ip().is_loopback()) {
             by_port.entry(address.port()).or_default().insert(address.ip().to_string());
         }
         if by_port.is_empty() {
@@ -206,7 +207,7 @@ impl ApiServer {
             let slice = json!({
                 "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
                 "metadata": { "name": slice_name(number), "namespace": "default", "labels": labels },
-                "addressType": "IPv4",
+                "addressType": if is_ipv4 { "IPv4" } else { "IPv6" },
                 "endpoints": listed,
                 "ports": ports(port),
             });

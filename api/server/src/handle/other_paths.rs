@@ -12,8 +12,8 @@ use trireme_transport::identity::Identity;
 use super::{call::Call, node_feed};
 use crate::{
     ApiServer,
-    access::key_routes,
-    caller::context::ConnectionUser,
+    access::{check::JOIN_PATHS, key_routes},
+    caller::context::{ClientAddress, ConnectionUser},
     discovery, health,
     http::{
         body::{self, BodyError, RequestBody, ResponseBody},
@@ -50,16 +50,19 @@ pub async fn answer(
 }
 
 async fn added_path(server: &ApiServer, call: Call, body: RequestBody) -> Result<Response<ResponseBody>, Status> {
-    let user = &call.context.user;
-    // A token or an impersonation replaces the user of the connection.
-    let has_own_certificate = call.parts.extensions.get().is_some_and(|ConnectionUser(own)| Arc::ptr_eq(own, user));
-    let caller = has_own_certificate.then(|| Identity {
-        user: user.name.clone(),
-        groups: user.groups.clone(),
-        expires_at: Timestamp::MAX,
-    });
     let mut request = Request::from_parts(call.parts, body);
+    // A token or an impersonation replaces the user of the connection. The paths for joining look at neither.
+    let is_joining = request.uri().path().starts_with(JOIN_PATHS);
+    let caller = match request.extensions().get() {
+        Some(ConnectionUser(user)) if is_joining || Arc::ptr_eq(user, &call.context.user) => {
+            Some(Identity { user: user.name.clone(), groups: user.groups.clone(), expires_at: Timestamp::MAX })
+        }
+        _ => None,
+    };
     request.extensions_mut().insert(caller);
+    if let Some(&ClientAddress(address)) = request.extensions().get() {
+        request.extensions_mut().insert(address);
+    }
     let Ok(response) = server.settings.extra.clone().oneshot(request.map(axum::body::Body::new)).await;
     if response.status() == StatusCode::NOT_FOUND {
         return Err(Status::unknown_path());

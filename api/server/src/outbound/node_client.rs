@@ -17,7 +17,13 @@ use rustls::{
     server::ParsedCertificate,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
-use trireme_transport::{http1::exchange, identity::Identity, tcp::TcpConnection};
+use tokio_util::either::Either;
+use trireme_transport::{
+    http1::exchange,
+    identity::Identity,
+    node_tunnel::{Tunnel, Tunnels},
+    tcp::TcpConnection,
+};
 
 use crate::{caller::context::RequestContext, http::body::RequestBody};
 
@@ -26,7 +32,12 @@ pub struct NodeClientConfig {
     /// Trusts the authority of the agents' certificates, and has this server's own certificate.
     pub tls: rustls::ClientConfig,
     pub reach: NodeReach,
+    /// The connections of nodes behind NAT.
+    pub tunnels: Arc<Tunnels>,
 }
+
+/// A connection that this server has opened, or one that the node has opened for it.
+pub type AgentConnection = TlsStream<Either<TcpConnection, Tunnel>>;
 
 /// Which addresses of nodes the server connects to. A node writes its own address, so the address may be false.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +53,7 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct NodeClient {
     connector: TlsConnector,
     reach: NodeReach,
+    tunnels: Arc<Tunnels>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -60,10 +72,10 @@ pub enum NodeError {
 }
 
 impl NodeClient {
-    pub fn new(NodeClientConfig { mut tls, reach }: NodeClientConfig) -> Self {
+    pub fn new(NodeClientConfig { mut tls, reach, tunnels }: NodeClientConfig) -> Self {
         // This client only supports HTTP/1.1.
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Self { connector: TlsConnector::from(Arc::new(tls)), reach }
+        Self { connector: TlsConnector::from(Arc::new(tls)), reach, tunnels }
     }
 
     /// This server's own.
@@ -93,12 +105,15 @@ impl NodeClient {
     ///
     /// # Errors
     /// As [`NodeClient::send`].
-    pub async fn connect(&self, node: &str, address: SocketAddr) -> Result<TlsStream<TcpConnection>, NodeError> {
+    pub async fn connect(&self, node: &str, address: SocketAddr) -> Result<AgentConnection, NodeError> {
         if !is_allowed(address.ip(), self.reach) {
             return Err(NodeError::Address);
         }
         let connect = async {
-            let stream = TcpConnection::connect(address).await?;
+            let stream = match self.tunnels.open(node).await {
+                Some(tunnel) => Either::Right(tunnel),
+                None => Either::Left(TcpConnection::connect(address).await?),
+            };
             self.connector.connect(server_name(address.ip()), stream).await
         };
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, connect)
@@ -127,7 +142,7 @@ pub fn is_allowed(address: IpAddr, reach: NodeReach) -> bool {
 }
 
 /// Whether the agent's certificate has this address.
-pub fn is_certified_for(agent: &TlsStream<TcpConnection>, address: IpAddr) -> bool {
+pub fn is_certified_for(agent: &AgentConnection, address: IpAddr) -> bool {
     let certificate = agent.get_ref().1.peer_certificates().and_then(|chain| ParsedCertificate::try_from(chain.first()?).ok());
     certificate.is_some_and(|certificate| verify_server_name(&certificate, &server_name(address)).is_ok())
 }

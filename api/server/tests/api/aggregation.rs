@@ -25,7 +25,7 @@ const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGrou
 pub async fn cluster(authority: &Authority) -> TestServer {
     let server = TestServer::configured(empty_store(), |config| {
         let tls = authority.client_config("kube-apiserver-kubelet-client", None);
-        config.node_client = Some(NodeClientConfig { tls, reach: NodeReach::Loopback });
+        config.node_client = Some(NodeClientConfig { tls, reach: NodeReach::Loopback, tunnels: Default::default() });
         config.security.service_accounts.root_ca = Some(authority.certificate.clone());
         config.connection_age = std::time::Duration::from_secs(60);
     });

@@ -129,8 +129,12 @@ async fn a_node_gets_the_address_of_another_machine_only_if_its_certificate_has_
     let subject = Subject::node("a", ["127.0.0.1", "192.0.2.1"].map(|address| address.parse().unwrap()).into());
     let credentials = authority.issue(&subject, Lifetime::days(1), now).unwrap();
     let certificate = LiveCertificate::new(authority.certificate(), &credentials).unwrap();
-    let server =
-        TestServer::reaching_nodes(NodeClientConfig { tls: certificate.client().unwrap(), reach: NodeReach::Loopback }).await;
+    let server = TestServer::reaching_nodes(NodeClientConfig {
+        tls: certificate.client().unwrap(),
+        reach: NodeReach::Loopback,
+        tunnels: Default::default(),
+    })
+    .await;
     let agent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = agent.local_addr().unwrap().port();
     tokio::spawn(async move {

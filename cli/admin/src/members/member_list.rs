@@ -23,12 +23,22 @@ pub struct MemberRow {
     /// Where it serves the etcd API; empty until the group has heard from it.
     pub client_url: String,
     pub voter: bool,
+    /// Whether it only votes, and serves no clients.
+    pub tie_breaker: bool,
     pub leader: bool,
     /// How many entries of the log it has not applied yet; absent when it does not answer.
     pub behind: Option<u64>,
 }
 
 impl MemberRow {
+    fn role(&self) -> &'static str {
+        match (self.voter, self.tie_breaker) {
+            (false, _) => "learner",
+            (true, false) => "voter",
+            (true, true) => "tie-breaker",
+        }
+    }
+
     /// The `host:port` of its etcd API.
     pub fn client_address(&self) -> Result<String> {
         if self.client_url.is_empty() {
@@ -74,6 +84,7 @@ impl MemberList {
         let end = answers.iter().map(|status| status.raft_index).max().unwrap_or(0);
         let rows = members.into_iter().map(|member| {
             let answer = answers.iter().find(|status| id_of(status) == member.id);
+            let applied = answer.map(|status| status.raft_applied_index).or(member.applied_index);
             let peer_url = member.peer_ur_ls.first().map_or("", String::as_str);
             MemberRow {
                 id: MemberId(member.id),
@@ -82,8 +93,9 @@ impl MemberList {
                 peer_address: peer_url.strip_prefix("https://").unwrap_or(peer_url).to_owned(),
                 client_url: member.client_ur_ls.into_iter().next().unwrap_or_default(),
                 voter: !member.is_learner,
+                tie_breaker: member.is_tie_breaker,
                 leader: member.id == leader,
-                behind: answer.map(|status| end.saturating_sub(status.raft_applied_index)),
+                behind: applied.map(|applied| end.saturating_sub(applied)),
             }
         });
         let mut members: Vec<MemberRow> = rows.collect();
@@ -120,9 +132,10 @@ impl MemberList {
         self.members.iter().find(|member| member.leader).context("there is no leader at the moment; try again")
     }
 
-    /// The best next leader: the voter, other than the leader, that is least behind.
+    /// The best next leader: the master, other than the leader, that is least behind.
     pub fn successor(&self) -> Option<&MemberRow> {
-        let others = self.members.iter().filter(|member| member.voter && !member.leader && member.behind.is_some());
+        let others =
+            self.members.iter().filter(|member| member.voter && !member.tie_breaker && !member.leader && member.behind.is_some());
         others.min_by_key(|member| member.behind)
     }
 
@@ -147,7 +160,7 @@ impl MemberList {
                 or_dash(&member.zone),
                 member.peer_address.clone(),
                 or_dash(&member.client_url),
-                if member.voter { "voter" } else { "learner" }.to_owned(),
+                member.role().to_owned(),
                 if member.leader { "yes" } else { "no" }.to_owned(),
                 member.behind.map_or("does not respond".to_owned(), |behind| behind.to_string()),
             ]);
@@ -170,6 +183,7 @@ mod tests {
             client_ur_ls: vec![format!("https://{name}:2379")],
             is_learner,
             zone: "zone-a".to_owned(),
+            ..Member::default()
         }
     }
 

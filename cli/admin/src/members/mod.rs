@@ -72,6 +72,9 @@ pub async fn run_leader(args: LeaderArgs) -> Result<()> {
         say!("{} is already the leader.", target.name);
         return Ok(());
     }
+    if target.tie_breaker {
+        bail!("{} is a tie-breaker, which does not lead; name a master", target.name);
+    }
     if !target.voter {
         let promote = args.cluster.command(&format!("member promote {}", target.id))?;
         bail!("{} has no vote, so it cannot lead; give it one with `{promote}`", target.name);

@@ -126,6 +126,7 @@ mod tests {
             peer_address: "10.0.1.10:2380".to_owned(),
             client_url: "https://10.0.1.10:2379".to_owned(),
             voter: true,
+            tie_breaker: false,
             leader: true,
             behind: Some(0),
         };

@@ -3,6 +3,7 @@
 use std::{
     fs::File,
     io::{self, Write},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -10,7 +11,6 @@ use std::{
 use tokio::time::Instant;
 
 use super::finding::Finding;
-use crate::services::Service;
 
 const MIN_FREE_BYTES: u64 = 256 << 20;
 const SYNCS: usize = 30;
@@ -19,15 +19,21 @@ const MEASURING_TIME: Duration = Duration::from_secs(1);
 /// Each write waits for a sync. etcd's guide to hardware names the same limit.
 const SLOW_SYNC: Duration = Duration::from_millis(10);
 
-/// The master's data folder, or the folder in which it will be.
-fn folder() -> PathBuf {
-    Service::Master.data_dir().ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("/")).to_owned()
+/// The data directory, or the directory in which it will be.
+fn existing(data_dir: &Path) -> PathBuf {
+    data_dir.ancestors().find(|folder| folder.exists()).unwrap_or(Path::new("/")).to_owned()
 }
 
-pub fn space() -> Finding {
+/// One finding for each disk.
+pub fn space(data_dirs: impl Iterator<Item = PathBuf>) -> Vec<Finding> {
+    let mut folders: Vec<PathBuf> = data_dirs.map(|data_dir| existing(&data_dir)).collect();
+    folders.dedup_by_key(|folder| folder.metadata().map(|metadata| metadata.dev()).ok());
+    folders.iter().map(|folder| space_in(folder)).collect()
+}
+
+fn space_in(folder: &Path) -> Finding {
     const CHECK: &str = "disk space";
-    let folder = folder();
-    let free = nix::sys::statvfs::statvfs(&folder).map(|disk| disk.blocks_available() * disk.fragment_size());
+    let free = nix::sys::statvfs::statvfs(folder).map(|disk| disk.blocks_available() * disk.fragment_size());
     let folder = folder.display();
     match free {
         Ok(free) if free >= MIN_FREE_BYTES => Finding::fine(CHECK, format!("{:.1} GB free in {folder}", free as f64 / 1e9)),
@@ -38,13 +44,14 @@ pub fn space() -> Finding {
     }
 }
 
-pub async fn sync_time() -> Finding {
+pub async fn sync_time(data_dir: &Path) -> Finding {
     const CHECK: &str = "disk sync";
-    let measured = trireme_system::spawn_blocking(|| median_sync_time(&folder())).await;
+    let folder = existing(data_dir);
+    let measured = trireme_system::spawn_blocking(move || median_sync_time(&folder)).await;
     match measured.unwrap_or_else(|error| Err(error.into())) {
         Ok(time) if time < SLOW_SYNC => Finding::fine(CHECK, format!("takes {time:.1?}")),
         Ok(time) => Finding::warning(CHECK, format!("takes {time:.1?}, and each write waits for one; give the master an SSD")),
-        Err(error) => Finding::failure(CHECK, format!("cannot write in {}: {error}", folder().display())),
+        Err(error) => Finding::failure(CHECK, format!("cannot write in {}: {error}", data_dir.display())),
     }
 }
 

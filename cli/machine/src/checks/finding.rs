@@ -6,6 +6,8 @@ use serde::Serialize;
 #[serde(rename_all = "kebab-case")]
 pub enum Level {
     Fine,
+    /// The check could not be made.
+    Unknown,
     Warning,
     /// The machine cannot do its work.
     Failure,
@@ -22,6 +24,10 @@ pub struct Finding {
 impl Finding {
     pub fn fine(check: &str, message: impl Into<String>) -> Self {
         Self { check: check.to_owned(), level: Level::Fine, message: message.into() }
+    }
+
+    pub fn unknown(check: &str, message: impl Into<String>) -> Self {
+        Self { level: Level::Unknown, ..Self::fine(check, message) }
     }
 
     pub fn warning(check: &str, message: impl Into<String>) -> Self {

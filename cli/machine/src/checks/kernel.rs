@@ -54,7 +54,7 @@ pub async fn clock() -> Finding {
     match output_of("timedatectl", &["show", "--property=NTPSynchronized", "--value"]).await.as_deref() {
         Some("yes") => Finding::fine("clock", "synchronized"),
         Some(_) => Finding::warning("clock", "not synchronized, and certificates depend on it; run `timedatectl set-ntp true`"),
-        None => Finding::fine("clock", "timedatectl does not say whether it is synchronized"),
+        None => Finding::unknown("clock", "timedatectl does not say whether it is synchronized"),
     }
 }
 

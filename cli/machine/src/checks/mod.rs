@@ -4,6 +4,7 @@ mod disk;
 mod finding;
 mod kernel;
 mod network;
+mod pods;
 
 use std::{net::SocketAddr, path::Path, sync::Arc};
 
@@ -20,25 +21,32 @@ use trireme_transport::{
 pub use self::{
     finding::{Finding, Level},
     network::clock_offset,
+    pods::network as pod_network,
 };
 use crate::{
     description::{Description, Role},
+    known_masters::NodeMasters,
     readiness,
     services::{Service, has_systemd},
-    settings,
+    settings::{self, Chosen},
 };
 
-/// Of a machine that is in no cluster yet. `disabled` are the parts that its node will not run.
-pub async fn of_new(role: Role, disabled: &[String]) -> Vec<Finding> {
-    let mut findings = of_any(role, disabled).await;
+/// Of a machine that is in no cluster yet, and will have these settings.
+pub async fn of_new(role: Role, settings: &Chosen) -> Vec<Finding> {
+    let mut findings = of_any(role, settings).await;
     findings.push(network::ports(role));
+    findings.push(Finding::unknown(
+        "network",
+        "this machine is in no cluster; `trireme join` tests the connections in both directions",
+    ));
     findings
 }
 
 pub async fn of_installed(description: &Description) -> Vec<Finding> {
     let machine = &description.machine;
-    let disabled = settings::read(Service::Node).map(|settings| settings::list(&settings, "disable")).unwrap_or_default();
-    let mut findings = of_any(machine.role, &disabled).await;
+    let settings = Chosen::of_this_machine().unwrap_or_default();
+    let mut findings = of_any(machine.role, &settings).await;
+    findings.push(network::own_address(machine, &settings).await);
     for service in machine.role.services() {
         findings.push(match readiness::check_running(*service).await {
             Ok(()) => Finding::fine(service.name(), "runs"),
@@ -46,27 +54,34 @@ pub async fn of_installed(description: &Description) -> Vec<Finding> {
         });
     }
     findings.push(certificates());
-    let masters: Vec<SocketAddr> = if machine.role.has_master() {
+    let masters: Vec<SocketAddr> = if machine.role.is_voter() {
         installed::masters().unwrap_or_default().iter().map(installed::Master::api).collect()
     } else {
-        readiness::masters_of_node().unwrap_or_default().iter().filter_map(|master| master.parse().ok()).collect()
+        let known = NodeMasters::new(&settings::list(&settings.node, "masters"), &Service::Node.data_dir());
+        known.last_serving().iter().filter_map(|master| master.parse().ok()).collect()
     };
-    if machine.role.has_master() {
-        findings.push(one_cluster(&masters).await);
-    }
-    let others = masters.into_iter().filter(|master| master.ip() != machine.address);
-    findings.extend(futures::future::join_all(others.map(|master| network::master(master, machine.role))).await);
-    findings
+    let of_master = async {
+        if machine.role.has_master() { vec![one_cluster(&masters).await, network::machines().await] } else { Vec::new() }
+    };
+    let of_node = async {
+        if machine.role.has_node() { vec![pods::network(machine).await, pods::api_service(&settings).await] } else { Vec::new() }
+    };
+    let others = masters.iter().filter(|master| master.ip() != machine.address);
+    let of_others = futures::future::join_all(others.map(|master| network::master(*master, description)));
+    let (of_master, of_others, of_node) = tokio::join!(of_master, of_others, of_node);
+    [findings, of_master, of_others, of_node].concat()
 }
 
-async fn of_any(role: Role, disabled: &[String]) -> Vec<Finding> {
+async fn of_any(role: Role, settings: &Chosen) -> Vec<Finding> {
     let mut findings = Vec::new();
     if role.has_node() {
-        findings.extend([kernel::version(), kernel::cgroups(), kernel::overlay().await, network::nftables(disabled).await]);
+        let disabled = settings::list(&settings.node, "disable");
+        findings.extend([kernel::version(), kernel::cgroups(), kernel::overlay().await, network::nftables(&disabled).await]);
     }
-    findings.extend([network::firewall(role).await, kernel::clock().await, disk::space()]);
-    if role.has_master() {
-        findings.push(disk::sync_time().await);
+    findings.extend([network::firewall(role).await, kernel::clock().await]);
+    findings.extend(disk::space(role.services().iter().map(|service| settings.data_dir(*service))));
+    if role.is_voter() {
+        findings.push(disk::sync_time(&settings.data_dir(Service::Master)).await);
     }
     findings.push(if has_systemd() {
         Finding::fine("systemd", "runs")

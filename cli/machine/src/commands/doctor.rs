@@ -11,6 +11,7 @@ use crate::{
         Level, {self},
     },
     description::{Description, Role},
+    settings::Chosen,
 };
 
 #[derive(Debug, Args)]
@@ -22,7 +23,7 @@ pub struct DoctorArgs {
 pub async fn run(args: &DoctorArgs) -> Result<()> {
     let findings = match Description::load()? {
         Some(description) => checks::of_installed(&description).await,
-        None => checks::of_new(Role::Both, &[]).await,
+        None => checks::of_new(Role::Both, &Chosen::default()).await,
     };
     match args.output {
         OutputFormat::Json => say!("{}", serde_json::to_string_pretty(&findings)?),

@@ -1,23 +1,19 @@
 //! `trireme init`: makes this machine the first master of a new cluster.
 
 use std::{
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr},
     path::Path,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use jiff::SignedDuration;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
-use trireme_admin::installed::{self, API_PORT, Master, PKI};
+use trireme_admin::installed::{self, PKI};
 use trireme_localcluster::args::LifetimeArgs;
-use trireme_network::load_balancer::SharedAddress;
-use trireme_primitives::{
-    clock::{Clock, SystemClock},
-    ip_cidr::IpCidr,
-    names,
-};
+use trireme_network::{load_balancer::SharedAddress, machine_network::MachineNetwork};
+use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_transport::certificates::Authority;
 
 use super::{
@@ -25,18 +21,18 @@ use super::{
     token,
 };
 use crate::{
+    address,
+    certificates::{self, CommonNames, parse_api_name},
     cluster::Cluster,
     description::{Description, Machine, Role},
-    joining::{
-        client,
-        messages::{Application, CommonNames},
-    },
+    enrollment::{self, Enrollment},
+    joining::client::MastersClient,
+    ranges::{self, Ranges},
+    readiness,
     services::Service,
     settings::{self, Chosen, Group, SNAPSHOT_FOLDER, SettingNames},
 };
 
-/// The default route leads there (RFC 5737).
-const OUTSIDE: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
 const CLUSTER_ID_DIGITS: usize = 10;
 /// For the token with which the first machine enters its own cluster.
 const OWN_TOKEN_LIFETIME: SignedDuration = SignedDuration::from_mins(5);
@@ -53,7 +49,7 @@ pub struct InitArgs {
     pub shared_address: Option<IpAddr>,
     /// An additional DNS name or IP address for the API's certificate, such as the name of a load balancer. May be given more
     /// than once.
-    #[arg(long = "api-name", value_name = "NAME")]
+    #[arg(long = "api-name", value_name = "NAME", value_parser = parse_api_name)]
     pub api_names: Vec<String>,
     #[command(flatten)]
     pub lifetime: LifetimeArgs,
@@ -71,18 +67,39 @@ impl InitArgs {
             self.lifetime.lifetime().map(|lifetime| format!("--certificate-seconds={}", lifetime.as_duration().as_secs()));
         self.assignments().into_iter().chain(names).chain(lifetime).collect()
     }
+
+    /// Refuses names and a lifetime that the certificates of a master which is set up already do not have.
+    fn check_same_certificates(&self, found: &Description) -> Result<()> {
+        if !Service::Master.has_settings() {
+            return Ok(());
+        }
+        let current = CommonNames::of_this_master(&found.machine.name)?;
+        for name in &self.api_names {
+            ensure!(current.contains(name), "the API does not have the name {name}; run `trireme configure --api-name {name}`");
+        }
+        let is_same_lifetime = self.lifetime.lifetime().is_none_or(|lifetime| lifetime == current.lifetime);
+        ensure!(is_same_lifetime, "the certificates have another lifetime; run `trireme certs renew --certificate-days DAYS`");
+        Ok(())
+    }
 }
 
 pub async fn run(args: InitArgs, names: &SettingNames, interrupt: CancellationToken) -> Result<()> {
     let found = Description::load()?;
     let role = args.role.or(found.as_ref().map(|found| found.machine.role)).unwrap_or(Role::Both);
-    ensure!(role.has_master(), "the first machine of a cluster needs a master, and this one is only a node");
-    let chosen = Chosen::parse(&args.assignments(), names, role)?;
-    let common = common_names(&args, &chosen)?;
+    ensure!(role.has_master(), "the first machine of a cluster needs a master, and this one is only {}", role.in_words());
+    ensure!(
+        found.as_ref().is_none_or(|found| found.is_finished || !found.is_joining),
+        "`trireme join` was interrupted on this machine; run it again, or run `trireme reset`"
+    );
+    let mut chosen = args.machine.chosen(&args.assignments(), names, role)?;
+    let network = MachineNetwork::read().await?;
     let description = match found {
-        Some(found) => args.machine.check_same(&found, args.role, &args.options()).map(|()| found)?,
+        Some(found) => {
+            args.check_same_certificates(&found)?;
+            args.machine.resume(found, args.role, &chosen).await?
+        }
         None => {
-            let machine = args.machine.describe(role, OUTSIDE)?;
+            let machine = args.machine.describe(role, || address::choose_for_first_machine(&network))?;
             if let Some(address) = chosen.shared_address() {
                 let is_used = SharedAddress::open(machine.address, address).await?.is_used_elsewhere().await?;
                 ensure!(!is_used, "another machine has the address {address}; choose an unused one for --shared-address");
@@ -90,56 +107,45 @@ pub async fn run(args: InitArgs, names: &SettingNames, interrupt: CancellationTo
             setup::check_new(machine, &chosen, args.options()).await?
         }
     };
-    ensure!(
-        description.is_finished || !description.is_joining,
-        "`trireme join` was interrupted on this machine; run it again, or run `trireme reset`"
-    );
-    setup::install(&description, &interrupt, steps(&description, &chosen, &common), async { Ok(()) }).await?;
+    if !Service::Master.has_settings() {
+        ranges::choose(&mut chosen.master, description.machine.address, &network)?;
+    }
+    setup::install(&description, &interrupt, steps(&args, &description, &chosen), async { Ok(()) }).await?;
     setup::say_ready(&description.machine);
     trireme_output::say!("");
     token::say_line(Role::Both, token::DEFAULT_LIFETIME).await
 }
 
-fn common_names(args: &InitArgs, chosen: &Chosen) -> Result<CommonNames> {
-    let ranges = settings::list(&chosen.master, "service-cidr");
-    let services = ranges.first().map_or(Ok(IpCidr::SERVICES), |range| range.parse()).context("--set service-cidr")?;
-    let of_service = services.nth(1).context("--set service-cidr: the range is too small")?;
-    let mut addresses: Vec<IpAddr> =
-        [Ipv4Addr::LOCALHOST.into(), of_service].into_iter().chain(chosen.shared_address()).collect();
-    let mut dns_names = Vec::new();
-    for name in &args.api_names {
-        match name.parse() {
-            Ok(address) => addresses.push(address),
-            Err(_) => {
-                ensure!(names::is_dns1123_subdomain(name).is_empty(), "--api-name {name:?} is neither a DNS name nor an address");
-                dns_names.push(name.clone());
-            }
-        }
-    }
-    Ok(CommonNames { addresses, dns_names, lifetime: args.lifetime.lifetime().unwrap_or_default() })
-}
-
-async fn steps(description: &Description, chosen: &Chosen, common: &CommonNames) -> Result<()> {
+async fn steps(args: &InitArgs, description: &Description, chosen: &Chosen) -> Result<()> {
     let machine = &description.machine;
     if !Service::Master.has_settings() {
         ensure!(!description.is_finished, "{} is missing; restore it from a backup", Service::Master.settings_file());
-        prepare_master(machine, chosen, common)?;
+        prepare_master(machine, chosen, &common_names(args, chosen)?)?;
     }
-    setup::start(Service::Master, machine).await?;
-    if !description.is_finished {
-        let token = token::issue(Role::Both, OWN_TOKEN_LIFETIME).await?;
-        let application = Application { token: token.to_string(), machine: machine.clone(), secret: description.secret.clone() };
-        let master = client::master(SocketAddr::new(machine.address, API_PORT), &client::own_authorities()?)?;
-        let admission = client::enter(&master, &application).await?;
-        Cluster::connect()?.revoke_token(&token.digest()).await?;
-        if machine.role.has_node() && !Service::Node.has_settings() {
-            setup::prepare_node(machine, &admission, chosen)?;
-        }
+    if description.is_finished {
+        enrollment::rejoin_if_replaced().await?;
+        return readiness::start_all(machine).await;
     }
+    readiness::start(Service::Master, machine).await?;
+    let token = token::issue(Role::Both, OWN_TOKEN_LIFETIME).await?;
+    let masters = MastersClient::of_this_machine().await?;
+    let enrollment = Enrollment::with_token(description, masters, &token.to_string(), chosen.clone()).await?;
+    Cluster::connect()?.revoke_token(&token.digest()).await?;
     if machine.role.has_node() {
-        setup::start(Service::Node, machine).await?;
+        enrollment.start_node().await?;
+        enrollment::set_control_plane_label(machine, Some("")).await?;
     }
     Ok(())
+}
+
+fn common_names(args: &InitArgs, chosen: &Chosen) -> Result<CommonNames> {
+    let of_service = Ranges::of(&chosen.master)?.api_address()?;
+    let addresses = [Ipv4Addr::LOCALHOST.into(), of_service].into_iter().chain(chosen.shared_address()).collect();
+    let mut names = CommonNames { addresses, dns_names: Vec::new(), lifetime: args.lifetime.lifetime().unwrap_or_default() };
+    for name in &args.api_names {
+        names.add(name);
+    }
+    Ok(names)
 }
 
 fn prepare_master(machine: &Machine, chosen: &Chosen, common: &CommonNames) -> Result<()> {
@@ -148,8 +154,8 @@ fn prepare_master(machine: &Machine, chosen: &Chosen, common: &CommonNames) -> R
     settings.entry("snapshot-to").or_insert(json!(SNAPSHOT_FOLDER));
     let cluster_id = &uuid::Uuid::new_v4().simple().to_string()[..CLUSTER_ID_DIGITS];
     Authority::open(Path::new(PKI), SystemClock.now())?;
-    setup::issue_for_master(machine, cluster_id, common, &settings)?;
-    let members = [Master { name: machine.name.clone(), address: machine.address }];
+    certificates::issue_for_master(machine, cluster_id, common, chosen.shared_address())?;
+    let members = [machine.as_master()];
     installed::save_masters(&members)?;
     settings::write_master(machine, Group { cluster_id, members: &members, member_id: None }, settings)
 }

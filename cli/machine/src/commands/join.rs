@@ -1,47 +1,37 @@
-//! `trireme join`: makes this machine a master or a node of a running cluster, or both.
+//! `trireme join`: makes this machine a master, a node or a tie-breaker of a running cluster.
 
-use std::{net::SocketAddr, path::Path, time::Duration};
+use std::net::SocketAddr;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use tokio::{
-    net::lookup_host,
-    time::{Instant, sleep},
-};
+use http::StatusCode;
+use tokio::net::lookup_host;
 use tokio_util::sync::CancellationToken;
-use trireme_admin::{
-    etcd_client::{EtcdClient, Refused},
-    installed::{self, API_PORT, Master, PKI},
-    members::{MemberList, promote_when_caught_up, remove_member},
-};
-use trireme_etcd::{EtcdError, group::NewMember};
-use trireme_network::load_balancer::SharedAddress;
+use trireme_admin::installed::API_PORT;
+use trireme_network::machine_network::MachineNetwork;
 use trireme_output::say;
-use trireme_primitives::member::MemberId;
-use trireme_transport::certificates::{Credentials, KeyFolder, write_private};
 
 use super::setup::{self, MachineArgs};
 use crate::{
-    binary, checks,
-    description::{Description, Machine, Role},
-    https::Server,
+    address, binary,
+    certificates::own_authorities,
+    checks::{self, Level},
+    description::{Description, Role},
+    enrollment::{self, Enrollment},
+    https::{Refusal, Server},
     joining::{
-        client,
-        messages::{Admission, Application, GREETING, Greeting},
-        succession,
+        client::{self, MastersClient},
+        messages::{GREETING, Greeting},
+        preflight,
         token::Token,
     },
     master_data, readiness,
-    services::{self, Service},
-    settings::{self, Chosen, Group, SettingNames},
+    services::Service,
+    settings::{self, Chosen, SettingNames},
 };
 
 /// Until a cluster has this many masters, a machine becomes one by default.
 const WANTED_MASTERS: usize = 3;
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
-/// How long another change of the masters may hold this one up.
-const ADD_TIMEOUT: Duration = Duration::from_secs(30);
-const ADD_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub struct JoinArgs {
@@ -53,7 +43,7 @@ pub struct JoinArgs {
     #[command(flatten)]
     pub machine: MachineArgs,
     /// What this machine runs [default: both if the token allows it and the cluster has fewer than three masters, otherwise
-    /// node].
+    /// node]. A tie-breaker is the third voter beside two masters; it serves nothing, and runs no pods.
     #[arg(long, value_enum)]
     pub role: Option<Role>,
 }
@@ -65,27 +55,66 @@ pub async fn run(args: JoinArgs, names: &SettingNames, interrupt: CancellationTo
     let wants_master = token.role.has_master() && greeting.masters < WANTED_MASTERS;
     let role = args.role.or(found.as_ref().map(|found| found.machine.role));
     let role = role.unwrap_or(if wants_master { Role::Both } else { Role::Node });
-    let chosen = Chosen::parse(&args.machine.settings, names, role)?;
+    let mut chosen = args.machine.chosen(&args.machine.settings, names, role)?;
+    if found.as_ref().is_none_or(|found| !found.is_finished) {
+        check_version(&greeting)?;
+    }
     let description = match found {
-        Some(found) => args.machine.check_same(&found, args.role, &args.machine.settings).map(|()| found)?,
-        None => {
-            let machine = args.machine.describe(role, master.address.ip())?;
-            let mut new = setup::check_new(machine, &chosen, args.machine.settings.clone()).await?;
-            new.is_joining = true;
-            new
-        }
+        Some(found) => args.machine.resume(found, args.role, &chosen).await?,
+        None => describe_new(&args, role, &master, &chosen).await?,
     };
-    let application = Application { token: args.token, machine: description.machine.clone(), secret: description.secret.clone() };
-    let joining = Joining { master, application, chosen, cluster_id: greeting.cluster_id };
-    setup::install(&description, &interrupt, joining.steps(), joining.leave()).await?;
-    setup::say_ready(&description.machine);
-    if role.has_master() {
-        let masters = MemberList::fetch(&installed::etcd_client()?).await?.members.len();
-        if masters.is_multiple_of(2) {
-            say!("\nThe cluster has {masters} masters. Join one more: an even number survives no more failures than one less.");
+    let masters = MastersClient::of(&master);
+    let has_started = role.services().iter().any(|service| service.has_settings());
+    if !description.is_finished && !has_started {
+        preflight::check(&masters, &enrollment::application(&description, &args.token, &chosen).await?, &mut chosen).await?;
+    }
+    let joining = Joining { description: &description, masters, token: &args.token, chosen, greeting };
+    setup::install(&description, &interrupt, joining.steps(), joining.undo()).await?;
+    if role.has_node() && !description.is_finished {
+        let finding = checks::pod_network(&description.machine).await;
+        if finding.level == Level::Failure {
+            say!("Warning: {}.", finding.message);
         }
     }
+    setup::say_ready(&description.machine);
+    if role.is_voter() {
+        advise_on_even_number(&master).await;
+    }
     Ok(())
+}
+
+/// The masters give their binary to a machine with an older one. A newer one may need what they do not have.
+fn check_version(greeting: &Greeting) -> Result<()> {
+    let of_masters = match &greeting.version {
+        Some(version) if !binary::is_older(version, binary::VERSION) => return Ok(()),
+        Some(version) => version,
+        None => "0.3.0",
+    };
+    bail!(
+        "this is trireme {}, and the masters run {of_masters}; run `trireme upgrade` on a master first, or join with their binary",
+        binary::VERSION
+    )
+}
+
+async fn describe_new(args: &JoinArgs, role: Role, master: &Server, chosen: &Chosen) -> Result<Description> {
+    let network = MachineNetwork::read().await?;
+    let towards_master = || {
+        address::towards(master.address.ip(), &network)
+            .context("cannot determine this machine's address; specify it with --address")
+    };
+    let mut new = setup::check_new(args.machine.describe(role, towards_master)?, chosen, args.machine.settings.clone()).await?;
+    new.is_joining = true;
+    Ok(new)
+}
+
+async fn advise_on_even_number(master: &Server) {
+    let Ok(Greeting { masters, .. }) = master.get(GREETING).await else { return };
+    if masters.is_multiple_of(2) {
+        say!(
+            "\nThe cluster has {masters} masters. Join one more, or a small machine with --role tie-breaker: an even number survives \
+             no more failures than one less."
+        );
+    }
 }
 
 /// Connects to the master, and checks that it belongs to the token's cluster.
@@ -95,7 +124,7 @@ async fn connect_and_verify(name: &str, token: &Token, found: Option<&Descriptio
     let pinned = token.pinned(&greeting.authorities);
     let pinned = pinned
         .with_context(|| format!("{name} has a CA that does not match the token; check the address, or get a new token"))?;
-    let own = client::own_authorities().ok().filter(|_| found.is_some());
+    let own = own_authorities().ok().filter(|_| found.is_some());
     ensure!(own.is_none_or(|own| token.pinned(&own).is_some()), "this machine is in another cluster; run `trireme reset` first");
     checks::clock_offset(greeting.now, address)?;
     let master = client::master(address, &pinned.to_pem())?;
@@ -113,114 +142,71 @@ async fn resolve(text: &str) -> Result<SocketAddr> {
     found.with_context(|| format!("{text:?} is neither an address nor a name that this machine can resolve"))
 }
 
-struct Joining {
-    master: Server,
-    application: Application,
+struct Joining<'a> {
+    description: &'a Description,
+    masters: MastersClient,
+    token: &'a str,
     chosen: Chosen,
-    cluster_id: String,
+    greeting: Greeting,
 }
 
-impl Joining {
-    fn machine(&self) -> &Machine {
-        &self.application.machine
+impl Joining<'_> {
+    async fn steps(&self) -> Result<()> {
+        if self.description.is_finished { self.come_back().await } else { self.enter().await }
     }
 
-    async fn steps(&self) -> Result<()> {
-        let machine = self.machine();
-        if Service::Master.has_settings() && self.needs_new_member()? {
-            Service::Master.stop().await?;
-            master_data::put_aside(&Service::Master.data_dir())?;
-            services::remove(Service::Master.settings_file())?;
-        }
-        if !machine.role.services().iter().all(|service| service.has_settings()) {
-            self.prepare(&client::enter(&self.master, &self.application).await?).await?;
-        }
-        if machine.role.has_master() {
-            Service::Master.check_settings(binary::INSTALLED).await?;
-            Service::Master.start().await?;
-            self.wait_for_vote().await?;
-        }
-        for service in machine.role.services() {
-            setup::start(*service, machine).await?;
+    async fn enter(&self) -> Result<()> {
+        // A member that an interrupted command has added may be needed for the quorum.
+        self.start_member_with_data().await?;
+        let enrollment = Enrollment::with_token(self.description, self.masters.clone(), self.token, self.chosen.clone()).await?;
+        enrollment.run().await?;
+        if enrollment.admission.gets_other_binary {
+            let version = self.greeting.version.as_deref().unwrap_or_default();
+            say!(
+                "The masters run another binary, of trireme {version}. They now upgrade this machine to it; see `trireme status`."
+            );
         }
         Ok(())
     }
 
-    /// Whether this machine's master has lost its data, or its cluster was recovered without it.
-    fn needs_new_member(&self) -> Result<bool> {
-        let data = Service::Master.data_dir();
-        master_data::check_no_recovery_is_pending(&data)?;
-        Ok(!master_data::exists(&data) || succession::replaces(&self.cluster_id, &settings::own_cluster_id()?))
-    }
-
-    /// Writes the certificates and settings that are missing.
-    async fn prepare(&self, admission: &Admission) -> Result<()> {
-        let machine = self.machine();
-        let files = KeyFolder::new(Path::new(PKI));
-        write_private(&files.certificate("ca"), admission.authorities.as_bytes())?;
-        if machine.role.has_node() && !Service::Node.has_settings() {
-            setup::prepare_node(machine, admission, &self.chosen)?;
-        }
-        let Some(grant) = admission.master.as_ref().filter(|_| !Service::Master.has_settings()) else { return Ok(()) };
-        let chosen = self.chosen.or(admission.settings.clone());
-        if let Some(address) = chosen.shared_address() {
-            SharedAddress::open(machine.address, address).await.context("this machine cannot be a master")?;
-        }
-        files.write("ca", &Credentials { certificate: admission.authorities.clone(), key: grant.authority_key.clone() })?;
-        setup::issue_for_master(machine, &admission.cluster_id, &grant.names, &chosen.master)?;
-        let own = Master { name: machine.name.clone(), address: machine.address };
-        let mut members: Vec<Master> = admission.masters.iter().filter(|master| master.name != own.name).cloned().collect();
-        installed::save_masters(&members)?;
-        let etcd = installed::etcd_client()?;
-        // An interrupted command may have added a member that never ran.
-        self.remove_own_member(&etcd).await?;
-        let member_id = Some(add_learner(&etcd, &own, &machine.zone).await?.to_string());
-        members.push(own);
-        settings::write_master(machine, Group { cluster_id: &admission.cluster_id, members: &members, member_id }, chosen.master)
-    }
-
-    async fn wait_for_vote(&self) -> Result<()> {
-        let etcd = installed::etcd_client()?;
-        let list = MemberList::fetch(&etcd).await?;
-        let own = list.find(&self.machine().name).context("this master was removed; run `trireme reset` first")?;
-        if own.voter {
-            return Ok(());
-        }
-        promote_when_caught_up(&etcd, own.id.0, CATCH_UP_TIMEOUT, || readiness::check_running(Service::Master)).await
-    }
-
-    async fn remove_own_member(&self, etcd: &EtcdClient) -> Result<()> {
-        let list = MemberList::fetch(etcd).await?;
-        match list.find(&self.machine().name) {
-            Ok(own) => remove_member(etcd, &list, own.id.0, &own.name).await,
-            Err(_) => Ok(()),
-        }
-    }
-
-    /// Takes back what the cluster knows of this machine. The master leaves while it runs, because the quorum may need it for that.
-    async fn leave(&self) -> Result<()> {
-        if Path::new(installed::MASTERS).exists() {
-            self.remove_own_member(&installed::etcd_client()?).await?;
-        }
-        Service::Node.stop().await?;
-        let left = client::leave(&self.master, &self.application).await;
-        // Without the authority's certificate, the machine was not admitted.
-        if client::own_authorities().is_ok() { left } else { Ok(()) }
-    }
-}
-
-async fn add_learner(etcd: &EtcdClient, own: &Master, zone: &str) -> Result<MemberId> {
-    let new = NewMember { address: own.member().peer_address, name: own.name.clone(), zone: zone.to_owned() };
-    let is_busy = |refused: &Refused| refused.error == Some(EtcdError::MembershipChangeInProgress);
-    let deadline = Instant::now() + ADD_TIMEOUT;
-    loop {
-        match etcd.add_member(&new, true).await {
-            Err(error) if error.downcast_ref().is_some_and(is_busy) && Instant::now() < deadline => sleep(ADD_PAUSE).await,
-            added => {
-                return Ok(MemberId(
-                    added.context("failed to add this master to the cluster")?.member.context("no member was added")?.id,
-                ));
+    /// For a machine that has joined before. It needs its token only if it was removed.
+    async fn come_back(&self) -> Result<()> {
+        let machine = &self.description.machine;
+        let is_intact = self.start_member_with_data().await? || !machine.role.is_voter();
+        let can_start = is_intact && machine.role.services().iter().all(|service| service.has_settings());
+        if self.greeting.version.is_none() {
+            // Release 0.3.0 cannot register a machine again.
+            if !can_start {
+                check_version(&self.greeting)?;
             }
+            return readiness::start_all(machine).await;
         }
+        match Enrollment::with_secret(self.description, self.masters.clone(), self.chosen.clone()).await {
+            Ok(enrollment) => enrollment.run().await,
+            Err(error) if Refusal::has_status(&error, StatusCode::UNAUTHORIZED) => self.enter().await,
+            Err(error) if can_start && !Refusal::is_final(&error) => readiness::start_all(machine).await,
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns whether this machine has a member with data of the master's cluster.
+    async fn start_member_with_data(&self) -> Result<bool> {
+        let data = Service::Master.data_dir();
+        if !Service::Master.has_settings()
+            || !master_data::exists(&data)
+            || settings::own_cluster_id()? != self.greeting.cluster_id
+        {
+            return Ok(false);
+        }
+        master_data::check_no_recovery_is_pending(&data)?;
+        Service::Master.start().await.map(|()| true)
+    }
+
+    /// Takes back what the cluster knows of this machine. A member leaves while it runs, because the quorum may need it for that.
+    async fn undo(&self) -> Result<()> {
+        Service::Node.stop().await?;
+        let left = self.masters.leave(self.description).await;
+        // Without the CA's certificate, the machine was not admitted.
+        if own_authorities().is_ok() { left } else { Ok(()) }
     }
 }

@@ -14,11 +14,12 @@ use trireme_localcluster::{
     layout::Layout,
     spec::ClusterSpec,
 };
-use trireme_output::say;
-use trireme_transport::certificates::{KeyFolder, create_private_folder, write_private};
+use trireme_output::{remark, say};
+use trireme_transport::certificates::{KeyFolder, Subject, create_private_folder, write_private};
 
 use super::connect;
 use crate::{
+    certificates::api_certificate,
     joining::succession::origin,
     settings::{self, Chosen},
 };
@@ -52,6 +53,9 @@ pub fn run(args: &KubeconfigArgs) -> Result<()> {
     let access = if installed::is_meant(&args.folder) { of_this_machine()? } else { of_local_cluster(&args.folder)? };
     let context = args.context.clone().unwrap_or_else(|| format!("trireme-{}", access.id));
     let server = args.server.as_ref().map(|url| url.as_str().trim_end_matches('/').to_owned());
+    if let Some(url) = args.server.as_ref().filter(|_| installed::is_meant(&args.folder)) {
+        warn_unless_certified(url)?;
+    }
     if !args.merge {
         trireme_output::print(format_args!("{}", add_to("", &access, &context, server)?));
         return Ok(());
@@ -62,6 +66,18 @@ pub fn run(args: &KubeconfigArgs) -> Result<()> {
     create_private_folder(path.parent().unwrap_or(Path::new("/")))?;
     write_private(&path, text.as_bytes())?;
     say!("The current context of {} is {context}.", path.display());
+    Ok(())
+}
+
+fn warn_unless_certified(server: &url::Url) -> Result<()> {
+    let host = server.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    let Subject { dns_names, addresses, .. } = api_certificate()?.subject;
+    let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
+    let is_certified = dns_names.iter().any(|name| name == host || Some(name) == wildcard.as_ref())
+        || host.parse().is_ok_and(|address| addresses.contains(&address));
+    if !is_certified {
+        remark!("Warning: the API's certificate is not valid for {host}; run `trireme configure --api-name {host}`.");
+    }
     Ok(())
 }
 

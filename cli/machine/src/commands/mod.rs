@@ -1,8 +1,8 @@
 //! The commands for real machines, one in each file.
 
+pub mod configure;
 pub mod connect;
 pub mod doctor;
-mod drain;
 pub mod init;
 pub mod join;
 pub mod kubeconfig;

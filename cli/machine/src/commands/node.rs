@@ -23,8 +23,8 @@ use trireme_localcluster::{
 use trireme_output::{MAX_DURATION_SECONDS, say};
 use trireme_placement::nodes::is_ready;
 
-use super::{drain::drain, token};
-use crate::{cluster::Cluster, control::messages::Change, description::Role, node_data, readiness::READY_TIMEOUT};
+use super::token;
+use crate::{cluster::Cluster, control::messages::Change, description::Role, drain::drain, node_data, readiness::READY_TIMEOUT};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -136,7 +136,6 @@ async fn remove_machine(args: &RemoveArgs) -> Result<()> {
     ensure!(is_known, "the cluster has no machine {name}; `trireme status` lists them");
     args.drain(&cluster.api).await?;
     let list = MemberList::fetch(&cluster.etcd).await?;
-    let had_master = list.has_name(name) || machine.is_some_and(|client| client.machine.role.has_master());
     if let Ok(member) = list.find(name) {
         remove_member(&cluster.etcd, &list, member.id.0, name).await?;
     }
@@ -151,12 +150,17 @@ async fn remove_machine(args: &RemoveArgs) -> Result<()> {
         }
     }
     cluster.forget(name).await?;
-    let advice = if is_stopped { "" } else { " It does not respond, so its pods may run until then." };
-    say!(
-        "{name} is removed, and its node's certificate is revoked. `trireme reset` on that machine deletes its keys and data.{advice}"
-    );
-    if had_master && machine.is_some() {
-        say!("As a master, it has the key of the cluster's CA. If you no longer trust it, run `trireme rotate-authority`.");
+    say!("{name} is removed, and its node's certificate is revoked.");
+    if is_stopped {
+        say!("`trireme reset` on that machine deletes its keys and data.");
+    } else {
+        say!("It does not respond. If that machine still has Trireme, its pods may run until you run `trireme reset` there.");
     }
+    let secret = match machine.map(|client| client.machine.role) {
+        Some(Role::Master | Role::Both) => "As a master, it has the key of the cluster's CA.",
+        Some(Role::TieBreaker) => "As a tie-breaker, it has a certificate for the Raft group.",
+        Some(Role::Node) | None => return Ok(()),
+    };
+    say!("{secret} If you no longer trust it, run `trireme rotate-authority`.");
     Ok(())
 }

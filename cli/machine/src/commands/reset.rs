@@ -19,15 +19,16 @@ use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_transport::certificates::{create_private_folder, partial};
 
 use crate::{
-    binary,
+    address, binary,
     cluster::Cluster,
-    control::switch,
+    control::lock,
     description::Description,
-    joining::succession::origin,
+    environment,
+    joining::client::{CONTACTS_FILE, MastersClient},
     master_data, node_data,
     services::{self, Service, remove, remove_or_empty},
-    settings::{self, SNAPSHOT_FOLDER},
-    snapshots,
+    settings::{self, NODE_DEFAULTS, SNAPSHOT_FOLDER},
+    snapshots::{self, Occasion},
 };
 
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -69,18 +70,18 @@ pub async fn run(args: &ResetArgs) -> Result<()> {
         confirm(&warning(name))?;
     }
     // `trireme node remove` returns while this machine may still be stopping its pods.
-    switch::wait_for_running_change()?;
+    let _lock = lock::acquire().await?;
+    let [data, of_node] = [Service::Master, Service::Node].map(Service::data_dir);
     let mut snapshots = Snapshots::Delete;
-    if depart(name, args).await? == Departure::MayBeLast && description.machine.role.has_master() {
+    if depart(&description, args).await? == Departure::MayBeLast && description.machine.role.is_voter() {
         save_what_is_left(args).await?;
         snapshots = Snapshots::Keep;
     }
     remove_everything(&description, snapshots).await?;
     say!("{name} is reset.");
-    for volumes in node_data::volumes(&Service::Node.data_dir()) {
+    for volumes in node_data::volumes(&of_node) {
         say!("Its volumes are still in {}.", volumes.display());
     }
-    let data = Service::Master.data_dir();
     if fs::read_dir(&data).is_ok_and(|mut entries| entries.next().is_some()) {
         say!("Data from before a recovery, or files of yours, are still in {}.", data.display());
     }
@@ -104,18 +105,37 @@ fn warning(name: &str) -> String {
     )
 }
 
-async fn depart(name: &str, args: &ResetArgs) -> Result<Departure> {
-    if Service::Master.has_settings() {
-        match timeout(LEAVE_TIMEOUT, leave_cluster(name)).await.context("the masters do not respond").flatten() {
-            Ok(departure) => return Ok(departure),
-            Err(error) => ensure!(args.force, "cannot leave the cluster: {error:#}; start the other masters, or add --force"),
+async fn depart(description: &Description, args: &ResetArgs) -> Result<Departure> {
+    let machine = &description.machine;
+    let leaving = async {
+        if machine.role.has_master() && Service::Master.has_settings() {
+            leave_as_master(description).await
+        } else {
+            leave_with_secret(description).await.map(|()| Departure::ClusterLivesOn)
         }
-    }
-    remark!("If the cluster still exists, run `trireme node remove {name}` on a master, unless you already did.");
+    };
+    let error = match timeout(LEAVE_TIMEOUT, leaving).await.context("the masters do not respond").flatten() {
+        Ok(departure) => return Ok(departure),
+        Err(error) => error,
+    };
+    ensure!(
+        args.force || !Service::Master.has_settings(),
+        "cannot leave the cluster: {error:#}; start the other masters, or add --force"
+    );
+    remark!("If the cluster still exists, run `trireme node remove {}` on a master, unless you already did.", machine.name);
     Ok(Departure::MayBeLast)
 }
 
-async fn leave_cluster(name: &str) -> Result<Departure> {
+/// The secret keeps this from removing another machine that has taken the name.
+async fn leave_with_secret(description: &Description) -> Result<()> {
+    let masters = MastersClient::of_this_machine().await?.without(description.machine.address);
+    // It would create its Node again.
+    Service::Node.stop().await?;
+    masters.leave(description).await
+}
+
+async fn leave_as_master(description: &Description) -> Result<Departure> {
+    let name = &description.machine.name;
     if is_last_known_master(name) && !Service::Master.is_running().await {
         return Ok(Departure::MayBeLast);
     }
@@ -123,10 +143,13 @@ async fn leave_cluster(name: &str) -> Result<Departure> {
     let list = MemberList::fetch(&cluster.etcd).await?;
     let Ok(own) = list.find(name) else {
         // Without a quorum, that list is what one master remembers.
-        let has_quorum = cluster.etcd.connect_to_any().await.is_ok();
-        return Ok(if has_quorum { Departure::ClusterLivesOn } else { Departure::MayBeLast });
+        if cluster.etcd.connect_to_any().await.is_err() {
+            return Ok(Departure::MayBeLast);
+        }
+        // An interrupted `reset` may have removed only the member.
+        return leave_with_secret(description).await.map(|()| Departure::ClusterLivesOn);
     };
-    if list.members.len() == 1 {
+    if list.members.iter().all(|member| member.id == own.id || member.tie_breaker) {
         return Ok(Departure::MayBeLast);
     }
     remove_member(&cluster.etcd, &list, own.id.0, name).await?;
@@ -172,19 +195,18 @@ async fn save_final_snapshot(cluster_id: &str) -> Result<Option<PathBuf>> {
     if !master_data::exists(&data) {
         return Ok(None);
     }
-    let saved = async { snapshots::save_for("final", cluster_id, master_data::salvage(&data).await?).await }.await;
+    let saved = async { snapshots::save_state(Occasion::Final, cluster_id, master_data::salvage(&data).await?).await }.await;
     remove(master_data::work_folder(&data))?;
     Ok(Some(saved?.0))
 }
 
-/// `None` if the master's settings are gone, as after an interrupted `reset`.
+/// `None` if the master's settings are gone, as after an interrupted `reset`, and on a tie-breaker.
 async fn copy_settings(cluster_id: &str) -> Result<Option<PathBuf>> {
-    if !Service::Master.has_settings() {
+    if !Service::Master.has_settings() || !Description::load_existing()?.machine.role.has_master() {
         return Ok(None);
     }
     create_private_folder(Path::new(SNAPSHOT_FOLDER))?;
-    let copy =
-        Path::new(SNAPSHOT_FOLDER).join(snapshots::file_name("final", cluster_id, SystemClock.now())).with_extension("etc");
+    let copy = Path::new(SNAPSHOT_FOLDER).join(Occasion::Final.file_name(cluster_id, SystemClock.now())).with_extension("etc");
     let copied = Command::new("cp").arg("-aT").arg(FOLDER).arg(&copy).output().await.context("cannot run cp")?;
     ensure!(copied.status.success(), "cannot copy {FOLDER}: {}", String::from_utf8_lossy(&copied.stderr).trim());
     Ok(Some(copy))
@@ -198,11 +220,12 @@ pub(super) async fn remove_everything(description: &Description, snapshots: Snap
     services::stop_pods(&description.machine.name).await?;
     node_data::delete_all_but_volumes(&Service::Node.data_dir())?;
     master_data::delete(&Service::Master.data_dir())?;
-    let mut paths = if snapshots == Snapshots::Delete { own_snapshots() } else { Vec::new() };
+    let mut paths = if snapshots == Snapshots::Delete { snapshots::own_files() } else { Vec::new() };
     for service in [Service::Node, Service::Master] {
         paths.extend([service.log_file(), service.settings_file().into()]);
     }
-    paths.extend([switch::FOLDER, binary::NEXT, binary::PREVIOUS, PKI, KUBECONFIG, MASTERS].map(PathBuf::from));
+    paths.extend([lock::FOLDER, binary::NEXT, binary::PREVIOUS, binary::EXAMINED, PKI, KUBECONFIG, MASTERS].map(PathBuf::from));
+    paths.extend([address::INTERFACE_FILE, environment::FILE, CONTACTS_FILE, NODE_DEFAULTS].map(PathBuf::from));
     paths.extend(description.has_copied_binary.then(|| binary::INSTALLED.into()));
     paths.push(DESCRIPTION.into());
     for path in paths {
@@ -211,12 +234,4 @@ pub(super) async fn remove_everything(description: &Description, snapshots: Snap
     }
     let _have_other_files = [FOLDER, SNAPSHOT_FOLDER].map(fs::remove_dir);
     Ok(())
-}
-
-/// Those of other clusters stay, and so do final snapshots and files that the user has saved there.
-fn own_snapshots() -> Vec<PathBuf> {
-    let Ok(cluster_id) = settings::own_cluster_id() else { return Vec::new() };
-    let prefixes = ["trireme", "before-upgrade", "recovered"].map(|occasion| format!("{occasion}-{}-", origin(&cluster_id)));
-    let is_own = |entry: &fs::DirEntry| prefixes.iter().any(|prefix| entry.file_name().to_string_lossy().starts_with(prefix));
-    fs::read_dir(SNAPSHOT_FOLDER).into_iter().flatten().flatten().filter(is_own).map(|entry| entry.path()).collect()
 }

@@ -10,9 +10,9 @@ use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_transport::certificates::{Authority, Certificate, Credentials, KeyFolder};
 
 use crate::{
+    certificates::own_authorities,
     cluster::Cluster,
     control::{client::MachineClient, messages::Change},
-    joining::client::own_authorities,
     services::remove,
 };
 
@@ -39,7 +39,7 @@ pub async fn run(args: &RotateAuthorityArgs) -> Result<()> {
 }
 
 async fn start(cluster: &Cluster) -> Result<()> {
-    let survey = cluster.survey().await?;
+    let survey = cluster.survey().await?.complete()?;
     let current = Certificate::parse(&own_authorities()?)?;
     let next = Certificate::parse(Authority::open(&next_folder(), SystemClock.now())?.certificate())?;
     // After an interrupted second step, some masters sign with the new authority.
@@ -48,7 +48,7 @@ async fn start(cluster: &Cluster) -> Result<()> {
     let both = [current.key_digest.clone(), next.key_digest.clone()];
     let behind = survey.into_iter().filter(|(_, statuses)| statuses.iter().any(|status| status.authorities != both));
     let change = Change::Trust(current.to_pem() + &next.to_pem());
-    cluster.roll(behind.map(|(client, _)| client).collect(), &change, "trusts both CAs").await?;
+    cluster.roll(behind.map(|(client, _)| client).collect(), &[], &change, "trusts both CAs").await?;
     say!(
         "Now restart the pods that use the API, and hand out new kubeconfigs (`trireme kubeconfig`), so that they trust both too.\n\
          Then run `trireme rotate-authority --finish` on this machine."
@@ -60,7 +60,7 @@ async fn finish(cluster: &Cluster) -> Result<()> {
     const START_FIRST: &str = "run `trireme rotate-authority` on this machine first";
     let next = KeyFolder::new(&next_folder()).read("ca").ok().context(START_FIRST)?;
     let digest = Certificate::parse(&next.certificate)?.key_digest;
-    let survey = cluster.survey().await?;
+    let survey = cluster.survey().await?.complete()?;
     for (client, statuses) in &survey {
         let is_trusted = statuses.iter().all(|status| status.authorities.contains(&digest));
         ensure!(is_trusted, "{} does not trust the new CA; {START_FIRST}", client.machine.name);
@@ -69,11 +69,11 @@ async fn finish(cluster: &Cluster) -> Result<()> {
     let (masters, nodes) = machines.iter().cloned().partition(|client| client.machine.role.has_master());
     let old = Certificate::parse_all(&own_authorities()?)?.into_iter().filter(|authority| authority.key_digest != digest);
     let certificate = old.fold(next.certificate.clone(), |both, old| both + &old.to_pem());
-    cluster.roll(masters, &Change::SignWith(Credentials { certificate, key: next.key }), "has new certificates").await?;
-    cluster.roll(nodes, &Change::Renew, "has a new certificate").await?;
+    cluster.roll(masters, &[], &Change::SignWith(Credentials { certificate, key: next.key }), "has new certificates").await?;
+    cluster.roll(nodes, &[], &Change::Renew, "has a new certificate").await?;
     // With the administrator's new certificate.
     let cluster = Cluster::connect()?;
-    cluster.roll(cluster.machines().await?, &Change::Trust(next.certificate), "trusts only the new CA").await?;
+    cluster.roll(cluster.machines().await?, &[], &Change::Trust(next.certificate), "trusts only the new CA").await?;
     remove(next_folder())?;
     say!("All certificates and tokens of the old CA are invalid. `trireme kubeconfig` prints a new kubeconfig.");
     Ok(())

@@ -1,36 +1,26 @@
 //! The steps that `init` and `join` share. Each can be repeated, so a command that was killed goes on when it is run again.
 
-use std::{
-    fs,
-    net::{IpAddr, SocketAddr, UdpSocket},
-    os::unix::fs::PermissionsExt,
-    path::Path,
-};
+use std::{collections::BTreeSet, fs, net::IpAddr, os::unix::fs::PermissionsExt, path::Path};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
-use trireme_admin::{
-    installed::{API_PORT, FOLDER, KUBECONFIG, PKI},
-    settings_file::Settings,
-};
-use trireme_consensus::{LOG_FOLDER, STATE_FOLDER};
-use trireme_output::{remark, say};
-use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_transport::certificates::{
-    Authority, CertificateIssuer, KeyFolder, admin_paths, create_private_folder, write_private,
-};
+use trireme_admin::installed::{FOLDER, KUBECONFIG, PKI};
+use trireme_output::{remark, say, shell_word};
+use trireme_transport::certificates::create_private_folder;
 
 use super::reset::{self, Snapshots};
 use crate::{
-    binary,
+    address, binary,
+    changes::reconfigure,
     checks::{self, Level},
+    control::{lock, messages::Reconfiguration},
+    data_dirs::{self, DataDirFlags},
     description::{Description, Machine, Role},
-    joining::messages::{Admission, CommonNames},
-    master_data, readiness,
+    environment, master_data,
     services::Service,
-    settings::{self, Chosen},
+    settings::{self, Chosen, SettingNames},
 };
 
 /// What the printed line for joining has in place of a zone.
@@ -50,62 +40,122 @@ pub struct MachineArgs {
     /// A setting of `trireme master` or `trireme node`, such as `pod-cidr=10.32.0.0/16`. May be given more than once.
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub settings: Vec<String>,
+    #[command(flatten)]
+    pub data_dirs: DataDirFlags,
 }
 
 impl MachineArgs {
-    /// By default, the machine has the address from which it sends to `towards`.
-    pub fn describe(&self, role: Role, towards: IpAddr) -> Result<Machine> {
+    /// The settings of `assignments` and of the flags for data directories.
+    pub fn chosen(&self, assignments: &[String], names: &SettingNames, role: Role) -> Result<Chosen> {
+        warn_about_variables(names);
+        let mut chosen = Chosen::parse(assignments, names, role)?;
+        for (service, directory) in self.data_dirs.given(role)? {
+            chosen.of_service_mut(service).insert("data-dir".to_owned(), json!(directory));
+        }
+        Ok(chosen)
+    }
+
+    pub fn describe(&self, role: Role, default_address: impl FnOnce() -> Result<IpAddr>) -> Result<Machine> {
         ensure!(self.zone != ZONE_PLACEHOLDER, "replace {ZONE_PLACEHOLDER} by the zone that this machine is in, such as `b`");
         let host_name = nix::unistd::gethostname()?.to_string_lossy().to_lowercase();
         let name = self.name.clone().unwrap_or_else(|| host_name.split('.').next().unwrap_or_default().to_owned());
         ensure!(name != "localhost", "the machine is called localhost; give it a name with --name");
-        let address = match self.address {
-            Some(address) => address,
-            None => source_address(towards).context("cannot determine this machine's address; specify it with --address")?,
-        };
+        let address = self.address.map_or_else(default_address, Ok)?;
         let machine = Machine { name, zone: self.zone.clone(), address, role };
         machine.validate()?;
-        ensure!(UdpSocket::bind((address, 0)).is_ok(), "this machine does not have the address {address}; see `ip address`");
+        address::check_is_own(address)?;
         Ok(machine)
     }
 
-    /// Refuses flags that a machine which is set up already would ignore.
-    pub fn check_same(&self, found: &Description, role: Option<Role>, options: &[String]) -> Result<()> {
-        let Machine { name, zone, address, role: own_role } = &found.machine;
-        let is_same = self.zone == *zone
-            && self.name.as_ref().is_none_or(|given| given == name)
-            && self.address.is_none_or(|given| given == *address)
-            && role.is_none_or(|given| given == *own_role);
-        let own_role = own_role.in_words();
-        ensure!(is_same, "this machine is {name} at {address}, {own_role} in {zone}; to change that, run `trireme reset` first");
-        let has_same_options = options.iter().all(|option| found.options.contains(option));
+    /// For a machine that is set up already: refuses flags that would be ignored, and takes a new address.
+    pub async fn resume(&self, found: Description, role: Option<Role>, chosen: &Chosen) -> Result<Description> {
+        self.check_same_machine(&found, role)?;
+        check_same_settings(&found, chosen)?;
+        let current = found.machine.address;
+        let new = address::current(current, self.address).await?;
+        if new == current {
+            return Ok(found);
+        }
         ensure!(
-            has_same_options,
-            "this machine was set up with other settings; edit the files in {FOLDER}, or run `trireme reset`"
+            found.is_finished,
+            "this command was interrupted with the address {current}; run `trireme reset` and start again"
         );
+        say!("This machine's address changes from {current} to {new}.");
+        let _lock = lock::acquire().await?;
+        reconfigure::apply(&Reconfiguration { address: Some(new), ..Reconfiguration::default() }).await?;
+        Description::load_existing()
+    }
+
+    fn check_same_machine(&self, found: &Description, role: Option<Role>) -> Result<()> {
+        let Machine { name, zone, role: own_role, .. } = &found.machine;
+        let is_same_name = self.name.as_ref().is_none_or(|given| given == name);
+        ensure!(is_same_name, "this machine is {name}; only `trireme reset` lets it take another name");
+        ensure!(self.zone == *zone, "this machine is in zone {zone}; to move it, run `trireme configure --zone {}`", self.zone);
+        if let Some(role) = role.filter(|role| role != own_role) {
+            bail!("this machine is {}; to change that, run `trireme configure --role {}`", own_role.in_words(), role.name());
+        }
         Ok(())
     }
 }
 
-/// Sends nothing.
-fn source_address(towards: IpAddr) -> std::io::Result<IpAddr> {
-    let socket = UdpSocket::bind(if towards.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
-    socket.connect((towards, API_PORT))?;
-    Ok(socket.local_addr()?.ip())
+/// The command that has set up the machine can be repeated after `configure`, because that is how services start without systemd.
+fn check_same_settings(found: &Description, chosen: &Chosen) -> Result<()> {
+    let current = Chosen::of_this_machine()?;
+    for service in found.machine.role.services().iter().filter(|service| service.has_settings()) {
+        let given = chosen.of_service(*service);
+        for name in given.keys() {
+            let value = settings::text(given, name);
+            if value == settings::text(current.of_service(*service), name) {
+                continue;
+            }
+            let value = value.unwrap_or_default();
+            if found.options.contains(&format!("{name}={value}")) {
+                say!("Warning: {name} was changed after this machine was set up, and stays as it is now.");
+                continue;
+            }
+            let flag = match name.as_str() {
+                "data-dir" => format!("--{}-data-dir {value}", service.name()),
+                "shared-address" => format!("--shared-address {value}"),
+                _ => format!("--set {}", shell_word(&format!("{name}={value}"))),
+            };
+            bail!("this machine has another {name}; to change it, run `trireme configure {flag}`");
+        }
+    }
+    Ok(())
+}
+
+/// `trireme master` and `trireme node` read such variables, but the services do not get those of the shell.
+fn warn_about_variables(names: &SettingNames) {
+    let all: BTreeSet<&String> = names.master.iter().chain(&names.node).collect();
+    for name in all {
+        let variable = format!("TRIREME_{}", name.to_uppercase().replace('-', "_"));
+        if std::env::var_os(&variable).is_some() {
+            say!("Warning: the variable {variable} has no effect on this command; use a flag or --set.");
+        }
+    }
 }
 
 /// Checks a machine that is in no cluster, and changes nothing.
 pub async fn check_new(machine: Machine, chosen: &Chosen, options: Vec<String>) -> Result<Description> {
-    let of_services = [Service::Master, Service::Node].map(|service| Path::new(&service.settings_file()).to_owned());
-    let of_store = [LOG_FOLDER, STATE_FOLDER].map(|part| Service::Master.data_dir().join(part));
-    for path in of_services.into_iter().chain(of_store).chain([PKI.into(), Service::Node.data_dir().join("node.json")]) {
+    let [of_master, of_node] = [Service::Master, Service::Node].map(|service| chosen.data_dir(service));
+    let mut leftovers = vec![PKI.into(), Service::Master.settings_file().into(), Service::Node.settings_file().into()];
+    // A command that fails before it has written the settings cleans up in the default directories.
+    for directory in [&of_master, &Service::Master.default_data_dir()] {
+        leftovers.extend(master_data::PARTS.map(|part| directory.join(part)));
+    }
+    leftovers.extend([&of_node, &Service::Node.default_data_dir()].map(|directory| directory.join("node.json")));
+    for path in leftovers {
         ensure!(!path.exists(), "{} is from an earlier installation; move it away first", path.display());
     }
+    data_dirs::check_apart(&of_master, &of_node)?;
+    if of_node != Service::Node.default_data_dir() || of_node.is_symlink() {
+        data_dirs::check_free_for_node(&of_node)?;
+    }
     let has_binary = Path::new(binary::INSTALLED).exists();
-    if has_binary && binary::digest(binary::INSTALLED).await? != binary::digest(binary::OWN).await? {
+    if has_binary && binary::digest(binary::INSTALLED).await? != *binary::own_digest().await? {
         bail!("{} is another version of trireme; run that one, or delete it first", binary::INSTALLED);
     }
-    let findings = checks::of_new(machine.role, &settings::list(&chosen.node, "disable")).await;
+    let findings = checks::of_new(machine.role, chosen).await;
     if let Some(failure) = findings.iter().find(|finding| finding.level == Level::Failure) {
         bail!("{}: {}", failure.check, failure.message);
     }
@@ -125,6 +175,7 @@ pub async fn install(
 ) -> Result<()> {
     let may_have_been_used =
         description.is_finished || (!description.is_joining && master_data::exists(&Service::Master.data_dir()));
+    let _lock = lock::acquire().await?;
     let all_steps = async {
         if !Path::new(FOLDER).exists() {
             fs::create_dir(FOLDER).with_context(|| format!("cannot create {FOLDER}"))?;
@@ -136,6 +187,9 @@ pub async fn install(
             binary::copy(binary::OWN, binary::INSTALLED)?;
         }
         create_private_folder(Path::new(PKI))?;
+        if !description.is_finished {
+            keep_proxies()?;
+        }
         steps.await?;
         let mut finished = description.clone();
         finished.is_finished = true;
@@ -159,47 +213,16 @@ pub async fn install(
     }
 }
 
-/// Writes the certificates of a master and of the administrator, and a kubeconfig that follows their files.
-pub fn issue_for_master(machine: &Machine, cluster_id: &str, names: &CommonNames, settings: &Settings) -> Result<()> {
-    let pki = Path::new(PKI);
-    let _lock = KeyFolder::new(pki).lock()?;
-    let issuing = CertificateIssuer { authority: &Authority::load(pki)?, lifetime: names.lifetime, now: SystemClock.now() };
-    let addresses = [&[machine.address], names.addresses.as_slice()].concat();
-    issuing.master(pki, &machine.name, cluster_id, &addresses, &names.dns_names)?;
-    issuing.admin(pki)?;
-    let shared_address = settings::text(settings, "shared-address").and_then(|text| text.parse().ok());
-    let server = SocketAddr::new(shared_address.unwrap_or(machine.address), API_PORT);
-    let admin = admin_paths(pki);
-    let kubeconfig = json!({
-        "apiVersion": "v1", "kind": "Config", "current-context": "trireme",
-        "clusters": [{ "name": "trireme", "cluster": { "server": format!("https://{server}"), "certificate-authority": admin.ca } }],
-        "users": [{ "name": "admin", "user": { "client-certificate": admin.certificate, "client-key": admin.key } }],
-        "contexts": [{ "name": "trireme", "context": { "cluster": "trireme", "user": "admin" } }],
-    });
-    write_private(Path::new(KUBECONFIG), trireme_text::yaml::to_string(&kubeconfig)?.as_bytes())
-}
-
-/// Writes the certificate and the settings of the node. It prefers the master on its own machine.
-pub fn prepare_node(machine: &Machine, admission: &Admission, chosen: &Chosen) -> Result<()> {
-    KeyFolder::new(Path::new(PKI)).write("node", admission.node.as_ref().context("the master has sent no certificate")?)?;
-    let own = machine.role.has_master().then_some(machine.address);
-    let others = admission.masters.iter().map(|master| master.address).filter(|address| Some(*address) != own);
-    let masters = own.into_iter().chain(others).chain(admission.shared_address);
-    let masters: Vec<SocketAddr> = masters.map(|address| SocketAddr::new(address, API_PORT)).collect();
-    settings::write_node(machine, &masters, chosen.or(admission.settings.clone()).node)
-}
-
-/// Starts a service unless it runs, and waits until it is ready.
-pub async fn start(service: Service, machine: &Machine) -> Result<()> {
-    let since = if service.is_running().await { jiff::Timestamp::UNIX_EPOCH } else { SystemClock.now() };
-    service.check_settings(binary::INSTALLED).await?;
-    service.start().await?;
-    if readiness::wait(service, machine, since).await? == readiness::Readiness::WaitsForCniPlugin {
-        say!(
-            "Warning: the node stays NotReady until a CNI plugin runs on it; apply the plugin's manifests, if you have not yet."
-        );
+fn keep_proxies() -> Result<()> {
+    let proxies = environment::proxies_of_shell();
+    if let Err(error) = proxies.iter().try_for_each(|(name, value)| environment::check_proxy(name, value)) {
+        say!("Warning: the services get no proxy: {error}. `trireme configure --env` sets one.");
+        return Ok(());
     }
-    Ok(())
+    if !proxies.is_empty() {
+        say!("The services use the HTTP proxy of this shell, for example to pull images. `trireme configure --env` changes it.");
+    }
+    environment::change(&proxies)
 }
 
 pub fn say_ready(Machine { name, zone, address, role }: &Machine) {

@@ -30,8 +30,8 @@ use trireme_transport::certificates::write_private;
 
 use crate::{
     binary,
+    changes::report,
     cluster::{CONCURRENT_MACHINES, Cluster},
-    control::report,
     description::Description,
 };
 

@@ -18,10 +18,10 @@ use trireme_transport::certificates::KeyFolder;
 
 use super::setup::ZONE_PLACEHOLDER;
 use crate::{
+    certificates::own_authorities,
     cluster::Cluster,
     description::{Description, Role},
     joining::{
-        client::own_authorities,
         messages::SIGNED_TOKENS,
         token::Token,
         token_records::{
@@ -40,7 +40,7 @@ pub struct TokenArgs {
     /// Let the token join only nodes. A token that can join masters gives full access to the cluster.
     #[arg(long)]
     pub nodes_only: bool,
-    /// How long the token is valid, such as `10m` [default: 24h].
+    /// How long the token is valid, such as `10m` or `7d` [default: 24h].
     #[arg(long, value_name = "DURATION", value_parser = lifetime)]
     pub valid_for: Option<SignedDuration>,
 }
@@ -65,7 +65,10 @@ pub enum TokenCommand {
 
 fn lifetime(text: &str) -> Result<SignedDuration, &'static str> {
     let is_allowed = |duration: &SignedDuration| (1..=MAX_DURATION_SECONDS.cast_signed()).contains(&duration.as_secs());
-    trireme_primitives::duration::parse(text).filter(is_allowed).ok_or("expected a duration from 1s to 8760h")
+    let days = text.strip_suffix('d').and_then(|days| days.parse::<u16>().ok());
+    let duration =
+        days.map(|days| SignedDuration::from_hours(24 * i64::from(days))).or(trireme_primitives::duration::parse(text));
+    duration.filter(is_allowed).ok_or("expected a duration from 1s to 365d")
 }
 
 pub async fn run(args: &TokenArgs) -> Result<()> {

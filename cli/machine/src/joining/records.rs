@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use trireme_storage::{
-    model::{Compare, KeyRange, Operation, RangeRequest, Revision, Transaction},
+    model::{KeyRange, RangeRequest, Revision},
     store::{Store, StoreError},
 };
 
 use super::stored;
-use crate::description::Machine;
+use crate::description::{Machine, Role};
 
 const PREFIX: &str = "/registry/machines/";
 const NODES_PREFIX: &str = "/registry/core/nodes/";
@@ -41,11 +41,7 @@ impl Record {
 
     /// False if another request has changed the record meanwhile.
     pub async fn save(&self, store: &dyn Store) -> Result<bool, StoreError> {
-        let value = serde_json::to_vec(self).map_err(|error| StoreError::Failed(error.to_string()))?;
-        let key = key(&self.machine.name);
-        let compares = vec![Compare::mod_revision(key.clone(), self.revision)];
-        let transaction = Transaction { compares, success: vec![Operation::put(key, value)], ..Transaction::default() };
-        Ok(store.transact_exempt_from_limit(transaction).await?.succeeded)
+        stored::replace(store, key(&self.machine.name), self.revision, Some(self)).await
     }
 }
 
@@ -56,6 +52,12 @@ pub async fn all(store: &dyn Store) -> Result<Vec<Record>, StoreError> {
 
 pub async fn find(store: &dyn Store, name: &str) -> Result<Option<Record>, StoreError> {
     Ok(read(store, KeyRange::One(key(name).into())).await?.pop())
+}
+
+/// As this master knows it, so it works without a quorum.
+pub async fn is_tie_breaker(store: &dyn Store, name: &str) -> bool {
+    let record = stored::get::<Record>(store, key(name)).await;
+    matches!(record, Ok(Some(record)) if record.machine.role == Role::TieBreaker)
 }
 
 async fn read(store: &dyn Store, range: KeyRange) -> Result<Vec<Record>, StoreError> {

@@ -23,6 +23,11 @@ pub(super) async fn revoke(store: &dyn Store, node: &str, now: Timestamp) -> Res
     stored::put(store, key(node), &now).await
 }
 
+/// Whether a machine with this name has ever been removed.
+pub(super) async fn exists(store: &dyn Store, node: &str) -> Result<bool, StoreError> {
+    Ok(stored::get::<Timestamp>(store, key(node)).await?.is_some())
+}
+
 /// Makes sure that the first certificate of a new machine is accepted. It may be issued in the second in which its name was revoked,
 /// or by a master whose clock is behind.
 pub(super) async fn spare(store: &dyn Store, node: &str, issued_at: Timestamp) -> Result<(), StoreError> {

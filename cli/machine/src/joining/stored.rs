@@ -2,15 +2,36 @@
 
 use serde::{Serialize, de::DeserializeOwned};
 use trireme_storage::{
-    model::{KeyRange, KeyValue, Operation, RangeRequest, Transaction},
+    model::{Compare, KeyRange, KeyValue, Operation, RangeRequest, Revision, Transaction},
     store::{Store, StoreError},
 };
 
 /// Works in a full store too, so that access can always be revoked.
 pub async fn put(store: &dyn Store, key: String, value: &(impl Serialize + Sync)) -> Result<(), StoreError> {
-    let value = serde_json::to_vec(value).map_err(|error| StoreError::Failed(error.to_string()))?;
-    let transaction = Transaction { success: vec![Operation::put(key, value)], ..Transaction::default() };
+    let transaction = Transaction { success: vec![Operation::put(key, encode(value)?)], ..Transaction::default() };
     store.transact_exempt_from_limit(transaction).await.map(drop)
+}
+
+/// Writes or deletes a value that was last changed at `revision`, which is zero for none. False if it has changed since.
+pub async fn replace(
+    store: &dyn Store,
+    key: String,
+    revision: Revision,
+    value: Option<&(impl Serialize + Sync)>,
+) -> Result<bool, StoreError> {
+    let compares = vec![Compare::mod_revision(key.clone(), revision)];
+    let operation = match value {
+        Some(value) => Operation::put(key, encode(value)?),
+        None => Operation::delete(key),
+    };
+    Ok(store
+        .transact_exempt_from_limit(Transaction { compares, success: vec![operation], ..Transaction::default() })
+        .await?
+        .succeeded)
+}
+
+fn encode(value: &impl Serialize) -> Result<Vec<u8>, StoreError> {
+    serde_json::to_vec(value).map_err(|error| StoreError::Failed(error.to_string()))
 }
 
 pub async fn delete(store: &dyn Store, key: String) -> Result<(), StoreError> {

@@ -1,23 +1,23 @@
-//! Stops the masters of a group that `trireme recover` has replaced. Two of them that come back would otherwise form a quorum, and
-//! serve old objects to the same nodes.
+//! Finds out whether `trireme recover` has replaced this member's group. Two members of the old group that come back would otherwise
+//! form a quorum, and serve old objects to the same nodes.
 //!
 //! A recovered cluster has the id of its predecessor, with the time of the recovery after it.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
-use anyhow::{Error, Result, anyhow};
 use futures::future::join_all;
 use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
-use trireme_admin::installed::{self, Master};
-use trireme_consensus::Consensus;
+use trireme_admin::installed::{self, API_PORT, Master};
+use trireme_consensus::{Consensus, GroupMember};
 
 use super::{
     client,
     messages::{GREETING, Greeting},
-    server::members,
+    server::serving_masters,
 };
+use crate::certificates::own_authorities;
 
 const SEPARATOR: &str = "-r";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -42,48 +42,51 @@ pub(crate) fn replaces(newer: &str, older: &str) -> bool {
     origin(newer) == origin(older) && split(newer).1 > split(older).1
 }
 
-/// Fails if one of the masters that this one last knew belongs to a successor of its cluster.
-pub async fn check(cluster_id: &str) -> Result<()> {
-    check_among(&installed::masters().unwrap_or_default(), cluster_id).await
+pub(crate) fn is_recovered(cluster_id: &str) -> bool {
+    origin(cluster_id) != cluster_id
 }
 
-async fn check_among(masters: &[Master], cluster_id: &str) -> Result<()> {
-    let ask = async |master: &Master| {
-        let server = client::master(master.api(), &client::own_authorities().ok()?).ok()?;
-        let greeting: Greeting = timeout(ANSWER_TIMEOUT, server.get(GREETING)).await.ok()?.ok()?;
-        replaces(&greeting.cluster_id, cluster_id).then(|| master.name.clone())
-    };
-    match join_all(masters.iter().map(ask)).await.into_iter().flatten().next() {
-        Some(name) => Err(anyhow!(
-            "the cluster was recovered without this master; \
-             on this machine, run the command that `trireme token` prints on {name}"
-        )),
-        None => Ok(()),
-    }
+/// The API of a master that belongs to a successor of this cluster, among the masters that this machine has heard of.
+pub(crate) async fn find_successor(cluster_id: &str) -> Option<SocketAddr> {
+    find_among(installed::masters().unwrap_or_default(), cluster_id).await
 }
 
-/// Keeps the file of masters current. Returns when a successor has replaced this master's cluster.
-pub async fn watch(consensus: Arc<Consensus>, cluster_id: &str, own_name: &str) -> Error {
+async fn find_among(masters: Vec<Master>, cluster_id: &str) -> Option<SocketAddr> {
+    let addresses = masters.iter().map(|master| master.address).chain(client::contacts());
+    let requests: Vec<_> = addresses.map(|address| if_successor(SocketAddr::new(address, API_PORT), cluster_id)).collect();
+    join_all(requests).await.into_iter().flatten().next()
+}
+
+async fn if_successor(api: SocketAddr, cluster_id: &str) -> Option<SocketAddr> {
+    let server = client::master(api, &own_authorities().ok()?).ok()?;
+    let greeting: Greeting = timeout(ANSWER_TIMEOUT, server.get(GREETING)).await.ok()?.ok()?;
+    replaces(&greeting.cluster_id, cluster_id).then_some(api)
+}
+
+/// Keeps the file of masters current. Returns when a successor has replaced this member's cluster.
+pub(crate) async fn watch(consensus: &Consensus, cluster_id: &str, own: &Master) {
     let mut saved = installed::masters().unwrap_or_default();
     loop {
-        let mut masters = members(&consensus);
-        masters.sort_by(|one, other| (one.name != own_name, &one.name).cmp(&(other.name != own_name, &other.name)));
+        let mut masters = serving_masters(consensus, own).await;
+        masters.sort_by(|one, other| (one.name != own.name, &one.name).cmp(&(other.name != own.name, &other.name)));
         if !masters.is_empty() && masters != saved {
             match installed::save_masters(&masters) {
                 Ok(()) => saved = masters,
                 Err(error) => warn!("failed to save the list of masters; retrying: {error:#}"),
             }
         }
-        let if_silent = async |listed: trireme_consensus::GroupMember| {
-            let answer = timeout(ANSWER_TIMEOUT, consensus.peer_status(listed.member_id)).await;
-            Master::with_peer_address(&listed.member.name, &listed.member.address).filter(|_| !matches!(answer, Ok(Ok(_))))
-        };
-        let silent: Vec<Master> =
-            join_all(consensus.status().members.into_iter().map(if_silent)).await.into_iter().flatten().collect();
-        if let Err(replaced) = check_among(&silent, cluster_id).await {
-            return replaced;
+        let probes: Vec<_> = consensus.status().members.into_iter().map(|member| if_silent(consensus, member)).collect();
+        if find_among(join_all(probes).await.into_iter().flatten().collect(), cluster_id).await.is_some() {
+            return;
         }
         sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn if_silent(consensus: &Consensus, listed: GroupMember) -> Option<Master> {
+    match timeout(ANSWER_TIMEOUT, consensus.peer_status(listed.member_id)).await {
+        Ok(Ok(_)) => None,
+        _ => Master::with_peer_address(&listed.member.name, &listed.member.address),
     }
 }
 

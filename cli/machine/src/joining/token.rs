@@ -63,7 +63,7 @@ impl Token {
     pub fn check_admits(&self, role: Role, now: Timestamp) -> Result<()> {
         ensure!(now < self.expires_at, "the token expired at {}; `trireme token` on a master prints a new one", self.expires_at);
         ensure!(
-            self.role.has_master() || !role.has_master(),
+            self.role.has_master() || !role.is_voter(),
             "the token admits only nodes; `trireme token` prints one for masters"
         );
         Ok(())

@@ -6,23 +6,29 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use reqwest::{Body, Client, RequestBuilder, header::CONTENT_LENGTH, redirect};
+use reqwest::{Body, Client, RequestBuilder, Response, header::CONTENT_LENGTH, redirect};
 use rusty_s3::{Credentials, S3Action, UrlStyle, actions::ListObjectsV2};
+use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 use trireme_x509::{Roots, tls};
 use url::Url;
 
+use crate::environment;
+
 /// How long a signed request is valid. The store checks that when the request starts.
 const SIGNATURE_LIFETIME: Duration = Duration::from_secs(900);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3600);
 const UPLOAD_PIECE_BYTES: usize = 256 << 10;
 
-pub struct BucketSettings<'a> {
-    /// `BUCKET` or `BUCKET/FOLDER`.
-    pub path: &'a str,
-    pub endpoint: Url,
-    pub region: String,
+/// Stores without regions expect this one.
+const DEFAULT_REGION: &str = "us-east-1";
+
+/// How to reach an S3-compatible store.
+#[derive(Clone, Debug, Default)]
+pub struct S3Settings {
+    pub endpoint: Option<String>,
+    pub region: Option<String>,
     /// Without it, the keys come from the variables `AWS_…`.
     pub credentials_file: Option<PathBuf>,
 }
@@ -36,11 +42,15 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Sends no request.
+    /// `path` is `BUCKET` or `BUCKET/PREFIX`. Sends no request.
     ///
     /// # Errors
     /// When a setting is invalid, or there are no keys.
-    pub fn new(BucketSettings { path, endpoint, region, credentials_file }: BucketSettings<'_>) -> Result<Self> {
+    pub(super) fn new(path: &str, S3Settings { endpoint, region, credentials_file }: S3Settings) -> Result<Self> {
+        let endpoint = endpoint.context("specify the object store's URL with --snapshot-s3-endpoint")?;
+        let endpoint: Url =
+            endpoint.parse().context("--snapshot-s3-endpoint must be a URL such as https://s3.eu-west-1.amazonaws.com")?;
+        let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
         let (name, folder) = path.split_once('/').unwrap_or((path, ""));
         let is_name = !name.is_empty() && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
         ensure!(is_name, "{name:?} is not the name of a bucket; expected s3://BUCKET/FOLDER");
@@ -57,7 +67,11 @@ impl Bucket {
     /// Read for each request, because keys are replaced.
     fn credentials(&self) -> Result<Credentials> {
         let Some(path) = &self.credentials_file else {
-            return Credentials::from_env().context("the bucket needs keys; specify their file with --snapshot-s3-credentials");
+            // A command does not have the variables of the services.
+            let of_services = || parse_credentials(&trireme_text::read_file(Path::new(environment::FILE)).ok()?);
+            return Credentials::from_env()
+                .or_else(of_services)
+                .context("the bucket needs keys; specify their file with --snapshot-s3-credentials");
         };
         let text = trireme_text::read_file(path).with_context(|| format!("cannot read {}", path.display()))?;
         parse_credentials(&text).with_context(|| format!("{} needs aws_access_key_id and aws_secret_access_key", path.display()))
@@ -89,7 +103,18 @@ impl Bucket {
         let length = file.metadata().await?.len();
         let url = self.bucket.put_object(Some(&self.credentials()?), &format!("{}{name}", self.prefix)).sign(SIGNATURE_LIFETIME);
         let body = Body::wrap_stream(ReaderStream::with_capacity(file, UPLOAD_PIECE_BYTES));
-        self.send(self.client.put(url).header(CONTENT_LENGTH, length).timeout(UPLOAD_TIMEOUT).body(body)).await.map(drop)
+        self.send(self.client.put(url).header(CONTENT_LENGTH, length).timeout(TRANSFER_TIMEOUT).body(body)).await.map(drop)
+    }
+
+    pub(super) async fn get(&self, name: &str, target: &Path) -> Result<()> {
+        let url = self.bucket.get_object(Some(&self.credentials()?), &format!("{}{name}", self.prefix)).sign(SIGNATURE_LIFETIME);
+        let mut response = self.start(self.client.get(url).timeout(TRANSFER_TIMEOUT)).await?;
+        let cannot_write = || format!("cannot write {}", target.display());
+        let mut file = tokio::fs::File::create(target).await.with_context(cannot_write)?;
+        while let Some(piece) = response.chunk().await.map_err(reqwest::Error::without_url).context("the download broke")? {
+            file.write_all(&piece).await.with_context(cannot_write)?;
+        }
+        file.flush().await.with_context(cannot_write)
     }
 
     pub(super) async fn delete(&self, name: &str) -> Result<()> {
@@ -98,18 +123,22 @@ impl Bucket {
         self.send(self.client.delete(url)).await.map(drop)
     }
 
-    /// Errors have neither the URL nor the whole answer, because both hold the signature.
     async fn send(&self, request: RequestBuilder) -> Result<String> {
+        Ok(self.start(request).await?.text().await.map_err(reqwest::Error::without_url)?)
+    }
+
+    /// Errors have neither the URL nor the whole answer, because both hold the signature.
+    async fn start(&self, request: RequestBuilder) -> Result<Response> {
         let base = self.bucket.base_url();
         let response =
             request.send().await.map_err(reqwest::Error::without_url).with_context(|| format!("cannot reach {base}"))?;
         let status = response.status();
-        let text = response.text().await.map_err(reqwest::Error::without_url)?;
-        if !status.is_success() {
-            let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<')).map_or("", |(code, _)| code);
-            bail!("{base} answers {status} {code}");
+        if status.is_success() {
+            return Ok(response);
         }
-        Ok(text)
+        let text = response.text().await.unwrap_or_default();
+        let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<')).map_or("", |(code, _)| code);
+        bail!("{base} answers {status} {code}")
     }
 }
 

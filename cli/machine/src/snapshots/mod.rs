@@ -3,16 +3,19 @@
 //! The names of the saved ones say when the next is due, so neither a restart nor an election changes the schedule.
 
 mod bucket;
+mod names;
+mod occasional;
 mod place;
+mod source;
 
 use std::{
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, atomic::AtomicI64},
     time::Duration,
 };
 
 use anyhow::Result;
-use jiff::{SignedDuration, Timestamp, civil::DateTime, tz::TimeZone};
+use jiff::{SignedDuration, Timestamp};
 use prometheus_client::{
     metrics::{counter::Counter, gauge::Gauge},
     registry::Registry,
@@ -22,37 +25,23 @@ use tracing::{error, info};
 use trireme_admin::snapshot::export;
 use trireme_consensus::Consensus;
 use trireme_primitives::clock::{Clock, SystemClock};
-use trireme_storage::{portable::Description, state_machine::StateMachine, store::Store};
-use trireme_system::spawn_blocking;
-use trireme_transport::certificates::create_private_folder;
+use trireme_storage::store::Store;
 
-pub(crate) use self::place::UPLOAD_FILE;
-pub use self::{
-    bucket::{Bucket, BucketSettings},
-    place::Place,
+use self::names::Saved;
+pub use self::{bucket::S3Settings, place::Place};
+pub(crate) use self::{
+    names::Occasion,
+    occasional::{own_files, save_from_cluster, save_state},
+    source::Sources,
 };
-use crate::settings::SNAPSHOT_FOLDER;
+use crate::joining::succession;
 
-const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 /// The longest pause after a failure, and between two looks at who leads.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
 /// The longest pause between two lists of the saved snapshots.
 const MAX_PAUSE: Duration = Duration::from_secs(600);
 /// The pause while the group has no leader yet.
 const ELECTION_PAUSE: Duration = Duration::from_secs(1);
-
-/// Retention applies only to the `occasion` "trireme".
-pub(crate) fn file_name(occasion: &str, cluster_id: &str, now: Timestamp) -> String {
-    format!("{occasion}-{cluster_id}-{}.snapshot", now.strftime(TIME_FORMAT))
-}
-
-/// Saves a snapshot in the default directory, where retention does not apply to it.
-pub(crate) async fn save_for(occasion: &str, cluster_id: &str, state: StateMachine) -> Result<(PathBuf, Description)> {
-    create_private_folder(Path::new(SNAPSHOT_FOLDER))?;
-    let now = SystemClock.now();
-    let file = Path::new(SNAPSHOT_FOLDER).join(file_name(occasion, cluster_id, now));
-    spawn_blocking(move || export(&state, &file, now).map(|snapshot| (file, snapshot))).await?
-}
 
 #[derive(Clone, Default)]
 pub struct Metrics {
@@ -78,6 +67,8 @@ pub struct Schedule {
     /// At least 1.
     pub keep: usize,
     pub cluster_id: String,
+    /// Whether `trireme recover` may have made this cluster from another, whose snapshots then count for `keep`.
+    pub is_managed: bool,
     /// Where a snapshot waits for its upload.
     pub data_dir: PathBuf,
     pub metrics: Metrics,
@@ -108,32 +99,31 @@ impl Schedule {
     async fn save_if_due(&self, consensus: &Arc<Consensus>) -> Result<Duration> {
         let now = SystemClock.now();
         let mut saved = self.own_among(self.place.list().await?, now);
-        if saved.last().is_none_or(|(taken, _)| now.duration_since(*taken) >= self.interval) {
+        let mut newest = saved.iter().rfind(|saved| saved.cluster_id == self.cluster_id).map(|saved| saved.taken);
+        if newest.is_none_or(|taken| now.duration_since(taken) >= self.interval) {
             // A master that is cut off must not replace good snapshots with copies of an old state.
             consensus.read_barrier().await?;
-            let name = file_name("trireme", &self.cluster_id, now);
+            let name = Occasion::Scheduled.file_name(&self.cluster_id, now);
             let state = consensus.state_machine().clone();
             self.place.save(&name, &self.data_dir, move |file| export(&state, file, now).map(drop)).await?;
             info!(name, "saved a scheduled snapshot");
-            saved.push((now, name));
+            saved.extend(Saved::among([name]));
+            newest = Some(now);
         }
-        let newest = saved.last().map_or(now, |(taken, _)| *taken);
+        let newest = newest.unwrap_or(now);
         self.metrics.newest_seconds.set(newest.as_second());
-        for (_, name) in saved.iter().rev().skip(self.keep) {
-            self.place.delete(name).await?;
+        for old in saved.iter().rev().skip(self.keep) {
+            self.place.delete(&old.name).await?;
         }
         Ok(Duration::try_from(self.interval - SystemClock.now().duration_since(newest)).unwrap_or_default())
     }
 
     /// The scheduled snapshots of this cluster, oldest first. One from the future would hold back all later ones.
-    fn own_among(&self, names: Vec<String>, now: Timestamp) -> Vec<(Timestamp, String)> {
-        let taken_at = |name: &str| {
-            let time = name.strip_prefix(&format!("trireme-{}-", self.cluster_id))?.strip_suffix(".snapshot")?;
-            TimeZone::UTC.to_timestamp(DateTime::strptime(TIME_FORMAT, time).ok()?).ok().filter(|time| *time <= now)
-        };
-        let mut own: Vec<_> = names.into_iter().filter_map(|name| Some((taken_at(&name)?, name))).collect();
-        own.sort();
-        own
+    fn own_among(&self, names: Vec<String>, now: Timestamp) -> Vec<Saved> {
+        let is_own = |id: &str| id == self.cluster_id || (self.is_managed && succession::replaces(&self.cluster_id, id));
+        let mut saved = Saved::among(names);
+        saved.retain(|saved| saved.occasion == Occasion::Scheduled && is_own(&saved.cluster_id) && saved.taken <= now);
+        saved
     }
 }
 
@@ -147,19 +137,21 @@ mod tests {
             place: Place::Folder(PathBuf::new()),
             interval: SignedDuration::from_hours(1),
             keep: 1,
-            cluster_id: "prod".to_owned(),
+            cluster_id: "prod-r5".to_owned(),
+            is_managed: true,
             data_dir: PathBuf::new(),
             metrics: Metrics::default(),
         };
         let names = [
-            "trireme-prod-20300102T000000Z.snapshot",
+            "trireme-prod-r5-20300102T000000Z.snapshot",
             "trireme-prod-20300101T000000Z.snapshot",
             "trireme-prod-20990101T000000Z.snapshot",
             "trireme-prod-2-20300101T000000Z.snapshot",
             "trireme-prod-20300101T000000Z.snapshot.copy",
-            "before-upgrade-20300101T000000Z.snapshot",
+            "trireme-prod-r6-20300101T000000Z.snapshot",
+            "before-upgrade-prod-20300101T000000Z.snapshot",
         ];
         let own = schedule.own_among(names.map(str::to_owned).to_vec(), "2031-01-01T00:00:00Z".parse().unwrap());
-        assert_eq!(own.iter().map(|(_, name)| name).collect::<Vec<_>>(), [names[1], names[0]]);
+        assert_eq!(own.iter().map(|saved| &saved.name).collect::<Vec<_>>(), [names[1], names[0]]);
     }
 }

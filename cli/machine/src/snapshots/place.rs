@@ -2,15 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use trireme_system::spawn_blocking;
 use trireme_transport::certificates::create_private_folder;
 
-use super::bucket::Bucket;
-use crate::services::remove;
+use super::bucket::{Bucket, S3Settings};
+use crate::{master_data::UPLOAD_FILE, services::remove};
 
-/// In the master's data directory: a snapshot that waits for its upload.
-pub(crate) const UPLOAD_FILE: &str = "upload.snapshot";
+pub(super) const S3_SCHEME: &str = "s3://";
 
 pub enum Place {
     Folder(PathBuf),
@@ -18,6 +17,19 @@ pub enum Place {
 }
 
 impl Place {
+    /// `text` is a directory, or `s3://BUCKET/PREFIX`. Sends no request.
+    ///
+    /// # Errors
+    /// When `text` is neither, or the settings do not fit it.
+    pub fn parse(text: &str, s3: S3Settings) -> Result<Self> {
+        let Some(path) = text.strip_prefix(S3_SCHEME) else {
+            ensure!(Path::new(text).is_absolute(), "expected an absolute path, or s3://BUCKET/FOLDER");
+            ensure!(s3.endpoint.is_none(), "with --snapshot-s3-endpoint, expected s3://BUCKET/FOLDER");
+            return Ok(Place::Folder(text.into()));
+        };
+        Ok(Place::Bucket(Box::new(Bucket::new(path, s3)?)))
+    }
+
     pub(super) async fn list(&self) -> Result<Vec<String>> {
         match self {
             Place::Folder(folder) => {

@@ -1,22 +1,39 @@
 //! Clients for the server of a kubeconfig. They are kube's own, except that they verify certificates as kubectl does.
 
-use std::{path::Path, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
-use anyhow::{Context, Result, bail};
-use http::{Request, Response};
+use anyhow::{Context, Result, ensure};
+use http::{Request, Response, Uri};
 use hyper::body::{Body, Incoming};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
 use hyper_timeout::TimeoutConnector;
-use hyper_util::{client::legacy, rt::TokioExecutor};
+use hyper_util::{
+    client::legacy::{
+        self,
+        connect::{HttpConnector, proxy::Tunnel},
+    },
+    rt::{TokioExecutor, TokioIo},
+};
 use kube::{
     Client, Config,
     client::{ConfigExt, retry::RetryPolicy},
     config::{KubeConfigOptions, Kubeconfig},
 };
 use rustls::ClientConfig;
-use tower::{BoxError, ServiceBuilder, retry::RetryLayer, util::BoxCloneService};
-use trireme_transport::unverified_tls;
+use tokio::net::TcpStream;
+use tower::{
+    BoxError, ServiceBuilder, ServiceExt,
+    retry::RetryLayer,
+    util::{BoxCloneService, BoxCloneSyncService},
+};
+use trireme_transport::{
+    proxies::{self, Proxies},
+    unverified_tls,
+};
 use trireme_x509::{Roots, tls};
+
+/// Stands for no proxy. Without a `proxy-url`, kube reads the variables by its own rules.
+const DIRECT: &str = "direct://none/";
 
 /// Reads a kubeconfig. As with kubectl, an empty field counts as unset, and the token in a file may end with a line break.
 pub async fn load(path: &Path, context: Option<String>) -> Result<Config> {
@@ -45,8 +62,22 @@ pub async fn load(path: &Path, context: Option<String>) -> Result<Config> {
             user.token_file = None;
         }
     }
-    let config = Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions { context, ..KubeConfigOptions::default() }).await;
-    config.with_context(|| format!("cannot use {}", path.display()))
+    configure(kubeconfig, context).await.with_context(|| format!("cannot use {}", path.display()))
+}
+
+/// As with kubectl, the proxy is the kubeconfig's `proxy-url`, or else `HTTPS_PROXY` unless `NO_PROXY` has the server.
+pub async fn configure(mut kubeconfig: Kubeconfig, context: Option<String>) -> Result<Config> {
+    let proxies = Proxies::from_environment();
+    for cluster in kubeconfig.clusters.iter_mut().filter_map(|named| named.cluster.as_mut()) {
+        if cluster.proxy_url.is_none() {
+            let server = cluster.server.as_ref().and_then(|server| server.parse().ok());
+            cluster.proxy_url = Some(server.and_then(|server| proxies.variable_for(&server)).unwrap_or(DIRECT).to_owned());
+        }
+    }
+    let mut config =
+        Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions { context, ..KubeConfigOptions::default() }).await?;
+    config.proxy_url.take_if(|url| *url == DIRECT);
+    Ok(config)
 }
 
 pub fn connect(config: &Config) -> Result<Client> {
@@ -59,16 +90,12 @@ pub fn service<B>(config: &Config) -> Result<BoxCloneService<Request<B>, Respons
 where
     B: Body<Data: Send, Error: Into<BoxError>> + Send + Unpin + 'static,
 {
-    if let Some(proxy) = &config.proxy_url {
-        let host = proxy.host().unwrap_or_default();
-        bail!("cannot connect through the proxy {host}; unset HTTPS_PROXY, or remove proxy-url from the kubeconfig");
-    }
     let mut https = HttpsConnectorBuilder::new().with_tls_config(tls_config(config)?).https_or_http();
     if let Some(name) = &config.tls_server_name {
         let name = name.clone().try_into().context("the tls-server-name is not a valid name")?;
         https = https.with_server_name_resolver(FixedServerNameResolver::new(name));
     }
-    let mut connector = TimeoutConnector::new(https.enable_http1().build());
+    let mut connector = TimeoutConnector::new(https.enable_http1().wrap_connector(tcp_connector(config)?));
     connector.set_connect_timeout(config.connect_timeout);
     connector.set_read_timeout(config.read_timeout);
     connector.set_write_timeout(config.write_timeout);
@@ -76,6 +103,25 @@ where
     let connections = legacy::Client::builder(TokioExecutor::new()).build(connector);
     let layers = ServiceBuilder::new().layer(config.base_uri_layer()).option_layer(config.auth_layer()?);
     Ok(BoxCloneService::new(layers.layer(config.extra_headers_layer()?).map_err(BoxError::from).service(connections)))
+}
+
+/// Connects to the server directly, or through the proxy of `config`.
+fn tcp_connector(config: &Config) -> Result<BoxCloneSyncService<Uri, TokioIo<TcpStream>, BoxError>> {
+    let mut direct = HttpConnector::new();
+    direct.enforce_http(false);
+    let Some(url) = &config.proxy_url else { return Ok(BoxCloneSyncService::new(direct.map_err(BoxError::from))) };
+    let proxy = proxies::parse(&url.to_string()).context("the proxy's URL is invalid; expected one such as http://proxy:3128")?;
+    let address = proxy.uri().to_string();
+    ensure!(
+        proxy.uri().scheme_str() == Some("http"),
+        "{address} is not an HTTP proxy; add the server to NO_PROXY, or use another proxy"
+    );
+    let mut tunnel = Tunnel::new(proxy.uri().clone(), direct);
+    if let Some(credentials) = proxy.basic_auth() {
+        tunnel = tunnel.with_auth(credentials.clone());
+    }
+    let explain = move |error| BoxError::from(io::Error::other(format!("cannot connect through the proxy {address}: {error}")));
+    Ok(BoxCloneSyncService::new(tunnel.map_err(explain)))
 }
 
 /// With the user's certificate, if the kubeconfig has one.

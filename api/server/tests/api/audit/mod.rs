@@ -84,7 +84,11 @@ fn large_map(name: &str) -> Value {
 #[tokio::test]
 async fn an_exec_is_complete_when_its_connection_ends() {
     let authority = Authority::new();
-    let client = NodeClientConfig { tls: authority.client_config("client", None), reach: NodeReach::Loopback };
+    let client = NodeClientConfig {
+        tls: authority.client_config("client", None),
+        reach: NodeReach::Loopback,
+        tunnels: Default::default(),
+    };
     let policy = policy("level: RequestResponse, resources: [{resources: [pods/exec]}]");
     let audited = Audited::start(&policy, |config| config.node_client = Some(client)).await;
     audited.server.add_pod_on_node(start_agent(&authority, "n1").await).await;

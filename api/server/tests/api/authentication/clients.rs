@@ -59,7 +59,11 @@ async fn tokens_do_not_reach_nodes() {
     });
     let with_pod = TestServer::with_pod_on_node(&authority, agent.await).await;
     let server = TestServer::configured(with_pod.store.clone(), |config| {
-        config.node_client = Some(NodeClientConfig { tls: authority.client_config("api", None), reach: NodeReach::Loopback });
+        config.node_client = Some(NodeClientConfig {
+            tls: authority.client_config("api", None),
+            reach: NodeReach::Loopback,
+            tunnels: Default::default(),
+        });
         config.security.authentication.token_file = tokens();
     })
     .await;

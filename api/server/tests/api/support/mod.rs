@@ -433,7 +433,8 @@ impl TestServer {
     /// A server with the pod `p` on the node `n1`, whose agent is at `agent`.
     pub async fn with_pod_on_node(authority: &Authority, agent: SocketAddr) -> Self {
         let tls = authority.client_config("kube-apiserver-kubelet-client", None);
-        let server = Self::reaching_nodes(NodeClientConfig { tls, reach: NodeReach::Loopback }).await;
+        let server =
+            Self::reaching_nodes(NodeClientConfig { tls, reach: NodeReach::Loopback, tunnels: Default::default() }).await;
         server.add_pod_on_node(agent).await;
         server
     }

@@ -13,11 +13,7 @@ use axum::{
 };
 use futures::{StreamExt, TryStreamExt};
 use http::StatusCode;
-use tokio::{
-    fs::File,
-    io::AsyncReadExt,
-    sync::{Mutex, OnceCell},
-};
+use tokio::{fs::File, io::AsyncReadExt, sync::Mutex};
 use tokio_util::{
     io::{ReaderStream, StreamReader},
     sync::CancellationToken,
@@ -25,33 +21,25 @@ use tokio_util::{
 use trireme_transport::certificates::{Certificate, partial};
 use uuid::Uuid;
 
-use super::{
-    messages::{BINARY, CHANGES, Change, LOGS, LogRequest, REPORT, STATUS, Status},
-    report, switch,
-};
+use super::{report, switch};
 use crate::{
     binary,
+    certificates::own_authorities,
+    control::messages::{BINARY, CHANGES, Change, LOGS, LogRequest, REPORT, STATUS, Status},
     description::Description,
     https::{Answer, Refusal, answer, only_administrators, read_request},
-    joining::client::own_authorities,
     services::{self, Follow, log_command},
 };
 
 const BINARY_LIMIT_BYTES: u64 = 4 << 30;
 
 struct Process {
+    name: String,
     authorities: Vec<String>,
-    digest: OnceCell<String>,
     /// Held while a binary arrives.
     receiving: Mutex<()>,
     /// Ends the logs that are followed.
     shutdown: CancellationToken,
-}
-
-impl Process {
-    async fn digest(&self) -> Result<&String> {
-        self.digest.get_or_try_init(|| binary::digest(binary::OWN)).await
-    }
 }
 
 type Shared = State<Arc<Process>>;
@@ -61,27 +49,35 @@ type Shared = State<Arc<Process>>;
 /// # Errors
 /// When `init` or `join` has not set up this machine.
 pub fn routes(shutdown: CancellationToken) -> Result<Router> {
-    Description::load_existing().context("--managed")?;
+    let name = Description::load_existing().context("--managed")?.machine.name;
     let authorities = Certificate::parse_all(&own_authorities()?)?.into_iter().map(|authority| authority.key_digest).collect();
     let routes = Router::new()
         .route(STATUS, get(status))
+        .route(BINARY, get(send_binary))
         .route(&format!("{BINARY}/{{digest}}"), put(receive_binary))
         .route(&format!("{CHANGES}/{{id}}"), get(outcome).post(start_change))
         .route(LOGS, post(logs))
         .route(REPORT, get(async || answer(&report::collect().await?)))
         .route_layer(from_fn(only_administrators));
-    Ok(routes.with_state(Arc::new(Process { authorities, digest: OnceCell::new(), receiving: Mutex::default(), shutdown })))
+    Ok(routes.with_state(Arc::new(Process { name, authorities, receiving: Mutex::default(), shutdown })))
 }
 
 async fn status(State(process): Shared) -> Answer {
+    let of_previous = binary::run(binary::PREVIOUS, &["version"]).await.unwrap_or_default();
     answer(&Status {
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        digest: process.digest().await?.clone(),
+        name: Some(process.name.clone()),
+        version: binary::VERSION.to_owned(),
+        digest: binary::own_digest().await?.clone(),
         processor: std::env::consts::ARCH.to_owned(),
         has_previous: Path::new(binary::PREVIOUS).exists(),
+        previous_version: binary::parse_version(&of_previous).ok().map(str::to_owned),
         authorities: process.authorities.clone(),
         signer: Certificate::parse(&own_authorities()?)?.key_digest,
     })
+}
+
+async fn send_binary() -> Answer {
+    Ok(binary::as_body(binary::OWN).await?.into_response())
 }
 
 /// Answers with what the binary prints as its version.
@@ -92,7 +88,7 @@ async fn receive_binary(State(process): Shared, extract::Path(digest): extract::
     let version = checked.inspect_err(|_| drop(services::remove(&temporary)))?;
     std::fs::rename(&temporary, binary::NEXT).with_context(|| format!("cannot write {}", binary::NEXT))?;
     // From now on, only the machines that this upgrade reaches have a way back.
-    if *process.digest().await? != digest {
+    if *binary::own_digest().await? != digest {
         services::remove(binary::PREVIOUS)?;
     }
     answer(&version)
@@ -109,7 +105,7 @@ async fn save_and_check(body: Body, path: &str, digest: &str) -> Result<String> 
     saving.await.with_context(|| format!("cannot write {path}"))?;
     ensure!(binary::digest(path).await? == digest, "the binary was corrupted in transit");
     let version = binary::run(path, &["version"]).await.context("the new binary does not run here")?;
-    ensure!(version.starts_with("trireme "), "the new binary is not trireme");
+    binary::parse_version(&version)?;
     for service in Description::load_existing()?.machine.role.services() {
         service.check_settings(path).await.context("the new binary refuses the settings")?;
     }

@@ -7,45 +7,76 @@ use std::{
     process::Stdio,
 };
 
-use anyhow::{Context, Result, ensure};
-use tokio::{io::AsyncWriteExt, process::Command, time::sleep};
+use anyhow::{Context, Error, Result, ensure};
+use tokio::{
+    io::AsyncWriteExt,
+    process::{Child, Command},
+};
 use trireme_admin::installed::PKI;
 use trireme_consensus::LOG_FOLDER;
 use trireme_localcluster::launch;
+use trireme_output::remark;
 use trireme_primitives::clock::{Clock, SystemClock};
 use trireme_storage::engine::segments;
 use trireme_system::spawn_blocking;
-use trireme_transport::{
-    certificates::{Authority, Certificate, Credentials, KeyFolder, create_private_folder, write_private},
-    tls,
-};
+use trireme_transport::certificates::{Authority, Certificate, Credentials, KeyFolder, write_private};
 use uuid::Uuid;
 
-use super::messages::{Change, Outcome};
+use super::reconfigure;
 use crate::{
     binary,
+    certificates::{own_authorities, wait_until_reloaded},
+    control::{
+        lock,
+        messages::{Change, Outcome},
+    },
     description::{Description, Machine},
-    joining::{client::own_authorities, renewal},
+    enrollment,
+    joining::renewal,
     readiness,
     services::{self, Service, remove},
 };
 
 /// The hidden command that runs [`run`].
 const COMMAND: &str = "change-machine";
-/// Has a file with the outcome of each change, and the lock that makes them wait for each other.
-pub(crate) const FOLDER: &str = "/run/trireme-changes";
+/// This variable is set if a command waits for the outcome, and prints it.
+const FOR_COMMAND: &str = "TRIREME_CHANGE_FOR_COMMAND";
 
 fn outcome_file(id: Uuid) -> PathBuf {
-    Path::new(FOLDER).join(id.to_string())
+    Path::new(lock::FOLDER).join(id.to_string())
 }
 
-/// Starts the process. It reads the change from a pipe, because that may hold the authority's key.
-pub(super) async fn start(id: Uuid, change: &Change) -> Result<()> {
+fn command(id: Uuid) -> Command {
     let mut command = launch::command(Path::new(binary::OWN), None, &[]);
     command.arg0("trireme").args([COMMAND, &id.to_string()]).stdin(Stdio::piped()).process_group(0);
-    let mut child = Command::from(command).spawn().context("cannot start the change")?;
+    command.into()
+}
+
+pub(super) async fn start(id: Uuid, change: &Change) -> Result<()> {
+    spawn(&mut command(id), change).await.map(drop)
+}
+
+/// The process reads the change from a pipe, because that may hold the CA's key.
+async fn spawn(command: &mut Command, change: &Change) -> Result<Child> {
+    let mut child = command.spawn().context("cannot start the change")?;
     let mut input = child.stdin.take().context("cannot start the change")?;
-    input.write_all(&serde_json::to_vec(change)?).await.context("cannot start the change")
+    input.write_all(&serde_json::to_vec(change)?).await.context("cannot start the change")?;
+    Ok(child)
+}
+
+/// Makes a change for a command on this machine. The change continues if the command is interrupted, or loses its terminal.
+pub(crate) async fn make_and_wait(change: &Change) -> Result<()> {
+    let id = Uuid::new_v4();
+    spawn(command(id).env(FOR_COMMAND, "1"), change).await?.wait().await?;
+    outcome(id).context("the change was interrupted; run this command again")?.map_err(Error::msg)
+}
+
+/// Starts a change that a service has found necessary, unless a change or a command is at work on this machine.
+pub(crate) async fn start_unless_busy(change: &Change) -> Result<()> {
+    if lock::is_free()? {
+        start(Uuid::new_v4(), change).await?;
+    }
+    Ok(())
 }
 
 pub(super) fn outcome(id: Uuid) -> Option<Outcome> {
@@ -56,18 +87,15 @@ pub(super) fn outcome(id: Uuid) -> Option<Outcome> {
 pub async fn run(id: &str) -> Result<()> {
     let file = outcome_file(id.parse()?);
     let change: Change = serde_json::from_reader(std::io::stdin()).context("cannot read the change")?;
-    create_private_folder(Path::new(FOLDER))?;
-    let _lock = KeyFolder::new(Path::new(FOLDER)).lock()?;
+    let _lock = lock::acquire().await?;
     let outcome: Outcome = make(change).await.map_err(|error| format!("{error:#}"));
-    write_private(&file, &serde_json::to_vec(&outcome)?)
-}
-
-/// Blocks until a change that is in progress has ended.
-pub(crate) fn wait_for_running_change() -> Result<()> {
-    if Path::new(FOLDER).exists() {
-        drop(KeyFolder::new(Path::new(FOLDER)).lock()?);
+    if let Err(fault) = &outcome
+        && std::env::var_os(FOR_COMMAND).is_none()
+    {
+        // This is the log of the service that has started the change.
+        remark!("failed to change this machine: {fault}");
     }
-    Ok(())
+    write_private(&file, &serde_json::to_vec(&outcome)?)
 }
 
 async fn make(change: Change) -> Result<()> {
@@ -102,13 +130,20 @@ async fn make(change: Change) -> Result<()> {
             }
             services::stop_pods(&machine.name).await
         }
+        Change::Reconfigure(reconfiguration) => reconfigure::apply(&reconfiguration).await,
+        Change::Rejoin => enrollment::rejoin_if_replaced().await,
+        Change::AwaitRecovery => enrollment::await_recovery().await,
     }
 }
 
 /// The former binary may know only the first format of the Raft log. The log is converted before that binary is installed, so
 /// that a master can open it after a crash at any step.
 async fn run_previous(machine: &Machine) -> Result<()> {
-    if !machine.role.services().contains(&Service::Master) || !Path::new(binary::PREVIOUS).exists() {
+    ensure!(Path::new(binary::PREVIOUS).exists(), "{} does not exist", binary::PREVIOUS);
+    for service in machine.role.services() {
+        service.check_settings(binary::PREVIOUS).await.context("the previous binary refuses the settings")?;
+    }
+    if !machine.role.is_voter() {
         return run_binary(machine, binary::PREVIOUS).await;
     }
     Service::Master.stop().await?;
@@ -147,7 +182,7 @@ async fn restart(machine: &Machine) -> Result<()> {
         service.stop().await?;
         let since = SystemClock.now();
         service.start().await?;
-        let readiness = readiness::wait(*service, machine, since).await?;
+        let readiness = readiness::wait(*service, machine, since, readiness::READY_TIMEOUT).await?;
         ensure!(readiness == readiness::Readiness::Ready, "the node has no CNI configuration; install a CNI plugin first");
     }
     Ok(())
@@ -162,10 +197,5 @@ fn sign_with(authority: &Credentials) -> Result<()> {
         let old = Certificate::parse(&files.read(&name)?.certificate)?;
         files.write(&name, &authority.issue(&old.subject, old.lifetime(), SystemClock.now())?)?;
     }
-    Ok(())
-}
-
-async fn wait_until_reloaded() -> Result<()> {
-    sleep(tls::CHECK_INTERVAL * 2).await;
     Ok(())
 }
