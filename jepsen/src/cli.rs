@@ -94,6 +94,9 @@ struct RunArgs {
     /// The store to start.
     #[arg(long, value_enum, default_value_t = Store::Trireme)]
     store: Store,
+    /// Run two masters and a tie-breaker, with nodes only in the two masters' zones.
+    #[arg(long, conflicts_with_all = ["store", "endpoints"])]
+    tie_breaker: bool,
     /// The binary to start [default: `TRIREME_BIN`, or else `bin/trireme` of the workspace; for etcd, `etcd`].
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
@@ -230,6 +233,7 @@ impl RunArgs {
         }
         let shape = Shape {
             members: ZONES,
+            has_tie_breaker: self.tie_breaker,
             placement: if capabilities.is_root { Placement::Machines } else { Placement::Loopback },
             disks: if needs(Requirement::Disks) { Disks::Own } else { Disks::Shared },
             clocks: if needs(Requirement::Clocks) { Clocks::Own } else { Clocks::Shared },

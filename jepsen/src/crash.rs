@@ -376,6 +376,7 @@ pub async fn crash_during_bootstrap(victims: &[(usize, &[FailPoint])]) -> Result
 fn shape() -> Result<Shape> {
     Ok(Shape {
         members: crate::cluster::ZONES,
+        has_tie_breaker: false,
         software: Software::Trireme(trireme_localcluster::harness::binary()?),
         placement: Placement::Loopback,
         disks: Disks::Shared,

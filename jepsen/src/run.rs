@@ -141,7 +141,7 @@ async fn round(
     let prefix = format!("{namespace}/");
     let mut kubernetes = Vec::new();
     if config.workloads.iter().any(|workload| workload.needs_kubernetes()) {
-        for member in cluster.all() {
+        for member in cluster.masters() {
             kubernetes.push(cluster.kubernetes(member).await?);
         }
         create_namespace(&kubernetes, &namespace).await?;
@@ -155,7 +155,7 @@ async fn round(
     let stop = CancellationToken::new();
     let shared = Round {
         access: cluster.access.clone(),
-        members: cluster.members.iter().map(|member| member.name.clone()).collect(),
+        members: cluster.members[cluster.masters()].iter().map(|member| member.name.clone()).collect(),
         kubernetes: kubernetes.clone().into(),
         history: history.clone(),
         seed: config.run.seed ^ number,
@@ -267,10 +267,11 @@ async fn wait_for_workloads(clients: &mut JoinSet<(Workload, Result<()>)>) -> Ve
     }
 }
 
-/// Records all changes until now, and the state of every member at the same revision.
+/// Records all changes until now, and the state of every master at the same revision. The leader compares that of a
+/// tie-breaker with its own.
 async fn compare_members(cluster: &Cluster, changes: &Changes, history: &HistoryWriter) -> Result<()> {
     let revision = changes.read().await?;
-    for (position, member) in cluster.members.iter().enumerate() {
+    for (position, member) in cluster.members[cluster.masters()].iter().enumerate() {
         let hash = within(TIMEOUT, "a member returns its hash", || async {
             let client = cluster.client(position);
             match client.own_revision().await? {

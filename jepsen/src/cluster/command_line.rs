@@ -63,7 +63,9 @@ pub fn member(shape: &Shape, layout: &Layout, members: &[Member], member: &Membe
             ("--kept-entries", shape.kept_entries.to_string()),
         ]);
         let mut arguments = [master.arguments(), log].concat();
-        if shape.pools.contains(&Pool::Volumes) {
+        if member.is_tie_breaker {
+            arguments.push("--tie-breaker".into());
+        } else if shape.pools.contains(&Pool::Volumes) {
             arguments.extend(["--provider-dir".into(), layout.providers().into()]);
         }
         return arguments;
@@ -108,7 +110,7 @@ pub fn node(
         zone: zone.to_owned(),
         data_dir,
         pki_dir,
-        masters: members.iter().map(|member| member.addresses.api).collect(),
+        masters: members.iter().filter(|member| !member.is_tie_breaker).map(|member| member.addresses.api).collect(),
         address,
         runtime: RuntimeChoice::Hollow,
         heartbeat_seconds: Some(HEARTBEAT_SECONDS),

@@ -28,6 +28,8 @@ pub struct Addresses {
 pub struct Member {
     pub name: String,
     pub zone: String,
+    /// A tie-breaker has no API, so only the other members can say how it is doing.
+    pub is_tie_breaker: bool,
     pub addresses: Addresses,
     /// The data folder.
     pub folder: PathBuf,

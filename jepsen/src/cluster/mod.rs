@@ -27,7 +27,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use trireme_localcluster::layout::Layout;
 
 pub use self::{
@@ -67,12 +67,12 @@ pub struct Node {
 
 /// A cluster in a temporary folder, which is deleted with it.
 pub struct Cluster {
-    /// The initial members.
+    /// The initial members. A tie-breaker comes last.
     pub members: Vec<Member>,
     /// A member that can be added to the cluster.
     pub spare: Member,
     pub nodes: Vec<Node>,
-    /// The etcd API of [`Self::members`].
+    /// The etcd API of [`Self::masters`].
     pub access: Access,
     pub software: Software,
     pki: Option<Pki>,
@@ -109,17 +109,20 @@ impl Cluster {
             member.process.relaunch_with(|launch| launch.arguments = arguments);
         }
         let mut nodes = Vec::new();
-        for number in 1..=node_count {
+        let is_beside_tie_breaker = |number: usize| members.iter().any(|one| one.is_tie_breaker && one.zone == zone(number));
+        for number in (1..).filter(|number| !is_beside_tie_breaker(*number)).take(node_count) {
             let pki = pki.as_ref().context("etcd has no nodes")?;
-            nodes.push(prepare_node(shape, &layout, &mut site, pki, &members, number)?);
+            let pool = shape.pools[nodes.len() / ZONES];
+            nodes.push(prepare_node(shape, &layout, &mut site, pki, &members, number, pool)?);
         }
         let scheme = shape.software.scheme();
-        let endpoints = members.iter().map(|member| format!("{scheme}://{}", member.addresses.client)).collect();
+        let masters = members.iter().filter(|member| !member.is_tie_breaker);
+        let endpoints = masters.map(|member| format!("{scheme}://{}", member.addresses.client)).collect();
         let access = match &pki {
             Some(pki) => Access::of_administrator(endpoints, pki.folder())?,
             None => Access::plain(endpoints),
         };
-        let clients = (0..shape.members).map(|member| Client::new(&access, member)).collect::<Result<_, _>>()?;
+        let clients = (0..access.endpoints.len()).map(|member| Client::new(&access, member)).collect::<Result<_, _>>()?;
         Ok(Self { members, spare, nodes, access, software: shape.software.clone(), pki, clients, site })
     }
 
@@ -132,6 +135,7 @@ impl Cluster {
         let member = |name: &str| Member {
             name: name.to_owned(),
             zone: String::new(),
+            is_tie_breaker: false,
             addresses: Addresses { api: nowhere, peer: nowhere, client: nowhere },
             folder: PathBuf::new(),
             process: Process::new(name.to_owned(), PathBuf::new(), Launch::default()),
@@ -166,13 +170,37 @@ impl Cluster {
         0..self.members.len()
     }
 
-    /// The positions of all members except `one`.
+    /// The positions of the members that serve clients.
+    pub fn masters(&self) -> Range<usize> {
+        0..self.clients.len()
+    }
+
+    /// The positions of all members except `one`. The first is a master.
     pub fn others(&self, one: usize) -> Vec<usize> {
         self.all().filter(|other| *other != one).collect()
     }
 
-    pub fn client(&self, member: usize) -> &Client {
-        &self.clients[member]
+    pub fn client(&self, master: usize) -> &Client {
+        &self.clients[master]
+    }
+
+    /// Fails unless the member has applied every write that was acknowledged before this call.
+    ///
+    /// # Errors
+    /// Also when it does not respond.
+    pub async fn check_is_current(&self, position: usize) -> Result<()> {
+        if !self.members[position].is_tie_breaker {
+            return Ok(self.client(position).revision().await.map(drop)?);
+        }
+        let leader = self.client(self.probable_leader().await?);
+        leader.revision().await?;
+        let needed = leader.status().await?.raft_applied_index;
+        within(PATIENCE, "the tie-breaker catches up", || async {
+            let applied = leader.members().await?.iter().find_map(|member| member.applied_index);
+            ensure!(applied >= Some(needed), "it has applied {applied:?} of {needed} entries");
+            Ok(())
+        })
+        .await
     }
 
     /// `each` clients of every member.
@@ -189,7 +217,7 @@ impl Cluster {
         pki.kubernetes(self.members[member].addresses.api).await
     }
 
-    /// Waits until all running members agree on the leader, and returns its position.
+    /// Waits until all running masters agree that one of them leads, and returns its position.
     ///
     /// # Errors
     /// When that takes too long.
@@ -197,7 +225,7 @@ impl Cluster {
         within(PATIENCE, "the running members agree on a leader", || async {
             let mut ids = Vec::new();
             let mut leaders = Vec::new();
-            for position in self.all().filter(|position| self.members[*position].process.is_running()) {
+            for position in self.masters().filter(|position| self.members[*position].process.is_running()) {
                 self.members[position].process.check_alive()?;
                 let status = self.clients[position].status().await?;
                 ids.push((position, status.header.map_or(0, |header| header.member_id)));
@@ -217,7 +245,8 @@ impl Cluster {
     /// When no member that answers knows a leader.
     pub async fn probable_leader(&self) -> Result<usize> {
         let ask = |position: usize| self.clients[position].clone().with_timeout(LEADER_TIMEOUT);
-        let statuses = futures::future::join_all(self.all().map(|position| async move { ask(position).status().await })).await;
+        let statuses =
+            futures::future::join_all(self.masters().map(|position| async move { ask(position).status().await })).await;
         let ids: Vec<Option<u64>> =
             statuses.iter().map(|status| Some(status.as_ref().ok()?.header.as_ref()?.member_id)).collect();
         let with_leader = statuses.iter().flatten().filter(|status| status.leader != 0);
@@ -253,7 +282,8 @@ impl Drop for Cluster {
 
 /// A member that has not been started. Its arguments are set when all members are known.
 fn prepare_member(shape: &Shape, layout: &Layout, site: &mut Site, number: usize) -> Result<Member> {
-    let name = format!("master-{number}");
+    let is_tie_breaker = shape.has_tie_breaker && number == shape.members;
+    let name = if is_tie_breaker { "tie-breaker".to_owned() } else { format!("master-{number}") };
     let parent = layout.process(&name);
     fs::create_dir_all(&parent).with_context(|| format!("cannot create {}", parent.display()))?;
     let folder = parent.join("data");
@@ -268,18 +298,25 @@ fn prepare_member(shape: &Shape, layout: &Layout, site: &mut Site, number: usize
     let launch =
         Launch { program: shape.software.program().to_owned(), arguments: Vec::new(), environment, machine: machine.clone() };
     let process = Process::new(name.clone(), layout.process_log(&name), launch);
-    Ok(Member { zone: zone(number), addresses, folder, process, disk, machine, clock, name })
+    Ok(Member { zone: zone(number), is_tie_breaker, addresses, folder, process, disk, machine, clock, name })
 }
 
 /// A node agent that has not been started.
-fn prepare_node(shape: &Shape, layout: &Layout, site: &mut Site, pki: &Pki, members: &[Member], number: usize) -> Result<Node> {
+fn prepare_node(
+    shape: &Shape,
+    layout: &Layout,
+    site: &mut Site,
+    pki: &Pki,
+    members: &[Member],
+    number: usize,
+    pool: Pool,
+) -> Result<Node> {
     let name = format!("node-{number}");
     let zone = zone(number);
     let folder = layout.process(&name);
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let (machine, address) = site.add_node(&name, number)?;
     let certificates = pki.issue_node(&name, address.ip())?;
-    let pool = shape.pools[(number - 1) / ZONES];
     let launch = Launch {
         program: shape.software.program().to_owned(),
         arguments: command_line::node(&name, &zone, pool, folder.join("data"), certificates, address, members)?,

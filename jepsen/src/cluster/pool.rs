@@ -1,4 +1,4 @@
-//! The groups of nodes. Each has one node in every zone, and the pods of one workload.
+//! The groups of nodes. Each has three nodes, spread over the zones, and the pods of one workload.
 
 use serde_json::{Value, json};
 

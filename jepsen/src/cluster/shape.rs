@@ -44,6 +44,8 @@ pub struct Shape {
     pub software: Software,
     /// The number of initial members.
     pub members: usize,
+    /// Whether the last of them is a tie-breaker. Its zone then has no nodes.
+    pub has_tie_breaker: bool,
     pub placement: Placement,
     pub disks: Disks,
     pub clocks: Clocks,

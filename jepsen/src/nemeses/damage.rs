@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rand::{RngExt, rngs::StdRng, seq::IndexedRandom};
 use tokio::process::Command;
 use trireme_storage::engine::{Durability, Engine, Keyspace, WriteBatch, segments::SegmentEngine};
@@ -83,6 +83,7 @@ pub async fn flip_stored_bit(mut fault: ActiveFault<'_>, engine: &str) -> Result
 pub async fn flip_snapshot(mut fault: ActiveFault<'_>) -> Result<()> {
     let cluster = fault.context.cluster.clone();
     let leader = fault.victim()?;
+    ensure!(cluster.masters().contains(&leader), "no master leads");
     let behind = cluster.others(leader)[0];
     let sender = &cluster.members[leader];
     let receiver = &cluster.members[behind];
@@ -133,10 +134,9 @@ pub async fn fail_syncs(fault: &ActiveFault<'_>) -> Result<()> {
 async fn catch_up(cluster: &Cluster, position: usize) -> Result<()> {
     within(REACTION_TIMEOUT, "a member catches up", || async {
         cluster.members[position].process.check_alive()?;
-        anyhow::Ok(cluster.client(position).revision().await?)
+        cluster.check_is_current(position).await
     })
     .await
-    .map(drop)
 }
 
 /// The files with content and one of these endings in the current data folder of the state.

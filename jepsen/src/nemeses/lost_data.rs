@@ -53,10 +53,10 @@ pub async fn return_with_old_disk(fault: &ActiveFault<'_>) -> Result<()> {
     replace_damaged(cluster, position).await
 }
 
-/// Waits until every master but one has all acknowledged writes.
+/// Waits until every member but one has all acknowledged writes.
 async fn wait_for_others(cluster: &Cluster, except: usize) -> Result<()> {
     for other in cluster.others(except) {
-        within(REACTION_TIMEOUT, "a member catches up", || async { anyhow::Ok(cluster.client(other).revision().await?) }).await?;
+        within(REACTION_TIMEOUT, "a member catches up", || cluster.check_is_current(other)).await?;
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ async fn ask_members<T, F: Future<Output = Response<T>>>(
     last: Option<usize>,
     request: impl Fn(Client) -> F,
 ) -> Result<T> {
-    let mut order: Vec<usize> = cluster.all().collect();
+    let mut order: Vec<usize> = cluster.masters().collect();
     order.sort_by_key(|position| Some(*position) == last);
     let mut failures = Vec::new();
     for position in order {
@@ -40,13 +40,19 @@ async fn ask_members<T, F: Future<Output = Response<T>>>(
 struct GroupMember {
     id: u64,
     is_learner: bool,
+    /// Whether a tie-breaker with this id responds to the master that was asked.
+    is_running_tie_breaker: bool,
 }
 
 async fn find(cluster: &Cluster, member: &Member) -> Result<Option<GroupMember>> {
     let listed = ask_members(cluster, None, |client| async move { client.members().await }).await?;
     let url = member.peer_url(&cluster.software);
     let found = listed.iter().find(|one| one.peer_ur_ls.contains(&url));
-    Ok(found.map(|one| GroupMember { id: one.id, is_learner: one.is_learner }))
+    Ok(found.map(|one| GroupMember {
+        id: one.id,
+        is_learner: one.is_learner,
+        is_running_tie_breaker: one.applied_index.is_some(),
+    }))
 }
 
 /// Removes a member from the group and deletes its data.
@@ -142,6 +148,9 @@ pub async fn restore(cluster: &Cluster) -> Result<()> {
         within(CHANGE_TIMEOUT, "a member catches up", || async move {
             let member = &cluster.members[position];
             member.process.check_alive()?;
+            if member.is_tie_breaker {
+                return cluster.check_is_current(position).await;
+            }
             match cluster.client(position).own_revision().await {
                 Ok(own) if own >= revision => Ok(()),
                 other => Err(anyhow!("{} is at {other:?}, the group at {revision}", member.name)),
@@ -166,6 +175,10 @@ async fn restore_member(cluster: &Cluster, position: usize) -> Result<()> {
         member.process.start(FailPoints::None)?;
     }
     let own = within(ID_TIMEOUT, "a member reports its id", || async {
+        if member.is_tie_breaker {
+            let running = find(cluster, member).await?.filter(|found| found.is_running_tie_breaker);
+            return running.map(|found| found.id).context("it does not respond");
+        }
         let status = cluster.client(position).status().await?;
         status.header.map(|header| header.member_id).context("the response has no header")
     });

@@ -34,7 +34,7 @@ pub async fn move_leader(mut fault: ActiveFault<'_>) -> Result<()> {
     let mut moved = Ok(());
     let mut count = 0;
     while !is_over() {
-        let target = fault.random.random_range(0..cluster.members.len());
+        let target = fault.random.random_range(cluster.masters());
         let attempt = async {
             let id = cluster.client(target).status().await?.header.context("the response has no header")?.member_id;
             let leader = cluster.probable_leader().await?;
@@ -56,7 +56,7 @@ pub async fn compact(mut fault: ActiveFault<'_>) -> Result<()> {
     while !is_over() {
         // Compacted history can no longer be read, so record it first.
         let revision = fault.context.changes.read().await?;
-        let member = fault.random.random_range(0..cluster.members.len());
+        let member = fault.random.random_range(cluster.masters());
         // If this fails, the next compaction covers it.
         let _ = cluster.client(member).compact(revision).await;
         sleep(COMPACTION_PERIOD).await;

@@ -78,6 +78,11 @@ impl ScenarioCluster {
             cluster.add(scenario, &master, api_address(&master), arguments)?;
             cluster.clients.push(pki.kubernetes(api_address(&master), RESPONSE_TIMEOUT)?);
         }
+        if let Some(tie_breaker) = scenario.tie_breaker() {
+            let mut arguments = master_arguments(scenario, &tie_breaker, &pki)?;
+            arguments.push("--tie-breaker".into());
+            cluster.add(scenario, &tie_breaker, api_address(&tie_breaker), arguments)?;
+        }
         let nodes = Api::<Node>::all(cluster.client().clone());
         // Nodes that find no master would wait for different times before they try again.
         let any = ListParams::default();
@@ -145,8 +150,8 @@ fn api_address(master: &PlannedMachine<'_>) -> SocketAddr {
 
 fn master_arguments(scenario: &Scenario, master: &PlannedMachine<'_>, pki: &SimulatedPki) -> Result<Vec<OsString>> {
     let address = master_address(master.number);
-    let masters = scenario.masters();
-    let peers = masters.iter().map(|one| (one.name.as_str(), SocketAddr::new(master_address(one.number), PEER_PORT)));
+    let members = scenario.members();
+    let peers = members.iter().map(|one| (one.name.as_str(), SocketAddr::new(master_address(one.number), PEER_PORT)));
     let command_line = MasterCommandLine {
         name: master.name.clone(),
         zone: master.zone.name.clone(),

@@ -59,6 +59,8 @@ pub struct Zone {
     #[serde(default)]
     pub masters: u8,
     #[serde(default)]
+    pub tie_breaker: bool,
+    #[serde(default)]
     pub nodes: u8,
     /// Of each node, as in `{cpu: 4, memory: 16Gi, nvidia.com/gpu: 1}`.
     #[serde(default)]
@@ -129,11 +131,11 @@ pub enum OneWay {
     Out,
 }
 
-/// One master or node.
+/// One master, tie-breaker or node.
 #[derive(Clone, Debug)]
 pub struct PlannedMachine<'a> {
     pub name: String,
-    /// Among the masters, or among the nodes. The first one has 1.
+    /// Among the members of the Raft group, or among the nodes. The first one has 1.
     pub number: u8,
     pub zone: &'a Zone,
 }
@@ -168,6 +170,16 @@ impl Scenario {
         self.machines("master", |zone| zone.masters)
     }
 
+    pub fn tie_breaker(&self) -> Option<PlannedMachine<'_>> {
+        let zone = self.zones.iter().find(|zone| zone.tie_breaker)?;
+        Some(PlannedMachine { name: "tie-breaker".to_owned(), number: self.masters().last()?.number + 1, zone })
+    }
+
+    /// The members of the Raft group.
+    pub fn members(&self) -> Vec<PlannedMachine<'_>> {
+        self.masters().into_iter().chain(self.tie_breaker()).collect()
+    }
+
     pub fn nodes(&self) -> Vec<PlannedMachine<'_>> {
         self.machines("node", |zone| zone.nodes)
     }
@@ -183,6 +195,7 @@ impl Scenario {
         ensure!(self.duration >= Duration::from_secs(1), "duration: must be at least 1s");
         let masters = self.masters().len();
         ensure!((1..=MAX_MASTERS).contains(&masters), "zones: must have 1 to {MAX_MASTERS} masters in all");
+        ensure!(self.zones.iter().filter(|zone| zone.tie_breaker).count() <= 1, "zones: only one may have a tie-breaker");
         let nodes = self.nodes().len();
         ensure!((1..=MAX_NODES.into()).contains(&nodes), "zones: must have 1 to {MAX_NODES} nodes in all");
         for (position, zone) in self.zones.iter().enumerate() {
@@ -213,7 +226,7 @@ impl Scenario {
         let nodes = self.nodes();
         for (position, name) in fault.machines.iter().enumerate() {
             ensure!(
-                masters.iter().chain(&nodes).any(|machine| machine.name == *name),
+                self.members().iter().chain(&nodes).any(|machine| machine.name == *name),
                 "machines[{position}]: there is no machine `{name}`; they are master-1 to master-{} and node-1 to node-{}",
                 masters.len(),
                 nodes.len()

@@ -31,6 +31,9 @@ pub struct SimulateArgs {
     /// The number of masters [default: 3 or 5, by the seed].
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(3..=9))]
     pub masters: Option<u8>,
+    /// Run two masters and a tie-breaker, with nodes only in the two masters' zones.
+    #[arg(long, conflicts_with = "masters")]
+    pub tie_breaker: bool,
     /// The faults to choose from, separated by commas [default: some of them, by the seed].
     #[arg(long, value_enum, value_delimiter = ',')]
     pub faults: Vec<Fault>,
@@ -51,7 +54,7 @@ pub struct SimulateArgs {
     pub no_shrink: bool,
     /// Run your own zones, manifests and faults from a YAML file, and print ready replicas and failed requests for each second.
     #[arg(long, value_name = "FILE",
-          conflicts_with_all = ["seeds", "time", "masters", "faults", "no_faults", "only_steps", "workloads", "plant", "no_shrink"])]
+          conflicts_with_all = ["seeds", "time", "masters", "tie_breaker", "faults", "no_faults", "only_steps", "workloads", "plant", "no_shrink"])]
     pub scenario: Option<PathBuf>,
     /// The directory for the history, the report and the logs [default: `trireme-jepsen-` and the seed; none for a scenario].
     #[arg(long, value_name = "DIR")]
@@ -89,6 +92,9 @@ impl SimulateArgs {
             if !value.is_empty() {
                 words.extend([flag.to_owned(), value]);
             }
+        }
+        if self.tie_breaker {
+            words.push("--tie-breaker".to_owned());
         }
         if self.no_faults {
             words.push("--no-faults".to_owned());

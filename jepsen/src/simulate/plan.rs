@@ -24,7 +24,7 @@ impl Plan {
     /// A flag replaces one of the seed's choices, and leaves the others as they are.
     pub fn new(args: &SimulateArgs, seed: u64) -> Self {
         let mut plan = Self::of_seed(seed);
-        plan.masters = args.masters.unwrap_or(plan.masters);
+        plan.masters = if args.tie_breaker { 2 } else { args.masters.unwrap_or(plan.masters) };
         if args.no_faults || !args.faults.is_empty() {
             plan.faults.clone_from(&args.faults);
         }

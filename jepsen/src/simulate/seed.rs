@@ -54,7 +54,8 @@ pub fn run(args: &SimulateArgs, seed: u64, output: &Path) -> Result<Outcome> {
     };
     let limit = time.saturating_mul(TIME_LIMIT_FACTOR).saturating_add(TIME_LIMIT_MARGIN);
     let _environment = Environment::enter()?;
-    let finished = trireme_simulator::run(seed, limit, move |own| run_cluster(own, masters, config).boxed());
+    let has_tie_breaker = args.tie_breaker;
+    let finished = trireme_simulator::run(seed, limit, move |own| run_cluster(own, masters, has_tie_breaker, config).boxed());
     outcome.cpu_seconds = cpu_time().as_secs_f64();
     match finished {
         Ok(finished) => {
@@ -67,10 +68,11 @@ pub fn run(args: &SimulateArgs, seed: u64, output: &Path) -> Result<Outcome> {
     Ok(outcome)
 }
 
-async fn run_cluster(own: Host, masters: u8, config: RunConfig) -> Result<Report> {
+async fn run_cluster(own: Host, masters: u8, has_tie_breaker: bool, config: RunConfig) -> Result<Report> {
     let shape = Shape {
         software: Software::Trireme("trireme".into()),
-        members: masters.into(),
+        members: usize::from(masters) + usize::from(has_tie_breaker),
+        has_tie_breaker,
         placement: Placement::Simulated(Subnet::new(&own)),
         // A simulated machine has its own disk and clock in any case.
         disks: Disks::Shared,

@@ -175,7 +175,7 @@ impl Switch<'_> {
     async fn record(&mut self, power: &str) -> Result<()> {
         self.changes += 1;
         let pair = (format!("{}{POWER_KEYS}{}", self.round.prefix, self.node.name), format!("{} {power}", self.changes));
-        let put = || self.cluster.client(self.random.random_range(self.cluster.all())).put_all(vec![pair.clone()]);
+        let put = || self.cluster.client(self.random.random_range(self.cluster.masters())).put_all(vec![pair.clone()]);
         soon("the power of a machine is recorded", put).await.map(drop)
     }
 }

@@ -53,19 +53,25 @@ fn every_promise_is_kept_while_everything_breaks() {
 }
 
 #[test]
+#[ignore = "needs root for its own network namespaces"]
+fn two_masters_and_a_tie_breaker_keep_every_promise() {
+    assert_survives_each("tie-breaker", "kill,partition,replace-member", "--time 12s --tie-breaker");
+}
+
+#[test]
 #[ignore = "needs root to trace a master"]
 fn damaged_masters_stop_and_spread_nothing() {
-    assert_survives_each("damage", "torn-write,flip-log,flip-state,flip-snapshot,failing-sync", "16s");
+    assert_survives_each("damage", "torn-write,flip-log,flip-state,flip-snapshot,failing-sync", "--time 16s");
 }
 
 #[test]
 #[ignore = "needs root, as the other faults of disks do"]
 fn a_master_that_returns_with_an_empty_or_an_old_disk_serves_nothing_wrong() {
-    assert_survives_each("lost-data", "empty-disk,old-disk", "8s");
+    assert_survives_each("lost-data", "empty-disk,old-disk", "--time 8s");
 }
 
-fn assert_survives_each(name: &str, faults: &str, time: &str) {
-    let (folder, output) = run(name, &format!("--faults {faults} --workloads sets,objects --time {time} --seed 1"));
+fn assert_survives_each(name: &str, faults: &str, flags: &str) {
+    let (folder, output) = run(name, &format!("--faults {faults} --workloads sets,objects {flags} --seed 1"));
     assert!(output.status.success(), "see {}:\n{}", folder.display(), output_text(&output));
     let history = std::fs::read_to_string(folder.join("history.jsonl")).expect("there is a history");
     let records = history.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("JSON"));

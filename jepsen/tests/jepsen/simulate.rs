@@ -65,6 +65,16 @@ fn these_seeds_break_no_promise() {
 }
 
 #[test]
+fn two_masters_and_a_tie_breaker_survive_the_loss_of_each_one() {
+    let records = records("--seed 1 --tie-breaker --faults power-off,zone-power-off,cut-off --workloads sets,zones --time 60s");
+    let faults = records.iter().filter_map(Record::as_fault).filter(|fault| fault.failure.is_none());
+    let victims: Vec<&String> = faults.flat_map(|fault| &fault.victims).collect();
+    for member in ["master-1", "master-2", "tie-breaker"] {
+        assert!(victims.iter().any(|victim| *victim == member), "{member} is not among {victims:?}");
+    }
+}
+
+#[test]
 fn leases_expire_once_the_leadership_has_stopped_moving() {
     outcome("--seed 157 --masters 3 --faults move-leader --workloads leases,sets --no-shrink", 0);
 }
@@ -187,6 +197,35 @@ mod scenario {
 
     fn ready(timeline: &Value, second: usize, workload: &str) -> Option<u64> {
         timeline["seconds"][second]["replicas"][workload]["ready"].as_u64()
+    }
+
+    #[test]
+    fn pods_leave_either_of_two_zones_and_stay_when_the_tie_breaker_is_lost() {
+        const MANIFEST: &str = "
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: 4
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec: {containers: [{name: web, image: web}]}";
+        for (nodes, lost) in [(1, "a"), (1, "b"), (2, "a"), (2, "b"), (1, "c")] {
+            let directory = tempfile::tempdir().unwrap();
+            let zones = ["a", "b"].map(|name| format!("{{name: {name}, masters: 1, nodes: {nodes}}}")).join(", ");
+            let scenario = format!(
+                "{{duration: 20s, manifests: [app.yaml], zones: [{zones}, {{name: c, tieBreaker: true}}],
+                  faults: [{{fault: power-off, zone: {lost}, at: 3s}}]}}"
+            );
+            fs::write(directory.path().join("scenario.yaml"), scenario).unwrap();
+            fs::write(directory.path().join("app.yaml"), MANIFEST).unwrap();
+            let output = simulate(directory.path(), "--scenario scenario.yaml --json");
+            assert!(output.status.success(), "{}", printed(&output));
+            let timeline: Value = serde_json::from_slice(&output.stdout).unwrap();
+            let running = [0, 4, 19].map(|second| timeline["seconds"][second]["runningPods"].as_object().unwrap().len());
+            assert_eq!(running, [4, if lost == "c" { 4 } else { 2 }, 4], "{nodes} nodes in each zone, and {lost} is lost");
+        }
     }
 
     #[test]
