@@ -182,10 +182,11 @@ test-zones: packages-test build ## Cut zones off and run drills, with real conta
 	cargo xtask guest bash tests/fencing/watchdog.sh
 
 .PHONY: test-machines
-test-machines: packages-test build ## Upgrade, recover and replace machines of `init` and `join`, and their CA; add one with EC2
+test-machines: packages-test build ## Configure, upgrade, restore and replace machines of `init` and `join`, on many kinds of networks
 	cargo xtask moto
+	$(WITH_ROCKSDB) cargo xtask released
 	@$(if $(AS_ROOT),sudo -v)
-	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test machines -- --ignored --test-threads=1 real::long::
+	$(WITH_ROCKSDB) cargo test $(AS_ROOT) --locked --workspace --test machines -- --ignored --test-threads=1 real::
 
 .PHONY: test-storage
 test-storage: packages-test build ## Use NFS and iSCSI volumes of real servers, in a guest
@@ -225,14 +226,16 @@ test-packages: packages-test-packages packages ## Install the packages: in a gue
 	cargo xtask portable aarch64 test --locked --profile dist --package trireme-storage --tests
 
 .PHONY: test-faults
-test-faults: jepsen ## Break a cluster for half an hour, and check that it keeps its promises
+test-faults: jepsen ## Break clusters for 35 minutes, and check that they keep their promises
 	@$(if $(AS_ROOT),sudo -v)
 	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard
+	$(if $(AS_ROOT),sudo) bin/trireme-jepsen run --profile standard --time 5m --tie-breaker
 
 .PHONY: test-simulation
-test-simulation: packages-test jepsen ## Find the planted bugs in the simulator, compare outages with Kubernetes, and break simulated clusters with 200 new seeds
+test-simulation: packages-test jepsen ## Find the planted bugs in the simulator, compare outages with Kubernetes, and break simulated clusters with 250 new seeds
 	$(WITH_ROCKSDB) cargo test --locked --workspace --test jepsen -- simulate::long:: outages::long::
 	bin/trireme-jepsen simulate --seeds 200 --output bin/simulation
+	bin/trireme-jepsen simulate --seeds 50 --tie-breaker --output bin/simulation
 
 PARTS := check-docs test-apps test-kubelet test-upgrade test-zones test-machines test-storage test-console test-clouds \
   test-docs test-benchmarks test-faults test-simulation test-packages

@@ -107,6 +107,8 @@ const PACKAGES: &[Package] = &[
     package("openssl", Content::Program("openssl"), Purpose::Test, "tests make keys and certificate requests with it"),
     package("procps", Content::Program("sysctl"), Purpose::Test, "tests configure their networks with sysctl"),
     package("apache2-bin", Content::Program("apache2"), Purpose::Test, "the guestbook's images contain Apache"),
+    package("tinyproxy-bin", Content::Program("tinyproxy"), Purpose::Test, "machines reach registries through it"),
+    package("systemd", Content::File("/lib/systemd/systemd"), Purpose::Test, "the machines of some tests start it"),
     package("bind9", Content::Program("named"), Purpose::Test, "the names of Ingresses are kept in its zone"),
     package("bind9-dnsutils", Content::Program("dig"), Purpose::Test, "reads that zone"),
     package("chromium", Content::Program("chromium"), Purpose::Test, "tests use the console with it"),

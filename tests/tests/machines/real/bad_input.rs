@@ -50,7 +50,7 @@ fn a_mistake_gets_one_line_and_changes_nothing() {
     let kubectl = "kubectl --kubeconfig /etc/trireme/admin.kubeconfig";
     assert_eq!(m1.run(&format!("{kubectl} get --raw /trireme/v1/machines")).matches("name").count(), 1);
     assert_eq!(m1.run("trireme member list").lines().count(), 2);
-    assert!(m1.refused("trireme init --zone b").contains("run `trireme reset` first"));
+    assert!(m1.refused("trireme init --zone b").contains("run `trireme configure --zone b`"));
     assert!(other.refused(&line.replace("--zone b", "--zone a")).contains("in another cluster"));
 
     m1.run(&format!("{kubectl} create clusterrolebinding all --clusterrole cluster-admin --user ann"));

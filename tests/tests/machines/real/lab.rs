@@ -14,22 +14,11 @@ use trireme_tests::{
     isolated_network::{self, configure},
 };
 
-/// `$DISK` outlives the machine. The last line reaps the orphans.
-const BOOT: &str = r#"set -e
-exec 2>&1
-hostname $NAME
-for folder in etc usr/local/bin; do
-  mkdir -p $DISK/$folder $DISK/work/$folder
-  mount -t overlay overlay -o lowerdir=/$folder,upperdir=$DISK/$folder,workdir=$DISK/work/$folder /$folder
-done
-for folder in var/lib var/log; do mkdir -p $DISK/$folder; mount --bind $DISK/$folder /$folder; done
-mount -t tmpfs tmpfs /run
-ip link set lo up
-echo booted
-while :; do sleep 3600 & wait; done"#;
+const BOOT: &str = include_str!("boot.sh");
 
 pub struct Lab {
     folder: tempfile::TempDir,
+    has_systemd: bool,
     _lock: Flock<fs::File>,
 }
 
@@ -38,12 +27,19 @@ impl Lab {
     pub fn enter() -> Lab {
         let lock = lock_network();
         isolated_network::enter();
-        let lab = Lab { folder: tempfile::tempdir().unwrap(), _lock: lock };
+        let lab = Lab { folder: tempfile::tempdir().unwrap(), has_systemd: false, _lock: lock };
         // A disk of their own, so that the nodes evict nothing because this machine's is full.
         configure(&format!("mount -t tmpfs -o size=20g tmpfs {}", lab.folder.path().display()));
         fs::create_dir(lab.path("package")).unwrap();
         // Machines copy, send and hash the binary, and symbols are much of a development build.
         succeeds(Command::new("strip").arg("-o").arg(lab.path("package/trireme")).arg(binary()));
+        lab
+    }
+
+    /// Its machines start systemd, so their services return after a crash or a reboot.
+    pub fn with_systemd() -> Lab {
+        let mut lab = Lab::enter();
+        lab.has_systemd = true;
         lab
     }
 
@@ -54,7 +50,13 @@ impl Lab {
 
     /// `m1` is at 192.0.2.11, and so on.
     pub fn machine(&self, number: u8) -> Host<'_> {
-        let mut host = Host { lab: self, name: format!("m{number}"), address: format!("192.0.2.{}", 10 + number), running: None };
+        self.machine_with_network(number, "ip addr add $ADDRESS/24 dev eth0; ip route add default via 192.0.2.1")
+    }
+
+    /// The script `network` runs at each boot, and configures `eth0`.
+    pub fn machine_with_network(&self, number: u8, network: &str) -> Host<'_> {
+        let address = format!("192.0.2.{}", 10 + number);
+        let mut host = Host { lab: self, name: format!("m{number}"), address, network: network.to_owned(), running: None };
         host.power_on();
         host
     }
@@ -82,17 +84,19 @@ pub struct Host<'a> {
     lab: &'a Lab,
     pub name: String,
     pub address: String,
+    network: String,
     /// `unshare`, and the pid of the machine's first process.
     running: Option<(Child, String)>,
 }
 
 impl Host<'_> {
     pub fn power_on(&mut self) {
-        let Host { name, address, .. } = &*self;
+        let Host { name, address, network, .. } = &*self;
         // The machine has a network of its own, so nothing else would stop it if the test is killed.
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "unshare"]);
         command.args(["--net", "--mount", "--uts", "--pid", "--mount-proc", "--kill-child", "sh", "-c", BOOT]);
+        command.env("INIT", if self.lab.has_systemd { "systemd" } else { "none" });
         command.env("NAME", name).env("DISK", self.lab.path(name)).stdin(Stdio::null()).stdout(Stdio::piped());
         // unshare complains when its child is killed.
         let mut child = command.stderr(Stdio::null()).spawn().unwrap();
@@ -103,22 +107,47 @@ impl Host<'_> {
         configure(&format!(
             "ip link add {name} type veth peer name eth0 netns {pid}
             ip link set {name} master lan up
-            nsenter --target {pid} --net sh -ec 'ip addr add {address}/24 dev eth0; ip link set eth0 up; ip route add default via 192.0.2.1'"
+            ADDRESS={address} nsenter --target {pid} --net sh -ec 'ip link set eth0 up; {network}'"
         ));
         self.running = Some((child, pid));
+        if self.lab.has_systemd {
+            self.run("timeout 60 sh -c 'until systemctl is-active --quiet systemd-journald.socket; do sleep 0.1; done'");
+        }
+    }
+
+    pub fn reboot(&mut self) {
+        self.power_off();
+        self.power_on();
+    }
+
+    /// As a DHCP client does with a new lease.
+    pub fn replace_address(&mut self, address: &str) {
+        self.address = address.to_owned();
+        self.run(&format!("ip addr flush dev eth0; ADDRESS={address}; {}", self.network));
+    }
+
+    /// Moves the other end of this machine's cable from the lab's switch to `router`, where it is the interface `home`.
+    pub fn plug_into(&self, router: &Host) {
+        configure(&format!("ip link set {} netns {}", self.name, router.pid()));
+        router.run(&format!("ip link set {} name home up", self.name));
+    }
+
+    fn pid(&self) -> &str {
+        &self.running.as_ref().expect("the machine is on").1
     }
 
     /// No other machine hears that its connections have ended.
     pub fn power_off(&mut self) {
         let Some((mut child, pid)) = self.running.take() else { return };
-        configure(&format!("ip link delete {}; kill -KILL {pid}", self.name));
+        configure(&format!("nsenter --target {pid} --net ip link delete eth0 || true; kill -KILL {pid}"));
         child.wait().unwrap();
+        let of_systemd = format!("find /sys/fs/cgroup -depth -type d -path '*/trireme-lab-{}*' -delete", self.name);
+        drop(attempt(&mut self.lab.shell(&of_systemd)));
     }
 
     pub fn command(&self, script: &str) -> Command {
-        let (_, pid) = self.running.as_ref().expect("the machine is on");
         let mut command = Command::new("nsenter");
-        command.args(["--target", pid, "--net", "--mount", "--uts", "--pid", "sh"]);
+        command.args(["--target", self.pid(), "--net", "--mount", "--uts", "--pid", "--cgroup", "sh"]);
         self.lab.prepare(command, &self.name, script)
     }
 
@@ -133,6 +162,18 @@ impl Host<'_> {
         let complaint = String::from_utf8_lossy(&stderr).into_owned();
         assert!(!status.success() && complaint.lines().count() == 1, "{script}: {}{complaint}", String::from_utf8_lossy(&stdout));
         complaint
+    }
+
+    fn print_logs(&self) {
+        let name = &self.name;
+        for service in ["master", "node"] {
+            let script = if self.lab.has_systemd {
+                format!("journalctl --directory {name}/var/log/journal --output cat --lines 25 --unit trireme-{service}")
+            } else {
+                format!("tail --lines 25 {name}/var/log/trireme-{service}.log")
+            };
+            eprintln!("--- the {service} of {name}\n{}", attempt(&mut self.lab.shell(&script)).unwrap_or_default());
+        }
     }
 
     /// Everything that Trireme could leave behind: files, processes, interfaces, addresses, routes, rules and mounts.
@@ -150,10 +191,7 @@ impl Host<'_> {
 impl Drop for Host<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for service in ["master", "node"] {
-                let log = self.lab.path(&format!("{}/var/log/trireme-{service}.log", self.name));
-                eprintln!("--- {}\n{}", log.display(), trireme_localcluster::layout::last_lines(&log, 20));
-            }
+            self.print_logs();
         }
         self.power_off();
         drop(remove_node_cgroup(&cgroup_root(Path::new("/var/lib/trireme-node"), &self.name)));

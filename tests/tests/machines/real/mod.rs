@@ -1,4 +1,4 @@
-//! Clusters that `trireme init` and `trireme join` set up. No systemd runs in the lab.
+//! Clusters that `trireme init` and `trireme join` set up.
 
 mod access;
 mod bad_input;
@@ -57,7 +57,7 @@ fn write_new_binary(lab: &Lab, name: &str) {
 fn runs_binary(host: &Host, file: &str) -> bool {
     // With `--silent`, cmp reads nothing if the sizes differ.
     let script = format!(
-        "for service in master node; do [ ! -e /run/trireme-$service.pid ] || cmp --silent {file} /proc/$(cut -d' ' -f1 /run/trireme-$service.pid)/exe; done"
+        "pids=$(pgrep --full '^/usr/local/bin/trireme (master|node)'); for pid in $pids; do cmp --silent {file} /proc/$pid/exe; done"
     );
     attempt(&mut host.command(&script)).is_ok()
 }
@@ -128,8 +128,8 @@ async fn the_guide_gives_a_cluster_that_survives_a_lost_master_an_upgrade_and_a_
     run_pod(&lab, "after-the-recovery", "m2").await;
     assert!(containers(&lab).contains(&before));
     m1.power_on();
-    assert!(m1.refused("trireme init --zone a").contains("the cluster was recovered without this master"));
-    m1.run(&join_line(&guide.run(&m2, "trireme token"), "a"));
+    assert!(m1.run("trireme init --zone a").contains("The cluster was recovered at 192.0.2.12; joining it"));
+    guide.run(&m2, "trireme token");
     guide.run(&m2, "trireme token list");
     guide.run(&m2, "trireme token revoke");
     guide.run(&m2, "trireme node remove");

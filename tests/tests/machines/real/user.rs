@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
     sync::atomic::{AtomicBool, AtomicU32, Ordering},
     thread,
     time::Duration,
@@ -9,10 +10,16 @@ use std::{
 
 use trireme_tests::{image::busybox, wait::until};
 
-use super::lab::{Lab, attempt};
+use super::lab::{Host, Lab, attempt};
 
 pub const TIMEOUT: Duration = Duration::from_secs(90);
 const WRITES_PER_CONNECTION: usize = 5;
+
+/// From now on, kubectl talks only to this master.
+pub fn use_master(lab: &Lab, master: &Host) {
+    fs::write(lab.path("kubeconfig"), master.run(&format!("trireme kubeconfig --server https://{}:6443", master.address)))
+        .unwrap();
+}
 
 pub fn try_kubectl(lab: &Lab, arguments: &str) -> Result<String, String> {
     attempt(&mut lab.shell(&format!("kubectl --kubeconfig kubeconfig --request-timeout 20s {arguments}")))
@@ -33,6 +40,12 @@ pub async fn until_prints(lab: &Lab, arguments: &str, expected: &str) {
 /// Writes `app.tar`, with the image `app:1`.
 pub fn build_image(lab: &Lab) {
     busybox().write_docker_archive(&lab.path("app.tar"), "app:1").unwrap();
+}
+
+/// Gives the image `app:1` to all nodes.
+pub fn load_image(lab: &Lab, master: &Host) {
+    build_image(lab);
+    master.run("trireme image load app.tar");
 }
 
 /// Returns when the pod runs on that node.

@@ -1,17 +1,25 @@
 //! The rarer events in the life of a cluster.
 
+mod addresses;
+mod configure;
 mod ec2;
 mod maintenance;
+mod networks;
+mod random;
+mod restore;
+mod tie_breaker;
+mod versions;
 
 use std::{fs, process::Stdio, time::Duration};
 
-use trireme_tests::{cache, wait::until};
+use serde_json::Value;
+use trireme_tests::wait::until;
 
 use super::{
     READY_NODES, has_shared_address,
     lab::{Host, Lab, attempt, join_line, succeeds},
     runs_binary, stop_service, until_succeeds,
-    user::{self, TIMEOUT, Writes, containers, kubectl, run_pod, try_kubectl, until_prints},
+    user::{self, TIMEOUT, Writes, containers, kubectl, run_pod, until_prints},
     write_new_binary,
 };
 
@@ -36,9 +44,26 @@ fn four_machines<'a>(lab: &'a Lab, flags: &str) -> [Host<'a>; 4] {
         "the master of its zone is first"
     );
     fs::write(lab.path("kubeconfig"), hosts[0].run("trireme kubeconfig")).unwrap();
-    user::build_image(lab);
-    hosts[0].run("trireme image load app.tar");
+    user::load_image(lab, &hosts[0]);
     hosts
+}
+
+/// The machine in `trireme status`.
+fn listed(master: &Host, name: &str) -> Value {
+    let status: Value = serde_json::from_str(&master.run("trireme status -o json")).unwrap();
+    status["machines"].as_array().unwrap().iter().find(|machine| machine["name"] == name).cloned().unwrap_or_default()
+}
+
+/// Waits until `trireme doctor` finds no failure on any of the machines, and no machine is silent or has missed a change.
+async fn until_healthy(hosts: &[&Host<'_>]) {
+    for host in hosts {
+        until_succeeds(host, "trireme doctor").await;
+    }
+    until_succeeds(
+        hosts[0],
+        "trireme status > status; ! grep -E 'not respond|no answer|waits for|failed|no record|NotReady' status",
+    )
+    .await;
 }
 
 /// The balancer that the kubeconfig's plugin starts on the user's machine ends only after minutes.
@@ -174,47 +199,4 @@ async fn nodes_and_kubectl_follow_the_masters_when_all_of_them_are_replaced() {
     until_prints(&lab, "get deployment web -o jsonpath={.status.readyReplicas}", "3").await;
     assert_eq!(kubectl(&lab, READY_NODES), "True True");
     assert!(m2.run("trireme image remove app:1").contains("from 2 nodes"));
-}
-
-#[tokio::test]
-#[ignore = "needs root"]
-async fn a_snapshot_from_a_bucket_brings_back_a_cluster_whose_only_master_lost_its_data() {
-    let lab = Lab::enter();
-    let moto = cache::folder().join("moto/bin");
-    assert!(moto.exists(), "run `cargo xtask moto`");
-    let [m1, m2, store] = [1, 2, 3].map(|number| lab.machine(number));
-    store.run(&format!("{}/moto_server --host {} --port 9000 >moto.log 2>&1 &", moto.display(), store.address));
-    let endpoint = format!("http://{}:9000", store.address);
-    let s3 = |code: &str| {
-        let client = format!(
-            "boto3.client('s3', 'us-east-1', endpoint_url='{endpoint}', aws_access_key_id='a', aws_secret_access_key='b')"
-        );
-        let names = "names = lambda: [it['Key'] for it in s3.list_objects_v2(Bucket='backups').get('Contents', [])]";
-        format!("NO_PROXY='*' {}/python -c \"import boto3; s3 = {client}; {names}; {code}\"", moto.display())
-    };
-    until_succeeds(&store, &s3("s3.create_bucket(Bucket='backups'); s3.put_object(Bucket='backups', Key='my prod/notes')")).await;
-    fs::write(lab.path("keys"), "[default]\r\naws_access_key_id = a\r\naws_secret_access_key = b\r\n").unwrap();
-    let printed = m1.run(&format!(
-        "NO_PROXY='*' trireme init --zone a --role master --shared-address 192.0.2.100 --set 'snapshot-to=s3://backups/my prod' \
-         --set snapshot-s3-endpoint={endpoint} --set snapshot-s3-credentials=$PWD/keys --set snapshot-interval=2s --set snapshot-keep=2"
-    ));
-    m2.run(&format!("{} --role node", join_line(&printed, "b")));
-    fs::write(lab.path("kubeconfig"), m1.run("trireme kubeconfig")).unwrap();
-    user::build_image(&lab);
-    m1.run("trireme image load app.tar");
-    run_pod(&lab, "one", "m2").await;
-    let before = containers(&lab);
-    tokio::time::sleep(Duration::from_secs(8)).await;
-    assert!(kubectl(&lab, "get --raw /metrics").contains("trireme_snapshot_failures_total 0"));
-
-    stop_service(&m1, "master");
-    m1.run("rm -r /var/lib/trireme-master");
-    let names = store.run(&s3("print(*names(), sep=chr(10)); s3.download_file('backups', names()[-1], 'newest')"));
-    // The master may have stopped between an upload and the deletion that follows it.
-    assert!((2..=3).contains(&names.matches("my prod/trireme-").count()) && names.starts_with("my prod/notes"), "{names}");
-    assert!(m1.refused("trireme recover").contains("this master has no data"));
-    assert!(m1.run("trireme recover --snapshot newest").contains("Missing: all that was written after 20"));
-    until("the API answers", TIMEOUT, || async { try_kubectl(&lab, "get pods") }).await;
-    run_pod(&lab, "two", "m2").await;
-    assert!(containers(&lab).contains(&before));
 }
