@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use k8s_openapi::api::core::v1::Node;
+use k8s_openapi::api::core::v1::{Node, ServiceAccount};
 use kube::{
     Api, Client,
     api::{ListParams, Patch, PatchParams},
@@ -87,6 +87,9 @@ impl ScenarioCluster {
         // Nodes that find no master would wait for different times before they try again.
         let any = ListParams::default();
         soon("the masters serve the API", || nodes.list(&any)).await?;
+        // The first election can take longer than that. Controllers that start after the nodes would find some of them not ready.
+        let accounts = Api::<ServiceAccount>::namespaced(cluster.client().clone(), "default");
+        soon("the controllers run", || accounts.get("default")).await?;
         for node in scenario.nodes() {
             let address = SocketAddr::new(node_address(node.number), NODE_PORT);
             cluster.add(scenario, &node, address, node_arguments(scenario, &node, address, &pki)?)?;
