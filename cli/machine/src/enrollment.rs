@@ -19,7 +19,7 @@ use kube::{
     api::{DeleteParams, Patch, PatchParams},
 };
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::timeout;
 use trireme_admin::{
     installed::{self, API_PORT, KUBECONFIG, MASTERS, Master, PKI},
     members::promote_when_caught_up,
@@ -52,7 +52,6 @@ use crate::{
 
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(300);
-const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// kubeadm and k3s give this label to the Nodes of their control planes.
 const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 
@@ -329,7 +328,13 @@ pub async fn rejoin_if_replaced() -> Result<()> {
     if !Service::Master.has_settings() {
         return Ok(());
     }
-    let Some(successor) = succession::find_successor(&settings::own_cluster_id()?).await else { return Ok(()) };
+    match succession::find_successor(&settings::own_cluster_id()?).await {
+        Some(successor) => rejoin(successor).await,
+        None => Ok(()),
+    }
+}
+
+async fn rejoin(successor: SocketAddr) -> Result<()> {
     say!("The cluster was recovered at {}; joining it.", successor.ip());
     let description = Description::load_existing()?;
     let masters = MastersClient::of(&client::master(successor, &own_authorities()?)?);
@@ -345,13 +350,9 @@ pub async fn rejoin_if_replaced() -> Result<()> {
 pub async fn await_recovery() -> Result<()> {
     let cluster_id = settings::own_cluster_id()?;
     Service::Master.stop().await?;
-    let deadline = Instant::now() + READY_TIMEOUT;
-    while succession::find_successor(&cluster_id).await.is_none() {
-        if Instant::now() >= deadline {
-            Service::Master.start().await?;
-            bail!("no recovered cluster has appeared within {READY_TIMEOUT:?}");
-        }
-        sleep(RECOVERY_POLL_INTERVAL).await;
+    if let Ok(successor) = timeout(READY_TIMEOUT, succession::wait_for_successor(&cluster_id)).await {
+        return rejoin(successor).await;
     }
-    rejoin_if_replaced().await
+    Service::Master.start().await?;
+    bail!("no recovered cluster has appeared within {READY_TIMEOUT:?}")
 }

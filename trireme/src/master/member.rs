@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
+use futures::future::OptionFuture;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
@@ -52,6 +53,7 @@ impl Contact {
 pub async fn join_cluster(
     settings: &MasterSettings,
     contact: Contact,
+    managed: Option<&ManagedMember>,
     resources: MemberResources,
     shutdown: &CancellationToken,
 ) -> Result<Option<Arc<Consensus>>> {
@@ -61,14 +63,20 @@ pub async fn join_cluster(
         return Ok(None);
     };
     let consensus = started?;
-    match shutdown.run_until_cancelled(consensus.wait_until_admitted()).await {
+    let admission = async {
+        tokio::select! {
+            admitted = consensus.wait_until_admitted() => Ok(admitted?),
+            Some(reason) = OptionFuture::from(managed.map(ManagedMember::wait_until_replaced)) => Err(reason),
+        }
+    };
+    match shutdown.run_until_cancelled(admission).await {
         Some(Ok(())) => {
             marker.write();
             Ok(Some(consensus))
         }
         Some(Err(error)) => {
             consensus.stop().await;
-            Err(error.into())
+            Err(error)
         }
         None => {
             consensus.stop().await;

@@ -69,7 +69,7 @@ pub async fn run(settings: MasterSettings, resources: Resources, shutdown: Cance
 
     let client_urls = vec![format!("https://{}", settings.advertised_client(etcd.local_addr()?.port()))];
     let contact = Contact::new(peer, certificates.peer.tls()?, client_urls, managed);
-    let Some(consensus) = join_cluster(&settings, contact, member, &shutdown).await? else { return Ok(()) };
+    let Some(consensus) = join_cluster(&settings, contact, managed, member, &shutdown).await? else { return Ok(()) };
     let mut servers = Servers::start(servers_config, api, etcd, &consensus, managed, &threads);
     servers.update_certificates(&settings, &certificates, consensus.clone());
     if settings.managed {

@@ -29,7 +29,7 @@ pub async fn run(
     let certificate = PeerCertificate::load(&settings.pki_dir)?;
     let contact = Contact::new(listen(settings.listen_peer)?, certificate.tls()?, Vec::new(), managed);
     let for_machine = managed.map(|_| listen(SocketAddr::new(settings.advertise_api.ip(), NODE_PORT))).transpose()?;
-    let Some(consensus) = join_cluster(settings, contact, resources, shutdown).await? else { return Ok(()) };
+    let Some(consensus) = join_cluster(settings, contact, managed, resources, shutdown).await? else { return Ok(()) };
     info!(name = settings.name, zone = settings.zone, "tie-breaker is running");
 
     let serving =

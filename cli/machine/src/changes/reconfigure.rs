@@ -38,7 +38,12 @@ use crate::{
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub async fn apply(change: &Reconfiguration) -> Result<()> {
-    apply_to_files(change).await?;
+    // After an interrupted change of the role, the services are not those of the role, and only this can finish it.
+    let is_only_role =
+        change.role.is_some() && *change == Reconfiguration { role: change.role.clone(), ..Reconfiguration::default() };
+    if !is_only_role {
+        apply_to_files(change).await?;
+    }
     let machine = Description::load_existing()?.machine;
     for (service, target) in &change.data_dirs {
         data_dirs::relocate(*service, &machine, target).await?;
@@ -63,7 +68,7 @@ async fn apply_to_files(change: &Reconfiguration) -> Result<()> {
         return Err(error.context("nothing was changed"));
     }
     let mut outdated = Vec::new();
-    for service in after.machine.role.services() {
+    for service in after.machine.role.services().iter().filter(|service| service.has_settings()) {
         let needs_restart = backup.has_changed(service.settings_file()) || backup.has_changed(environment::FILE);
         if needs_restart {
             write_private(&restart_marker(*service), b"")?;
@@ -118,18 +123,18 @@ async fn write_files(change: &Reconfiguration, before: &Machine, after: &Descrip
     if machine.address != before.address {
         check_new_address(before, machine, &new).await?;
     }
-    if machine.role.has_master() {
+    if machine.role.has_master() && Service::Master.has_settings() {
         Ranges::of(&old.master)?.check_change_to(&Ranges::of(&new.master)?)?;
         write_files_of_master(change, machine, &old, &new)?;
     }
-    if machine.role.has_node() {
+    if machine.role.has_node() && Service::Node.has_settings() {
         let masters = masters_of_node(change, before, machine, &old)?;
         if !masters.is_empty() {
             new.node.insert("masters".to_owned(), json!(masters));
         }
     }
     environment::change(&change.variables)?;
-    for service in machine.role.services() {
+    for service in machine.role.services().iter().filter(|service| service.has_settings()) {
         let mut of_service = new.of_service(*service).clone();
         settings::describe_machine(*service, machine, &mut of_service);
         settings::write(*service, &of_service)?;

@@ -21,6 +21,7 @@ use crate::certificates::own_authorities;
 
 const SEPARATOR: &str = "-r";
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The id that `init` has chosen, and the time of the last recovery.
@@ -49,6 +50,15 @@ pub(crate) fn is_recovered(cluster_id: &str) -> bool {
 /// The API of a master that belongs to a successor of this cluster, among the masters that this machine has heard of.
 pub(crate) async fn find_successor(cluster_id: &str) -> Option<SocketAddr> {
     find_among(installed::masters().unwrap_or_default(), cluster_id).await
+}
+
+pub(crate) async fn wait_for_successor(cluster_id: &str) -> SocketAddr {
+    loop {
+        if let Some(successor) = find_successor(cluster_id).await {
+            return successor;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 async fn find_among(masters: Vec<Master>, cluster_id: &str) -> Option<SocketAddr> {

@@ -127,6 +127,12 @@ impl ManagedMember {
         tokio::join!(serving, shutdown.run_until_cancelled(renewal::renew_when_due())).0
     }
 
+    /// Like [`Self::run`], for a member that waits for its admission. The cluster that has added it may be replaced meanwhile.
+    pub async fn wait_until_replaced(&self) -> Error {
+        succession::wait_for_successor(&self.cluster_id).await;
+        start_rejoining().await
+    }
+
     /// Returns why this member must stop, when a recovered cluster has replaced its own.
     pub async fn run(&self, consensus: &Consensus) -> Error {
         let joining = async {

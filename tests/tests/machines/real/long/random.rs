@@ -132,7 +132,7 @@ impl Run<'_> {
 async fn the_cluster_ends_healthy_and_has_every_acknowledged_object() {
     let lab = Lab::with_systemd();
     let hosts = four_machines(&lab, "--shared-address 192.0.2.100");
-    let seed = env::var("TRIREME_MACHINE_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = env::var("TRIREME_MACHINE_SEED").map_or(2, |seed| seed.parse().unwrap());
     let mut run = Run { lab: &lab, hosts, random: StdRng::seed_from_u64(seed), writes: Writes::default() };
     let mut actions =
         [Reboot, PowerCut, NewLease, Zone, ClusterSetting, ApiName, DataDirectory, Role, Upgrade, Restore, ResetAndJoin]

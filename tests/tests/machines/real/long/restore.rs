@@ -40,6 +40,24 @@ async fn a_running_cluster_goes_back_to_a_snapshot_and_takes_in_the_machines_tha
     until_healthy(&[&m1, &m2, &m3, &m4, &m5]).await;
 }
 
+#[tokio::test]
+#[ignore = "needs root"]
+async fn masters_that_are_joining_a_restored_cluster_follow_the_next_restore() {
+    let lab = Lab::with_systemd();
+    let [m1, m2, m3, m4] = &four_machines(&lab, "--shared-address 192.0.2.100");
+    m1.run("trireme snapshot save backup");
+    for delay in ["0", "0.3", "0.6"] {
+        m1.run(&format!(
+            "cp /etc/trireme/master.yaml before.yaml; trireme recover --snapshot backup --yes &
+            while cmp --silent before.yaml /etc/trireme/master.yaml; do sleep 0.05; done
+            until systemctl is-active --quiet trireme-master; do sleep 0.05; done; sleep {delay}; kill -KILL $! || true"
+        ));
+        until_succeeds(m1, "trireme recover --snapshot backup --yes").await;
+        until_healthy(&[m1, m2, m3, m4]).await;
+        until_succeeds(m1, "[ $(trireme member list | grep -c voter) = 3 ]").await;
+    }
+}
+
 #[test]
 #[ignore = "needs root"]
 fn only_the_newest_snapshots_from_before_a_restore_stay() {
