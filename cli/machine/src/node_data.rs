@@ -9,6 +9,8 @@ use anyhow::Result;
 
 use crate::services::{remove, remove_or_empty};
 
+/// What every node creates in its data directory.
+const OWN_ENTRIES: [&str; 7] = ["authority-key", "dns.json", "images", "masters", "node.json", "pods", "runtime"];
 /// The volumes of the built-in provisioner.
 const PROVISIONED: &str = "pods/volumes";
 /// The mount points of drivers. A pod writes to the node's own disk there if the driver's mount has not reached the node. `*` stands
@@ -61,8 +63,12 @@ fn entries(directory: &Path) -> Vec<PathBuf> {
     fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
 }
 
+/// A link may lead to a directory that also has files of the user, and those stay too.
 pub fn delete_all_but_volumes(data: &Path) -> Result<()> {
-    let kept = volumes(data);
+    let mut kept = volumes(data);
+    if data.is_symlink() {
+        kept.extend(entries(data).into_iter().filter(|entry| !OWN_ENTRIES.iter().any(|own| entry.ends_with(own))));
+    }
     if kept.is_empty() { remove_or_empty(data) } else { delete_except(data, &kept) }
 }
 
@@ -110,5 +116,16 @@ mod tests {
         }
         delete_all_but_volumes(&data).unwrap();
         assert!(!data.exists());
+    }
+
+    #[test]
+    fn files_of_the_user_behind_a_link_stay() {
+        let root = tempfile::tempdir().unwrap();
+        let [disk, link] = ["disk", "link"].map(|name| root.path().join(name));
+        fs::create_dir_all(disk.join("images")).unwrap();
+        fs::write(disk.join("photos.tar"), "precious").unwrap();
+        std::os::unix::fs::symlink(&disk, &link).unwrap();
+        delete_all_but_volumes(&link).unwrap();
+        assert_eq!(entries(&disk), [disk.join("photos.tar")]);
     }
 }
