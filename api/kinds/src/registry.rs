@@ -6,7 +6,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 use jiff::Timestamp;
 use serde_json::Value;
 use trireme_primitives::names;
-use trireme_schema::{json::Json, managed::OtherVersions, normalize::TypeError, types::Type};
+use trireme_schema::{json::Json, managed::OtherVersions, normalize::TypeError, projection::Projection, types::Type};
 
 use crate::{features::FeatureGates, names::BuiltIn, validation::Field};
 
@@ -233,6 +233,11 @@ pub trait Behaviour: OtherVersions + Send + Sync + 'static {
 
     /// The cells of the object's table row, in the order of the columns.
     fn row(&self, object: &Value, now: Timestamp) -> Vec<Value>;
+
+    /// The only fields that [`Self::row`] reads; `None` if it needs the whole object.
+    fn row_fields(&self) -> Option<&Projection> {
+        None
+    }
 
     /// The effect of a delete with this `gracePeriodSeconds`; `None` if the client has not set it.
     fn deletion(&self, _object: &Value, _requested_seconds: Option<i64>) -> Deletion {

@@ -8,6 +8,7 @@ use trireme_schema::{
     json::Json,
     managed::OtherVersions,
     normalize::{TypeError, normalize, round_up_to_millis, zero},
+    projection::Projection,
     types::{StructRef, Type},
 };
 
@@ -229,6 +230,10 @@ impl Behaviour for BuiltIn {
     fn row(&self, object: &Value, now: Timestamp) -> Vec<Value> {
         let object = self.main(object);
         self.rules.kind.columns.iter().map(|column| column.cell(&object, now)).collect()
+    }
+
+    fn row_fields(&self) -> Option<&Projection> {
+        self.rules.kind.row_fields.as_ref()
     }
 
     fn deletion(&self, object: &Value, requested_seconds: Option<i64>) -> Deletion {

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::Value;
+use trireme_schema::projection::Projection;
 
 use crate::{
     cells::{self, TableColumn},
@@ -21,6 +22,7 @@ pub struct Kind {
     pub(super) name: &'static str,
     pub(super) policy: Policy,
     pub(super) columns: Vec<TableColumn>,
+    pub(super) row_fields: Option<Projection>,
     pub(super) selectable: Vec<SelectableField>,
     pub(super) conversions: Vec<Conversion>,
     pub(super) defaults: Edit,
@@ -55,6 +57,7 @@ impl Kind {
             name,
             policy: Policy::default(),
             columns: vec![cells::name(), cells::created_at()],
+            row_fields: None,
             selectable: Vec::new(),
             conversions: Vec::new(),
             defaults: |_| {},
@@ -98,6 +101,11 @@ impl Kind {
 
     pub fn columns(self, columns: impl IntoIterator<Item = TableColumn>) -> Self {
         Self { columns: columns.into_iter().collect(), ..self }
+    }
+
+    /// Names all fields that the columns read, so that a table need not decode the others.
+    pub fn row_fields(self, paths: &[&str]) -> Self {
+        Self { row_fields: Some(Projection::new(paths.iter().copied())), ..self }
     }
 
     /// Strings that field selectors can name by their paths.

@@ -65,6 +65,14 @@ pub fn table(group: &str, plural: &str, objects: &[Value]) -> String {
     let resource = resource(group, plural);
     let header: Vec<String> = resource.columns.iter().map(|column| column.name.to_uppercase()).collect();
     let text = |cell: &Value| cell.as_str().map_or_else(|| cell.to_string(), str::to_owned);
-    let rows = objects.iter().map(|object| resource.behaviour.row(object, now()).iter().map(text).collect());
+    let mut rows = Vec::new();
+    for object in objects {
+        let cells = resource.behaviour.row(object, now());
+        if let Some(fields) = resource.behaviour.row_fields() {
+            let projected = fields.parse(object.to_string().as_bytes()).unwrap();
+            assert_eq!(resource.behaviour.row(&projected, now()), cells, "a column reads a field that `row_fields` lacks");
+        }
+        rows.push(cells.iter().map(text).collect());
+    }
     [header].into_iter().chain(rows).map(|cells| cells.join(" | ")).collect::<Vec<_>>().join("\n")
 }

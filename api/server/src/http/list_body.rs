@@ -133,9 +133,7 @@ impl ListBody {
         match accepted.form {
             Form::Full => self.encoded.push(&item),
             Form::Metadata { version } => self.encoded.copy(&form::partial_metadata(&item, version)),
-            Form::Table { version } => {
-                self.encoded.copy(&form::to_json(&table::row(&self.resource, &item, include, now, version)))
-            }
+            Form::Table { version } => self.encoded.copy(&table::row(&self.resource, &item, include, now, version)),
         }
         if self.items.len() > 0 {
             self.encoded.copy(b",");

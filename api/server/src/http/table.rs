@@ -61,21 +61,26 @@ pub fn columns(resource: &Resource) -> Value {
         .collect()
 }
 
-/// The row of one object. The server has made the JSON itself, so it is valid.
-pub fn row(resource: &Resource, json: &[u8], include: IncludeObject, now: Timestamp, version: &str) -> Value {
-    let mut object = form::parse(json).unwrap_or_default();
-    let cells = resource.behaviour.row(&object, now).into();
-    let conditions = row_conditions(&object).map(|conditions| ("conditions", conditions));
-    let included = match include {
-        IncludeObject::None => Value::Null,
-        IncludeObject::Object => object,
-        IncludeObject::Metadata => {
-            let mut partial = json!({ "kind": form::METADATA_KIND, "apiVersion": format!("meta.k8s.io/{version}") });
-            partial.set("metadata", object.remove_at("metadata"));
-            partial
-        }
+/// The JSON of one object's row. The server has made the object's JSON itself, so it is valid, and its parts are copied as they are.
+pub fn row(resource: &Resource, json: &[u8], include: IncludeObject, now: Timestamp, version: &str) -> Vec<u8> {
+    let object = match resource.behaviour.row_fields() {
+        Some(fields) => fields.parse(json).unwrap_or_default(),
+        None => form::parse(json).unwrap_or_default(),
     };
-    Value::from_iter([("cells", cells), ("object", included)].into_iter().chain(conditions))
+    let mut row = b"{\"cells\":".to_vec();
+    row.extend(form::to_json(&resource.behaviour.row(&object, now).into()));
+    if let Some(conditions) = row_conditions(&object) {
+        row.extend(b",\"conditions\":");
+        row.extend(form::to_json(&conditions));
+    }
+    row.extend(b",\"object\":");
+    match include {
+        IncludeObject::None => row.extend(b"null"),
+        IncludeObject::Object => row.extend(json),
+        IncludeObject::Metadata => row.extend(form::partial_metadata(json, version)),
+    }
+    row.push(b'}');
+    row
 }
 
 /// The row of a finished pod is marked, so that clients can hide it.
@@ -97,6 +102,6 @@ pub fn of_object(resource: &Resource, json: &[u8], include: IncludeObject, now: 
         "apiVersion": format!("meta.k8s.io/{version}"),
         "metadata": revision["metadata"],
         "columnDefinitions": columns(resource),
-        "rows": [row(resource, json, include, now, version)],
+        "rows": [form::parse(&row(resource, json, include, now, version)).unwrap_or_default()],
     })
 }

@@ -34,6 +34,7 @@ pub fn kind() -> Kind {
         .deletion(deletion)
         .delete_returns_object()
         .columns(row::columns())
+        .row_fields(row::FIELDS)
 }
 
 fn prepare_update(pod: &mut Value, old: &Value, context: &Context) {

@@ -9,6 +9,39 @@ use trireme_schema::json::Json;
 use super::{amounts::is_sidecar, status::is_finished};
 use crate::cells::{self, NONE, TableColumn, true_conditions};
 
+/// What the columns read. A list may have 150,000 pods, and these fields are a small part of each.
+pub const FIELDS: &[&str] = &[
+    "apiVersion",
+    "kind",
+    "metadata.name",
+    "metadata.creationTimestamp",
+    "metadata.deletionTimestamp",
+    "spec.nodeName",
+    "spec.containers.name",
+    "spec.initContainers.name",
+    "spec.initContainers.restartPolicy",
+    "spec.readinessGates",
+    "status.phase",
+    "status.reason",
+    "status.podIP",
+    "status.nominatedNodeName",
+    "status.conditions.type",
+    "status.conditions.status",
+    "status.conditions.reason",
+    "status.initContainerStatuses.name",
+    "status.initContainerStatuses.ready",
+    "status.initContainerStatuses.started",
+    "status.initContainerStatuses.restartCount",
+    "status.initContainerStatuses.state",
+    "status.initContainerStatuses.lastState",
+    "status.containerStatuses.name",
+    "status.containerStatuses.ready",
+    "status.containerStatuses.started",
+    "status.containerStatuses.restartCount",
+    "status.containerStatuses.state",
+    "status.containerStatuses.lastState",
+];
+
 pub fn columns() -> [TableColumn; 9] {
     [
         cells::name(),
